@@ -1,8 +1,8 @@
 //! Bursts: requests that follow each other closely go to the same node.
 //!
-//! Most of what a request costs is shared by a packet, a system call, a wake-up or a sync. A balancer that deals requests
-//! out one by one splits each burst among all replicas, and pays these costs once for each of them. So the SDK and the
-//! coordinator balance whole bursts.
+//! Most of a request's cost is in packets, system calls, wake-ups and syncs, which requests can share. Balancing individual
+//! requests would split each burst among all replicas, and pay these costs for each. The SDK and the coordinator therefore
+//! balance whole bursts.
 //!
 //! Invariants
 //! - No request waits for a burst to fill.
@@ -30,7 +30,7 @@ pub struct Burst {
 }
 
 impl Burst {
-    /// Requests of the burst that another one would join at `now`; 0 if it would begin a new burst.
+    /// The size of the burst that a request would join at `now`; 0 if it would start a new burst.
     pub fn open_requests(self, now: MonoTime) -> usize {
         let is_open = self.requests < BURST_REQUESTS_MAX && now.since(self.last) <= BURST_PAUSE_MAX;
         if is_open { self.requests } else { 0 }

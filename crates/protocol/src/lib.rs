@@ -1,7 +1,7 @@
-//! Atoll's pure core: everything that is decided, nothing that is done.
+//! Atoll's pure core: the protocol's data types and state machines.
 //!
-//! No I/O, no clock, no async, no thread, no iteration over an unordered map: time and chance are arguments. The node
-//! (`src/`), the client SDK and the simulator drive the same state machines.
+//! It has no I/O, clocks, async code or threads, and never iterates over an unordered map. Time and randomness are arguments. The
+//! node (`crates/node`), the client SDK and the simulator drive the same state machines.
 //!
 //! Modules are in layer order: a module uses only modules listed below itself.
 

@@ -1,4 +1,4 @@
-//! Every bound of the protocol, with its unit and its arithmetic.
+//! The protocol's limits, with their units and derivations.
 //!
 //! Promise P9: every queue, frame, buffer and sibling set has a cap, and reaching it has a name ([`Limit`]).
 
@@ -13,7 +13,7 @@ pub const RECORD_BYTES_MAX_DEFAULT: usize = 10 * 1_024;
 /// Highest configurable cap on key plus value, in bytes.
 pub const RECORD_BYTES_MAX_CEILING: usize = 1_024 * 1_024;
 
-/// Siblings from which on a reply carries a warning.
+/// The number of siblings at which replies start to carry a warning.
 pub const SIBLINGS_WARN: usize = 8;
 
 /// Siblings beyond which a put must carry a context that covers some of them.
@@ -23,7 +23,7 @@ pub const SIBLINGS_MAX: usize = 64;
 /// one, and nothing retires them yet. 9 replicas × 3 640 unclean stops; 16 bytes each keep a context within 512 KiB.
 pub const VERSION_ENTRIES_MAX: usize = 32_768;
 
-/// Keys that a session knows: a token of some 100 bytes each stays within a megabyte.
+/// Maximum keys per session. At about 100 bytes per key, a session token stays within a megabyte.
 pub const SESSION_KEYS_MAX: usize = 10_000;
 
 /// Largest frame payload, in bytes: 64 siblings of a full 1 MiB record would be 64 MiB, but siblings that large are
@@ -68,11 +68,11 @@ pub const RATE_LIMITS_MAX: usize = 4_096;
 /// Most passwords of one client name: the old and the new one during a rotation.
 pub const PASSWORDS_PER_NAME: usize = 2;
 
-/// Requests that one connection of a client may have under way. Their answers take three quarters of the slots in the
-/// connection's outbox (4 096), refusals of further requests the rest; and a node works off so many in some 0.1 s.
+/// Maximum requests in flight per client connection. Their replies take three quarters of the connection's 4,096 outbox slots,
+/// leaving the rest for rejections. A node serves this many in about 0.1 s.
 pub const CONNECTION_REQUESTS_MAX: usize = 3_072;
 
-/// Bytes of values in the requests that one connection of a client has under way: 16 values of the largest size.
+/// Maximum value bytes in flight per client connection: 16 values of the largest size.
 pub const CONNECTION_REQUEST_BYTES_MAX: usize = 16 * RECORD_BYTES_MAX_CEILING;
 
 const _: () = assert!(RATE_LIMITS_MAX * (NAME_BYTES_MAX + 16) < META_BYTES_MAX);
@@ -92,7 +92,7 @@ pub enum Limit {
     StripeQueue,
     /// Memtables waiting to be flushed.
     SealedMemtables,
-    /// Requests that one client connection has under way.
+    /// Requests in flight on one client connection.
     ConnectionRequests,
     /// The rate limit that an operator has set for the client.
     ClientRate,

@@ -1,4 +1,4 @@
-//! Values that travel as text, read without a copy of the text.
+//! Deserializes values that are encoded as strings, without copying the string.
 
 use std::fmt;
 use std::marker::PhantomData;

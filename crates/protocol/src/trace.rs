@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! 00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01
-//! version, trace (16 bytes), span that asks (8 bytes), flags: 01 is sampled
+//! version, trace (16 bytes), parent span (8 bytes), flags: 01 is sampled
 //! ```
 //!
 //! Source: <https://www.w3.org/TR/trace-context/>, section 3.2.
@@ -40,7 +40,7 @@ pub struct TraceContext {
     "`{text}` is not a traceparent: {detail}; it looks like 00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 )]
 pub struct TraceContextError {
-    /// The text, cut to what a `traceparent` has.
+    /// The input, truncated to 64 characters.
     text: String,
     detail: &'static str,
 }
@@ -76,7 +76,7 @@ impl TraceContext {
         Some(format!("00-{}-{span}-{:02x}", self.trace, self.flags))
     }
 
-    /// Reads the fields that every version has. Later versions may have more behind them.
+    /// Parses the fields common to all versions. Later versions may append more.
     fn parse(text: &str) -> Result<Self, &'static str> {
         let mut fields = text.split('-');
         let mut hex = |digits: usize| {

@@ -1,16 +1,16 @@
 //! How the voters decide on the next epoch of the topology: Paxos, with one decision for each epoch.
 //!
-//! 1. A proposer asks all voters to promise that they accept nothing under a lesser ballot. Each says what it has accepted so far.
-//! 2. Once enough have promised ([`Topology::votes_needed`]), it asks them to accept its edits; or, if one of them has accepted
-//!    others before, those under the greatest ballot.
-//! 3. Once enough have accepted, that is decided, also if the proposer never learns of it.
+//! 1. A proposer asks all voters to promise not to accept a lower ballot. Each replies with the proposal that it last accepted.
+//! 2. Once a quorum has promised ([`Topology::votes_needed`]), the proposer asks the voters to accept the previously accepted
+//!    edits with the highest ballot, or its own edits if there are none.
+//! 3. Once a quorum has accepted, the edits are decided, even if the proposer never learns of it.
 //!
-//! There is no leader and no log: epoch *n* names the voters that decide on *n* + 1, and who has *n* + 1 need not know how that
-//! came about.
+//! There is no leader and no log: epoch *n* names the voters that decide on *n* + 1, and a node that has *n* + 1 needs no
+//! history.
 //!
 //! Invariants
 //! - No two different lists of edits are ever decided for one epoch.
-//! - A voter's [`Vote`] is on disk before its answer leaves.
+//! - A voter persists its [`Vote`] before it replies.
 //!
 //! Source: Lamport, "Paxos Made Simple", 2001.
 
@@ -25,16 +25,16 @@ use crate::ids::{Epoch, NodeIndex};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::topology::{Edit, Topology};
 
-/// One attempt to reach a decision. The greater one goes first. No two attempts have the same.
+/// A Paxos ballot number, unique to one attempt. The higher ballot takes precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Ballot {
-    /// Above those that the proposer has heard of.
+    /// Higher than any round that the proposer has seen.
     pub round: u64,
     /// A random number.
     pub nonce: u64,
 }
 
-/// The topology that is to be changed.
+/// Identifies the topology that a proposal changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Parent {
     /// Its epoch.
@@ -46,58 +46,58 @@ pub struct Parent {
 /// Edits that a voter has accepted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Accepted {
-    /// Under which ballot.
+    /// The ballot of the proposal.
     pub ballot: Ballot,
-    /// What is to be changed.
+    /// The proposed edits.
     pub edits: Vec<Edit>,
 }
 
-/// What a voter has said about the change of one epoch.
+/// A voter's persistent Paxos state for one epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Vote {
-    /// What is to be changed.
+    /// The topology being changed.
     pub parent: Parent,
-    /// It accepts nothing under a lesser ballot.
+    /// The highest ballot promised. Lower ballots are rejected.
     pub promised: Ballot,
-    /// What it has accepted last.
+    /// The last accepted proposal.
     pub accepted: Option<Accepted>,
 }
 
-/// What a proposer asks a voter.
+/// A request from a proposer to a voter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BallotRequest {
-    /// Accept nothing under a lesser ballot.
+    /// Asks for a promise not to accept a lower ballot.
     Prepare {
-        /// What is to be changed.
+        /// The topology being changed.
         parent: Parent,
-        /// The attempt.
+        /// The proposer's ballot.
         ballot: Ballot,
     },
     /// Accept these edits.
     Accept {
-        /// What is to be changed.
+        /// The topology being changed.
         parent: Parent,
-        /// The attempt, and how to change it.
+        /// The ballot and the proposed edits.
         accepted: Accepted,
     },
 }
 
-/// What a voter answers.
+/// A voter's reply.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BallotReply {
-    /// It accepts nothing under a lesser ballot.
+    /// The voter promises not to accept a lower ballot.
     Promised {
-        /// What it has accepted so far.
+        /// The last proposal that it accepted.
         accepted: Option<Accepted>,
     },
     /// It has accepted the edits.
     Accepted,
     /// It has promised a greater ballot.
     Outbid {
-        /// That one.
+        /// The ballot that it has promised.
         promised: Ballot,
     },
-    /// It has another topology than the proposer, or no vote now.
+    /// The voter's topology differs from the proposer's, or it cannot vote at present.
     NoVote {
         /// The epoch that it has.
         epoch: Epoch,
@@ -105,7 +105,7 @@ pub enum BallotReply {
 }
 
 impl BallotRequest {
-    /// What is to be changed.
+    /// The topology being changed.
     pub fn parent(&self) -> Parent {
         match self {
             Self::Prepare { parent, .. } | Self::Accept { parent, .. } => *parent,
@@ -121,7 +121,8 @@ impl BallotRequest {
 }
 
 impl Vote {
-    /// What a voter says from now on that has said `before`, and its answer. The request is about the topology that it has.
+    /// Handles `request` in the state `before`, and returns the voter's new state and its reply. The request must refer to the
+    /// voter's current topology.
     pub fn answer(before: Option<Self>, request: BallotRequest) -> (Self, BallotReply) {
         let (parent, ballot) = (request.parent(), request.ballot());
         let before = before.filter(|vote| vote.parent == parent);
@@ -146,7 +147,7 @@ impl Vote {
     }
 }
 
-/// One attempt to have edits decided.
+/// The proposer's state for one ballot.
 #[derive(Clone, Debug)]
 pub struct Proposal {
     parent: Parent,
@@ -156,27 +157,27 @@ pub struct Proposal {
     /// The greatest ballot under which a voter has accepted something.
     greatest: Option<Ballot>,
     is_prepared: bool,
-    /// Who has answered the last request as hoped.
+    /// The voters that have agreed in the current phase.
     votes: BTreeSet<NodeIndex>,
 }
 
-/// What comes after an answer.
+/// The proposer's next action after a reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// More answers.
+    /// Wait for more replies.
     Wait,
-    /// Ask this of all voters.
+    /// Send this request to all voters.
     Ask(BallotRequest),
     /// These edits are decided; perhaps not those that were proposed.
     Decided(Vec<Edit>),
-    /// Another attempt is under way: begin again, above this ballot.
+    /// A competing proposal has this ballot. Retry with a higher one.
     Outbid(Ballot),
     /// The voter has a newer topology.
     Outdated,
 }
 
 impl Proposal {
-    /// An attempt to make `edits` to `topology`, and what to ask all voters first.
+    /// Starts a proposal to apply `edits` to `topology`. Also returns the prepare request for all voters.
     pub fn new(topology: &Topology, ballot: Ballot, edits: Vec<Edit>) -> (Self, BallotRequest) {
         let parent = Parent { epoch: topology.epoch(), digest: topology.digest() };
         let (needed, votes) = (topology.votes_needed(), BTreeSet::new());
@@ -186,7 +187,7 @@ impl Proposal {
         (proposal, BallotRequest::Prepare { parent, ballot })
     }
 
-    /// Takes the answer of a voter.
+    /// Handles a voter's reply.
     pub fn take(&mut self, from: NodeIndex, reply: BallotReply) -> Step {
         match reply {
             BallotReply::Promised { accepted } if !self.is_prepared => {

@@ -1,4 +1,4 @@
-//! Several proposers at once, over a network that delays, loses and repeats what it likes.
+//! Concurrent proposers on a network that delays, drops and duplicates messages.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use super::*;
 use crate::ids::{DirectoryId, Name};
 use crate::topology::{Addresses, DirectoryVersion, TopologyFile};
 
-/// A message under way, and where it goes.
+/// A message in flight, with its destination.
 #[derive(Clone, Debug)]
 enum Message {
     Request { proposer: usize, to: NodeIndex, request: BallotRequest },
@@ -30,7 +30,7 @@ struct World {
     decided: Vec<Vec<Edit>>,
 }
 
-/// A cluster of so many nodes, as a file founds it.
+/// The initial topology of a cluster with `nodes` nodes.
 fn founded(nodes: u16) -> Topology {
     let node = |n| format!("[[node]]\nid = \"n{n}\"\ndc = \"a\"\nrack = \"r{n}\"\n");
     let nodes_text: String = (0..nodes).map(node).collect();
@@ -38,7 +38,7 @@ fn founded(nodes: u16) -> Topology {
     TopologyFile::parse(&text).unwrap().check(Addresses::Optional).unwrap()
 }
 
-/// The same once it has decided for the first time.
+/// The topology after the first decision, which records the data directories.
 fn decided(nodes: u16) -> Topology {
     let directory = |n| DirectoryVersion { id: DirectoryId(u64::from(n)), generation: 0 };
     let all = (0..nodes).map(|n| (NodeIndex(n), directory(n))).collect();
@@ -63,7 +63,7 @@ impl World {
         world
     }
 
-    /// An attempt of a proposer, in place of its last one.
+    /// Starts a new ballot for a proposer, replacing its previous one.
     fn begin(&mut self, number: usize, round: u64, edits: Vec<Edit>) {
         self.nonces += 1;
         let ballot = Ballot { round, nonce: self.nonces };
@@ -110,7 +110,7 @@ impl World {
             }
             Message::Reply { proposer: number, from, ballot, reply } => {
                 let proposer = &mut self.proposers[number];
-                // The answer to an earlier attempt is not heard.
+                // Ignore replies to an earlier ballot.
                 if proposer.ballot != ballot {
                     return;
                 }

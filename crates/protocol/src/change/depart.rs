@@ -17,7 +17,7 @@ use crate::topology::{Edit, InternalEdit, Loss, Node, Placement, Refusal, Topolo
 /// The share of an ordinary node, in hundredths.
 const ORDINARY: u32 = 100;
 
-/// Keyspaces that a description of a loss names; a condition is short.
+/// The maximum number of keyspaces named in a loss description, which must fit a health condition.
 const KEYSPACES_NAMED: usize = 4;
 
 const LAST_REPLICAS: &str = "the last replicas of keys";
@@ -167,7 +167,7 @@ pub fn due_steps(topology: &Topology, keyspaces: &KeyspaceMap, departing: &[Node
     plan
 }
 
-/// What was lost, in words.
+/// A human-readable description of the loss.
 pub fn describe_loss(loss: &Loss, topology: &Topology, keyspaces: &KeyspaceMap) -> String {
     let (serial, plain): (Vec<_>, Vec<_>) =
         loss.keyspaces.iter().partition(|(id, _)| id.is_serial());
@@ -207,7 +207,7 @@ fn member(name: &Name, topology: &Topology) -> Result<Option<NodeIndex>, Refusal
     }
 }
 
-/// Adds to `plan` what its departing nodes need.
+/// Adds the edits for the departing nodes to `plan`.
 fn depart(
     removal: Removal,
     topology: &Topology,

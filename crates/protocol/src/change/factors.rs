@@ -23,7 +23,7 @@ pub(super) fn most_in(keyspace: &Keyspace, topology: &Topology, dc: DcIndex) -> 
     all.filter(|(of, _)| *of == dc).map(|(_, factor)| usize::from(factor)).max().unwrap_or(0)
 }
 
-/// Plans that `keyspace` gets `named` factors, and keeps its others.
+/// Plans the `named` replication factors for `keyspace`. Other datacenters are unchanged.
 pub(super) fn change(
     keyspace: &Keyspace,
     named: &[(Name, u8)],
@@ -65,7 +65,7 @@ pub(super) fn fit_all(topology: &Topology, keyspaces: &KeyspaceMap, plan: &mut P
     }
 }
 
-/// Plans that `keyspace` gets `wanted`, unless it has them or is getting them.
+/// Plans the factors `wanted` for `keyspace`, unless they are already current or pending.
 fn replicate(keyspace: &Keyspace, wanted: &Factors, topology: &Topology, plan: &mut Plan) {
     assert!(wanted.values().all(|factor| *factor > 0), "no replica is no entry");
     let before = target(keyspace, topology);

@@ -140,12 +140,12 @@ impl Action {
     }
 }
 
-/// What a change comes to in one topology.
+/// The edits and effects of a change, planned against one topology.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
     /// The edits, to be decided together.
     pub edits: Vec<Edit>,
-    /// What they do.
+    /// Descriptions of the edits' effects.
     pub actions: Vec<Action>,
     /// Nodes that the edits declare lost. The change must be rejected if one of them answers.
     pub lost: Vec<NodeIndex>,
@@ -248,7 +248,7 @@ pub fn plan_keyspace(
     Ok(plan)
 }
 
-/// `topology` with `edits`, but without a plan for the data. The proposer checks which limits apply.
+/// Applies `edits` to `topology` without planning moves. The proposer checks which limits apply.
 fn edited(topology: &Topology, edits: &[Edit]) -> Result<Topology, Refusal> {
     topology.edited(&[edits, &[Edit::Internal(InternalEdit::IgnoreRemoved)]].concat())
 }

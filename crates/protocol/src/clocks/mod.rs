@@ -1,10 +1,10 @@
-//! What time it is where the clocks of nodes disagree.
+//! Determines the cluster's time despite clock skew between nodes.
 //!
 //! A clock that is days ahead gives its writes timestamps that no other write can exceed for days. If most nodes agree on the
 //! time and a node's own clock does not, the node uses theirs.
 //!
-//! Units: a *base* is wall-clock time minus this process's monotonic time, in microseconds: it stays the same while both go
-//! on, so that readings of different moments can be compared.
+//! Units: a *base* is wall-clock time minus this process's monotonic time, in microseconds. It stays constant as both clocks
+//! advance, so readings taken at different times can be compared.
 
 mod anchor;
 
@@ -15,16 +15,16 @@ pub use anchor::ClockAnchor;
 /// How far a machine's clock may be from the cluster's time and still be used: more than a message takes between regions.
 pub const TOLERANCE_MICROS: u64 = 250_000;
 
-/// Farthest that two clocks may be apart and still agree: far more than time synchronisation leaves, and than a message takes.
+/// The maximum skew at which two clocks still agree: far above time synchronization error and message latency.
 pub const APART_MAX_MICROS: u64 = 5_000_000;
 
-/// The wall-clock time of a moment, as a base.
+/// Converts a wall-clock reading taken at `now` to a base.
 pub fn base(wall: WallTime, now: MonoTime) -> i64 {
     let micros = i64::try_from(wall.as_micros()).unwrap_or(i64::MAX);
     micros.saturating_sub(i64::try_from(now.as_nanos() / 1_000).unwrap_or(i64::MAX))
 }
 
-/// The wall-clock time now, of a base.
+/// Converts a base to the wall-clock time at `now`.
 pub fn wall(base: i64, now: MonoTime) -> WallTime {
     let micros = base.saturating_add(i64::try_from(now.as_nanos() / 1_000).unwrap_or(i64::MAX));
     WallTime::from_micros(u64::try_from(micros).unwrap_or(0))
@@ -40,14 +40,14 @@ pub fn are_close(left: i64, right: i64) -> bool {
     left.abs_diff(right) <= TOLERANCE_MICROS
 }
 
-/// The base on which more than half of at least three clocks agree; the middle one of these.
+/// The median base of a majority of agreeing clocks. `None` without such a majority, or with fewer than three clocks.
 pub fn agreed(bases: &[i64]) -> Option<i64> {
     if bases.len() < 3 {
         return None;
     }
     let mut sorted = bases.to_vec();
     sorted.sort_unstable();
-    // If there is such a majority, the middle one of all is part of it.
+    // Any such majority includes the overall median.
     let middle = *sorted.get(sorted.len() / 2)?;
     let with_it: Vec<i64> = sorted.into_iter().filter(|base| agree(*base, middle)).collect();
     debug_assert!(with_it.contains(&middle), "a clock agrees with itself");

@@ -16,16 +16,16 @@ use crate::limits::{META_BYTES_MAX, PAYLOAD_BYTES_MAX};
 /// Messages up to this length are encoded on the stack, and allocated once: gets and puts with ordinary keys.
 const SHORT_BYTES: usize = 256;
 
-/// Why bytes are not the expected message.
+/// An error from encoding or decoding a message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
     /// The bytes do not decode.
     #[error("malformed message: {detail}")]
     Malformed {
-        /// What the codec says.
+        /// The codec's error message.
         detail: String,
     },
-    /// The message ended before the bytes did.
+    /// There are trailing bytes after the message.
     #[error("malformed message: {extra} bytes after its end")]
     Trailing {
         /// How many bytes are left over.
@@ -121,7 +121,7 @@ pub fn decode_payload<M: DeserializeOwned>(bytes: &[u8]) -> Result<M, CodecError
     }
 }
 
-/// Decodes one message at the beginning of `bytes`, and tells how many of them it takes.
+/// Decodes one message at the start of `bytes`, and returns it with the number of bytes consumed.
 ///
 /// # Errors
 /// [`CodecError`] if they do not begin with such a message.

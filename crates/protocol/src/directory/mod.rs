@@ -1,17 +1,17 @@
-//! Data directories: which one is a node's, and whether it has kept all that it once acknowledged.
+//! Verifies that a node's data directory still holds everything that the node has acknowledged.
 //!
-//! A node is known by its name, but what it promised lies in its data directory. That may be emptied, replaced by an older
-//! copy, or copied to a second machine. No directory can tell by itself, so the other nodes remember it:
+//! A node is identified by its name, but its data directory may be wiped, replaced by an older copy, or cloned to a second
+//! machine. A node cannot detect this alone, so its peers keep a record of the directory:
 //!
 //! 1. On every new connection a node presents its directory ([`Presented`]).
-//! 2. The other one compares that with what it remembers, durably, of the node's directory ([`Remembered::judge`]).
+//! 2. The peer compares it with its durable record of that node's directory ([`Remembered::judge`]).
 //! 3. A directory that another node finds [`Outdated`](Verdict::Outdated) answers no reads until it has caught up with the
 //!    other replicas ([`ServingState::Filling`]). Then it takes a greater *generation*, which overrules what was remembered.
-//! 4. Once another directory was let in, the one before it is outdated, too, should it come back.
+//! 4. Once a replacement has been admitted, the previous directory is also outdated if it returns.
 //!
 //! Invariants
-//! - Only a directory of a greater generation, or the one that is remembered with all that it had, is confirmed.
-//! - A node stores what follows from its verdict before the verdict leaves.
+//! - A directory is confirmed only if it has a higher generation, or is the recorded directory and has lost nothing.
+//! - A node persists its updated record before it sends the verdict.
 
 mod opening;
 mod serving;
@@ -36,22 +36,22 @@ pub type Standing = ServingState;
 pub struct Presented {
     /// Grows each time that a directory has caught up after it was found outdated.
     pub generation: u64,
-    /// The directory and how far it is.
+    /// The directory's identity and write position.
     pub progress: Progress,
     /// Whether its node answers reads.
     pub standing: ServingState,
-    /// Whether it has a past.
+    /// Whether the directory is new.
     pub origin: Origin,
 }
 
-/// How far a directory has come.
+/// The identity and write position of a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
     /// The directory.
     pub directory: DirectoryId,
     /// Times that a node was started on it, this one included.
     pub starts: u64,
-    /// Random number of the process.
+    /// A random id chosen at process start.
     pub boot: u64,
     /// Sequence number of the last durable write in its storage engine.
     pub sequence: u64,
@@ -62,39 +62,40 @@ pub struct Progress {
 pub enum ServingState {
     /// Not all other nodes have been asked yet.
     Undecided,
-    /// It does.
+    /// The node serves reads.
     Serving,
-    /// It catches up with other replicas first; it takes writes.
+    /// The node accepts writes, but serves no reads until it has caught up with other replicas.
     Filling,
-    /// Its directory is new, and no other node has said yet whether it had another one before: it takes writes, and answers no
-    /// reads. Nodes that do not know this are told [`Undecided`](Self::Undecided) instead ([`ServingState::told`]).
+    /// The directory is new, and no peer has yet confirmed that it does not replace an earlier one. The node accepts writes but
+    /// serves no reads. Peers may not know this variant, so it is sent as [`Undecided`](Self::Undecided)
+    /// ([`ServingState::told`]).
     Unconfirmed,
 }
 
-/// Where a directory comes from.
+/// Whether a directory is new or has been used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Origin {
-    /// It was made empty at this start, and some node has not accepted it yet.
+    /// It was created empty at this start, and not all peers have accepted it yet.
     Blank,
     /// It has been in use.
     Used,
 }
 
 impl ServingState {
-    /// As other nodes are told.
+    /// The state as reported to peers.
     pub fn told(self) -> Self {
         if self == Self::Unconfirmed { Self::Undecided } else { self }
     }
 }
 
-/// What another node makes of a directory.
+/// A peer's verdict on a node's data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Verdict {
-    /// It is the node's, and has all that it had.
+    /// It is the node's directory, and has lost no data.
     Confirmed,
     /// The other node remembers no directory of that node.
     Unknown,
-    /// It is another directory than the node's, or lacks what that one had.
+    /// It is not the recorded directory, or it has lost data.
     Outdated {
         /// It will be confirmed from this generation on, once it has caught up.
         generation: u64,
@@ -103,32 +104,32 @@ pub enum Verdict {
     Rival,
 }
 
-/// What a node remembers of another node's directory.
+/// A node's durable record of a peer's directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Remembered {
     /// The greatest generation that was confirmed.
     pub generation: u64,
-    /// How far the directory was; `None` once an outdated one was let in: from then on no directory of this generation is
-    /// complete.
+    /// The last known position. `None` once an outdated directory has been admitted: after that, no directory of this generation
+    /// is complete.
     pub progress: Option<Progress>,
 }
 
 /// Whether a node remembers the directory of every node that was ever part of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Memory {
-    /// Its directory was made by a version that remembers.
+    /// Its own directory was created by a release that records peers' directories.
     Complete,
-    /// It is older than that.
+    /// Its own directory predates these records.
     Partial,
 }
 
 impl Remembered {
-    /// What to make of a presented directory, and what is remembered from now on.
+    /// Returns the verdict on a presented directory, and the updated record.
     pub fn judge(before: Option<Self>, memory: Memory, presented: &Presented) -> (Verdict, Self) {
         let Presented { generation, progress, origin, .. } = *presented;
         let accepted = Self { generation, progress: Some(progress) };
         let Some(remembered) = before else {
-            // Where the memory does not go back far enough, an empty directory may be one that was emptied.
+            // With incomplete records, a new directory cannot be distinguished from a wiped one.
             let is_doubtful = origin == Origin::Blank && memory == Memory::Partial;
             return if is_doubtful {
                 let vacant = Self { generation, progress: None };
@@ -153,7 +154,7 @@ impl Remembered {
         self.generation == other.generation && process(self) == process(other)
     }
 
-    /// Notes that the process with this `boot` has made writes up to `sequence` durable; true if that is news.
+    /// Records that the process `boot` has made writes up to `sequence` durable. Returns whether the sequence advanced.
     pub fn note_sequence(&mut self, boot: u64, sequence: u64) -> bool {
         let Some(progress) = self.progress.as_mut().filter(|progress| progress.boot == boot) else {
             return false;
@@ -165,9 +166,9 @@ impl Remembered {
 }
 
 impl Progress {
-    /// Whether this is the same directory as `before`, with all that it had then.
+    /// Whether this is the same directory as `before`, and has lost no writes since.
     fn continues(&self, before: &Self) -> bool {
-        // Messages of one process may overtake each other. Two processes with one number of starts have two copies.
+        // Messages of one process may be reordered. Two processes with the same start count must be running on separate copies.
         let is_same_process = self.starts == before.starts && self.boot == before.boot;
         let is_later = self.starts > before.starts && self.sequence >= before.sequence;
         self.directory == before.directory && (is_same_process || is_later)

@@ -1,29 +1,29 @@
-//! What a data directory is when its node starts: from what lies in it.
+//! Classifies a data directory at startup, based on its contents.
 //!
-//! Metadata and store are written separately, and either can be lost or replaced without the other. The store therefore
-//! holds the id of the directory that it belongs to, and the metadata how far the store was.
+//! The metadata and the store are written separately, and either can be lost or replaced alone. To detect this, the store records
+//! its directory's id, and the metadata records the store's sequence number.
 
 use super::{Origin, ServingState};
 use crate::ids::DirectoryId;
 use crate::mutants::{Mutant, seeded_bug};
 
-/// Writes of a store that holds nothing but the id of its directory.
+/// The sequence number of a store that holds only its directory's id.
 const EMPTY_SEQUENCE_MAX: u64 = 1;
 
-/// What a node finds in its data directory.
+/// The state of a data directory at startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Found {
-    /// What the metadata says of the directory; `None` before the first start of a version that has ids.
+    /// The directory's entry in the metadata; `None` before the first start of a release with directory ids.
     pub noted: Option<Noted>,
     /// Whether the metadata has ever been used by a node.
     pub is_used: bool,
-    /// What the store says that it belongs to.
+    /// The directory id recorded in the store.
     pub bound_to: Option<DirectoryId>,
     /// Sequence number of the store's last write.
     pub sequence: u64,
 }
 
-/// What the metadata says of its directory.
+/// The directory state recorded in the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Noted {
     /// The directory.
@@ -34,25 +34,25 @@ pub struct Noted {
     pub standing: ServingState,
 }
 
-/// What a node goes on from.
+/// The classification of a data directory at startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Opening {
     /// Nothing was ever stored here.
     Blank,
-    /// It is whole, as far as it can tell by itself.
+    /// The directory is intact, as far as local checks can tell.
     Whole {
         /// Whether other replicas have to fill it before it answers reads.
         standing: ServingState,
     },
-    /// Its store, or its metadata, was lost or replaced: it is another directory from now on.
+    /// The store or the metadata was lost or replaced, so the directory gets a new identity.
     Torn {
-        /// What was lost, for people.
+        /// A human-readable description of the lost part.
         lost: &'static str,
     },
 }
 
 impl Found {
-    /// What to make of it.
+    /// Classifies the directory.
     pub fn judge(&self) -> Opening {
         let is_empty = self.sequence <= EMPTY_SEQUENCE_MAX;
         match self.noted {
@@ -74,7 +74,7 @@ impl Found {
 }
 
 impl Opening {
-    /// Where the directory comes from, as others are told.
+    /// The origin reported to peers.
     pub fn origin(self) -> Origin {
         match self {
             Self::Blank => Origin::Blank,
@@ -82,7 +82,7 @@ impl Opening {
         }
     }
 
-    /// How the node begins: a directory that was being filled goes on with that, one that lost something begins.
+    /// The initial serving state. An interrupted refill resumes, and a directory that lost data starts one.
     pub fn standing(self) -> ServingState {
         match self {
             Self::Whole { standing: ServingState::Filling } | Self::Torn { .. } => {
@@ -92,7 +92,7 @@ impl Opening {
         }
     }
 
-    /// What is stored until the others have spoken: a directory that begins may be one that was emptied.
+    /// The state to persist until the peers have given their verdicts: an apparently new directory may have been wiped.
     pub fn stored(self) -> ServingState {
         match self {
             Self::Blank | Self::Torn { .. } => ServingState::Unconfirmed,

@@ -1,31 +1,30 @@
-//! When a node answers reads: what the others said of its data directory, and with which of them it has caught up since.
+//! Decides when a node may serve reads, from its peers' verdicts on its data directory and from its repair progress.
 //!
-//! 1. A node that starts waits for an opinion about its directory from every other node that can be reached ([`standing`]). If there
-//!    is none, a directory that was in use serves; a new one waits for the first other node, since it may have been emptied.
-//! 2. If one of them finds it outdated, it catches up: for each partition with a majority of the other owners in its datacenter,
-//!    and with a majority of all others, of those that are complete themselves ([`CaughtUp::of`]). Any write that a quorum
-//!    has acknowledged is at one of these.
-//! 3. Where so many complete owners do not exist, all owners have to be asked; nothing more can be known then.
+//! 1. A starting node waits for a verdict from every reachable peer ([`standing`]). If no peer is reachable, a used directory
+//!    serves reads. A new one waits for the first peer, because it may have been wiped.
+//! 2. If any peer finds the directory outdated, the node repairs each partition from a majority of the other owners in its
+//!    datacenter, and from a majority of all other owners. Only owners with complete data count ([`CaughtUp::of`]). Every write
+//!    acknowledged by a quorum is on at least one of them.
+//! 3. If there are too few complete owners, the node repairs from all owners, which recovers everything that still exists.
 
 use super::{ServingState, Verdict};
 use crate::ids::DcIndex;
 use crate::mutants::{Mutant, seeded_bug};
 
-/// What is known of another node's opinion.
+/// The state of a peer's verdict on this node's directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Opinion {
-    /// It may still say something.
+    /// The verdict is still pending.
     Expected,
     /// It could not be reached.
     Unreachable,
-    /// It does not remember directories.
+    /// The peer does not track directories.
     None,
-    /// It said this.
+    /// The peer has given this verdict.
     Said(Verdict),
 }
 
-/// Whether a node answers reads, given what the others say of its directory. `now` is what it does so far, and `stored` what its
-/// data directory says.
+/// Computes the next serving state from the peers' verdicts. `now` is the current state, and `stored` the persisted one.
 pub fn standing(now: ServingState, stored: ServingState, opinions: &[Opinion]) -> ServingState {
     let is_outdated = |opinion: &Opinion| {
         matches!(opinion, Opinion::Said(Verdict::Outdated { .. } | Verdict::Rival))
@@ -46,7 +45,7 @@ pub fn standing(now: ServingState, stored: ServingState, opinions: &[Opinion]) -
     ServingState::Serving
 }
 
-/// Another owner of a partition, to a node that catches up.
+/// Another owner of a partition, from which a node can catch up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Source {
     /// Its datacenter.
@@ -60,16 +59,16 @@ pub struct Source {
 /// How far a node has caught up in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CaughtUp {
-    /// It has not.
+    /// More repair is needed.
     No,
-    /// With all others, but too few of them are complete: what only lost directories held is gone.
+    /// Repaired from all other owners, but too few of them are complete. Writes held only by lost directories are gone.
     AsFarAsPossible,
     /// It holds every write that a quorum has acknowledged.
     Fully,
 }
 
 impl CaughtUp {
-    /// How far a node in datacenter `own` has come with the other owners of a partition.
+    /// The progress of a node in datacenter `own`, given the partition's other owners.
     pub fn of(own: DcIndex, others: &[Source]) -> Self {
         let majority = |count: usize| count / 2 + 1;
         let is_enough = |of: &dyn Fn(&Source) -> bool| {
@@ -91,7 +90,7 @@ impl CaughtUp {
 }
 
 impl Source {
-    /// An owner in `dc` that is gone for good. It is not waited for, but what it has acknowledged must come from others.
+    /// A permanently lost owner in `dc`. It is not waited for, but the writes that it acknowledged must come from other owners.
     pub fn lost(dc: DcIndex) -> Self {
         Self { dc, standing: ServingState::Filling, is_repaired: true }
     }
@@ -111,7 +110,7 @@ mod tests {
         let outdated = Opinion::Said(Verdict::Outdated { generation: 1 });
         let (fine, new) = (Opinion::Said(Verdict::Confirmed), Opinion::Said(Verdict::Unknown));
         let away = Opinion::Unreachable;
-        // What is done so far, what is stored, what the others say, and what is done from now on.
+        // Columns: current state, stored state, peers' verdicts, expected state.
         for (now, stored, opinions, wanted) in [
             (Undecided, Unconfirmed, &[][..], Serving),
             (Undecided, Unconfirmed, &[Opinion::Expected, away], Undecided),
@@ -145,8 +144,8 @@ mod tests {
         Source { dc: DcIndex(dc), standing: ServingState::Serving, is_repaired: false }
     }
 
-    /// Each row: other owners as `+` caught up with and complete, `~` caught up with but being filled itself, `-` neither; those of the
-    /// own datacenter first.
+    /// Each row lists the local and the remote owners: `+` repaired from and complete, `~` repaired from but still filling, `-`
+    /// not repaired from.
     #[test]
     fn a_majority_of_the_others_must_be_complete_or_all_must_be_asked() {
         use CaughtUp::{AsFarAsPossible, Fully, No};
@@ -179,7 +178,7 @@ mod tests {
         }
     }
 
-    /// Whatever quorum acknowledged a write, without the lost directory: one of the sources has it.
+    /// The repair sources intersect every write quorum, even without the lost directory.
     #[test]
     fn sources_meet_every_quorum() {
         for factor in 2_usize..=7 {

@@ -42,14 +42,14 @@ fn what_lacks_something_is_outdated_until_its_generation_grows() {
     ] {
         let (verdict, after) = judge(before, &presented(0, now));
         assert_eq!(verdict, Verdict::Outdated { generation: 1 }, "{what}");
-        // As often as it asks.
+        // Presenting the directory again gives the same verdict.
         assert_eq!(judge(after, &presented(0, now)), (verdict, after), "{what}");
         let (verdict, after) = judge(after, &presented(1, now));
         assert_eq!((verdict, after), (Verdict::Confirmed, remembered(1, now)), "{what}");
     }
 }
 
-/// It lacks what was acknowledged while the other one stood for the node.
+/// A directory that returns lacks the writes that its replacement acknowledged.
 #[test]
 fn who_was_replaced_is_outdated_too() {
     let original = progress(1, 5, 50, 100);

@@ -25,8 +25,8 @@ pub use routing::{Condition, Nodes, Preference, Reach};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Access {
-    /// It can.
+    /// Safe to repeat.
     Read,
-    /// It cannot.
+    /// Not safe to repeat.
     Write,
 }

@@ -1,4 +1,4 @@
-//! What a client has learned about the node at the other end of a connection.
+//! A client's view of the health of a connected node.
 
 use std::time::Duration;
 
@@ -47,7 +47,7 @@ impl NodeHealth {
         self.avoidance.on_impaired(self.heard);
     }
 
-    /// The last reply does not, and has ended a request with `failure` or successfully.
+    /// Records a reply that does not report an impairment. `failure` is the request's error, if any.
     pub fn on_result(&mut self, failure: Option<&Failure>) {
         match failure {
             None => self.avoidance.on_success(),

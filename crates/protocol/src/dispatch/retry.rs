@@ -49,11 +49,11 @@ pub enum AttemptError<'a> {
     TimedOut(Silence),
     /// The node answered that it failed.
     Failed(&'a Failure),
-    /// The same, from a node that reports itself as impaired.
+    /// A failure reply from a node that reports itself as impaired.
     Impaired(&'a Failure),
 }
 
-/// What a timeout says of its node.
+/// Whether a timeout is a node's first, or one of a series.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Silence {
@@ -81,7 +81,7 @@ pub(super) enum Verdict {
     OtherDc,
 }
 
-/// Decides what follows `trouble`.
+/// Decides whether and where to retry a failed attempt.
 pub(super) fn decide(
     trouble: AttemptError<'_>,
     operation: Access,
@@ -105,7 +105,7 @@ pub(super) fn decide(
             Verdict::OtherNode
         }
         Failure::Unavailable { .. } => Verdict::OtherDc,
-        // It has asked its neighbours already.
+        // The coordinator has already tried the other replicas in its datacenter.
         Failure::SessionBehind { .. } => Verdict::OtherDc,
         Failure::Overloaded { .. } | Failure::NotServing { .. } | Failure::Storage { .. } => {
             Verdict::OtherNode
@@ -126,9 +126,9 @@ pub fn shows_old_view(failure: &Failure) -> bool {
 /// Retries that may still be made, shared by all requests of a client.
 #[derive(Debug)]
 pub struct RetryBudget {
-    /// What one request earns, in thousandths of a retry.
+    /// The credit per request, in thousandths of a retry.
     earned: u64,
-    /// What can be saved up, in thousandths of a retry.
+    /// The maximum balance, in thousandths of a retry.
     cap: u64,
     saved: AtomicU64,
 }
@@ -162,7 +162,7 @@ impl RetryBudget {
         self.saved.load(Ordering::Relaxed) >= RETRY_COST
     }
 
-    /// Allows a retry, or not.
+    /// Whether the budget allows a retry. Charges for it if the previous node is alive.
     pub(super) fn allows(&self, asked: Asked) -> bool {
         match asked {
             Asked::Alive => self.spend(),

@@ -42,7 +42,7 @@ pub enum Reach {
     AllDcs,
 }
 
-/// What routing needs to know of a node.
+/// A node's connection state, as used for routing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Condition {
@@ -52,7 +52,7 @@ pub enum Condition {
         rtt: Duration,
         /// Requests that wait for their replies.
         inflight: usize,
-        /// Requests of the burst that another one would join; 0 if none is open.
+        /// The size of the open burst; 0 if there is none.
         burst: usize,
     },
     /// Connected, but impaired or failing.
@@ -186,7 +186,7 @@ pub(super) fn choose(candidates: &[Candidate], random: u64) -> Option<NodeIndex>
     let first_at = draw(random, count)?;
     let first = class_members.get(first_at)?;
     let Some(step) = draw(random >> 32, count - 1) else { return Some(first.node) };
-    // A step of 1..count from the first is always another one.
+    // An offset in 1..count guarantees a different candidate.
     let second = class_members.get((first_at + 1 + step) % class_members.len())?;
     debug_assert_ne!(first.node, second.node, "the two choices differ");
     Some(if score(second) < score(first) { second.node } else { first.node })

@@ -36,7 +36,7 @@ pub const FRAME_VERSION: u8 = 1;
 /// Length of the fixed header, in bytes.
 pub const HEADER_BYTES: usize = 32;
 
-// One copy of the layout above; lengths fit their fields.
+// The header size matches the layout above, and the maximum lengths fit their fields.
 const _: () = assert!(HEADER_BYTES == 1 + 1 + 2 + 4 + 4 + 4 + 8 + 8);
 const _: () = assert!(META_BYTES_MAX <= u32::MAX as usize);
 const _: () = assert!(PAYLOAD_BYTES_MAX <= u32::MAX as usize);
@@ -75,7 +75,7 @@ pub struct Frame {
     pub payload: Bytes,
 }
 
-/// Why bytes are not a frame. The connection that sent them is closed with this text as the reason.
+/// An error from decoding a frame. The connection is closed with this message as the reason.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// Another version of the layout.
@@ -142,10 +142,10 @@ fn checked_length(part: &'static str, got: u32, limit: usize) -> Result<u32, Fra
 }
 
 impl Frame {
-    /// Puts the parts that followed `header` together.
+    /// Builds a frame from its header and body.
     ///
     /// # Panics
-    /// If `body` is not exactly [`FrameHeader::body_length`] bytes long: the reader's mistake.
+    /// If `body` is not exactly [`FrameHeader::body_length`] bytes long.
     pub fn from_parts(header: FrameHeader, mut body: Bytes) -> Self {
         assert_eq!(body.len(), header.body_length(), "the reader cuts bodies by the header");
         let meta = body.split_to(header.meta_length as usize);

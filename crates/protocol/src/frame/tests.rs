@@ -1,4 +1,4 @@
-//! Frame headers: golden bytes, limits, budgets, and every small damage.
+//! Frame headers: golden bytes, limits, budgets and corruption.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ fn encoded(frame: &Frame) -> Vec<u8> {
     out.to_vec()
 }
 
-/// What a reader of a stream does.
+/// Decodes one frame as a stream reader would.
 fn decode(bytes: &[u8]) -> Result<Option<(Frame, usize)>, FrameError> {
     let Some((head, body)) = bytes.split_first_chunk::<HEADER_BYTES>() else {
         return Ok(None);

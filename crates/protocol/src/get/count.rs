@@ -6,7 +6,7 @@ use crate::put::Replica;
 use crate::quorum::Tally;
 
 impl GetMachine {
-    /// The replicas on which an answer given now would stand.
+    /// Tallies the replicas that count toward the consistency level for the current result.
     pub(super) fn counted_replicas(&self) -> Tally {
         let digest = self.digest;
         if self.plan.spec.demands_write_back() || self.extended_before.is_some() {
@@ -33,7 +33,8 @@ impl GetMachine {
         tally
     }
 
-    /// Whether `replica` counts besides those before it: of two partners the greater one does, if both are as asked.
+    /// Whether `replica` adds to the tally. A pair of partners counts once, under the higher node index, and only if both satisfy
+    /// `counts`.
     pub(super) fn completes_pair(
         &self,
         replica: &Replica,

@@ -1,7 +1,7 @@
 //! A touch: a get that gives the values it finds a later expiry.
 //!
 //! 1. Once the replicas of the level have answered, the joined record gets the later expiry. That makes all of them stale.
-//! 2. The get answers when the level holds that record, at ONE too.
+//! 2. The get replies once enough replicas for its level have stored that record, even at ONE.
 //! 3. Then all other replicas are sent it, in every datacenter. Those that miss it get a hint.
 
 use super::{Extension, GetEffect, GetMachine, ReplicaState, Stage};
@@ -11,8 +11,8 @@ use crate::record::Record;
 use crate::time::WallTime;
 
 impl GetMachine {
-    /// When the first value would have expired whose life was extended, if any was. A replica whose clock is past that must refuse
-    /// [`joined`](Self::joined): it may have agreed with others that the value is dead.
+    /// The earliest original expiry of the extended values, if any. A replica whose clock is past it must reject
+    /// [`joined`](Self::joined), because it may already have agreed to purge the value.
     pub fn extended_before(&self) -> Option<WallTime> {
         self.extended_before
     }
@@ -23,7 +23,7 @@ impl GetMachine {
         self.unextended.as_deref()
     }
 
-    /// The time by which a touch tells the values that live from those that have expired; `None` for a get.
+    /// The time at which a touch evaluates expiry; `None` for a plain get.
     pub fn touched_at(&self) -> Option<WallTime> {
         self.plan.extension.map(|extension| extension.now)
     }
@@ -38,7 +38,7 @@ impl GetMachine {
         all.filter(|(_, state)| **state != holds).map(|(replica, _)| replica.node).collect()
     }
 
-    /// Extends what was read so far. A replica that answers later may bring another value.
+    /// Extends the TTLs of the values read so far. Runs repeatedly, because a later reply may add a value.
     pub(super) fn extend(&mut self) {
         let Some(Extension { now, until }) = self.plan.extension else { return };
         let before = self.joined.clone();

@@ -1,7 +1,7 @@
-//! Replicas that were not asked because the queue to them is full: asked too much is not dead.
+//! Handles replicas that were skipped because their send queue is full.
 //!
-//! A get that cannot do without them fails as `Full`: the client hears that there is too much to do, and when to come back.
-//! It never hears that a replica is not alive because of it.
+//! A get that needs them fails with `Full`, so the client receives an overload error with a retry delay. A full queue is never
+//! reported as a dead replica.
 
 use super::{GetError, GetMachine, ReplicaState};
 use crate::ids::NodeIndex;
@@ -14,13 +14,13 @@ impl GetMachine {
             return self.on_failed(from);
         }
         let state = self.position(from).and_then(|index| self.states.get_mut(index));
-        // Who has answered has answered.
+        // A reply that was already received still counts.
         if let Some(state) = state.filter(|state| state.is_under_way()) {
             *state = ReplicaState::Full;
         }
     }
 
-    /// Why the level cannot be met, when no replica is left to ask and `short` is missing.
+    /// Chooses the error for the shortfall `short` when no replica is left to query.
     pub(super) fn why_none_is_left(&self, short: Shortfall) -> GetError {
         let reachable =
             self.tally(|state| !matches!(state, ReplicaState::Idle | ReplicaState::Failed));
@@ -34,7 +34,7 @@ impl GetMachine {
         }
     }
 
-    /// Why what the session saw was not found: those who have it may be those who could not be asked.
+    /// Chooses the error when the session's version was not found. A skipped replica may have it, so overload takes precedence.
     pub(super) fn why_behind(&self, answered: u16) -> GetError {
         match self.states.contains(&ReplicaState::Full) {
             true => GetError::Full,

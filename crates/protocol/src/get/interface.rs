@@ -1,4 +1,4 @@
-//! What goes into a get's machine and what comes out of it.
+//! The inputs and outputs of the get state machine.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::version::Context;
 /// Everything that a get needs to know at its start.
 #[derive(Clone, Debug)]
 pub struct GetPlan {
-    /// What the level demands.
+    /// The requirements of the consistency level.
     pub spec: QuorumSpec,
     /// The node that runs this machine.
     pub coordinator: NodeIndex,
@@ -21,28 +21,28 @@ pub struct GetPlan {
     pub replicas: Vec<Replica>,
     /// The record of a key that was never written, in this keyspace's conflict mode.
     pub empty: Record,
-    /// What the answer must have seen at least: what the client's session saw.
+    /// The session's context, which the result must cover.
     pub at_least: Option<Context>,
-    /// When the client's patience ends.
+    /// The request's deadline.
     pub deadline: MonoTime,
-    /// How long to wait before speculative reads are asked for beside the replicas that have not answered.
+    /// How long to wait for the first replicas before requesting speculative reads.
     pub hedge_after: Duration,
-    /// How long to wait for speculative reads before they are backed up in turn: the time in which the farthest replica answers.
+    /// How long to wait between rounds of speculative reads: the response time of the farthest replica.
     pub patience: Duration,
-    /// Longer lives for the values that are found, if that is what the get is for.
+    /// The TTL extension, if this get is a touch.
     pub extension: Option<Extension>,
 }
 
-/// Longer lives for the values of a key.
+/// A TTL extension for the values of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Extension {
-    /// What has expired by then is dead.
+    /// Values that have expired by this time are not extended.
     pub now: WallTime,
-    /// How long the others live at least.
+    /// The new minimum expiry time.
     pub until: WallTime,
 }
 
-/// The replicas that a get asks before anything goes wrong, of `replicas` in this order.
+/// The replicas that a get queries initially. `replicas` is in preference order.
 pub fn first_asked(spec: &QuorumSpec, replicas: &[Replica]) -> impl Iterator<Item = NodeIndex> {
     let mut asked = Tally::new(spec);
     let alone = replicas.iter().filter(|of| of.liveness == Liveness::Alive && of.partner.is_none());
@@ -55,10 +55,10 @@ pub fn first_asked(spec: &QuorumSpec, replicas: &[Replica]) -> impl Iterator<Ite
     })
 }
 
-/// The replicas that a scan asks, of `replicas` in this order: enough for the level, and of two partners both or none.
+/// Selects enough replicas for a scan's consistency level, in the order given. Partners are selected together or not at all.
 ///
 /// # Errors
-/// What the live ones lack.
+/// Returns the shortfall if too few replicas are alive.
 pub fn enough(spec: &QuorumSpec, replicas: &[Replica]) -> Result<Vec<NodeIndex>, Shortfall> {
     let is_alive = |node| {
         replicas.iter().any(|replica| replica.node == node && replica.liveness == Liveness::Alive)
@@ -83,7 +83,7 @@ impl GetPlan {
         began.after(self.hedge_after.min(self.deadline.since(began) / 3))
     }
 
-    /// True if every replica stands once and no datacenter has more than the spec counts.
+    /// True if the replicas are distinct and no datacenter has more than the spec counts.
     pub(super) fn is_consistent(&self) -> bool {
         let nodes: BTreeSet<NodeIndex> = self.replicas.iter().map(|replica| replica.node).collect();
         let is_counted = |replica: &Replica| {
@@ -94,7 +94,7 @@ impl GetPlan {
     }
 }
 
-/// A fact for the machine.
+/// An input to the state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GetInput {
     /// Begin.
@@ -103,19 +103,19 @@ pub enum GetInput {
     Record {
         /// The replica.
         from: NodeIndex,
-        /// What it holds.
+        /// Its record.
         record: Record,
     },
-    /// `from` holds exactly the record that it was told is known.
+    /// `from` has exactly the version that was sent with the read.
     Same {
         /// The replica.
         from: NodeIndex,
     },
-    /// `from` holds an older record than the one that it was told is known: it adds nothing.
+    /// `from` has an older version than the one sent with the read, so it adds nothing.
     Older {
         /// The replica.
         from: NodeIndex,
-        /// Digest of what it holds.
+        /// The digest of its record.
         digest: u128,
     },
     /// `from` holds the repaired record durably.
@@ -140,28 +140,27 @@ pub enum GetInput {
     },
     /// The speculative reads that were asked for may go out.
     Granted,
-    /// Time passed; the driver was woken as it was told to.
+    /// A timer requested with `WakeAt` has fired.
     Tick,
 }
 
-/// A deed for the driver.
+/// An action for the driver to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GetEffect {
     /// Ask `to` for its record, or for `Same` or `Older` if [`joined`](super::GetMachine::joined) as it is now covers it.
     Read {
         /// The replica; may be the coordinator itself.
         to: NodeIndex,
-        /// Digest of what is known; `None` if nothing is.
+        /// The digest of the result so far, if there is one.
         known: Option<u128>,
-        /// Why it is asked.
+        /// The reason for the read.
         reason: ReadReason,
     },
-    /// Report `Granted` if so many speculative reads may go out beside the replicas that are overdue. If they may not,
-    /// this is asked again later.
+    /// Request budget for speculative reads, and report `Granted` if it is available. Otherwise the request is repeated later.
     Speculate {
         /// Replicas whose answers are late.
         overdue: Vec<NodeIndex>,
-        /// Further replicas that would be read.
+        /// The number of additional reads.
         reads: u16,
     },
     /// The answer of `to` is not needed any more.
@@ -169,15 +168,15 @@ pub enum GetEffect {
         /// The replica.
         to: NodeIndex,
     },
-    /// Send [`joined`](super::GetMachine::joined), as it is when this effect is handed out, to `to` and report `Repaired` or `Failed`. A
-    /// replica takes longer lives only [before](super::GetMachine::extended_before) the values would have expired.
+    /// Send the current [`joined`](super::GetMachine::joined) record to `to`, and report `Repaired` or `Failed`. A replica
+    /// accepts a TTL extension only [before](super::GetMachine::extended_before) the original expiry.
     Repair {
         /// The stale replica; may be the coordinator itself.
         to: NodeIndex,
     },
     /// Call back with `Tick` at this instant.
     WakeAt(MonoTime),
-    /// Answer the client with [`joined`](super::GetMachine::joined) as it is when this effect is handed out, or with the error.
+    /// Reply to the client with the current [`joined`](super::GetMachine::joined) record, or with the error.
     Finish(Result<GetOutcome, GetError>),
 }
 
@@ -190,11 +189,11 @@ pub enum ReadReason {
     Speculative,
     /// The get is late, and reads every replica that helps, whatever the budget of speculative reads.
     Late,
-    /// The session has seen more than those that the level needs.
+    /// The replicas read for the consistency level are behind the session.
     Session,
 }
 
-/// A satisfied get.
+/// The statistics of a successful get.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GetOutcome {
     /// Replicas that answered.
@@ -205,7 +204,7 @@ pub struct GetOutcome {
     pub won: u16,
 }
 
-/// An unsatisfied get.
+/// The reason why a get failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GetError {
     /// Too few replicas are alive or readable.
@@ -214,7 +213,7 @@ pub enum GetError {
     /// Enough replicas are alive, and the queues to some that are needed are full.
     #[error("the queues to the replicas are full")]
     Full,
-    /// Enough replicas answered, and all together hold less than the session has seen.
+    /// Enough replicas answered, but their joined result is behind the session.
     #[error("the session has seen more than the {answered} replicas that answered")]
     Behind {
         /// Replicas that answered.

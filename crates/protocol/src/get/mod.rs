@@ -2,29 +2,26 @@
 //!
 //! Driven by `crates/node/src/request/coordinator`, in the node and in the simulator alike; performs no I/O.
 //!
-//! 1. Ask the nearest replicas that satisfy the level. If the coordinator is one of them it is read first, so that the
-//!    others can be asked "your record, unless what I know covers it": equal and older replicas answer with no value.
+//! 1. Query the nearest replicas that satisfy the level. If the coordinator is one of them, it reads locally first and sends its
+//!    version with the other reads. Replicas with an equal or older version reply without a value.
 //! 2. Join every reply. If a replica fails, or the queue to it is full, read the next nearest one that helps the level; if
 //!    there is none, `full.rs` chooses the error. Replicas that are overdue are backed up by further reads, again and again, until
 //!    the level is met or the deadline passes (`speculate.rs`).
-//! 3. When enough replicas answered: at ONE and LOCAL_ONE answer at once and repair stale ones behind the answer; at
-//!    every other level first write the joined record back to the stale ones among them, until a quorum holds it.
-//!    A later quorum get then never returns less (promise P3). A local level never asks or repairs another datacenter,
-//!    but for 4.
-//! 4. With a session, the answer must have seen what the session saw (promise P4), at ONE too. If the replicas of the level
-//!    have not, read the others of the own datacenter, and then all others, at any level. If that does not help, the get
-//!    fails as `Behind` and returns nothing older.
+//! 3. Once enough replicas have answered, reply. At ONE and LOCAL_ONE, read repair follows the reply. At every other level, first
+//!    write the joined record back to the stale replicas until a quorum holds it, so that a later quorum get never returns older
+//!    data (promise P3). A local level never reads or repairs another datacenter, except for the reads of step 4.
+//! 4. With a session, the result must cover the session's context (promise P4), even at ONE. If it does not, read the remaining
+//!    local replicas, and then all others, at any level. If it still does not, fail with `Behind` rather than return stale data.
 //! 5. A touch is a get that gives the values a later expiry before it answers (`extend.rs`).
-//! 6. With the answer, cancel the reads that are still under way. After a successful answer, go on repairing stale replicas
-//!    until the deadline.
+//! 6. On replying, cancel the reads in flight. After a success, continue read repair until the deadline.
 //!
 //! Invariants
 //! - `Finish` is emitted exactly once.
-//! - At a level that demands write-back the answer stands on replicas that satisfy the level.
+//! - At a level that requires write-back, enough replicas to satisfy the level hold the result.
 //! - In the first third of its time, no more reads go out than the level needs, plus one for each failure, one for each replica that
 //!   was overdue when speculation was granted, and those for a session. No replica is read after the answer.
 //! - A get does not reach its deadline while a replica that would help its level has not been asked.
-//! - The answer of a get with a session has seen what the session saw.
+//! - The result of a get with a session covers the session's context.
 //! - A finished machine is closed at its deadline at the latest.
 //!
 //! Units: instants are [`MonoTime`].
@@ -63,7 +60,7 @@ pub use interface::{
 enum ReplicaState {
     /// Not asked.
     Idle,
-    /// Asked for its record; `known` is the digest of what it was told is known.
+    /// A read is in flight. `known` is the digest of the version sent with it.
     Reading { known: Option<u128> },
     /// Holds the record with this digest.
     Holds { digest: u128 },
@@ -109,11 +106,11 @@ pub struct GetMachine {
     stale: BTreeSet<NodeIndex>,
     /// Replicas that are read because others are overdue.
     speculative: BTreeSet<NodeIndex>,
-    /// When a session that is behind is told so.
+    /// When to stop searching for the session's version and fail with `Behind`.
     seek_until: MonoTime,
-    /// When the first value would have expired whose life was extended.
+    /// The earliest original expiry of the extended values.
     extended_before: Option<WallTime>,
-    /// The joined record before that.
+    /// The joined record before the TTL extension.
     unextended: Option<Box<Record>>,
     stage: Stage,
 }
@@ -153,7 +150,7 @@ impl GetMachine {
         })
     }
 
-    /// Takes one fact and appends what is to be done.
+    /// Handles one input, and appends the resulting effects to `out`.
     pub fn handle(&mut self, now: MonoTime, input: GetInput, out: &mut Vec<GetEffect>) {
         match input {
             GetInput::Start => self.on_start(now, out),
@@ -178,12 +175,12 @@ impl GetMachine {
         debug_assert_eq!(self.digest, self.joined.digest());
     }
 
-    /// The join of everything that was read so far: the answer once `Finish` is out.
+    /// The join of all replies so far. It is the result once `Finish` is emitted.
     pub fn joined(&self) -> &Record {
         &self.joined
     }
 
-    /// True once nothing more will happen: the answer was given, and no read or repair is under way.
+    /// True once the client has its reply and no read or repair is pending.
     pub fn is_closed(&self) -> bool {
         match self.stage {
             Stage::Pending => false,
@@ -221,7 +218,7 @@ impl GetMachine {
         debug_assert!(self.has_answer(), "a record is an answer");
     }
 
-    /// `from` adds nothing to what it was told is known; it holds just that, or something older with this digest.
+    /// Handles a reply without a value: `from` has the version sent with the read, or an older one with the digest `older`.
     fn on_covered(&mut self, from: NodeIndex, older: Option<u128>) {
         let Some(index) = self.position(from) else {
             return;
@@ -250,13 +247,13 @@ impl GetMachine {
         if reads && seeded_bug(Mutant::ReadFailureIsNotFound) {
             return self.on_record(from, &self.plan.empty.clone());
         }
-        // Who answered has answered: losing it afterwards takes nothing back.
+        // A reply still counts if the replica fails afterwards.
         if !matches!(self.states.get(index), Some(ReplicaState::Holds { .. })) {
             self.set_state(from, ReplicaState::Failed);
         }
     }
 
-    /// What `from` has said was said by a data directory that is gone. The joined record keeps it, but it does not count.
+    /// The data directory of `from` was replaced. Its reply stays in the joined record, but no longer counts toward the level.
     fn on_replaced(&mut self, from: NodeIndex) {
         let state = self.position(from).and_then(|index| self.states.get(index));
         if state.is_some_and(ReplicaState::has_answered)
@@ -266,7 +263,7 @@ impl GetMachine {
         }
     }
 
-    /// Moves towards the answer: answers if it stands, otherwise repairs and asks until it can.
+    /// Finishes the get if the level is met, and otherwise issues the repairs and reads that it needs.
     fn advance(&mut self, now: MonoTime, out: &mut Vec<GetEffect>) {
         let answered = self.tally(ReplicaState::has_answered);
         let has_answers = self.plan.spec.shortfall(&answered).is_none();
@@ -294,7 +291,7 @@ impl GetMachine {
         let target = self.digest;
         let spec = &self.plan.spec;
         for (replica, state) in self.plan.replicas.iter().zip(&mut self.states) {
-            // A local level may have read others for a session; it leaves them to anti-entropy.
+            // A local level may have read remote replicas for a session. Leave their repair to anti-entropy.
             let is_near = !spec.level().is_local() || replica.dc == spec.local();
             let is_stale = matches!(state, ReplicaState::Holds { digest } if *digest != target);
             if is_near && is_stale {
@@ -305,14 +302,14 @@ impl GetMachine {
         }
     }
 
-    /// Asks further replicas until everyone asked together could satisfy the level.
+    /// Queries more replicas until the received and pending replies could satisfy the level.
     fn ask_more(&mut self, out: &mut Vec<GetEffect>) {
         loop {
             let hopeful = self.tally(|state| state.has_answered() || state.is_under_way());
             let Some(short) = self.plan.spec.shortfall(&hopeful) else {
                 return;
             };
-            // The coordinator's own record comes first, while it is prompt: its digest spares the others their values.
+            // Wait for the local read unless it is overdue: its digest lets the other replicas omit their values.
             let coordinator_reads = self.position(self.plan.coordinator).is_some_and(|index| {
                 matches!(self.states.get(index), Some(ReplicaState::Reading { .. }))
             });
@@ -326,8 +323,8 @@ impl GetMachine {
         }
     }
 
-    /// The place of the nearest idle replica that helps the level. The partner of one that was asked comes first: half a pair counts
-    /// for nothing.
+    /// The index of the nearest idle replica that helps meet the level. The partner of a queried replica is preferred, because
+    /// only a complete pair counts.
     fn next_to_ask(&self, hopeful: &Tally) -> Option<usize> {
         let is_asked = |node| {
             let state = self.position(node).and_then(|index| self.states.get(index));

@@ -1,10 +1,10 @@
-//! A get with a session: it must have seen what the session saw, wherever that is.
+//! Session guarantees for gets: finds a version at least as new as the session's, on any replica.
 //!
-//! 1. While those that the level needs are read, nothing is special.
-//! 2. If what they hold together is not enough, all others alive in the coordinator's datacenter are read; and once
-//!    they have answered, or are overdue, all others alive.
-//! 3. When no replica is left, the get fails as `Behind`. So it does after three quarters of its time: a client that hears of it
-//!    knows more than one whose patience has ended, and can ask elsewhere.
+//! 1. The replicas that the level needs are read as usual.
+//! 2. If their joined result is behind the session, the other live local replicas are read. Once those have answered or are
+//!    overdue, all remaining live replicas are read.
+//! 3. The get fails with `Behind` when no replica is left, or after three quarters of its time budget. That error is more
+//!    informative than a timeout, and leaves the client time to try elsewhere.
 
 use super::{GetEffect, GetMachine, ReadReason, ReplicaState};
 use crate::ids::DcIndex;
@@ -19,7 +19,7 @@ impl GetMachine {
         is_behind && !seeded_bug(Mutant::SessionGetForgotten)
     }
 
-    /// Reads further replicas until the session's past turns up, or gives up.
+    /// Reads more replicas until the result covers the session's context, or fails the get.
     pub(super) fn seek(&mut self, now: MonoTime, answered: u16, out: &mut Vec<GetEffect>) {
         debug_assert!(self.is_behind());
         if now >= self.seek_until {

@@ -1,4 +1,4 @@
-//! When a get reads more replicas than its level needs, because others are overdue.
+//! Speculative reads: a get queries extra replicas when others are overdue.
 //!
 //! 1. At `hedge_after`, choose the replicas that would satisfy the level if no overdue one ever answered, and ask the driver, whose
 //!    budget may refuse. Replicas in other racks and datacenters than the overdue ones come first: those fail together.
@@ -15,7 +15,7 @@ use crate::put::Replica;
 use crate::quorum::Tally;
 use crate::time::MonoTime;
 
-/// How far a get is with its speculative reads.
+/// The speculation state of a get.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Hedge {
     /// When to ask for speculative reads next, and how long to wait if they are refused then.
@@ -115,8 +115,8 @@ impl GetMachine {
         slots.filter(|(_, state)| state.is_under_way()).map(|(replica, _)| *replica).collect()
     }
 
-    /// Places of the idle replicas that would satisfy the level if no overdue one ever answered. Two partners count as one replica,
-    /// and may take two reads: they come last.
+    /// The indices of idle replicas that would satisfy the level if no overdue one ever answered. Partners come last, because a
+    /// pair counts as one replica but may need two reads.
     fn backups(&self) -> Vec<usize> {
         let mut without_overdue = self.tally(|s| matches!(s, ReplicaState::Holds { .. }));
         let overdue = self.overdue();
@@ -149,7 +149,7 @@ impl GetMachine {
         backups
     }
 
-    /// The places to read so that `replica`, which is at `index`, counts. None if it or its partner is overdue or has failed.
+    /// The indices to read so that `replica`, which is at `index`, counts. Empty if it or its partner is overdue or has failed.
     fn unread(&self, index: usize, replica: &Replica) -> Vec<usize> {
         let partner = replica.partner.map(|node| self.position(node));
         let mut unread = Vec::new();

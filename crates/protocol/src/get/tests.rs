@@ -180,7 +180,7 @@ struct World {
     local: usize,
     machine: GetMachine,
     held: Vec<Record>,
-    /// Requests under way, with the record of a repair.
+    /// Requests in flight, each with its record if it is a repair.
     pending: Vec<(GetEffect, Record)>,
     read: BTreeSet<NodeIndex>,
     /// Join of every record that a reply brought or confirmed before the answer.
@@ -335,7 +335,7 @@ impl World {
         self.feed(input);
     }
 
-    /// What `to` answers to who knows `known`, as `service` answers it.
+    /// The reply of `to` to a read that carries the version `known`, as `service` would send it.
     fn reply(&self, to: NodeIndex, known: Option<&Record>) -> GetInput {
         let held = &self.held[usize::from(to.0)];
         match known {
@@ -483,7 +483,7 @@ fn a_quorum_get_sees_every_quorum_put() {
     }
 }
 
-/// At ONE, too, a longer life counts only once a replica holds it.
+/// Even at ONE, a touch succeeds only after a replica has stored the extended TTL.
 #[test]
 fn a_longer_life_is_written_back_before_the_answer() {
     let at = WallTime::from_micros;

@@ -10,7 +10,7 @@ pub const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 /// Samples without a completed operation that start a stall: one default request deadline.
 const STALL_SAMPLES: u32 = 10;
 
-/// The same that prolong a stall, so that a very slow disk does not flap.
+/// Samples without a completed operation that prolong a stall, so that a very slow disk does not flap.
 const SLOW_SAMPLES: u32 = 3;
 
 /// Samples without a slow operation that end a stall.

@@ -1,7 +1,7 @@
-//! Names and numbers that identify things, each its own type.
+//! Identifier types.
 //!
-//! Names come from people (topology files, certificates); indices are positions in one topology and travel on the
-//! wire only beside its epoch. Incarnations are minted by chance and never reused.
+//! Names are chosen by operators, in topology files and certificates. Indices are positions in a topology, and are sent only
+//! together with its epoch. Incarnations are random and never reused.
 //!
 //! Invariants
 //! - A `Name` is 1..=[`NAME_BYTES_MAX`] bytes of `[A-Za-z0-9._-]` and starts with a letter or digit, so that it can
@@ -142,7 +142,7 @@ impl fmt::Debug for Incarnation {
     }
 }
 
-/// Random id of a data directory, drawn when it is made. A copy has the same one.
+/// The random id that a data directory gets on creation. A copy of the directory has the same id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct DirectoryId(pub u64);
 
@@ -162,7 +162,7 @@ impl fmt::Debug for DirectoryId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct KeyspaceId(pub u64);
 
-/// Id of the keyspace that exists from birth.
+/// The id of the `default` keyspace, which every cluster has.
 pub const DEFAULT_KEYSPACE_ID: KeyspaceId = KeyspaceId(1);
 
 /// Id of one operation at its coordinator; unique within the coordinator's process.

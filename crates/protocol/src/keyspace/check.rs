@@ -1,7 +1,7 @@
-//! Whether a wanted keyspace can exist in a topology: every problem at once.
+//! Validates a new keyspace definition against the topology, reporting all problems at once.
 //!
-//! Asked before [`KeyspaceMap::insert_new`], by the node that a client asked. A definition that arrives by merge is
-//! not checked again: its node's topology may be newer than ours.
+//! The node that receives the request runs this before [`KeyspaceMap::insert_new`]. Definitions merged from a peer are not
+//! checked again, because the peer's topology may be newer.
 
 use std::time::Duration;
 
@@ -12,11 +12,10 @@ use crate::topology::problem::{Problems, fix_for_unknown};
 use crate::topology::{Dc, Topology};
 
 impl KeyspaceMap {
-    /// Checks a wanted definition against the topology and the number of keyspaces. That its name is free is for
-    /// [`Self::insert_new`] to say.
+    /// Checks a new definition against the topology and the keyspace limit. Name conflicts are detected by [`Self::insert_new`].
     ///
     /// # Errors
-    /// [`KeyspaceErrors`] holds all that is wrong.
+    /// [`KeyspaceErrors`] lists every problem.
     pub fn check(&self, wanted: &Keyspace, topology: &Topology) -> Result<(), KeyspaceErrors> {
         let mut problems = Problems::default();
         let present = self.iter().filter(|known| !topology.is_erased(known.id)).count();

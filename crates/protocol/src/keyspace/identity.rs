@@ -1,13 +1,13 @@
-//! What tells definitions apart: an id that follows from the definition, and a name that no other definition takes.
+//! Derives a keyspace's id and unique alias from its definition.
 //!
 //! 1. [`Keyspace::derive_id`] hashes name and settings, so that equal definitions are one keyspace wherever they are
 //!    created, also while nodes cannot reach each other. The time of creation is not part of it.
-//! 2. [`Keyspace::own_name`] is the name under which a definition stays reachable when its name is defined differently:
+//! 2. [`Keyspace::own_name`] is an alias that keeps a keyspace reachable if its name has conflicting definitions:
 //!    `carts.8f3a12c4` is the definition of `carts` whose id begins with `8f3a12c4`.
 //!
 //! Invariants
 //! - A derived id is never that of the `default` keyspace.
-//! - An own name is a legal name, and never the name that it is made of.
+//! - An alias is a valid name, and differs from the name that it is derived from.
 
 use super::{DEFAULT_KEYSPACE_ID, Keyspace};
 use crate::ids::{KeyspaceId, Name};
@@ -18,18 +18,18 @@ use crate::topology::digest::Canonical;
 /// Part of every derived id.
 const GENERATION: u64 = 0;
 
-/// Bytes that an own name adds: a dot and eight hexadecimal digits.
+/// The length of an alias's suffix: a dot and eight hexadecimal digits.
 const SUFFIX_BYTES: usize = 9;
 
 const _: () = assert!(SUFFIX_BYTES < NAME_BYTES_MAX);
 
 impl Keyspace {
-    /// The id that follows from the name and the settings: equal definitions have equal ids.
+    /// Derives the id from the name and the settings, so that equal definitions have equal ids.
     pub fn derive_id(&self) -> KeyspaceId {
         self.derive_grouped_id(Grouping::WholeKey)
     }
 
-    /// The same where keys lie in groups: the id says how.
+    /// Like `derive_id`, but also encodes `grouping` in the id.
     pub fn derive_grouped_id(&self, grouping: Grouping) -> KeyspaceId {
         let mut canonical = Canonical::new();
         canonical.text("keyspace").number(GENERATION).text(self.name.as_str());
@@ -40,16 +40,16 @@ impl Keyspace {
         id
     }
 
-    /// The name of this definition alone: its name, and the first half of its id.
+    /// The unique alias of this definition: its name, followed by the upper half of its id.
     ///
     /// # Panics
-    /// Never: what a legal name begins with is one, and so are digits behind it.
+    /// Never: a prefix of a valid name is still valid with the suffix appended.
     pub fn own_name(&self) -> Name {
         let name = self.name.as_str();
         let digits = |number: u64| format!(".{:08x}", number >> 32);
         let mut suffix = digits(self.id.0);
         if name.ends_with(&suffix) {
-            // Another keyspace was given this very name: go on to one that cannot be guessed.
+            // The alias itself was taken by another keyspace. Hash again to get a suffix that is hard to guess.
             let mut canonical = Canonical::new();
             suffix = digits(canonical.text(name).number(self.id.0).finish());
         }
@@ -58,8 +58,8 @@ impl Keyspace {
         Name::new(&format!("{stem}{suffix}")).expect("a legal name with digits behind it")
     }
 
-    /// The same definition with a number behind its name: for one that takes the name of a keyspace that was dropped. Its id is that of
-    /// the longer name.
+    /// Returns a copy with `number` appended to the name, and an id derived from the new name. Used when the name of a dropped
+    /// keyspace is reused.
     ///
     /// # Panics
     /// Never: as [`own_name`](Self::own_name).
@@ -77,7 +77,7 @@ impl Keyspace {
         numbered
     }
 
-    /// The same definition under its own name.
+    /// Returns a copy renamed to its unique alias.
     #[must_use]
     pub fn under_own_name(&self) -> Self {
         Self { name: self.own_name(), ..self.clone() }

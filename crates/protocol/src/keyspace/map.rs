@@ -2,23 +2,22 @@
 //!
 //! Published as a snapshot beside the topology; requests look keyspaces up by name or id.
 //!
-//! 1. `insert_new` is for the node that takes a new definition: first come, first served.
-//! 2. `merge` keeps, name by name, the definition that precedes the other. Where the two have different ids, both of them
-//!    stand under their own names as well (`identity.rs`), so that what was written under either can be reached.
+//! 1. `insert_new` adds a locally created definition, unless its name or id is taken.
+//! 2. `merge` keeps the earlier definition of each name. If the two have different ids, both are also registered under their
+//!    unique aliases (`identity.rs`), so that data written to either stays reachable.
 //!
 //! Invariants
-//! - `merge` is commutative, associative and idempotent. It takes a minimum per name in a total order, and what it adds
-//!   depends on the definitions that have met, not on their order. That is why the definition that has the name gets its
-//!   own name, too: with a third definition it may lose, and names are never taken back.
-//! - The index by id is a function of the definitions. Of several names that carry one id, the least is found.
+//! - `merge` is commutative, associative and idempotent. It takes the minimum per name in a total order, and the aliases that it
+//!   adds do not depend on the merge order. That is why the winner also gets an alias: it may lose to a third definition, and
+//!   names are never removed.
+//! - The index by id depends only on the definitions. If several names share an id, it holds the lowest name.
 //!
-//! Nodes of commit `3dc9da8` take the same minimum per name and add no names. To them own names are ordinary keyspaces,
-//! which they keep, store and pass on; so all nodes of a mixed cluster come to the same map, and stay there. But such a node
-//! forgets a definition that loses its name, unless another node has met it before: a node that exchanges maps with one asks for
-//! its map first (`crates/node/src/request/service/keyspace_sync.rs`).
+//! Nodes of commit `3dc9da8` take the same minimum per name but add no aliases. They store and forward aliases as ordinary
+//! keyspaces, so a mixed cluster converges. However, such a node discards a losing definition, which is lost unless another node
+//! has seen it. Peers therefore fetch its map before sending theirs (`crates/node/src/request/service/keyspace_sync.rs`).
 //!
-//! The cap `KEYSPACES_MAX` is asked on creation only: a merge that dropped definitions would not be a join. What two
-//! sides of a partition add can exceed it by their sum, and a decoded map is bounded by the frame.
+//! `KEYSPACES_MAX` is enforced only on creation, because a merge that dropped definitions would not be a join. Both sides of a
+//! network partition can therefore each add up to the limit. The frame size bounds a decoded map.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,7 +38,7 @@ pub struct KeyspaceMap {
     by_id: BTreeMap<KeyspaceId, Arc<Keyspace>>,
 }
 
-/// What a merge did to one name.
+/// The effect of a merge on one name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyspaceChange {
     /// The name was unknown here.
@@ -52,12 +51,12 @@ pub enum KeyspaceChange {
         /// Its definition.
         keyspace: Arc<Keyspace>,
     },
-    /// The name passed to another definition, and the one from here stands under its own name ([`Keyspace::own_name`]):
-    /// tell the client that asked for it.
+    /// Another definition has won the name. The local one remains under its alias ([`Keyspace::own_name`]), and the client that
+    /// created it should be notified.
     Replaced {
-        /// What stood here until now.
+        /// The previous definition.
         lost: Arc<Keyspace>,
-        /// What stands everywhere from now on.
+        /// The winning definition.
         stands: Arc<Keyspace>,
     },
 }
@@ -66,7 +65,7 @@ pub enum KeyspaceChange {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("keyspace `{}` exists already (id {:016x})", existing.name, existing.id.0)]
 pub struct KeyspaceExists {
-    /// The definition that stands.
+    /// The existing definition.
     pub existing: Arc<Keyspace>,
 }
 
@@ -76,7 +75,7 @@ impl KeyspaceMap {
         Self::from(vec![Arc::new(Keyspace::default_for(topology))])
     }
 
-    /// Adds a definition that this node has just taken and checked.
+    /// Adds a locally created definition, which the caller has validated.
     ///
     /// # Errors
     /// [`KeyspaceExists`] when the name is taken, or the id; nothing changes.
@@ -89,7 +88,7 @@ impl KeyspaceMap {
         Ok(())
     }
 
-    /// Joins what a peer knows into this map; returns what changed here, by name.
+    /// Merges a peer's map into this one, and returns the changes in name order.
     pub fn merge(&mut self, peer: &Self) -> Vec<KeyspaceChange> {
         let before = self.by_name.clone();
         peer.iter().for_each(|theirs| self.join(theirs));
@@ -155,7 +154,7 @@ impl KeyspaceMap {
         self.iter().flat_map(pairs).collect()
     }
 
-    /// The keyspaces that are in use, with what counts of each now.
+    /// The keyspaces in use, with their current names, settings and replication factors.
     #[must_use]
     pub fn as_changed(&self, topology: &Topology) -> Self {
         if !topology.has_changed_factors() && !topology.has_changed_keyspaces() {
@@ -166,7 +165,7 @@ impl KeyspaceMap {
         Self::from(all.collect::<Vec<_>>())
     }
 
-    /// Those keyspaces that `is_shown` names.
+    /// The keyspaces for which `is_shown` returns true.
     #[must_use]
     pub fn only(&self, is_shown: impl Fn(&Keyspace) -> bool) -> Self {
         let shown = self.iter().filter(|keyspace| is_shown(keyspace)).cloned();
@@ -183,8 +182,8 @@ impl KeyspaceMap {
         canonical.finish()
     }
 
-    /// Takes one definition in: it, or the one that has its name, keeps the name. If they differ, both go on to their own
-    /// names, where either may meet a third.
+    /// Merges one definition. On a name conflict the earlier definition wins. If their ids differ, both are also inserted under
+    /// their aliases, which may conflict in turn.
     fn join(&mut self, keyspace: &Arc<Keyspace>) {
         let mut waiting = vec![Arc::clone(keyspace)];
         let mut visited = BTreeSet::new();
@@ -193,7 +192,7 @@ impl KeyspaceMap {
                 self.put(keyspace);
                 continue;
             };
-            // No definition comes to a name twice: this ends, whatever names people choose.
+            // Each (name, id) pair is visited once, so the loop terminates for any choice of names.
             if known == keyspace || !visited.insert((keyspace.name.clone(), keyspace.id)) {
                 continue;
             }
@@ -206,7 +205,7 @@ impl KeyspaceMap {
         }
     }
 
-    /// A keyspace is as old under its own name as it is under the name that this was made of.
+    /// Lowers the creation time of each alias to that of its original entry.
     fn backdate_own_names(&mut self) {
         let own_names = self.iter().map(|keyspace| keyspace.under_own_name());
         let earlier = own_names.filter(|own| {

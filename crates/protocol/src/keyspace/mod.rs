@@ -5,16 +5,16 @@
 //!
 //! 1. A client asks for a definition; the node derives its id (`identity.rs`), adds a timestamp and checks it
 //!    ([`KeyspaceMap::check`]).
-//! 2. [`KeyspaceMap::insert_new`] takes it, or tells who has the name.
+//! 2. [`KeyspaceMap::insert_new`] adds it, or returns the existing keyspace of that name.
 //! 3. Nodes exchange maps when their digests differ and [`KeyspaceMap::merge`] them.
 //!
 //! Invariants
-//! - A definition never changes, and is never forgotten. Equal definitions are one keyspace. Of different ones for one name
-//!   the one with the lesser (created, id) has the name, everywhere; each of them has a name of its own besides.
+//! - A definition is never changed or removed. Equal definitions are the same keyspace. If definitions of one name conflict, the
+//!   lowest (created, id) wins the name on every node, and each also gets a unique alias.
 //! - The `default` keyspace has id 1 and time 0, so no other definition of that name can displace it.
 //!
-//! What can change later is a part of the topology (`topology/keyspaces.rs`, `topology/factors.rs`): clients and requests see
-//! [definitions with it](KeyspaceMap::as_changed).
+//! Mutable state is part of the topology (`topology/keyspaces`, `topology/factors`). Clients and requests see [definitions with
+//! that state applied](KeyspaceMap::as_changed).
 //!
 //! Units: `created` is a hybrid timestamp in microseconds; sizes are bytes.
 
@@ -41,13 +41,13 @@ pub use crate::ids::DEFAULT_KEYSPACE_ID;
 pub use crate::topology::{Problem, Problems};
 pub use map::{KeyspaceChange, KeyspaceExists, KeyspaceMap};
 
-/// All that is wrong with a wanted definition.
+/// The validation errors of a keyspace definition.
 pub type KeyspaceErrors = Problems;
 
-/// Name of the keyspace that exists from birth.
+/// The name of the keyspace that every cluster starts with.
 pub const DEFAULT_KEYSPACE_NAME: &str = "default";
 
-/// Cap on key plus value where a definition is silent.
+/// The default limit on the size of key plus value, in bytes.
 #[expect(clippy::cast_possible_truncation, reason = "the assertion below")]
 pub const DEFAULT_RECORD_BYTES_MAX: u32 = RECORD_BYTES_MAX_DEFAULT as u32;
 
@@ -83,7 +83,7 @@ pub struct Keyspace {
     pub id: KeyspaceId,
     /// Its name.
     pub name: Name,
-    /// Hybrid timestamp of the definition in microseconds. It orders definitions; equal ones take the least.
+    /// The creation time, as a hybrid timestamp in microseconds. It orders conflicting definitions; equal ones keep the earliest.
     pub created: u64,
     /// Replicas by datacenter; a datacenter that is missing has none.
     pub replication_factor: BTreeMap<Name, u8>,
@@ -124,8 +124,7 @@ impl Keyspace {
         self.pairs(topology).find(|(of, _)| *of == dc).map_or(0, |(_, factor)| factor)
     }
 
-    /// Each datacenter where the keyspace has replicas, with their number: as defined, or as they were changed to. One that was erased
-    /// has none.
+    /// The current (datacenter, replication factor) pairs of the keyspace. Empty if it was erased.
     pub fn pairs(&self, topology: &Topology) -> impl Iterator<Item = (DcIndex, u8)> {
         let changed = topology.factors_of(self.id);
         let defined = self.replication_factor.iter().filter(move |_| changed.is_none());
@@ -171,8 +170,8 @@ impl Keyspace {
         }
     }
 
-    /// Whether this definition stands against `other` of the same name: the lesser one does. After (created, id) the
-    /// rest decides too, so that even a minted id that was reused cannot make nodes disagree.
+    /// Whether this definition wins a name conflict with `other`. The lower (created, id) wins. The remaining fields break ties,
+    /// so that nodes agree even if an id was reused.
     fn precedes(&self, other: &Self) -> bool {
         debug_assert_eq!(self.name, other.name, "only definitions of one name compete");
         let rank = |k: &Self| (k.created, k.id, k.conflict, k.ttl, k.record_bytes_max);
@@ -197,7 +196,7 @@ impl Keyspace {
 }
 
 impl Conflict {
-    /// The word for it: `siblings` or `lww`.
+    /// The mode's name: `siblings` or `lww`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Siblings => "siblings",

@@ -99,7 +99,7 @@ fn equal_definitions_are_one_keyspace() {
     wanted.id = wanted.derive_id();
     let later = Keyspace { created: 101, ..wanted.clone() };
     assert_eq!(later.derive_id(), wanted.id);
-    // What is stored under an id is lost with it: it must be the same in every version.
+    // Data is stored under this id, so it must be the same in every release.
     assert_eq!(format!("{:016x}", wanted.id.0), "972ec5fe73512c1e");
     let of = |keyspace: &Keyspace| KeyspaceMap::from(vec![Arc::new(keyspace.clone())]);
     let (mut ours, mut theirs) = (of(&later), of(&wanted));
@@ -140,7 +140,7 @@ fn own_names_are_names() {
     }
 }
 
-/// Another keyspace already has the name that the lost definition would get: it is reached all the same.
+/// A losing definition stays reachable even if another keyspace already has its alias.
 #[test]
 fn an_own_name_that_is_taken_is_gone_on_from() {
     let definitions = [
@@ -159,7 +159,7 @@ fn an_own_name_that_is_taken_is_gone_on_from() {
     assert_eq!(all.by_name(&name("carts.00000007")).unwrap().id, KeyspaceId(id(9)));
 }
 
-/// Every problem of a wanted definition, as it is printed.
+/// The error message of every validation rule.
 #[test]
 fn problems_of_a_definition() {
     let topology = topology();
@@ -257,7 +257,7 @@ fn joined(a: &KeyspaceMap, b: &KeyspaceMap) -> KeyspaceMap {
     map
 }
 
-/// What a node of commit `3dc9da8` makes of two maps: of two definitions of a name the preceding one, and nothing else.
+/// The merge of commit `3dc9da8`, which keeps the earlier definition of each name and adds no aliases.
 fn joined_by_released_node(a: &KeyspaceMap, b: &KeyspaceMap) -> KeyspaceMap {
     let mut definitions: BTreeMap<Name, Arc<Keyspace>> = BTreeMap::new();
     for keyspace in a.iter().chain(b.iter()) {

@@ -16,18 +16,18 @@ pub struct Holding {
     pub digest: u64,
 }
 
-/// A key that two replicas hold differently.
+/// A key on which two replicas differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Difference<'a> {
     /// Only we have it.
     Ours(&'a Bytes),
     /// Only the peer has it.
     Theirs(&'a Bytes),
-    /// Both have it, with different records; neither needs to be the newer one. This is what the peer holds.
+    /// Both have it, with different and possibly concurrent records. Contains the peer's entry.
     Both(&'a Holding),
 }
 
-/// The keys that `ours` and `theirs` hold differently, in key order. Both ascend by key.
+/// Returns the differences in key order. Both inputs must be sorted by key.
 pub fn compare<'a>(ours: &'a [Holding], theirs: &'a [Holding]) -> Vec<Difference<'a>> {
     debug_assert!(ours.is_sorted_by(|left, right| left.key < right.key), "keys ascend");
     let mut differences = Vec::new();

@@ -1,6 +1,6 @@
-//! Hash trees over a partition: how two replicas find out cheaply what they hold differently.
+//! Merkle trees over a partition, with which two replicas find their differences cheaply.
 //!
-//! Kept up to date and exchanged by `crates/node/src/healing/repair`; this module only says what a tree is.
+//! This module defines the tree. `crates/node/src/healing/repair` maintains and exchanges it.
 //!
 //! ```text
 //! root ── 256 leaves ── the keys of a 256th of the partition's tokens, in key order, with their records' digests
@@ -9,15 +9,14 @@
 //! 1. A replica hashes the keys of a leaf with the digests of their records ([`LeafHasher`]); values are not read.
 //! 2. Two replicas compare roots, then leaves ([`Tree::differing`]), then keys and digests of the leaves that differ
 //!    ([`compare`]), and ship the records that one of them lacks.
-//! 3. Keyspaces with the same replicas share a tree, others do not ([`PlacementGroup`]): else a replica would miss, in its
-//!    peer's leaves, keys that the peer alone replicates.
+//! 3. Only keyspaces with the same replicas share a tree ([`PlacementGroup`]). Otherwise keys that only one peer replicates would
+//!    appear as differences.
 //!
 //! Invariants
 //! - A tree is a function of the stored keys and digests: neither the order of writes nor restarts change it.
 //! - An empty leaf hashes to 0, and a leaf with a key never does.
 //!
-//! Absent: levels between root and leaves. 256 leaves are 2 KiB; a level of branches would save most of it and cost a
-//! round trip between datacenters.
+//! There are no intermediate levels. They would save most of the 2 KiB of leaf hashes, but cost a round trip between datacenters.
 //!
 //! Source: Dynamo, SOSP 2007, §4.7; leaves as contiguous token ranges follow from storing keys in token order.
 
@@ -37,7 +36,7 @@ pub use compare::{Difference, Holding, compare};
 /// Leaves of one tree.
 pub const LEAVES: usize = 256;
 
-/// Bits of a token, below its partition's, that name its leaf.
+/// The number of token bits, after the partition's bits, that select the leaf.
 const LEAF_BITS: u32 = LEAVES.trailing_zeros();
 
 /// One of the equal slices of a partition's tokens.
@@ -69,13 +68,13 @@ impl Leaf {
     }
 }
 
-/// Which nodes replicate a keyspace, as a number that is the same on every node: keyspaces with the same replication
-/// factors in the same datacenters have the same replicas of every partition.
+/// Identifies the keyspaces that have the same replication factors in all datacenters, and therefore the same replicas for every
+/// partition. Every node computes the same value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PlacementGroup(pub u64);
 
 impl PlacementGroup {
-    /// Of replication factors by datacenter.
+    /// The group for these (datacenter, replication factor) pairs.
     pub fn of(factors: impl IntoIterator<Item = (DcIndex, u8)>) -> Self {
         let mut sorted: Vec<_> = factors.into_iter().filter(|(_, factor)| *factor > 0).collect();
         sorted.sort_unstable();
@@ -83,7 +82,7 @@ impl PlacementGroup {
         Self(xxh3_64(&bytes))
     }
 
-    /// The same while the factors change from `now` to `next`, which are none if they do not.
+    /// The group while the factors change from `now` to `next`. `next` is empty if no change is pending.
     pub fn of_change(
         now: impl IntoIterator<Item = (DcIndex, u8)>,
         next: impl IntoIterator<Item = (DcIndex, u8)>,
@@ -97,7 +96,7 @@ impl PlacementGroup {
     }
 }
 
-/// The digest of an encoded record: what the storage engine computes of every value that it stores.
+/// The digest of an encoded record. It matches the digest that the storage engine computes for each stored value.
 pub fn record_digest(encoded: &[u8]) -> u64 {
     xxh3_64(encoded)
 }
@@ -137,7 +136,7 @@ impl Default for Tree {
 }
 
 impl Tree {
-    /// A tree of these leaves; `None` if they are not [`LEAVES`] many.
+    /// Builds a tree from leaf hashes; `None` unless there are exactly [`LEAVES`].
     pub fn from_leaves(leaves: &[u64]) -> Option<Self> {
         Some(Self { leaves: Box::new(leaves.try_into().ok()?) })
     }

@@ -109,7 +109,7 @@ proptest! {
         leaves.dedup();
         prop_assert_eq!(our_tree.differing(&their_tree).collect::<Vec<_>>(), leaves);
         prop_assert_eq!(our_tree.root() == their_tree.root(), ours == theirs);
-        // Taking over what differs makes the two equal.
+        // Applying the differences makes the two sides equal.
         let mut healed = ours.clone();
         for difference in &differences {
             match difference {

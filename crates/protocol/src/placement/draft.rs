@@ -1,7 +1,6 @@
-//! The work sheet of one `assign`: nodes by position, racks by number, and what the previous table still gives.
+//! The working state of one `assign` call: numbered nodes and racks, and the previous table in those numbers.
 //!
-//! Sits between the public verbs (`mod.rs`) and the solvers (`target.rs`, `flow.rs`, `order.rs`), which see positions
-//! only.
+//! It connects the public functions (`mod.rs`) to the solvers (`target.rs`, `flow.rs`, `order.rs`), which see only positions.
 //!
 //! 1. Sort the candidates by index, number the racks by name, translate the previous rows into positions.
 //! 2. `targets` asks `target.rs` for each node's load.
@@ -14,8 +13,8 @@
 //!
 //! Invariants
 //! - The result depends on the set of candidates, not on their order.
-//! - With all nodes to choose from, the flow is full: the shares, spread evenly over all partitions, are a fractional flow of that
-//!   size, and a network with whole capacities then has a whole one.
+//! - If every partition may choose any node, the flow places all replicas: spreading the shares evenly over the partitions gives
+//!   a fractional flow of that size, and integer capacities then guarantee an integer flow.
 //!
 //! Partitions and nodes enter the network in hash order. That decides between equally cheap flows: a fresh table
 //! pairs every node with many others, so that the work of a dead node spreads, and successive changes do not
@@ -36,8 +35,8 @@ use crate::token::{Partition, Partitions};
 /// Keeps products of weights within u64 (`target.rs`); far above 1 000.00 in hundredths.
 const WEIGHT_MAX: u32 = 1 << 24;
 
-/// Nodes that a partition may choose from at first, beside those that it has. Where there are many, nearly every table can be had
-/// with these, and for a fraction of the time.
+/// How many nodes a partition initially considers besides its current owners. In large datacenters this is almost always enough,
+/// and much faster than considering all.
 const BREADTH: usize = 32;
 
 /// A node by its position in the sorted candidates.
@@ -52,7 +51,7 @@ struct Choice {
     to_node: EdgeId,
 }
 
-/// Everything `assign` knows before it decides.
+/// The inputs of one placement computation.
 pub(super) struct Draft {
     nodes: Vec<NodeIndex>,
     weighted: Vec<Weighted>,
@@ -154,8 +153,8 @@ impl Draft {
         }
     }
 
-    /// The same if each partition chooses among its previous nodes and the first `breadth` of its hash order; `None` if these do not
-    /// do.
+    /// Like `solve`, but each partition considers only its previous owners and the first `breadth` nodes in its hash order.
+    /// `None` if that leaves replicas unplaced.
     fn solve_among(&self, breadth: usize, handing: Handing) -> Option<Vec<Vec<Member>>> {
         let mut network = Network::default();
         let source = network.add_vertex();
@@ -226,7 +225,7 @@ impl Draft {
         choices
     }
 
-    /// The first `count` nodes in an order of this partition's own, heavier ones earlier on average.
+    /// The first `count` nodes in this partition's hash order. Nodes with more capacity tend to come earlier.
     fn hash_order(&self, partition: Partition, count: usize) -> Vec<Member> {
         let rank = |member| (self.hash(partition, member) / self.weighted[member].weight, member);
         let mut ranked: Vec<(u64, Member)> = (0..self.nodes.len()).map(rank).collect();

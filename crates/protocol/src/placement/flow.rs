@@ -1,18 +1,18 @@
-//! Cheapest maximum flow through a small network; the solver below `assign` and `order`.
+//! A minimum-cost maximum-flow solver for small networks, used by `assign` and `order`.
 //!
 //! Called once per datacenter and topology change. It knows no partitions and no nodes, only numbered vertices.
 //!
-//! 1. Label every vertex with its cheapest distance from the source over edges that have room (Dijkstra on costs
-//!    reduced by potentials, so that refunds on reverse edges never look negative). No path: done.
+//! 1. Compute each vertex's shortest distance from the source in the residual graph. Dijkstra runs on costs reduced by
+//!    potentials, so that reverse edges are never negative. Stop if the sink is unreachable.
 //! 2. Add the distances to the potentials. Now exactly the edges of cheapest paths have a reduced cost of 0.
-//! 3. On those edges alone run Dinic: label hops, push along paths that gain a hop with every edge, until blocked.
-//! 4. Repeat from 1; the price of a path never falls, so the first maximum is the cheapest maximum.
+//! 3. Run Dinic's algorithm on those edges: build the level graph, and push a blocking flow.
+//! 4. Repeat from 1. Path costs never decrease, so the resulting maximum flow has minimum cost.
 //!
-//! With costs of 0 and 1 the price of a path takes a handful of values, hence a handful of rounds.
+//! With edge costs of 0 and 1 there are few distinct path costs, and therefore few rounds.
 //!
 //! Invariants
-//! - Edge `e` and its reverse are `e` and `e ^ 1`; their rooms add up to the capacity that was asked for.
-//! - Reduced costs of edges with room are never negative.
+//! - The reverse of edge `e` is `e ^ 1`. Their residual capacities add up to the edge's capacity.
+//! - Edges with residual capacity never have a negative reduced cost.
 //! - Edges of a vertex are tried in the order in which they were added: the caller's order breaks ties, and the same
 //!   calls give the same flow on every machine.
 //!
@@ -24,7 +24,7 @@
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 
-/// No edge, no vertex label: the end of a list.
+/// The sentinel for the end of an edge list, and for an unlabelled vertex.
 const NONE: u32 = u32::MAX;
 
 /// A vertex of one [`Network`].
@@ -72,8 +72,8 @@ impl Network {
         EdgeId(edge)
     }
 
-    /// Sends one unit along `path` if all of its edges have room; returns how much. They lead from the source to the sink and cost
-    /// nothing, so that [`solve`](Self::solve) still ends with the cheapest flow.
+    /// Sends one unit along `path` if it has residual capacity, and returns the amount sent. The path must lead from source to
+    /// sink at zero cost, so that [`solve`](Self::solve) still finds a minimum-cost flow.
     pub(super) fn send_free(&mut self, path: &[EdgeId]) -> u32 {
         assert!(path.iter().all(|edge| self.edges[edge.0].cost == 0), "the path is free");
         if path.iter().any(|edge| self.edges[edge.0].room == 0) {
@@ -86,7 +86,7 @@ impl Network {
         1
     }
 
-    /// Sends as much as still fits from `source` to `sink`, as cheaply as that much can be sent; returns how much.
+    /// Augments the flow from `source` to `sink` to a minimum-cost maximum flow, and returns the amount added.
     pub(super) fn solve(&mut self, source: Vertex, sink: Vertex) -> u32 {
         let mut potential = vec![0i32; self.lists.len()];
         let mut sent = 0;
@@ -203,7 +203,7 @@ impl Network {
         }
     }
 
-    /// Sends along `path` what its narrowest edge allows.
+    /// Augments `path` by its bottleneck capacity, and returns that amount.
     fn push(&mut self, path: &[usize]) -> u32 {
         let amount = path.iter().map(|&edge| self.edges[edge].room).min().unwrap_or(0);
         assert!(amount > 0, "only edges with room are walked");

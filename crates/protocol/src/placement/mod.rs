@@ -6,8 +6,8 @@
 //! 1. Count what each node holds now and compute its target by water-filling (`target.rs`).
 //! 2. Meet the targets with the cheapest flow partition → rack → node, where a replica that stays costs 0 and one
 //!    that moves costs 1 (`flow.rs`). With RF = nodes there is nothing to choose and the flow is skipped.
-//! 3. Order each row: survivors keep their places, newcomers take those of the departed, and few first places change
-//!    hands until every node leads its fair part (`order.rs`).
+//! 3. Order each row: remaining nodes keep their positions, and new nodes replace departed ones. Then balance the first positions
+//!    across nodes, with as few changes as possible (`order.rs`).
 //!
 //! Invariants
 //! - A row has min(RF, nodes) distinct nodes, at most `rack_cap` of one rack: 1 when there are RF racks or more,
@@ -21,9 +21,9 @@
 //!   of equal nodes and racks stays within 10 % of it (tested); very uneven ones can need up to twice the bound.
 //! - A node is first in at most ⌈its load / RF⌉ rows.
 //!
-//! Absent: floats, hash maps, randomness, clocks.
-//! Cost (release, measured): 64 partitions × 3 nodes 0.1 ms, 1 024 × 30 5 ms, 4 096 × 1 000 0.1 s, 16 384 × 300 0.9 s. Memory
-//! while it runs: 48 bytes for each partition and node that it may choose; where 32 do not do, that is all nodes.
+//! To stay deterministic, the code uses no floats, hash maps, randomness or clocks.
+//! Cost (release, measured): 64 partitions × 3 nodes 0.1 ms, 1 024 × 30 5 ms, 4 096 × 1 000 0.1 s, 16 384 × 300 0.9 s. Memory: 48
+//! bytes per partition and node considered, which is up to all nodes if 32 are not enough.
 //! Source: Garage's layout optimisation (max-flow with costs of moving); Dynamo, SOSP 2007, §6.2, strategy 3.
 
 use serde::{Deserialize, Serialize};
@@ -63,7 +63,7 @@ pub struct Table {
     rows: Vec<NodeIndex>,
 }
 
-/// Why a decoded table is none.
+/// An error from validating a decoded table.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TableError {
     /// The rows do not have the announced shape.
@@ -86,13 +86,14 @@ pub enum TableError {
     },
 }
 
-/// Which partitions the nodes hand over that hold too many. Both ways move equally many replicas.
+/// How nodes above their target choose the partitions to hand over. Both strategies move the same number of replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Handing {
-    /// All hand over the same ones. Nodes that join together then share their partitions only with each other, and the work of a dead
-    /// one goes to those few. Nodes without [`Feature::Scatter`](crate::wire::Feature::Scatter) compute this.
+    /// All nodes hand over the same partitions. Nodes that join together then share partitions only with each other, so a failed
+    /// node's load falls on those few. Used by nodes without [`Feature::Scatter`](crate::wire::Feature::Scatter).
     Together,
-    /// Each hands over other ones. Every node then shares partitions with many, and the work of a dead one spreads.
+    /// Each node hands over different partitions. Every node then shares partitions with many others, so a failed node's load is
+    /// spread widely.
     Scattered,
 }
 
@@ -104,7 +105,7 @@ pub enum Handing {
 /// Cost: see the module; call it when the topology changes, never per request.
 ///
 /// # Panics
-/// If two candidates have the same index: the caller's mistake.
+/// If two candidates have the same index.
 pub fn assign(
     nodes: &[Candidate],
     partitions: Partitions,
@@ -145,10 +146,10 @@ pub fn targets(
     targets.into_iter().enumerate().map(|(member, target)| (draft.node(member), target)).collect()
 }
 
-/// The fallbacks of sloppy quorum: the datacenter's `nodes` without `primaries`, in an order of this partition's own.
+/// The fallbacks for a sloppy quorum: the datacenter's `nodes` without `primaries`, in a per-partition order.
 ///
-/// The order is by `xxh3_64_with_seed(node name, seed = partition)`, so that a node that comes or goes leaves the
-/// order of the others alone, and the fallbacks of one node's partitions are spread over all.
+/// Nodes are sorted by `xxh3_64_with_seed(node name, seed = partition)`. Adding or removing one therefore does not reorder the
+/// others, and one node's partitions fall back to many different nodes.
 #[doc(alias = "preference list")]
 pub fn fallbacks<'a>(
     partition: Partition,
@@ -166,7 +167,7 @@ pub fn fallbacks<'a>(
 }
 
 impl Table {
-    /// The replicas of `partition`, first the one that leads; empty when there is no such partition or no node.
+    /// The replicas of `partition` in preference order; empty if there is no such partition or no node.
     pub fn row(&self, partition: Partition) -> &[NodeIndex] {
         let length = usize::from(self.replication_factor);
         let start = partition.0 as usize * length;
@@ -198,12 +199,12 @@ impl Table {
         self.rows.iter().copied()
     }
 
-    /// Rows in which `node` is. Cost: reads the table.
+    /// The number of partitions that `node` replicates. Scans the whole table.
     pub fn load(&self, node: NodeIndex) -> u32 {
         u32::try_from(self.rows.iter().filter(|&&held| held == node).count()).unwrap_or(u32::MAX)
     }
 
-    /// The table of these rows, end to end; `None` if they have another shape, or one names a node twice.
+    /// Builds a table from concatenated rows; `None` if their length is wrong or a row repeats a node.
     pub(crate) fn from_rows(
         partitions: Partitions,
         replication_factor: u8,
@@ -213,7 +214,7 @@ impl Table {
     }
 }
 
-/// The shape that is encoded; checked on the way in.
+/// The serialized form, which is validated after decoding.
 #[derive(Serialize, Deserialize)]
 struct RawTable {
     partitions: Partitions,

@@ -1,13 +1,12 @@
-//! The order inside a row: who is first.
+//! Orders the replicas within each row.
 //!
-//! Last step of `assign`. The first replica of a row is the one that routing prefers when nothing else decides, so the
-//! first places must be spread like the load; moving a first place moves no data.
+//! This is the last step of `assign`. Routing prefers a row's first replica by default, so first positions must be balanced like
+//! the load. Reordering moves no data.
 //!
-//! 1. Survivors keep their places, newcomers take the places of the departed in hash order; a fresh row is in hash
-//!    order altogether.
-//! 2. One unit of flow row → member → sink, at most ⌈load / RF⌉ into a node, 0 for the member that is first already
-//!    and 1 for others: the fewest first places change hands. The node that gets the first place moves to the front, the
-//!    others keep their order.
+//! 1. Remaining nodes keep their positions, and new nodes replace departed ones in hash order. A new row is entirely in hash
+//!    order.
+//! 2. Send one unit of flow row → member → sink, at most ⌈load / RF⌉ per node. The current first member costs 0 and the others 1,
+//!    which minimizes changes. The chosen node moves to the front; the others keep their order.
 //!
 //! Invariants
 //! - A row keeps its members.

@@ -10,8 +10,8 @@
 //!
 //! 1. Find the full racks: pour over all racks, mark those that overflow, pour the rest again, until none does.
 //! 2. Round rack totals down or up so that they add up, then the nodes' shares within each rack.
-//! 3. Who is rounded up: first who held more than the rounded-down share before (nothing moves), then the largest
-//!    remainder, then the lowest index.
+//! 3. Round up first the nodes that already hold more than their rounded-down share, which avoids a move. Break ties by largest
+//!    remainder, then by lowest index.
 //!
 //! Invariants
 //! - Targets add up to RF × partitions; each is less than 1 away from the share and at most `partitions`.
@@ -23,7 +23,7 @@
 
 #![expect(clippy::indexing_slicing, reason = "positions come from enumerating the same slices")]
 
-/// What `targets` needs to know about one node.
+/// One node, as input for `targets`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Weighted {
     /// Position of the node's rack, below the number of racks.
@@ -130,12 +130,12 @@ impl Racks {
         Shares { numerators, denominator: poured.denominator }
     }
 
-    /// Numerator of what `rack` got.
+    /// The numerator of the total share of `rack`.
     fn poured(&self, rack: usize, shares: &Shares) -> u64 {
         self.members[rack].iter().map(|&node| shares.numerators[node]).sum()
     }
 
-    /// Whole totals per rack: the limit of a full one, the rounded sum of shares of an open one.
+    /// Integer totals per rack: the limit for a full rack, and otherwise the rounded sum of its shares.
     fn totals(&self, nodes: &[Weighted], open: &Shares, full: &[bool]) -> Vec<u64> {
         let racks: Vec<usize> = (0..full.len()).filter(|&rack| !full[rack]).collect();
         let numerators = racks.iter().map(|&rack| self.poured(rack, open)).collect();
@@ -158,7 +158,7 @@ fn weights(nodes: &[Weighted], positions: &[usize]) -> Vec<u64> {
     positions.iter().map(|&position| nodes[position].weight).collect()
 }
 
-/// Divides `total` in proportion to `weights`, at most `each_max` to one.
+/// Divides `total` in proportion to `weights`, capping each share at `each_max`.
 fn pour(weights: &[u64], each_max: u64, total: u64) -> Shares {
     let mut full = vec![false; weights.len()];
     loop {

@@ -62,9 +62,9 @@ fn check(nodes: &[Candidate], table: &Table, previous: Option<&Table>) {
 
 /// No table with these targets and this rack cap moves less than this.
 ///
-/// Strike departed nodes and breaches of the rack rule from the rows of `previous`; the gaps must be filled. Besides,
-/// survivors must give way: at least those above their nodes' targets, and at least as many as there are gains that
-/// no gap can take, because the rows with gaps have that node, or enough of its rack, already.
+/// Remove departed nodes and rack rule violations from the rows of `previous`; the gaps must be filled. Some remaining replicas
+/// must also move: at least those above their nodes' targets, and at least one for each gain that fits no gap because the rows
+/// with gaps already have that node, or enough of its rack.
 fn movement_bound(nodes: &[Candidate], replication_factor: u8, previous: &Table) -> u32 {
     let replication_factor = nodes.len().min(usize::from(replication_factor));
     let cap = cap_of(nodes, replication_factor);
@@ -92,7 +92,7 @@ fn movement_bound(nodes: &[Candidate], replication_factor: u8, previous: &Table)
         above += held.saturating_sub(target as usize);
         stuck += (target as usize).saturating_sub(held + rows.iter().filter(takes).count());
     }
-    // Which of several breaches is struck is a choice, so then only the number of gaps is certain.
+    // With several violations there is a choice of which to remove, so only the number of gaps is certain.
     let displaced = if struck < survivors { 0 } else { above.max(stuck) };
     u32::try_from(gaps + displaced).unwrap()
 }
@@ -150,7 +150,7 @@ fn targets_by_hand() {
         (&[(0, 1), (1, 1), (1, 1), (1, 1), (1, 1)], 4, 16, &[16, 12, 12, 12, 12]),
         // More racks than RF: no rack is full.
         (&[(0, 1), (1, 1), (2, 1), (3, 1), (3, 1)], 2, 16, &[7, 6, 6, 7, 6]),
-        // A rack of giants is full at once per partition; the rest follows capacity.
+        // A rack of very large nodes is capped at one replica per partition; the rest is divided by capacity.
         (&[(0, 50), (0, 50), (1, 1), (2, 1)], 2, 32, &[16, 16, 16, 16]),
     ];
     for (nodes, rf, count, expected) in rows {
@@ -171,7 +171,7 @@ fn survivors_keep_their_places() {
     let mut changed_first = 0;
     for partition in before.partitions().iter() {
         let (old, new) = (before.row(partition), after.row(partition));
-        // Without the two first places the survivors are in their old order.
+        // Apart from the new first replica, the remaining nodes keep their order.
         let survivors: Vec<_> = old.iter().filter(|n| new.contains(n) && **n != new[0]).collect();
         let kept: Vec<_> = new.iter().filter(|n| old.contains(n) && **n != new[0]).collect();
         assert_eq!(survivors, kept);

@@ -16,7 +16,7 @@ const NAME_BYTES_MAX: usize = KEY_BYTES_MAX;
 /// The largest message: a quarter of the replication queue to another datacenter.
 const MESSAGE_BYTES_MAX: usize = 4 << 20;
 
-/// What a subscription or a message is charged beyond its own bytes. It exceeds the overhead of their encodings.
+/// The memory overhead charged per subscription or message. It exceeds the overhead of their encodings.
 const OVERHEAD_BYTES: usize = 128;
 
 /// What a client subscribes to.
@@ -48,7 +48,7 @@ impl Topic {
         name
     }
 
-    /// What a subscription to it counts against memory limits.
+    /// The bytes that a subscription to it counts against memory limits.
     pub fn charged_bytes(&self) -> usize {
         self.name().len() + OVERHEAD_BYTES
     }
@@ -77,7 +77,7 @@ impl Publication {
         })
     }
 
-    /// What it counts against memory limits.
+    /// The bytes that it counts against memory limits.
     pub fn charged_bytes(&self) -> usize {
         self.channel.len() + self.payload.len() + OVERHEAD_BYTES
     }

@@ -1,7 +1,7 @@
-//! When a deletion may be forgotten, and what is refused ever after.
+//! Tombstone purging: when a tombstone can be removed, and which writes must be rejected afterwards.
 //!
-//! If a replica forgets a tombstone while a copy of the deleted value still exists (at a replica that was away, in a hint, in
-//! a late message), the deleted value comes back. So replicas agree on a *purge frontier* first:
+//! If a replica purges a tombstone while a copy of the deleted value still exists (on an offline replica, in a hint, or in a
+//! delayed message), the value is resurrected. Replicas therefore first agree on a *purge frontier*:
 //!
 //! 1. Every owner names the last dot that it has minted (a *cut*).
 //! 2. All owners are repaired past the cut. From then on each of them has seen every write up to it: it holds the write, or
@@ -9,16 +9,15 @@
 //! 3. Every owner stores the cut as its frontier, durably ([`PurgeFrontier::join`]). From then on it drops every arriving
 //!    cell up to the frontier that its own record does not hold: it has seen that cell superseded
 //!    ([`PurgeFrontier::strip`]).
-//! 4. Once all owners have stored it, each of them may forget the deletions and expired values up to the frontier, and with the
-//!    last of them the record ([`PurgeFrontier::trim`]).
+//! 4. Once all owners have stored it, each may purge the tombstones and expired values up to the frontier. A record is removed
+//!    with its last cell ([`PurgeFrontier::trim`]).
 //!
 //! Invariants
 //! - A replica with a frontier has seen every write of the partition up to it. If it loses records, it deletes its frontier.
-//! - Nothing is minted below the frontier's timestamp any more, and in an `lww` keyspace only what is older is purged: a new
-//!   write wins against a deletion that some replica has not purged yet.
+//! - New writes have timestamps above the frontier's, and an `lww` keyspace purges only cells up to it. A new write therefore
+//!   beats a tombstone that some replica has not purged yet.
 //! - The cells of a typed record are purged together, and its dead cells are accepted beside any other cell.
-//! - The time before which values have expired is the frontier's timestamp, the same for all owners: no clock of one node
-//!   decides.
+//! - Expiry is evaluated at the frontier's timestamp, which all owners share, and not by any node's clock.
 //!
 //! Source: Almeida et al., "Scalable and Accurate Causality Tracking for Eventually Consistent Stores", 2014, for causally
 //! stable dots; why a timer does not do: scylladb#3560, CASSANDRA-6117.
@@ -38,16 +37,16 @@ use crate::record::{Cell, Record};
 use crate::time::WallTime;
 use crate::version::{Context, Dot, Timestamp};
 
-/// What every owner of a partition has seen: all writes up to a counter of each incarnation.
+/// The writes that every owner of a partition has seen, as a counter per incarnation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PurgeFrontier {
     counters: BTreeMap<Incarnation, u64>,
-    /// Nothing later is purged, nothing earlier is minted; and what had expired by then is dead.
+    /// The cutoff for expiry and for purging `lww` cells. New writes get later timestamps.
     timestamp: Timestamp,
 }
 
 impl PurgeFrontier {
-    /// A frontier that covers nothing, for what is dead by `at`.
+    /// A frontier with the timestamp `at` that covers no writes.
     pub fn at(at: WallTime) -> Self {
         Self { counters: BTreeMap::new(), timestamp: Timestamp(at.as_micros()) }
     }
@@ -59,7 +58,7 @@ impl PurgeFrontier {
         debug_assert!(self.covers(Dot { incarnation, counter }));
     }
 
-    /// Covers what either covers.
+    /// Raises this frontier to include `other`.
     pub fn join(&mut self, other: &Self) {
         other.counters.iter().for_each(|(incarnation, counter)| self.raise(*incarnation, *counter));
         self.timestamp = self.timestamp.max(other.timestamp);
@@ -73,7 +72,7 @@ impl PurgeFrontier {
         self.timestamp >= other.timestamp && other.counters.iter().all(covers)
     }
 
-    /// Bytes that it takes in a message, about.
+    /// The approximate encoded size in bytes.
     pub fn encoded_len(&self) -> usize {
         16 * (self.counters.len() + 2)
     }
@@ -83,24 +82,24 @@ impl PurgeFrontier {
         dot.counter <= self.counter(dot.incarnation)
     }
 
-    /// Up to where it covers the writes of `incarnation`; 0 where it does not know it.
+    /// The highest covered counter of `incarnation`; 0 if it is unknown.
     pub fn counter(&self, incarnation: Incarnation) -> u64 {
         self.counters.get(&incarnation).copied().unwrap_or(0)
     }
 
-    /// Every incarnation that it knows, and up to where.
+    /// The highest covered counter of each incarnation.
     pub fn counters(&self) -> impl Iterator<Item = (Incarnation, u64)> + '_ {
         self.counters.iter().map(|(&incarnation, &counter)| (incarnation, counter))
     }
 
-    /// Timestamps above this one are minted.
+    /// The frontier's timestamp. New writes get later ones.
     pub fn timestamp(&self) -> Timestamp {
         self.timestamp
     }
 
-    /// Forgets what is dead of `record` and covered: deletions, and values that have expired by the frontier's time. In an `lww`
-    /// keyspace only what a new write is sure to win against. Of some dots only, if they are given. A replica may do so once
-    /// every owner has this frontier.
+    /// Purges the covered tombstones of `record`, and its covered values that expired by the frontier's timestamp. In an `lww`
+    /// keyspace, purges only cells that any new write would beat. `dots`, if given, restricts the purge to those cells. Safe only
+    /// once every owner has stored this frontier.
     pub fn trim(&self, record: &mut Record, dots: Option<&[Dot]>) -> Trimmed {
         let now = WallTime::from_micros(self.timestamp.0);
         if record.is_serial() {
@@ -129,8 +128,8 @@ impl PurgeFrontier {
         self.forget(record, &due)
     }
 
-    /// Forgets these cells of `record`, as far as they are covered, whether a reader sees them or not: a complete owner has seen
-    /// them superseded. Only for a replica that is not complete itself.
+    /// Removes the covered cells among `dots`, even visible ones, because a complete owner has seen them superseded. Only for a
+    /// replica whose own data is incomplete.
     pub fn discard(&self, record: &mut Record, dots: &[Dot]) -> Trimmed {
         if record.is_serial() {
             return self.forget_serial(record, |dot, _| dots.contains(&dot));
@@ -164,12 +163,12 @@ impl PurgeFrontier {
         }
     }
 
-    /// What of a session's past a replica with this frontier may not have seen. The rest it has, or has seen superseded, even
-    /// where nothing is left of it.
+    /// The part of a session's context that this frontier does not cover. The replica holds the other writes or has seen them
+    /// superseded, even if it has since purged the record.
     ///
-    /// The past of a session in an `lww` keyspace is its newest write. A deletion there does not name what it replaced, so that no
-    /// frontier covers what an incarnation minted last that has ended since. But the owners have seen all that is older than the
-    /// frontier's time: nothing is minted below it any more.
+    /// In an `lww` keyspace, the context is the session's newest write. Tombstones there do not record what they replaced, so no
+    /// frontier covers the last writes of a retired incarnation. The timestamp decides instead: the owners have seen every write
+    /// up to the frontier's timestamp, and no new write is older.
     pub fn unseen(&self, session: &Context, conflict: Conflict) -> Context {
         let mut unseen = Context::new(session.token());
         unseen.observe_timestamp(session.timestamp());
@@ -195,7 +194,7 @@ impl PurgeFrontier {
         }
         let is_superseded =
             |dot: Dot| self.covers(dot) && !own.cells().any(|(live, _)| live == dot);
-        // This replica may have purged them before a concurrent write arrived.
+        // Keep the dead cells of a typed record: this replica may have purged them before a concurrent write arrived.
         let keeps_dead = incoming.is_typed()
             && incoming.cells().any(|(dot, _)| !is_superseded(dot))
             && !seeded_bug(Mutant::DeletionStrippedAlone);
@@ -210,7 +209,7 @@ impl PurgeFrontier {
     }
 }
 
-/// What was forgotten of a record.
+/// How much of a record was purged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trimmed {
     /// Nothing: it is alive, or not all owners have seen it dead.
@@ -221,15 +220,15 @@ pub enum Trimmed {
     All,
 }
 
-/// A dead record, as a count of what waits to be purged needs it.
+/// Whether a record has visible values. Used to count the records awaiting purge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dead {
-    /// A reader sees something.
+    /// It has a visible value.
     No {
         /// When the first of its values expires, if one does.
         expires_at: Option<WallTime>,
     },
-    /// Only deletions and expired values, the last of them then.
+    /// It has had only tombstones and expired values since this time.
     Since(WallTime),
 }
 

@@ -1,4 +1,4 @@
-//! Frontiers by table, and a model of a few replicas that purge while messages are under way.
+//! Table tests of frontiers, and a model of replicas that purge while messages are in flight.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -52,7 +52,7 @@ fn of_several_cells_only_the_dead_are_forgotten() {
     assert_eq!(frontier(30, &[(3, 1)]).trim(&mut trimmed, None), Trimmed::Some);
     assert_eq!(live(&trimmed), [dot(2, 9)]);
     assert_eq!(frontier(30, &[(2, 9)]).trim(&mut trimmed, None), Trimmed::Nothing);
-    // A deletion that has seen what not all owners have: without it, its record would forget that.
+    // The tombstone supersedes a write beyond the frontier. Purging it would lose that information.
     let mut deleted = record.clone();
     put(&mut deleted, dot(1, 5), cell(40, None, None));
     assert_eq!(frontier(50, &[(1, 5), (2, 8), (3, 1)]).trim(&mut deleted, None), Trimmed::Nothing);
@@ -169,14 +169,14 @@ fn a_record_is_dead_since_its_last_value_went() {
     assert_eq!(Dead::of(&record, now), Dead::No { expires_at: None });
 }
 
-/// What happens in the model: three owners of one key; messages may be as late as they like.
+/// A step of the model, which has three owners of one key and unbounded message delays.
 #[derive(Clone, Copy, Debug)]
 enum Step {
     /// A put or delete at an owner; its record goes to the others.
     Write { at: usize, what: What, seen: Seen },
-    /// A message that is under way arrives; it stays under way, too.
+    /// A message arrives. It stays in flight, so it can arrive again.
     Arrive { message: usize },
-    /// All owners agree, and purge; some of them hear nothing of the last.
+    /// All owners agree on a frontier, and all except `missing` then purge.
     Purge { missing: Option<usize> },
 }
 
@@ -253,7 +253,7 @@ impl Model {
         self.messages.extend((0..3).filter(|to| *to != at).map(|to| (to, copy.clone())));
     }
 
-    /// What of it was purged there.
+    /// Delivers `record`, and returns the dots that the receiver has already purged.
     fn arrive(&mut self, to: usize, mut record: Record) -> Vec<Dot> {
         let stale = self.frontiers[to].strip(&mut record, &self.records[to]);
         if stale.is_empty() || record.cells().next().is_some() {
@@ -294,7 +294,7 @@ impl Model {
 }
 
 proptest! {
-    /// Whatever arrives, and however late: what was deleted does not come back, and replicas that agree go on agreeing.
+    /// Under any delivery order and delay, deleted values are not resurrected, and converged replicas stay converged.
     #[test]
     fn nothing_purged_comes_back(
         steps in prop::collection::vec(step(), 0..60),
@@ -319,7 +319,7 @@ proptest! {
         model.repair();
         prop_assert_eq!(&model.records[0], &model.records[1]);
         prop_assert_eq!(&model.records[0], &model.records[2]);
-        // Everything once more, late.
+        // Redeliver all messages.
         let before = model.records.clone();
         for (to, record) in model.messages.clone() {
             let _ = model.arrive(to, record);

@@ -1,8 +1,8 @@
-//! Fallbacks that stand in for replicas: the sloppy part of a put.
+//! Sloppy quorums: fallback nodes that store a put on behalf of unreachable replicas.
 //!
-//! 1. Each replica has at most one stand-in at a time, of its own datacenter; no node stands in twice.
-//! 2. A stand-in that fails is followed by the next fallback; without one the replica has failed.
-//! 3. The acknowledgement of a stand-in counts instead of its replica's, never besides it.
+//! 1. Each replica has at most one fallback at a time, from its own datacenter. No fallback is used twice.
+//! 2. A failed fallback is replaced by the next. If none is left, the replica counts as failed.
+//! 3. A replica and its fallback together contribute at most one acknowledgement.
 //!
 //! Source: DeCandia et al., "Dynamo", SOSP 2007, §4.6.
 
@@ -12,14 +12,14 @@ use super::{PutEffect, PutMachine, PutPlan, ReplicaState, Stage};
 use crate::ids::{DcIndex, NodeIndex};
 use crate::time::MonoTime;
 
-/// The stand-ins of one put, by the slot of the replica in the plan.
+/// The fallbacks of one put, indexed by the replica's position (slot) in the plan.
 #[derive(Debug, Default)]
 pub(super) struct Fallbacks {
     slots: Vec<Option<Fallback>>,
     /// Fallbacks that have not been used, with their datacenters.
     left: Vec<(NodeIndex, DcIndex)>,
     dcs: Vec<DcIndex>,
-    /// Replicas that count together with a partner: none stands in for these.
+    /// Whether each replica has a partner. Paired replicas get no fallback.
     paired: Vec<bool>,
 }
 
@@ -37,7 +37,7 @@ enum FallbackState {
 }
 
 impl Fallbacks {
-    /// None yet. A put without fallbacks has no slots, and allocates nothing.
+    /// Starts with no fallback assigned. Allocates nothing if the plan has no fallbacks.
     pub(super) fn new(plan: &PutPlan) -> Self {
         if plan.fallbacks.is_empty() {
             return Self::default();
@@ -50,7 +50,7 @@ impl Fallbacks {
         }
     }
 
-    /// Has the next fallback stand in for the replica of `slot`, if there is one; who does.
+    /// Assigns the next available fallback to the replica in `slot`, and returns it.
     pub(super) fn assign(&mut self, slot: usize) -> Option<NodeIndex> {
         let dc = *self.dcs.get(slot).filter(|_| self.paired.get(slot) == Some(&false))?;
         let next = self.left.iter().position(|(_, of)| *of == dc)?;
@@ -65,7 +65,8 @@ impl Fallbacks {
         self.slots.iter().position(|stand_in| stand_in.is_some_and(|of| of.node == node))
     }
 
-    /// `from` keeps the record; the slot for which that counts, unless its replica has acknowledged as well.
+    /// Records an acknowledgement from the fallback `from`. Returns the slot that it counts for, unless that replica has already
+    /// acknowledged.
     pub(super) fn ack(&mut self, from: NodeIndex, replicas: &[ReplicaState]) -> Option<usize> {
         let slot = self.slot_of(from)?;
         let stand_in = self.slots.get_mut(slot)?.as_mut()?;
@@ -73,7 +74,7 @@ impl Fallbacks {
             return None;
         }
         if replicas.get(slot) == Some(&ReplicaState::Acked) {
-            // Too late: it is kept all the same, and handed over as what is known already.
+            // Too late to count. The fallback still keeps the record; handoff will find that the replica has it.
             stand_in.state = FallbackState::Failed;
             return None;
         }
@@ -86,12 +87,12 @@ impl Fallbacks {
         Some(self.slots.get(slot)?.as_ref()?.state)
     }
 
-    /// Whether the stand-in of `slot` has acknowledged.
+    /// Whether the fallback of `slot` has acknowledged.
     pub(super) fn has_acked(&self, slot: usize) -> bool {
         self.state(slot) == Some(FallbackState::Acked)
     }
 
-    /// How many have.
+    /// The number of fallbacks that have acknowledged.
     pub(super) fn acked(&self) -> u16 {
         debug_assert_eq!(self.slots.len(), self.dcs.len(), "a slot for each replica");
         let acked = (0..self.slots.len()).filter(|&slot| self.has_acked(slot)).count();
@@ -105,7 +106,7 @@ impl Fallbacks {
 }
 
 impl PutMachine {
-    /// The replica of `slot` will not answer: a fallback stands in for it, or does so already, or it counts as failed.
+    /// Handles the failure of the replica in `slot`: uses a fallback if possible, and otherwise tallies the failure.
     pub(super) fn stand_in_or_fail(&mut self, slot: usize, out: &mut Vec<PutEffect>) {
         let is_covered = matches!(
             self.fallbacks.state(slot),
@@ -114,7 +115,7 @@ impl PutMachine {
         if is_covered || self.stage != Stage::Pending || self.stand_in(slot, out) {
             return;
         }
-        // Of two partners the first that fails counts.
+        // Count only the first failure in a pair of partners.
         let is_counted = self.state_of_partner(slot) == Some(ReplicaState::Failed);
         if let Some(replica) = self.plan.replicas.get(slot).filter(|_| !is_counted) {
             self.tally.fail(replica);
@@ -134,7 +135,7 @@ impl PutMachine {
         }
     }
 
-    /// Replicas that have not answered in time get a stand-in, once.
+    /// Assigns fallbacks to overdue replicas, once per put.
     pub(super) fn stand_in_if_due(&mut self, now: MonoTime, out: &mut Vec<PutEffect>) {
         if self.stage != Stage::Pending || self.stand_in_at.is_none_or(|at| now < at) {
             return;
@@ -150,7 +151,7 @@ impl PutMachine {
         }
     }
 
-    /// Has the next fallback stand in for `slot`; false if there is none.
+    /// Sends the record to the next fallback for `slot`. Returns false if there is none.
     fn stand_in(&mut self, slot: usize, out: &mut Vec<PutEffect>) -> bool {
         let owner = self.plan.replicas.get(slot).map(|replica| replica.node);
         let (Some(owner), Some(to)) = (owner, self.fallbacks.assign(slot)) else { return false };

@@ -1,4 +1,4 @@
-//! What goes into a put's machine and what comes out of it.
+//! The inputs and outputs of the put state machine.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,9 +18,8 @@ pub struct Replica {
     pub rack: u64,
     /// Whether it can be reached.
     pub liveness: Liveness,
-    /// The node that takes this one's place, or whose place it takes, while the owners of the key change. The two count as one
-    /// replica, and only once both of them have done what is asked: so a level is met among the old owners and among the new
-    /// ones.
+    /// During a joint move, the node that replaces this one or is replaced by it. The pair counts as one replica, and only once
+    /// both have responded, so the level is met among both the old and the new owners.
     pub partner: Option<NodeIndex>,
     /// The replica sets that it belongs to during a factor change.
     pub membership: Membership,
@@ -44,7 +43,7 @@ pub enum Liveness {
 /// Everything that a put needs to know at its start.
 #[derive(Clone, Debug)]
 pub struct PutPlan {
-    /// What the level demands.
+    /// The requirements of the consistency level.
     pub spec: QuorumSpec,
     /// The node that runs this machine; one of `replicas`.
     pub coordinator: NodeIndex,
@@ -52,14 +51,14 @@ pub struct PutPlan {
     pub replicas: Vec<Replica>,
     /// Live nodes that may stand in for a replica of their datacenter, in order; empty for a strict quorum.
     pub fallbacks: Vec<Replica>,
-    /// When the client's patience ends.
+    /// The request's deadline.
     pub deadline: MonoTime,
     /// How long to wait for a remote datacenter before another of its replicas is asked to relay, and for a
     /// replica before a fallback stands in for it.
     pub rerelay_after: Duration,
 }
 
-/// A fact for the machine.
+/// An input to the state machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PutInput {
     /// The coordinator's replica minted the dot; the record may be sent.
@@ -75,21 +74,21 @@ pub enum PutInput {
         /// The replica.
         from: NodeIndex,
     },
-    /// `from` answered that it does not take the record: it is overloaded, or cannot store.
+    /// `from` rejected the record, because it is overloaded or cannot store it.
     Refused {
         /// The replica.
         from: NodeIndex,
     },
-    /// `from` has another data directory than before: what it had acknowledged may be gone.
+    /// The data directory of `from` was replaced, so it may have lost an acknowledged write.
     Replaced {
         /// The replica.
         from: NodeIndex,
     },
-    /// Time passed; the driver was woken as it was told to.
+    /// A timer requested with `WakeAt` has fired.
     Tick,
 }
 
-/// A deed for the driver.
+/// An action for the driver to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PutEffect {
     /// Send the record to `to`, which applies it and forwards it to `relay_to`.
@@ -99,18 +98,18 @@ pub enum PutEffect {
         /// Its neighbours that it forwards to; empty for a direct copy.
         relay_to: Vec<NodeIndex>,
     },
-    /// Have `to` keep the record for `owner`.
+    /// Ask the fallback `to` to store the record for `owner`.
     Hold {
         /// The fallback.
         to: NodeIndex,
         /// The replica that it stands in for.
         owner: NodeIndex,
     },
-    /// `owner` did not get the record, as far as is known. Another node has to bring it.
+    /// `owner` is not known to have the record, so it must be delivered later.
     Missed {
         /// The replica that lacks the record.
         owner: NodeIndex,
-        /// Why it does.
+        /// The reason.
         miss: Miss,
     },
     /// Call back with `Tick` at this instant.
@@ -128,16 +127,16 @@ pub enum Miss {
     Refused,
 }
 
-/// A satisfied put.
+/// The statistics of a successful put.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PutOutcome {
     /// Replicas that had acknowledged when the spec was met.
     pub acked: u16,
-    /// Fallbacks that had, and counted for replicas that had not.
+    /// Fallbacks that had acknowledged in place of a replica.
     pub held: u16,
 }
 
-/// An unsatisfied put, by what the client can conclude.
+/// The reason why a put failed, which tells the client whether it may have been applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PutError {
     /// The live replicas could not satisfy the level. Nothing was written anywhere.
@@ -149,7 +148,7 @@ pub enum PutError {
 }
 
 impl PutPlan {
-    /// True if every node stands once, fallbacks are alive, and each datacenter has as many as the spec counts.
+    /// True if the nodes are distinct, all fallbacks are alive, and each datacenter's replica count matches the spec.
     pub(super) fn is_consistent(&self) -> bool {
         let nodes: BTreeSet<NodeIndex> = self.replicas.iter().map(|replica| replica.node).collect();
         let counts_agree = self
@@ -171,7 +170,7 @@ fn count_in(replicas: &[Replica], dc: DcIndex) -> usize {
     replicas.iter().filter(|replica| replica.dc == dc).count()
 }
 
-/// The replicas that are down, with their positions. Of two partners one counts.
+/// The replicas that are down, with their positions. A pair of partners appears at most once.
 pub(crate) fn down(replicas: &[Replica]) -> impl Iterator<Item = (usize, &Replica)> {
     debug_assert!(
         replicas.iter().all(|of| of.partner != Some(of.node)),
@@ -185,7 +184,7 @@ pub(crate) fn down(replicas: &[Replica]) -> impl Iterator<Item = (usize, &Replic
     all.filter(move |(_, replica)| replica.liveness == Liveness::Down && counts(replica))
 }
 
-/// How many replicas those in `dc` count as.
+/// The number of replicas in `dc`, counting each pair of partners as one.
 pub(crate) fn count_replicas(replicas: &[Replica], dc: DcIndex) -> usize {
     let paired = replicas.iter().filter(|replica| replica.dc == dc && replica.partner.is_some());
     let paired = paired.count();

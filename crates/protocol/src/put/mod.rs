@@ -14,13 +14,12 @@
 //!    answer (`fallbacks.rs`): it keeps the record for it, and its acknowledgement counts.
 //! 6. After the answer the machine keeps counting: a replica without an acknowledgement by the deadline is `Missed`,
 //!    unless its copy is still in transit.
-//! 7. Two partners of which one takes the other's place count as one replica ([`Replica::partner`]), without stand-ins.
+//! 7. During a joint move, an old owner and its successor count as one replica ([`Replica::partner`]), and get no fallback.
 //!
 //! Invariants
 //! - `Finish` is emitted exactly once.
-//! - Every replica but the coordinator's ends in exactly one of: acknowledged, missed. The first report counts: an
-//!   acknowledgement after a failure arrives too late. One whose data directory is replaced before the answer goes from
-//!   the first to the second.
+//! - Every replica except the coordinator ends as either acknowledged or missed. The first report counts, so an acknowledgement
+//!   after a failure is ignored. An acknowledged replica becomes missed if its data directory is replaced before the reply.
 //! - After `Minted` the only failure is `Unknown`: it never claims that nothing was written.
 //!
 //! Units: instants are [`MonoTime`].
@@ -59,7 +58,7 @@ enum Stage {
     Pending,
     /// The client has its answer; replicas are still being counted.
     Answered,
-    /// Every replica's fate is known.
+    /// Every replica's outcome is known.
     Closed,
 }
 
@@ -117,7 +116,7 @@ impl PutMachine {
         })
     }
 
-    /// Takes one fact and appends what is to be done.
+    /// Handles one input, and appends the resulting effects to `out`.
     pub fn handle(&mut self, now: MonoTime, input: PutInput, out: &mut Vec<PutEffect>) {
         if self.is_closed() {
             return;
@@ -147,12 +146,12 @@ impl PutMachine {
         self.close_if_over(now, out);
     }
 
-    /// True once nothing more will happen: the answer was given and every replica's fate is known.
+    /// True once the client has its reply and every replica's outcome is known.
     pub fn is_closed(&self) -> bool {
         self.stage == Stage::Closed
     }
 
-    /// Datacenters with replicas of which none is known to hold the record, each with these replicas.
+    /// The remote datacenters in which no replica has acknowledged, each with its replicas.
     pub fn lacking(&self) -> Vec<(DcIndex, Vec<NodeIndex>)> {
         assert_eq!(self.states.len(), self.plan.replicas.len(), "every replica has a state");
         let dcs = self.plan.spec.dcs().filter(|dc| Some(*dc) != self.coordinator_dc());
@@ -227,12 +226,12 @@ impl PutMachine {
         let Some(state) = self.states.get_mut(index) else {
             return;
         };
-        // An ack after a reported failure arrives late and cannot be un-missed; it changes nothing.
+        // Ignore an ack after a failure: the replica was already reported as missed.
         let again = *state == ReplicaState::Acked && seeded_bug(Mutant::AckCountedTwice);
         if *state == ReplicaState::Waiting || again {
             *state = ReplicaState::Acked;
             let replica = self.plan.replicas.get(index);
-            // One copy counts for a replica: its own, or the one that is kept for it.
+            // Count either the replica's ack or its fallback's, not both.
             let counts = !self.fallbacks.has_acked(index) && self.completes_pair(index);
             if let Some(replica) = replica.filter(|_| counts) {
                 self.tally.ack(replica);
@@ -257,8 +256,8 @@ impl PutMachine {
         }
     }
 
-    /// An acknowledgement that was counted counts no more, unless the client has its answer: then the node that fills the new
-    /// directory finds the record at the other replicas.
+    /// Revokes the acknowledgement of a replica whose data directory was replaced. After the client's reply this is unnecessary:
+    /// refilling the new directory fetches the record from the other replicas.
     fn on_replaced(&mut self, from: NodeIndex, out: &mut Vec<PutEffect>) {
         let Some(index) = self.position(from) else { return };
         let Some(state) = self.states.get_mut(index) else { return };
@@ -326,7 +325,7 @@ impl PutMachine {
         u16::try_from(count).unwrap_or(u16::MAX)
     }
 
-    /// Whether the acknowledgement of the replica at `index` counts: of two partners that of the second does.
+    /// Whether the acknowledgement of the replica at `index` counts. For partners, only the second acknowledgement does.
     fn completes_pair(&self, index: usize) -> bool {
         let replica = self.plan.replicas.get(index);
         match replica.and_then(|replica| Some((replica.node, replica.partner?))) {
@@ -336,7 +335,7 @@ impl PutMachine {
         }
     }
 
-    /// How the partner of the replica at `index` stands, if it has one.
+    /// The state of the partner of the replica at `index`, if it has one.
     fn state_of_partner(&self, index: usize) -> Option<ReplicaState> {
         let partner = self.plan.replicas.get(index)?.partner?;
         self.states.get(self.position(partner)?).copied()

@@ -103,9 +103,9 @@ impl<'de> Deserialize<'de> for Level {
 impl FromStr for Level {
     type Err = LevelParseError;
 
-    /// Reads a level, as any [word](is_word).
+    /// Parses a level, [ignoring case and separators](is_word).
     fn from_str(text: &str) -> Result<Self, LevelParseError> {
-        // Every request has one, as it is printed.
+        // Fast path: every request carries its level in the canonical spelling.
         let printed = Self::NAMED.into_iter().find(|level| text == level.name());
         let typed = || Self::NAMED.into_iter().find(|level| is_word(text, level.name()));
         if let Some(level) = printed.or_else(typed) {

@@ -1,15 +1,14 @@
 //! Consistency levels as values: a predicate over acknowledgements per datacenter.
 //!
 //! 1. A request names a [`Level`].
-//! 2. [`QuorumSpec::new`] turns it into clauses for the replicas that the key has: so many acks in total, so many in
-//!    each datacenter, at least one in so many other datacenters.
-//! 3. A [`Tally`] counts who acknowledged and who cannot any more; [`Tally::verdict`] says pending, met or
-//!    unreachable.
+//! 2. [`QuorumSpec::new`] turns it into clauses over the key's replicas: a minimum number of acks in total, a minimum per
+//!    datacenter, and a minimum number of remote datacenters with at least one ack.
+//! 3. A [`Tally`] counts acknowledgements and failures. [`Tally::verdict`] returns pending, met or unreachable.
 //!
 //! Put, get and read repair share this one type; `LOCAL_QUORUM+k` is only another spec.
 //!
 //! Invariants
-//! - `Met` and `Unreachable` are final: more acknowledgements never unmeet a spec, more failures never revive one.
+//! - `Met` and `Unreachable` are final: further acknowledgements and failures do not change them.
 //! - An ack from a datacenter that the level does not count is never needed ([`QuorumSpec::wants`]).
 //!
 //! Source: DeCandia et al., "Dynamo", SOSP 2007, §4.5; levels as in Cassandra, plus `LOCAL_QUORUM+k`.
@@ -29,10 +28,11 @@ use crate::mutants::{Mutant, seeded_bug};
 pub use joint::{Membership, Responder};
 pub use level::{Level, LevelParseError};
 
-/// A number for each datacenter, by `DcIndex`. A request makes a dozen of them, and most topologies have few datacenters.
+/// One value per datacenter, by `DcIndex`. Stored inline, because a request creates about a dozen and datacenters are usually
+/// few.
 type PerDc<T> = SmallVec<[T; 8]>;
 
-/// What a level demands of the replicas of one key.
+/// The requirements of a consistency level for the replicas of one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumSpec {
     level: Level,
@@ -55,7 +55,7 @@ pub struct QuorumSpec {
 pub struct Unsatisfiable {
     /// The level that was asked.
     pub level: Level,
-    /// What is counted.
+    /// The unit of `needed` and `available`, such as "replicas".
     pub what: &'static str,
     /// How many the level needs.
     pub needed: u16,
@@ -63,7 +63,7 @@ pub struct Unsatisfiable {
     pub available: u16,
 }
 
-/// Where a request stands.
+/// Whether a request has met its consistency level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// More acknowledgements are needed and still possible.
@@ -170,23 +170,23 @@ impl QuorumSpec {
         for_dc || for_others || (for_total && total_stands_alone)
     }
 
-    /// True if a get at this level must not answer before its answer stands on a quorum (promise P3).
+    /// True if a get at this level must write its result back to a quorum before it replies (promise P3).
     pub fn demands_write_back(&self) -> bool {
         !matches!(self.level, Level::One | Level::LocalOne) && !seeded_bug(Mutant::NoReadWriteBack)
     }
 
-    /// The clause that keeps `tally` from being met, counting what it has.
+    /// The first clause that the acks in `tally` do not satisfy.
     pub fn shortfall(&self, tally: &Tally) -> Option<Shortfall> {
         self.first_unmet_of_any_set(tally, Self::acked_in, Self::acked_in)
     }
 
-    /// The clause that can no longer be met, counting everyone who has not failed.
+    /// The first clause that cannot be met even if every remaining replica acknowledges.
     pub fn impossibility(&self, tally: &Tally) -> Option<Shortfall> {
         self.first_unmet_of_any_set(tally, Self::possible_in, Self::possible_in)
     }
 
-    /// The clause that failed a request: the one that can no longer be met if there is such, else the first that is
-    /// not met; with the acks that it has.
+    /// The clause to report for a failed request, with its ack count: an impossible clause if there is one, otherwise the first
+    /// unmet one.
     pub fn failed_clause(&self, tally: &Tally) -> Option<Shortfall> {
         self.first_unmet_of_any_set(tally, Self::possible_in, Self::acked_in)
             .or_else(|| self.shortfall(tally))
@@ -215,7 +215,7 @@ impl QuorumSpec {
         if let Some(need) = self.per_dc.get_mut(usize::from(self.local.0)) {
             *need = count;
         }
-        // Guards a local datacenter outside the list: it has no replicas, and `check` says so.
+        // Keep the requirement even if the local datacenter is not in the list. It then has no replicas, which `check` reports.
         self.total = u16::from(count);
     }
 
@@ -324,7 +324,7 @@ impl Tally {
         }
     }
 
-    /// Takes back an acknowledgement from `replica`: what it was for is gone.
+    /// Turns an acknowledgement from `replica` into a failure, because the replica has lost the data.
     pub fn lose(&mut self, replica: impl Into<Responder>) {
         let Responder { dc, membership } = replica.into();
         for set in membership.select(self.sets.iter_mut()) {
@@ -354,7 +354,7 @@ impl Tally {
         self.acked.iter().take(self.dcs).sum()
     }
 
-    /// Where the request stands.
+    /// Evaluates the tally against `spec`.
     pub fn verdict(&self, spec: &QuorumSpec) -> Verdict {
         debug_assert!(spec.dcs().all(|dc| {
             self.acked_in(dc) + self.failed_in(dc) <= u16::from(spec.replicas_in(dc))

@@ -1,4 +1,4 @@
-//! Bytes of a record, on disk and on the wire.
+//! The encoding of a record, on disk and on the wire.
 //!
 //! ```text
 //! offset size                      all integers little-endian
@@ -41,7 +41,7 @@ use crate::version::Timestamp;
 /// Version byte of the record encoding.
 const RECORD_VERSION: u8 = 1;
 
-/// That of a record with a typed cell.
+/// Version byte of a record with a typed cell.
 const TYPED_VERSION: u8 = 2;
 
 /// The conflict mode byte of a serial record.
@@ -56,7 +56,7 @@ const ENTRY_HEAD_BYTES: usize = 8 + 8 + 2;
 /// Bytes of a cell before its value.
 const CELL_HEAD_BYTES: usize = 8 + 8 + 8 + 1 + 4;
 
-/// Why bytes are not a record. Always an operating error (damage, or a newer version), never a panic.
+/// An error from decoding a record that is corrupt or has a newer version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a record: {what}")]
 pub struct RecordError {
@@ -69,7 +69,7 @@ const fn wrong(what: &'static str) -> RecordError {
 }
 
 impl Cell {
-    /// Bytes that it takes in an encoded record.
+    /// The cell's encoded size in bytes.
     pub(super) fn encoded_len(&self) -> usize {
         CELL_HEAD_BYTES + self.value_length()
     }
@@ -84,7 +84,7 @@ impl Record {
         out.freeze()
     }
 
-    /// Gives out the canonical bytes part by part.
+    /// Streams the canonical encoding to `out` in chunks.
     fn encode_parts(&self, out: &mut impl FnMut(&[u8])) {
         let conflict = match self.conflict {
             Conflict::Siblings => 0,
@@ -173,7 +173,8 @@ impl Record {
     /// Cost: one pass over the values, which are not copied.
     pub fn digest(&self) -> u128 {
         if self.is_empty() {
-            // Every get begins with it, and the hasher takes longer to set up than its one part takes to hash.
+            // Fast path: every get hashes an empty record, and setting up the streaming hasher costs more than hashing its one
+            // chunk.
             let mut digest = 0;
             self.encode_parts(&mut |head| digest = Self::digest_of(head));
             return digest;
@@ -183,7 +184,7 @@ impl Record {
         hasher.digest128()
     }
 
-    /// The [`digest`](Record::digest) of the record in `bytes`, which are not looked at otherwise.
+    /// The [`digest`](Record::digest) of an encoded record, without decoding or validating it.
     pub fn digest_of(bytes: &[u8]) -> u128 {
         xxh3_128(bytes)
     }

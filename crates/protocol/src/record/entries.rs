@@ -1,9 +1,8 @@
 //! The entries of a record, in order of incarnation.
 //!
-//! Almost every record names one incarnation and holds one cell: both stand in the record itself, so that decoding one
-//! allocates nothing.
+//! Almost every record has one incarnation and one cell. Both are stored inline, so decoding such a record allocates nothing.
 //!
-//! Cost: finding is logarithmic. Adding one moves what stands behind it, so many are added at once ([`Entries::add`]).
+//! Cost: lookup is logarithmic. An insertion shifts the later entries, so insertions are batched ([`Entries::add`]).
 
 use smallvec::SmallVec;
 
@@ -43,7 +42,7 @@ impl Entries {
         self.sorted.get(index).map(|(_, entry)| entry)
     }
 
-    /// Adds an entry without floor and cells for each of `incarnations`, which differ, that has none: one sort for all of them.
+    /// Adds an empty entry for each missing incarnation, with a single sort. `incarnations` must be distinct.
     pub(super) fn add(&mut self, incarnations: impl Iterator<Item = Incarnation>) {
         let known = self.sorted.len();
         for incarnation in incarnations {
@@ -58,7 +57,7 @@ impl Entries {
         debug_assert!(self.sorted.is_sorted_by(|(a, _), (b, _)| a < b), "no incarnation twice");
     }
 
-    /// The entry of `incarnation`: a new one without floor and cells, if there was none.
+    /// Returns the entry of `incarnation`, inserting an empty one if needed.
     #[expect(
         clippy::indexing_slicing,
         reason = "the position was found, or made, in the line before"
@@ -72,7 +71,7 @@ impl Entries {
         entry
     }
 
-    /// Adds an entry behind all others; false, and nothing is added, if it does not belong there.
+    /// Appends an entry. Returns false and adds nothing if that would break the sort order.
     pub(super) fn push(&mut self, incarnation: Incarnation, entry: Entry) -> bool {
         let belongs = self.sorted.last().is_none_or(|(last, _)| *last < incarnation);
         if belongs {
@@ -93,7 +92,7 @@ impl Entries {
         self.sorted.retain(|(_, entry)| keeps(entry));
     }
 
-    /// Where `incarnation` stands, or would.
+    /// The index of `incarnation`, or its insertion point.
     fn position(&self, incarnation: Incarnation) -> Result<usize, usize> {
         self.sorted.binary_search_by_key(&incarnation, |(other, _)| *other)
     }

@@ -1,11 +1,11 @@
-//! What a record holds of one incarnation, and how two such entries are joined.
+//! A record's entry for one incarnation, and the join of two entries.
 
 use smallvec::SmallVec;
 
 use super::Cell;
 use crate::mutants::{Mutant, seeded_bug};
 
-/// Floor and live cells of one incarnation. Cells are sorted by (counter, cell); equal pairs stand once.
+/// Floor and live cells of one incarnation. Cells are sorted by (counter, cell), without duplicates.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) floor: u64,
@@ -40,10 +40,10 @@ impl Entry {
         }
     }
 
-    /// Of one write that has two cells keeps the one that lives longer.
+    /// Where cells of one write differ only in expiry, keeps the one that expires last.
     fn keep_longest_lives(&mut self) {
         let is_twice = |pair: &[(u64, Cell)]| matches!(pair, [a, b] if a.0 == b.0);
-        // Hardly ever: nothing is copied then.
+        // Duplicate counters are rare, so avoid the copy below if there are none.
         if !self.cells.windows(2).any(is_twice) {
             return;
         }

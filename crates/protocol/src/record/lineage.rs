@@ -66,7 +66,7 @@ pub(crate) struct ExpiredFields {
 }
 
 impl Lineage {
-    /// That of a cell which is made from `context`, and inherits nothing.
+    /// The lineage of a cell that is written with `context` and inherits nothing.
     pub(crate) fn after(context: &Context) -> Self {
         let seen = context.entries().map(|(incarnation, counter)| Dot { incarnation, counter });
         Self { seen: seen.collect(), ..Self::default() }

@@ -15,9 +15,9 @@
 //! - An `lww` record has at most one cell and no floor above zero.
 //! - Two different cells under one dot are both kept ([`Record::duplicate_dots`]): a dot was minted twice, which
 //!   is an alarm, never a reason to drop an acked write. (`lww` keeps one of them, as of any two writes.)
-//! - A tombstone never expires, and nothing expires at the epoch itself (its bytes would mean never).
-//! - Of one write there is one cell, with the latest expiry that it was ever given ([`Record::extend`]): a longer life is no write, and
-//!   conflicts with none.
+//! - A tombstone never expires. No expiry time is 0, which the encoding uses for "never".
+//! - Each write has one cell, with the latest expiry that it was ever given ([`Record::extend`]). A TTL extension is not a write,
+//!   and creates no sibling.
 //!
 //! Source: Preguiça et al., "Dotted Version Vectors", 2010; the explicit form (floor plus live counters) follows
 //! Garage's K2V; keeping both cells of a reused dot follows Riak.
@@ -59,14 +59,14 @@ pub use pieces::{PIECE_BYTES_MAX, PIECE_BYTES_MIN};
 pub use typed::{TAG_BYTES, TypedBody, ValueType};
 pub use version::RecordVersion;
 
-/// What one write left behind.
+/// The value or tombstone of one write.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Cell {
     /// Hybrid-logical time of the write.
     pub timestamp: Timestamp,
     /// When the value stops being visible; a tombstone never expires.
     pub expires_at: Option<WallTime>,
-    /// The value, or the mark that there is none.
+    /// The value or tombstone.
     pub body: CellBody,
 }
 
@@ -77,7 +77,7 @@ pub enum CellBody {
     Value(Bytes),
     /// The key was deleted here.
     Tombstone,
-    /// A value or deletion of a Redis database that needs more than its bytes.
+    /// A Redis value or deletion that carries additional metadata.
     Typed(Arc<TypedBody>),
 }
 
@@ -103,7 +103,7 @@ impl Record {
     pub fn apply_put(&mut self, dot: Dot, mut cell: Cell, context: &Context) {
         let is_tombstone = cell.body.is_deletion();
         assert!(!is_tombstone || cell.expires_at.is_none(), "a tombstone never expires");
-        // The bytes of the epoch mean "never".
+        // An expiry time of 0 would be encoded as "never".
         cell.expires_at = cell.expires_at.map(|at| at.max(WallTime::from_micros(1)));
         assert!(dot.counter > self.counter_max(dot.incarnation), "a dot is minted once");
         assert!(!context.covers(dot), "a context cannot cover a dot that is being minted");
@@ -136,8 +136,8 @@ impl Record {
         self.assert_invariants();
     }
 
-    /// Lets the values that a reader sees at `now` live until `until`, unless they live longer. When the first of them would have
-    /// expired; `None` if nothing has changed. [`WallTime::MAX`] removes the expiry.
+    /// Raises the expiry of the values visible at `now` to at least `until`. [`WallTime::MAX`] removes the expiry. Returns the
+    /// earliest original expiry of the changed values, or `None` if none changed.
     pub fn extend(&mut self, now: WallTime, until: WallTime) -> Option<WallTime> {
         let mut first: Option<WallTime> = None;
         for (_, entry) in self.entries.iter_mut() {
@@ -160,7 +160,7 @@ impl Record {
         first
     }
 
-    /// Joins `other` into this record: the least state that holds what either holds.
+    /// Merges `other` into this record, giving the least upper bound of the two.
     ///
     /// # Panics
     /// If the two records are of keyspaces with different conflict modes: keys never change keyspace.
@@ -188,8 +188,8 @@ impl Record {
         );
     }
 
-    /// True if [`join`](Self::join) with `other` would change nothing. Of two `lww` cells under one dot it says false, whichever is
-    /// kept.
+    /// True if [`join`](Self::join) with `other` would change nothing. Always false for different `lww` cells with the same
+    /// timestamp and dot, whichever would win.
     ///
     /// Cost: nothing is copied; values are compared only under equal dots.
     pub fn absorbs(&self, other: &Self) -> bool {
@@ -272,10 +272,10 @@ impl Record {
         self.cells().filter(move |(_, cell)| cell.is_visible(now))
     }
 
-    /// What a reader gets at `now`: [`values`](Self::values), of which equal ones are one. Of these it is the one that lives
-    /// longest, and then the latest.
+    /// The [`values`](Self::values) at `now`, without duplicates. Among equal values, keeps the one with the latest expiry, and
+    /// then the latest timestamp.
     ///
-    /// Cost: a single value, which every get has, allocates nothing.
+    /// Cost: the common case of a single value allocates nothing.
     pub fn distinct_values(&self, now: WallTime) -> SmallVec<[(Dot, &Cell); 1]> {
         let mut distinct: SmallVec<[(Dot, &Cell); 1]> = SmallVec::new();
         let order = |cell: &Cell| (cell.expires_at.is_none(), cell.expires_at, cell.timestamp);
@@ -322,7 +322,7 @@ impl Record {
         self.entries.iter().map(|(incarnation, entry)| (incarnation, entry.counter_max()))
     }
 
-    /// Forgets the cells with these dots, of which the caller knows that they were superseded. Floors stay.
+    /// Removes the cells with these dots, which the caller knows to be superseded. Floors are unchanged.
     pub fn remove(&mut self, dots: &[Dot]) {
         if self.is_serial() && self.cells().any(|(dot, _)| dots.contains(&dot)) {
             *self = self.promise_alone();
@@ -347,7 +347,7 @@ impl Record {
         self.entries.len()
     }
 
-    /// Dots under which two different cells stand: proof that a dot was minted twice.
+    /// The dots that have two different cells, which proves that a dot was minted twice.
     pub fn duplicate_dots(&self) -> Vec<Dot> {
         let mut duplicates = Vec::new();
         for (incarnation, entry) in self.entries.iter() {
@@ -388,7 +388,7 @@ impl Record {
 }
 
 impl Cell {
-    /// Whether both are of one write, and this one lives longer.
+    /// Whether both cells belong to the same write, and this one expires later.
     fn outlives(&self, other: &Self) -> bool {
         let is_same = self.timestamp == other.timestamp && self.body == other.body;
         if !is_same

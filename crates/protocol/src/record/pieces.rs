@@ -1,11 +1,10 @@
-//! Long records in pieces: siblings that were joined after a partition may outgrow a frame.
+//! Splits large records into pieces. Siblings merged after a network partition may exceed the frame size.
 //!
-//! A piece has all floors of its record, and some of its cells: of each incarnation those with the least counters that the receiver
-//! lacks. So a receiver that has joined pieces in their order lacks only what is later than all that it has, and a context
-//! that is read from it covers nothing that it lacks.
+//! A piece has all floors of its record and, for each incarnation, the lowest-numbered cells that the receiver lacks. A receiver
+//! that joins the pieces in order therefore has no gaps, and its context never covers a cell that it has not received.
 //!
-//! The receiver of a record longer than [`PIECE_BYTES_MIN`] asks again, and says what it knows by then ([`RecordVersion`]).
-//! That needs no message of its own: a node that knows nothing of pieces goes on with a part of the siblings.
+//! After receiving a record longer than [`PIECE_BYTES_MIN`], a node repeats the read with its updated [`RecordVersion`]. This
+//! needs no new message type. A node that predates pieces continues with a subset of the siblings.
 //!
 //! Invariant: the join of all pieces is the record.
 
@@ -14,16 +13,16 @@ use crate::ids::Incarnation;
 use crate::limits::{PAYLOAD_BYTES_MAX, RECORD_BYTES_MAX_CEILING};
 use crate::mutants::{Mutant, seeded_bug};
 
-/// Encoded bytes of a piece, at most.
+/// The maximum encoded size of a piece.
 pub const PIECE_BYTES_MAX: usize = PAYLOAD_BYTES_MAX;
 
-/// A record that is shorter is whole: a piece takes further cells until the next one might not fit.
+/// A received record below this size is complete, because a piece is filled until the next cell might not fit.
 pub const PIECE_BYTES_MIN: usize = PIECE_BYTES_MAX / 2;
 
 const _: () = assert!(2 * RECORD_BYTES_MAX_CEILING < PIECE_BYTES_MIN, "a piece holds many cells");
 
 impl Record {
-    /// The next piece for a receiver that holds what `known` says; the whole record, if it fits.
+    /// The next piece for a receiver with the version `known`, or the whole record if it fits.
     pub fn piece(&self, known: Option<&RecordVersion>) -> Self {
         self.piece_of(PIECE_BYTES_MAX, known)
     }
@@ -33,7 +32,7 @@ impl Record {
         self.pieces_of(PIECE_BYTES_MAX)
     }
 
-    /// This record with this one cell alone: for a write whose incarnation has no others that are alive.
+    /// A copy with all floors but only the cell at `dot`. The dot's incarnation must have no other live cells.
     pub fn only(&self, dot: crate::version::Dot) -> Self {
         let mut only = self.without_cells();
         if let Some(entry) = self.entries.get(dot.incarnation) {
@@ -71,7 +70,7 @@ impl Record {
             for (counter, cell) in lacking {
                 let cell_bytes = cell.encoded_len();
                 if bytes + cell_bytes > bytes_max && piece.sibling_count() > 0 {
-                    // Nothing later of this incarnation may come before it.
+                    // Skip the incarnation's later cells too, so that the receiver has no gap.
                     break;
                 }
                 bytes += cell_bytes;
@@ -115,7 +114,7 @@ mod tests {
 
     const KEY: u64 = 7;
 
-    /// Writes of several incarnations; some have seen the record as it was.
+    /// Builds a record from (incarnation, whether the writer has read the record, value length) triples.
     fn record(writes: &[(u64, bool, usize)]) -> Record {
         let mut record = Record::empty(Conflict::Siblings);
         for (at, (incarnation, has_seen, length)) in (1..).zip(writes) {

@@ -1,15 +1,14 @@
-//! Which incarnation a put is minted under, and what its client has seen afterwards.
+//! Chooses the incarnation for a put's dot, and builds the context returned to the client.
 //!
-//! The context of an acknowledgement covers what the put's own context covered and the new write, and nothing else. It names
-//! the new write by (incarnation, counter), which covers every earlier write of that incarnation, too. So:
+//! The returned context should cover only the put's own context and the new write. But its entry for the new write, (incarnation,
+//! counter), also covers every earlier write of that incarnation. Therefore:
 //!
-//! 1. A put is minted under an incarnation of which its client knows every write of this key ([`Record::actor_of`]): usually
-//!    the node's own; beside siblings that the client has not read one that derives from it (`version/actor.rs`). The next
-//!    put with the returned context fits there again, so that following one's own puts makes no record longer.
-//! 2. A put without a context fits nowhere but under a fresh one. So that records stay short, only [`APART_MAX`] are begun
-//!    for puts that find nothing unread there but writes which have been superseded: further ones go on where that was
-//!    longest ago. What was superseded in this record is then covered as well ([`Record::context_of_put`]): all of it, because
-//!    a context that covers a write must cover what that write had seen.
+//! 1. A put uses an incarnation whose writes to this key the client has all seen ([`Record::actor_of`]). This is usually the
+//!    node's own, or a derived one if there are unread siblings (`version/actor.rs`). A put with the returned context can reuse
+//!    it, so a chain of puts does not grow the record.
+//! 2. A blind put would always need an unused incarnation. To keep records small, once [`APART_MAX`] are in use, it reuses the
+//!    least recently used one whose unread writes are all superseded. The returned context then covers all superseded writes of
+//!    the record ([`Record::context_of_put`]), because a context that covers a write must also cover that write's causal past.
 //!
 //! Invariant: the context of an acknowledgement covers no live write but the new one and what the put's context covered.
 
@@ -18,13 +17,13 @@ use crate::ids::Incarnation;
 use crate::keyspace::Conflict;
 use crate::version::{Context, Dot, actors};
 
-/// Incarnations of one life in a record, beyond those that unread siblings need: 18 bytes each, and 16 in every context. A key
-/// that is written and deleted without contexts all the time comes to so many.
+/// How many incarnations one node start uses in a record before reusing them, unless unread siblings need more. Each costs 18
+/// bytes, and 16 in every context. Repeated blind writes and deletes of a key reach this limit.
 const APART_MAX: usize = 8;
 
 impl Record {
-    /// The incarnation under which the node that lives as `life` mints a put with this context; `None` if the client has left
-    /// unread siblings under all of them.
+    /// The incarnation for a put with this context, on the node whose base incarnation is `life`. `None` if all of its
+    /// incarnations have siblings that the client has not read.
     pub fn actor_of(&self, life: Incarnation, context: &Context) -> Option<Incarnation> {
         if self.conflict == Conflict::Lww {
             return Some(life);
@@ -48,10 +47,9 @@ impl Record {
         longest_ago.or(known.map(|(_, actor)| actor))
     }
 
-    /// What other replicas are sent of a put that has just been minted here, where the record is too long for a frame: the new
-    /// write, and what is superseded.
+    /// The newest write and the floors. Replicated instead of the whole record after a put, if the record exceeds a frame.
     ///
-    /// That claims nothing which it lacks: a put is minted under an incarnation of which its client has seen all that lives.
+    /// Its context covers no omitted cell, because the put superseded all other live cells of its incarnation.
     pub fn latest_alone(&self) -> Self {
         self.latest().map_or_else(|| self.clone(), |(dot, _)| self.only(dot))
     }
@@ -60,9 +58,10 @@ impl Record {
         self.cells().max_by_key(|(dot, cell)| (cell.timestamp, *dot))
     }
 
-    /// What a client has seen once its put is acknowledged. `self` is the record as it was minted, `context` that of the put.
+    /// The context to return for a put. `self` is the record right after the put, and `context` is the one that the client sent.
     ///
-    /// The new write is the latest of the record: a put is minted later than all that its coordinator knows.
+    /// The new write has the record's highest timestamp, because a put is timestamped after everything that its coordinator
+    /// knows.
     pub fn context_of_put(&self, context: &Context) -> Context {
         if self.conflict == Conflict::Lww {
             return self.context(context.token());

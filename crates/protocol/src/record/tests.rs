@@ -15,7 +15,7 @@ const TOKEN: u64 = 42;
 const REPLICAS: usize = 3;
 const SESSIONS: usize = 3;
 
-/// One step of a history. Numbers are taken modulo what there is.
+/// One step of a history. Indices wrap around.
 #[derive(Clone, Debug)]
 enum Step {
     /// A put or delete at a replica, with the context of a session's last read or put, or blindly.
@@ -61,8 +61,8 @@ fn any_step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A record beside the truth about it: which events its holder has received, and which it knows of (received, or
-/// covered by a context that came with a put).
+/// A record with its ground truth: the events that its holder has received, and those that it knows of (received, or covered by
+/// the context of a put).
 #[derive(Clone)]
 struct Held {
     record: Record,
@@ -78,7 +78,7 @@ impl Held {
     }
 }
 
-/// One write as it truly happened.
+/// The ground truth of one write.
 struct Event {
     dot: Dot,
     timestamp: Timestamp,
@@ -245,7 +245,7 @@ impl History {
         self.seen.push(held.record.clone());
     }
 
-    /// All replicas tell all others, in an order that `offset` picks.
+    /// Every replica sends its record to every other, in an order that `offset` selects.
     fn exchange_all(&mut self, offset: usize) {
         for round in 0..2 * REPLICAS {
             for shift in 0..REPLICAS {
@@ -269,7 +269,7 @@ fn join(a: &Record, b: &Record) -> Record {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
-    /// No sibling is lost that no put's context covered, none is kept that one covers; exchange makes equal bytes.
+    /// A sibling survives if and only if no put's context covered it, and replicas converge to equal bytes.
     #[test]
     fn histories_agree_with_the_naive_model(
         conflict in prop::sample::select(vec![Conflict::Siblings, Conflict::Lww]),
@@ -345,7 +345,7 @@ impl Coordinators {
     }
 }
 
-/// A client that follows its own puts leaves unread siblings alone, and makes neither record nor context longer.
+/// A client that chains the contexts of its own puts preserves unread siblings, and grows neither the record nor the context.
 #[test]
 fn a_thousand_puts_after_the_last_acknowledgement_take_the_room_of_the_first() {
     for coordinators in [1, 3] {
@@ -363,7 +363,7 @@ fn a_thousand_puts_after_the_last_acknowledgement_take_the_room_of_the_first() {
     }
 }
 
-/// Two clients that follow their own puts, and a third one that merges what it reads now and then.
+/// Two clients that chain their own contexts, and a third that occasionally reads and merges.
 #[test]
 fn incarnations_are_reused() {
     let mut key = Coordinators::new(1);
@@ -376,7 +376,7 @@ fn incarnations_are_reused() {
             let read = key.record.context(TOKEN);
             key.put(&read);
         }
-        // Many write without having read, and all of that is merged: it needs no more room in the end.
+        // Blind writes that are later merged do not keep growing the record.
         if round % 7 == 0 {
             key.put(&nothing);
         }
@@ -412,12 +412,12 @@ fn check_laws(a: &Record, b: &Record, c: &Record) {
         let adds_nothing = join(theirs, ours) == *theirs;
         let is_covered = ours.is_covered_by(&theirs.version());
         assert!(adds_nothing || !is_covered, "{ours:?} in {theirs:?}");
-        // Of two `lww` cells under one dot the bytes decide, which no version holds: the record is sent.
+        // Two `lww` cells with the same dot are ordered by value. A version has no values, so the record must be sent.
         let is_twin = |(dot, cell): (Dot, &Cell)| {
             theirs.cells().any(|(other, its)| other == dot && its != cell)
         };
         let is_undecided = ours.conflict() == Conflict::Lww && ours.cells().any(is_twin);
-        // A version does not say which of two lives is the longer one.
+        // A version does not show which of two expiry times is later.
         let is_outlived = |(dot, cell): (Dot, &Cell)| {
             theirs.cells().any(|(other, its)| other == dot && its.outlives(cell))
         };
@@ -725,7 +725,7 @@ fn equal_values_are_one_to_a_reader() {
         distinct.into_iter().map(|(dot, _)| dot.counter).collect::<Vec<_>>()
     };
     let (a, b, gone) = (value(5, "a"), value(1, "b"), tombstone(9));
-    // What lives longest, then what is latest.
+    // Among equal values, the latest expiry wins, and then the latest timestamp.
     let cases: [(&[Cell], &[u64]); 6] = [
         (std::slice::from_ref(&a), &[1]),
         (&[a.clone(), b.clone()], &[1, 2]),

@@ -4,10 +4,10 @@
 //! whether its own would add anything ([`Record::is_covered_by`]).
 //!
 //! Invariants
-//! - A record that is covered by a version adds nothing to the record of that version, but for a collision of 64-bit
-//!   digests under one dot; and one that adds nothing is covered, but for two `lww` cells under one dot, and for a value whose life
-//!   was extended.
-//! - What a peer claims here decides only whether a record travels, never what is stored.
+//! - A record covered by a version adds nothing to that version's record, unless two cells with the same dot have colliding
+//!   64-bit digests. Conversely, a record that adds nothing is covered, except for two `lww` cells with the same dot, and for
+//!   values with an extended TTL.
+//! - A peer's version decides only whether a record is sent, never what is stored.
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -38,7 +38,7 @@ struct EntryVersion {
 struct CellVersion {
     counter: u64,
     timestamp: Timestamp,
-    /// Of expiry and body.
+    /// A digest of the expiry and the body.
     digest: u64,
 }
 

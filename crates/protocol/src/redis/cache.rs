@@ -61,7 +61,7 @@ impl From<CacheAction> for CacheCommand {
 }
 
 impl CacheCommand {
-    /// What it needs, and its name in the text protocol.
+    /// The guarantee that the command requires, and its name in the text protocol.
     pub fn requirement(&self) -> (Requirement, &'static str) {
         match self.action {
             _ if self.cas.is_some() => (Requirement::Serial, "cas"),

@@ -19,7 +19,7 @@ pub struct Command {
     pub arity: i8,
     /// The grant that it needs.
     pub right: Right,
-    /// What it needs without options.
+    /// The guarantee that it requires when called without options.
     pub requirement: Requirement,
     pub(super) function: Function,
     pub(super) key_arguments: KeyArguments,

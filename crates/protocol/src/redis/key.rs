@@ -41,7 +41,7 @@ pub struct Key {
     needs_default_ttl: bool,
 }
 
-/// What operations have written of the value.
+/// The parts of the value that operations have written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Written {
     Nothing,

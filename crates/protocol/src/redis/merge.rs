@@ -125,7 +125,7 @@ impl<'a> Merged<'a> {
         self.update_as(key, LineageVersion::V1)
     }
 
-    /// What stores `key`, which was made from [`cell`](Self::cell).
+    /// The update that stores `key`, which was built from [`cell`](Self::cell).
     pub fn update_as(&self, key: &Key, version: LineageVersion) -> Update {
         assert!(!self.record.is_serial(), "a serial key is written by its proposer");
         let Cell { expires_at, body, .. } = key.to_cell();

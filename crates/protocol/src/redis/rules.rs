@@ -20,7 +20,7 @@ pub enum Kind {
     Lww,
 }
 
-/// What a command needs to keep its promise.
+/// The consistency guarantee that a command requires to behave as in Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Requirement {
     /// Nothing.
@@ -47,7 +47,7 @@ pub struct Rules {
 }
 
 impl Kind {
-    /// That of a database in `keyspace`.
+    /// The kind of a database on `keyspace`.
     pub fn of(keyspace: &Keyspace) -> Self {
         match keyspace.conflict {
             _ if keyspace.id.is_serial() => Self::Serial,
@@ -72,7 +72,7 @@ impl Kind {
 }
 
 impl Rules {
-    /// Those of `key` in `keyspace`.
+    /// The rules for `key` in `keyspace`.
     pub fn new(keyspace: &Keyspace, if_absent: IfAbsent, key: &[u8]) -> Self {
         let bytes_max = (keyspace.record_bytes_max as usize).saturating_sub(key.len());
         Self { kind: Kind::of(keyspace), if_absent, bytes_max, default_ttl: keyspace.ttl }

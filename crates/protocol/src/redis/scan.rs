@@ -23,7 +23,7 @@ pub struct ScanOptions {
 }
 
 impl ScanOptions {
-    /// Parses them.
+    /// Parses the cursor and the options.
     ///
     /// # Errors
     /// Those of Redis.
@@ -56,7 +56,7 @@ impl ScanOptions {
 
 /// Whether `text` matches a pattern with `*`, `?`, `[a-z]`, `[^a]` and `\`.
 pub fn glob_matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
-    // Only the last star ever needs to take more.
+    // On a mismatch, only the last star needs to backtrack.
     let mut star: Option<(&[u8], &[u8])> = None;
     while let Some((&byte, rest)) = text.split_first() {
         if let [b'*', after @ ..] = pattern {

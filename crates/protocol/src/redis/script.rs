@@ -53,7 +53,7 @@ impl ScriptEngine for NoScripts {
 }
 
 impl NoScripts {
-    /// What it answers.
+    /// The error message with which it rejects scripts.
     pub fn refusal() -> Reply {
         Reply::error("Lua scripts are turned off; set gateway.lua = true on all nodes")
     }

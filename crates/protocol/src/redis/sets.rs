@@ -14,7 +14,7 @@ pub(super) fn sadd(key: &mut Key, members: &[Bytes]) -> Outcome {
     let new = members.iter().filter(|member| set.position(member).is_none());
     let added = key.upsert(Set, new.map(|member| (member.clone(), Bytes::new())).collect())?;
     assert!(key.exists(), "the set has a member");
-    // Also those that it has: another region may be removing them.
+    // Rewrite existing members too: another region may be removing them concurrently.
     key.note_fields(Set, members);
     Ok(Reply::count(added))
 }

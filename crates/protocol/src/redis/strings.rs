@@ -85,7 +85,7 @@ impl Ttl {
     }
 }
 
-/// What these options of `SET` need.
+/// The guarantee that these `SET` options require.
 pub(super) fn requirement_of_set(options: &[Bytes]) -> Requirement {
     match Options::parse(options) {
         Some(Options { returns_old: true, .. }) => Requirement::Serial,

@@ -16,7 +16,7 @@ use crate::topology::Right;
 /// How many of [`COMMANDS`] a node without `Feature::RedisExpiry` has.
 const FIRST_RELEASE: usize = 66;
 
-/// All of them. New ones are appended.
+/// All commands. New ones must be appended.
 pub static COMMANDS: &[Command] = &[
     read("string", "get", 2, Any, strings::get),
     write("string", "set", -3, Any, strings::set),

@@ -1,4 +1,4 @@
-//! A datacenter as scaling sees it.
+//! The autoscaler's view of a datacenter.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use super::rules::Rules;
 use crate::ids::Name;
 use crate::mutants::{Mutant, seeded_bug};
 
-/// The part of the lead that is left for copying, in hundredths: new servers have to start first.
+/// The percentage of the lead time available for copying data. New servers need the rest to start.
 const COPYING_PERCENT: u32 = 70;
 
 /// The servers of a datacenter.
@@ -17,13 +17,13 @@ pub struct Group {
     pub racks: BTreeMap<Name, Vec<Server>>,
     /// The load of servers that hand their data over. Without it, traffic would seem to rise while the others take it on.
     pub load_of_leaving: u64,
-    /// Most replicas that a keyspace has here.
+    /// The highest replication factor of any keyspace in this datacenter.
     pub replicas: usize,
-    /// Why no server may be removed now, if that is so: data moves, or a node is suspected.
+    /// The condition that blocks scale-in, if any, such as a data move or a suspected node.
     pub unrest: Option<String>,
     /// Bytes of all replicas.
     pub data: u64,
-    /// Bytes a second that a new server copies.
+    /// The copy rate of a new server, in bytes per second.
     pub copy_rate: u64,
 }
 
@@ -32,13 +32,13 @@ pub struct Group {
 pub struct Server {
     /// Its node.
     pub name: Name,
-    /// Its place in the cluster.
+    /// Whether it is fixed, autoscaled or still starting.
     pub kind: Kind,
-    /// How busy it is, and how much of its disk is used; `None` if it does not say.
+    /// Its load and disk usage in thousandths; `None` if it has not reported.
     pub told: Option<(u64, u64)>,
 }
 
-/// What may be done with a server.
+/// A server's role in autoscaling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// An operator has added it.
@@ -55,17 +55,18 @@ impl Group {
         self.racks.values().flatten()
     }
 
-    /// Those that serve.
+    /// The servers that already serve requests.
     pub fn serving(&self) -> impl Iterator<Item = &Server> {
         self.servers().filter(|server| server.kind != Kind::Coming)
     }
 
-    /// One more than `servers`, if other replicas get the requests of a server that fails.
+    /// Adds one spare to `servers` if there are several replicas, because the others then take over a failed server's requests.
     pub(super) fn with_spare(&self, servers: u64) -> usize {
         usize::try_from(servers + u64::from(self.replicas > 1)).unwrap_or(usize::MAX)
     }
 
-    /// Fewest servers among which half of each one's data can move to a new one within the lead: with fewer, help would come late.
+    /// The minimum number of servers at which each can copy half of its data to a new one within the lead time. With fewer, a
+    /// scale-out would finish too late.
     pub fn floor(&self, rules: &Rules) -> usize {
         let copying = rules.hastened(rules.lead) / 100 * COPYING_PERCENT;
         let in_time = u128::from(self.copy_rate) * copying.as_millis() / 1_000;
@@ -73,12 +74,13 @@ impl Group {
         usize::try_from(servers).unwrap_or(usize::MAX)
     }
 
-    /// What it can do, with servers that are on their way.
+    /// The total capacity, including servers that are still starting.
     pub fn capacity(&self) -> u64 {
         self.servers().count() as u64 * SERVER
     }
 
-    /// What is needed now; `None` if no server says. Who serves and is silent counts as the busiest.
+    /// The current demand; `None` if no server has reported. A serving node without a report is assumed to be as busy as the
+    /// busiest.
     pub fn demand(&self) -> Option<u64> {
         let loads = || self.servers().filter_map(|server| server.told).map(|(load, _)| load);
         let busiest = loads().max()?;

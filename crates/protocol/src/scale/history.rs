@@ -1,6 +1,6 @@
-//! What a datacenter needed, for a day: each moment of the last five minutes, and the most of each minute before.
+//! A day of a datacenter's demand: every sample of the last five minutes, and the peak of each minute.
 //!
-//! Invariant: moments ascend; one that is earlier than the last is left out.
+//! Invariant: samples are in time order. Out-of-order samples are ignored.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -8,32 +8,32 @@ use std::time::Duration;
 use super::rules::Rules;
 use crate::time::MonoTime;
 
-/// What is kept in full.
+/// How long individual samples are kept.
 const RECENT: Duration = Duration::from_mins(5);
 
-/// What becomes one number.
+/// The interval over which samples are reduced to their peak.
 const SLOT: Duration = Duration::from_mins(1);
 
-/// What is kept at all: a day, and what the next hours were then.
+/// How long peaks are kept: a day, plus a margin.
 const KEPT: Duration = Duration::from_hours(26);
 
-/// What a datacenter needed, in thousandths of servers.
+/// A datacenter's demand over time, in thousandths of a server.
 #[derive(Clone, Debug)]
 pub struct History {
-    /// All spans are so many times shorter.
+    /// The speed-up factor by which all durations are divided.
     haste: u32,
     recent: VecDeque<(MonoTime, u64)>,
-    /// When each began, and the most within it.
+    /// The start time and peak demand of each slot.
     slots: VecDeque<(MonoTime, u64)>,
 }
 
 impl History {
-    /// One that knows nothing yet, for these rules.
+    /// Creates an empty history.
     pub fn new(rules: &Rules) -> Self {
         Self { haste: rules.haste.max(1), recent: VecDeque::new(), slots: VecDeque::new() }
     }
 
-    /// Notes what is needed now.
+    /// Records a demand sample.
     pub fn note(&mut self, now: MonoTime, demand: u64) {
         if self.recent.back().is_some_and(|(last, _)| *last >= now) {
             return;
@@ -69,7 +69,7 @@ impl History {
         sum.checked_div(count).unwrap_or(0)
     }
 
-    /// The least of the last `span`, which is five minutes at most; 0 if that is not known as a whole.
+    /// The minimum demand in the last `span`, which is at most five minutes; 0 if the history is shorter than `span`.
     pub fn least(&self, now: MonoTime, span: Duration) -> u64 {
         match self.covers(now, span) {
             true => self.within(now, span).min().unwrap_or(0),
@@ -77,7 +77,7 @@ impl History {
         }
     }
 
-    /// What is needed after `ahead` if it goes on as in the last five minutes; the mean of the last one if that is more.
+    /// Extrapolates the last five minutes of demand by `ahead`. Never less than the mean of the last minute.
     pub fn trend(&self, now: MonoTime, ahead: Duration) -> u64 {
         let present = self.mean(now, SLOT);
         let half = RECENT / self.haste / 2;
@@ -95,7 +95,7 @@ impl History {
         soon
     }
 
-    /// The most of the last `span`.
+    /// The peak demand in the last `span`.
     pub fn most(&self, now: MonoTime, span: Duration) -> u64 {
         let span = span / self.haste;
         let slots = self
@@ -106,7 +106,7 @@ impl History {
         slots.map(|(_, most)| *most).max().unwrap_or(0)
     }
 
-    /// The most that was needed a day ago in the span that begins then and takes `ahead`; 0 if that is not known.
+    /// The peak demand in the window of length `ahead` that began 24 hours ago; 0 if unknown.
     pub fn yesterday(&self, now: MonoTime, ahead: Duration) -> u64 {
         let day = Duration::from_hours(24) / self.haste;
         let slots = self.slots.iter().take_while(|(began, _)| now.since(*began) + ahead >= day);
@@ -126,7 +126,7 @@ mod tests {
 
     const STEP: Duration = Duration::from_secs(5);
 
-    /// What `demand` says of each second of `span`, looked at every five; and the moment after that.
+    /// Samples `demand(second)` every five seconds for `span`. Returns the history and the time of the next sample.
     fn history(span: Duration, demand: impl Fn(u64) -> u64) -> (History, MonoTime) {
         let mut history = History::new(&Rules::default());
         let mut now = MonoTime::ZERO;

@@ -1,16 +1,15 @@
-//! Whether a datacenter needs more servers or fewer, by its traffic.
+//! Autoscaling: sizes a datacenter according to its traffic.
 //!
-//! 1. Every node tells how busy it is (`signals.rs`). One that is silent counts as the busiest.
-//! 2. What the datacenter needs, in servers, is kept for a day (`history.rs`).
-//! 3. [`decide`] compares what it will need with what it has: more, fewer, or as it is, each with its reason.
+//! 1. Every node reports its load (`signals.rs`). A node without a report is assumed to be as busy as the busiest.
+//! 2. The datacenter's demand is recorded for a day (`history.rs`).
+//! 3. [`decide`] compares projected demand with capacity, and returns a decision with its reason.
 //!
-//! A server takes traffic once it has data, and data move no faster than networks and disks allow. So servers come early and
-//! leave late, and some are always to spare.
+//! A new server takes traffic only once it has its data, and networks and disks limit the copy rate. Servers are therefore added
+//! early and removed late, and some spare capacity is always kept.
 //!
-//! What a cluster has agreed on about it, and how far each server is, is a part of the topology (`agreed.rs`); `topology/scaling` says
-//! what comes next for them.
+//! The rules and each server's lifecycle stage are part of the topology (`agreed`). `topology/scaling` advances the stages.
 //!
-//! Units: demand and capacity in thousandths of a server; loads, shares of disks in thousandths.
+//! Units: demand and capacity are in thousandths of a server; load and disk usage are in thousandths.
 
 mod agreed;
 mod decide;

@@ -6,13 +6,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::mutants::{Mutant, seeded_bug};
 
-/// Beyond that a load says nothing more.
+/// The cap on a load estimate. Higher values carry no more information.
 const LOAD_MAX: u64 = 10_000;
 
-/// Below that a node has little to do: that is where new servers bring it.
+/// Below this load, high latency is not attributed to traffic. It equals the target load after a scale-out.
 const LOAD_OF_IDLE: u64 = 330;
 
-/// What a node that is near the objective counts as, at least.
+/// The minimum load assumed for a node whose latency is near the objective.
 const LOAD_OF_SLOW: u64 = 600;
 
 /// A node's load metrics over the last few seconds.

@@ -1,11 +1,11 @@
-//! Where a scan goes on.
+//! The cursor from which a scan resumes.
 //!
 //! ```text
 //! offset size field
 //!      0    1 version    1
 //!      1    8 question   digest of keyspace, filter and segment: another scan refuses the cursor
 //!      9    8 checksum   xxh3 of everything else
-//!     17    … place      stored bytes; no key before them is left
+//!     17    … place      stored key at which the scan resumes (inclusive)
 //! ```
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -19,25 +19,25 @@ use crate::topology::digest::Canonical;
 
 const VERSION: u8 = 1;
 
-/// Bytes before the place.
+/// The size of the version, the query digest and the checksum.
 const HEAD_BYTES: usize = 1 + 8 + 8;
 
-/// Token, keyspace, the longest key, and one byte behind it.
+/// Token, keyspace id, the longest key, and one more byte to point just past it.
 const PLACE_BYTES_MAX: usize = 8 + 8 + KEY_BYTES_MAX + 1;
 
-/// The place where a scan goes on.
+/// The position at which a scan resumes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cursor {
-    /// The question that it belongs to.
+    /// A digest of the scan's keyspace, filter and segment.
     question: u64,
-    /// Stored bytes: no key before them is left.
+    /// The stored key at which the scan resumes (inclusive).
     pub place: Bytes,
 }
 
-/// Why bytes are not a cursor of a scan.
+/// An error from decoding a cursor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CursorError {
-    /// They were altered or cut.
+    /// The cursor was altered or truncated.
     #[error("the cursor is damaged; pass it exactly as it was returned")]
     Damaged,
     /// It belongs to another scan.
@@ -63,7 +63,7 @@ impl Cursor {
         Self { place, ..self.clone() }
     }
 
-    /// Its bytes.
+    /// Encodes the cursor.
     pub fn encode(&self) -> Bytes {
         let mut bytes = BytesMut::with_capacity(HEAD_BYTES + self.place.len());
         bytes.put_u8(VERSION);
@@ -73,7 +73,7 @@ impl Cursor {
         bytes.freeze()
     }
 
-    /// Reads the cursor of the scan whose beginning is `self`.
+    /// Decodes a cursor, and checks that it belongs to the same scan as `self`.
     ///
     /// # Errors
     /// [`CursorError`].
@@ -94,7 +94,8 @@ impl Cursor {
         Ok(cursor)
     }
 
-    /// The token at which an encoded cursor goes on. Nothing is checked: it serves to choose a node, and to show progress.
+    /// The token at which an encoded cursor resumes. It is not validated, because it serves only for routing and progress
+    /// reports.
     pub fn token_in(encoded: &[u8]) -> Option<Token> {
         let token = encoded.get(HEAD_BYTES..)?.first_chunk()?;
         Some(Token(u64::from_be_bytes(*token)))

@@ -1,28 +1,29 @@
-//! Joins what several replicas list of one range.
+//! Merges the key listings of several replicas for one range.
 
 use bytes::Bytes;
 
 use crate::mutants::{Mutant, seeded_bug};
 
-/// What one replica lists: the stored keys, in order, with the digests of their records.
+/// One replica's page of stored keys and record digests, in key order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Listing<'a> {
     /// The keys that were asked for.
     pub keys: Vec<(&'a [u8], u64)>,
-    /// Where it would go on; `None` if nothing is left.
+    /// The start of the replica's next page; `None` at the end of the range.
     pub next: Option<&'a [u8]>,
 }
 
 /// A key that at least one replica has listed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Listed {
-    /// All have the same record of it. It has this place in the first listing.
+    /// All replicas have the same record. Contains its index in the first listing.
     Same(usize),
-    /// Some have another record, or none: it has to be read.
+    /// The replicas differ, so the key needs a regular get.
     Different(Bytes),
 }
 
-/// The keys of all `listings`, in order, up to the nearest place that all of them have reached; and that place, if anything is left.
+/// Merges `listings` in key order, up to the earliest end of their pages. Also returns that position, unless the range is
+/// exhausted.
 pub fn merge(listings: &[Listing<'_>]) -> (Vec<Listed>, Option<Vec<u8>>) {
     let ends = listings.iter().filter_map(|listing| listing.next);
     let next = if seeded_bug(Mutant::PagesNotCut) { ends.max() } else { ends.min() };

@@ -1,4 +1,4 @@
-//! Scans: which keys are asked for, what replicas list of them, and where a scan goes on.
+//! Scans: key filters, the merging of replicas' listings, and cursors.
 //!
 //! ```text
 //! replicas: keys with digests, each as far as it got ─▶ merge ─▶ the same everywhere: answered from one replica
@@ -6,13 +6,13 @@
 //!                                                         └──▶ where the next page begins: the nearest end of all lists
 //! ```
 //!
-//! 1. Keys lie in the order of their tokens, those of a group in their own order. A scan walks over a range of that order.
-//! 2. A page ends by the work done, not by what was found: it may be empty, and the scan goes on all the same.
-//! 3. A [`Cursor`] names a place in that order, never a node. So it is good on every node, and after every change of the topology.
+//! 1. Keys are stored in token order, and in key order within a group. A scan covers a range of that order.
+//! 2. A page is limited by the work done, not by the number of matches, so an empty page need not be the last.
+//! 3. A [`Cursor`] holds a position in that order, never a node, so it is valid on every node and across topology changes.
 //!
 //! Invariants
-//! - A key that any of the asked replicas has listed is answered, or lies behind the end of the page.
-//! - Everything before the end of a page was looked at by every asked replica.
+//! - A key listed by any queried replica is either in the page or after its end.
+//! - Every queried replica has examined all keys before the end of the page.
 
 mod cursor;
 mod merge;
@@ -28,19 +28,19 @@ pub use merge::{Listed, Listing, merge};
 /// Most segments that a scan can be cut into.
 pub const SEGMENTS_MAX: u32 = 65_536;
 
-/// Which keys are asked for.
+/// Selects the keys of a scan.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyFilter {
-    /// What they begin with.
+    /// The required key prefix.
     pub prefix: Bytes,
-    /// The least one.
+    /// The start key (inclusive).
     pub from: Bytes,
-    /// They are less than this; empty if there is no end.
+    /// The end key (exclusive); empty for no upper bound.
     pub to: Bytes,
 }
 
 impl KeyFilter {
-    /// Whether `key` is one of them.
+    /// Whether `key` matches the filter.
     pub fn takes(&self, key: &[u8]) -> bool {
         let is_before_end = self.to.is_empty() || key < &self.to[..];
         // `memcmp` is slow on the dangling pointer of an empty slice.
@@ -49,18 +49,18 @@ impl KeyFilter {
             && is_before_end
     }
 
-    /// No key is less.
+    /// A lower bound for all matching keys.
     pub fn first(&self) -> &Bytes {
         (&self.prefix).max(&self.from)
     }
 }
 
-/// One of several parts of equal size, so that several readers can share a scan.
+/// One of several equal token ranges, for parallel scans.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Segment {
-    /// Which one, from 0.
+    /// The zero-based index of this segment.
     pub index: u32,
-    /// How many there are.
+    /// The total number of segments.
     pub of: u32,
 }
 

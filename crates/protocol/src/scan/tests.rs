@@ -83,15 +83,14 @@ fn a_cursor_belongs_to_its_scan() {
     }
 }
 
-/// What a replica with `keys` lists.
+/// One page from a replica that holds `keys`.
 fn list(keys: &BTreeMap<u8, u64>, from: u8, size: usize) -> Listing<'_> {
     let mut left = keys.range(from..).map(|(key, digest)| (std::slice::from_ref(key), *digest));
     Listing { keys: left.by_ref().take(size).collect(), next: left.next().map(|(key, _)| key) }
 }
 
 proptest! {
-    /// Whatever each replica has, and however far it gets: pages together have every key once, in order, and none is said to be the
-    /// same that is not.
+    /// For any replica contents and page sizes, the pages contain every key once and in order, and no difference is missed.
     #[test]
     fn pages_have_every_key_once(
         replicas in prop::collection::vec(prop::collection::btree_map(0_u8..40, 0_u64..2, 0..30), 1..4),

@@ -40,7 +40,7 @@ pub enum Precondition {
     Version(Version),
 }
 
-/// What a change does. A value travels beside it.
+/// The action of a change. Its value is passed separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Action {
     /// Nothing; the cell is returned.
@@ -64,7 +64,7 @@ pub enum Action {
 /// An addition to a value that is a 64-bit integer in decimal. A missing value counts as 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Addition {
-    /// What is added.
+    /// The amount to add.
     pub amount: i64,
     /// The lowest permitted sum, inclusive.
     pub min: i64,
@@ -77,9 +77,9 @@ pub struct Addition {
 /// An action under a condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
-    /// What must hold.
+    /// The precondition.
     pub condition: Precondition,
-    /// What is done then.
+    /// The action to apply if the precondition holds.
     pub action: Action,
 }
 

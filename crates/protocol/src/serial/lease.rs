@@ -41,7 +41,7 @@ pub enum LeaseRequest {
     Write(Change),
 }
 
-/// What a holder has.
+/// One period of holding the lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tenure {
     /// The fencing number.

@@ -42,7 +42,7 @@ pub struct Proposer<'a> {
 /// The result of one change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
-    /// What became of it.
+    /// The change's outcome.
     pub outcome: Outcome,
     /// The cell after it.
     pub cell: Cell,
@@ -200,7 +200,7 @@ impl Proposal {
         };
     }
 
-    /// What follows the latest offer.
+    /// The next step after the latest offer.
     pub fn advance(&mut self) -> Next {
         match self.stage {
             Stage::Prepared(_) => Next::Offer,

@@ -1,7 +1,8 @@
-//! What a session has seen: per key the join of the contexts of its answers.
+//! Session state: for each key, the join of the contexts that the session has received.
 //!
-//! 1. A get or put of a session carries what was seen of its key as `at_least`; the answer's context is noted.
-//! 2. The whole travels as a token: to another process, or to another datacenter. `compact.rs` has version 2.
+//! 1. A session's get or put sends the key's context as `at_least`, and records the context of the reply.
+//! 2. The state can be passed to another process or datacenter as a token. Version 1 is shown below; version 2 is in
+//!    `compact.rs`.
 //!
 //! ```text
 //! offset size                 all integers little-endian
@@ -15,10 +16,10 @@
 //! ```
 //!
 //! Invariants
-//! - What is noted is never forgotten by itself: when [`SESSION_KEYS_MAX`] keys are known, a further one is refused
-//!   before it is used. (Requests that run at the same time may be noted beyond that.)
+//! - Keys are never evicted. At [`SESSION_KEYS_MAX`] keys, a request for a new key is rejected before it is sent. Concurrent
+//!   requests may still exceed the limit.
 //! - Each version has one encoding of a session, and the decoder accepts no other. Its memory is proportional to its input.
-//! - In an `lww` keyspace the newest write is known, and no other: older dots would be mistaken for it.
+//! - In an `lww` keyspace only the newest write is tracked, because older dots would be mistaken for it.
 
 mod compact;
 #[cfg(test)]
@@ -43,7 +44,7 @@ const CHECKSUM_BYTES: usize = 8;
 /// Contexts by keyspace and key.
 type Keys = BTreeMap<(Name, Bytes), Context>;
 
-/// What a session has seen.
+/// The contexts that a session has observed, by key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SessionPast {
     keys: Keys,
@@ -65,12 +66,12 @@ pub struct SessionTokenError {
 }
 
 impl SessionPast {
-    /// What was seen of a key.
+    /// The session's context for a key.
     pub fn of(&self, keyspace: &Name, key: &Bytes) -> Option<&Context> {
         self.keys.get(&(keyspace.clone(), key.clone()))
     }
 
-    /// Whether something can be noted of a key.
+    /// Checks that the key is already tracked, or that there is room for it.
     ///
     /// # Errors
     /// [`SessionFull`].
@@ -79,8 +80,8 @@ impl SessionPast {
         if is_full { Err(SessionFull) } else { Ok(()) }
     }
 
-    /// Notes that `seen` was answered. A context that has seen nothing leaves nothing behind. Requests that run at the
-    /// same time may have had room for each other: what came of them is noted all the same.
+    /// Records the context of a reply, unless it is empty. Does not enforce the key limit: concurrent requests may all have
+    /// passed `check_room`, and their results must be kept.
     pub fn note(&mut self, keyspace: &Name, key: &Bytes, (seen, conflict): (&Context, Conflict)) {
         if seen.entries().next().is_none() {
             return;
@@ -91,22 +92,22 @@ impl SessionPast {
         match conflict {
             Conflict::Siblings if is_same_key => known.join(seen),
             Conflict::Lww if is_same_key && newest(known) >= newest(seen) => {}
-            // A newer write, or the keyspace is another one of that name.
+            // A newer write, or the name now refers to a different keyspace.
             Conflict::Siblings | Conflict::Lww => known.clone_from(seen),
         }
     }
 
-    /// Forgets what was seen of a key: nothing is promised about it any more.
+    /// Stops tracking a key, which ends the session's guarantees for it.
     pub fn forget(&mut self, keyspace: &Name, key: &Bytes) {
         self.keys.remove(&(keyspace.clone(), key.clone()));
     }
 
-    /// Keys of which something was seen.
+    /// The number of tracked keys.
     pub fn len(&self) -> usize {
         self.keys.len()
     }
 
-    /// True if nothing was seen.
+    /// True if no key is tracked.
     pub fn is_empty(&self) -> bool {
         self.keys.is_empty()
     }
@@ -198,7 +199,7 @@ fn take<'a>(body: &mut &'a [u8], length: usize) -> Result<&'a [u8], SessionToken
     body.split_off(..length).ok_or(damaged("it is cut off"))
 }
 
-/// The write that an `lww` context is of.
+/// The timestamp and dot of the write that an `lww` context refers to.
 fn newest(context: &Context) -> (Timestamp, Option<Dot>) {
     let dots = context.entries().map(|(incarnation, counter)| Dot { incarnation, counter });
     (context.timestamp(), dots.max())

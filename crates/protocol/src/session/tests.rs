@@ -1,4 +1,4 @@
-//! What a session notes, and its token.
+//! Session context tracking and token encoding.
 
 use proptest::prelude::*;
 
@@ -44,7 +44,7 @@ fn siblings_are_joined_and_of_registers_the_newest_write_is_known() {
     // A tie of timestamps: the greater dot has won.
     let tie = context(TOKEN, 5, &[(3, 1)]);
     assert_eq!(noted(Conflict::Lww, &[tie.clone(), first.clone()]), tie);
-    // Another keyspace of that name: what was seen of the old one means nothing.
+    // The name now refers to another keyspace, so the old context is discarded.
     let other = context(TOKEN + 1, 1, &[(1, 1)]);
     assert_eq!(noted(Conflict::Siblings, &[first, other.clone()]), other);
 }
@@ -76,7 +76,7 @@ fn a_full_session_refuses_new_keys_and_keeps_the_old_ones() {
     let more = context(TOKEN, 2, &[(2, 1)]);
     past.note(&name("users"), &key(0), (&more, Conflict::Siblings));
     assert_eq!(past.len(), SESSION_KEYS_MAX);
-    // A request that was under way when the last place was taken.
+    // A request that was already in flight when the session became full.
     past.note(&name("users"), &stranger, (&seen, Conflict::Siblings));
     assert_eq!(past.len(), SESSION_KEYS_MAX + 1);
     assert_eq!(past.encode_compact(), past.encode());

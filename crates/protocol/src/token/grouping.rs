@@ -1,6 +1,6 @@
-//! Keyspaces whose keys lie together in groups: the part of a key that decides where it lies.
+//! Key grouping: which part of a key determines its partition.
 //!
-//! The id of a keyspace says it, so that clients, replicas, hints and repair need nothing else to find a key:
+//! The rule is encoded in the keyspace id, so clients, replicas, hints and repair can locate a key without the definition:
 //!
 //! ```text
 //! bits 63..42  hash of the definition
@@ -9,7 +9,7 @@
 //!      31..0   MARK
 //! ```
 //!
-//! Any other id is that of a keyspace whose keys lie each for itself.
+//! An id without the mark denotes a keyspace that places each key independently.
 //!
 //! Invariants
 //! - The rule of a keyspace never changes: it decides where its records are.
@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::KeyspaceId;
 
-/// The lower half of an id that carries a rule. One of 2^32 ids that were derived before would have it by chance.
+/// The low 32 bits of an id that encodes a rule. An id from an older release matches by chance with probability 2^-32.
 const MARK: u32 = 0xA701_16D5;
 
 /// First bit of the rule, and of the kind.
@@ -34,10 +34,10 @@ const SERIAL: u64 = 1;
 /// First bit of the hash.
 const HASH_SHIFT: u32 = 42;
 
-/// The rule of the first byte.
+/// The rule code for a one-byte prefix. Longer prefixes follow consecutively.
 const FIRST_BYTES: u8 = 128;
 
-/// The rule of the whole key.
+/// The rule code for ungrouped keys.
 const WHOLE_KEY: u8 = u8::MAX;
 
 /// Maximum prefix length of [`Grouping::First`], in bytes.
@@ -60,7 +60,7 @@ pub enum Grouping {
     First(u8),
 }
 
-/// The keyspace is of a kind that a later version has.
+/// The keyspace's kind or grouping rule is from a newer release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the keyspace is of a kind that this version does not know; upgrade this node")]
 pub struct UnknownKind;
@@ -139,7 +139,7 @@ impl KeyspaceId {
         self.0 & u64::from(u32::MAX) == u64::from(MARK) && self.0 >> KIND_SHIFT & 0b11 == SERIAL
     }
 
-    /// The part of a key of this keyspace that decides where it lies.
+    /// The grouping rule encoded in this id.
     ///
     /// # Errors
     /// [`UnknownKind`].
@@ -201,7 +201,7 @@ mod tests {
         assert_eq!(Grouping::WholeKey.group_of_all(b"abc"), None);
     }
 
-    /// Where records are depends on these numbers.
+    /// Golden values: the placement of stored records depends on them.
     #[test]
     fn ids_carry_their_rule() {
         let id = |grouping| format!("{:016x}", KeyspaceId::of_hash(u64::MAX / 3, grouping).0);

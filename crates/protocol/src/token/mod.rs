@@ -1,11 +1,10 @@
-//! From a key to its token to its partition.
+//! Maps keys to tokens, and tokens to partitions.
 //!
 //! Used for routing (client, coordinator), for storing (keys lie in token order) and for repair (a
 //! partition is the unit of placement, streaming and Merkle trees).
 //!
-//! 1. `token = xxh3_64_with_seed(key bytes, seed = keyspace id)`: the keyspace id is the seed and is not hashed as
-//!    input, so one call over the key suffices and equal keys of two keyspaces lie apart. Where keys lie in groups, only the group
-//!    is hashed (`grouping.rs`).
+//! 1. `token = xxh3_64_with_seed(key bytes, seed = keyspace id)`. With the id as the seed, one call suffices, and equal keys in
+//!    different keyspaces get different tokens. For grouped keys, only the group is hashed (`grouping.rs`).
 //! 2. `partition = token >> (64 - log2(partitions))`: the top bits, so that a partition is a contiguous token range.
 //!
 //! Invariants
@@ -40,7 +39,7 @@ impl Token {
         Self::of_key(keyspace, group)
     }
 
-    /// A number of the whole key, which contexts are bound to. It is the token unless keys lie in groups.
+    /// The hash of the whole key, which binds a context to its key. It equals the token unless keys are grouped.
     pub fn of_key(keyspace: KeyspaceId, key: &[u8]) -> Self {
         Self(xxh3_64_with_seed(key, keyspace.0))
     }
@@ -68,7 +67,7 @@ impl fmt::Display for Partition {
 #[serde(try_from = "u32", into = "u32")]
 pub struct Partitions(u32);
 
-/// Why a number is not a count of partitions.
+/// An invalid partition count.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{got} partitions: the count must be a power of two from 1 to {PARTITIONS_MAX}")]
 pub struct PartitionsError {
@@ -117,7 +116,7 @@ impl Partitions {
         Some((Token(first), Token(first | width_minus_one)))
     }
 
-    /// Whether this cluster has `partition`; ask it of every partition that was decoded from a peer.
+    /// Whether `partition` is in range. Check this for every partition received from a peer.
     pub fn contains(self, partition: Partition) -> bool {
         partition.0 < self.0
     }

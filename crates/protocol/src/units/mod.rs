@@ -1,4 +1,4 @@
-//! Sizes, spans, words and addresses as people write them: one reader for command line, configuration, topology and profile.
+//! Parsers for sizes, durations, keywords and addresses, shared by the command line, configuration, topology and profile.
 //!
 //! | what | forms |
 //! |---|---|
@@ -8,7 +8,7 @@
 //! | word | any case; `-`, `_` and spaces do not matter |
 //! | address | `db-1.example:7400`, `10.0.0.1:7400`, `[::1]:7400` |
 //!
-//! Invariant: every error names the text and forms that work.
+//! Invariant: every error quotes the input and describes the valid forms.
 
 use std::fmt;
 use std::net::Ipv6Addr;
@@ -21,19 +21,19 @@ use serde::de::{Deserializer, Error, Visitor};
 #[cfg(test)]
 mod tests;
 
-/// Longest span that is meant seriously: a century.
+/// The longest accepted duration: a century.
 const SPAN_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
-/// Characters of a wrong text that an error repeats.
+/// The maximum number of input characters quoted in an error.
 const SHOWN_CHARS_MAX: usize = 64;
 
-/// A text that is not what it should be, with forms that are.
+/// A parse error, with a description of the valid forms.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{text}` is not {wanted}")]
 pub struct UnitError {
-    /// The text, cut if it is long.
+    /// The input, truncated if it is long.
     pub text: String,
-    /// What it should be, and how to write it.
+    /// A description of the expected input.
     pub wanted: &'static str,
 }
 
@@ -43,17 +43,17 @@ impl UnitError {
     }
 }
 
-/// Reads a time span.
+/// Parses a duration.
 ///
 /// # Errors
-/// It is no number with a unit, or longer than a century.
+/// The text is not a number with a unit, or exceeds a century.
 pub fn parse_span(text: &str) -> Result<Duration, UnitError> {
     let text = text.trim();
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
         let wanted = "a time span, because it has no unit: write one such as 500ms, 30s, 5m or 7d";
         return if text == "0" { Ok(Duration::ZERO) } else { Err(UnitError::new(text, wanted)) };
     }
-    // The library takes `M` for a month.
+    // Convert to lower case, because `humantime` parses `M` as months.
     match humantime::parse_duration(&text.to_ascii_lowercase()) {
         Ok(span) if span <= SPAN_MAX => Ok(span),
         Ok(_) => Err(UnitError::new(text, "a time span of at most a century")),
@@ -61,7 +61,7 @@ pub fn parse_span(text: &str) -> Result<Duration, UnitError> {
     }
 }
 
-/// Reads a time span above zero.
+/// Parses a nonzero duration.
 ///
 /// # Errors
 /// As [`parse_span`], and for zero.
@@ -76,7 +76,7 @@ pub fn parse_positive_span(text: &str) -> Result<Duration, UnitError> {
 /// Reads a number of bytes.
 ///
 /// # Errors
-/// It is no whole number of bytes, with or without a unit.
+/// The text is not a whole number of bytes, with or without a unit.
 pub fn parse_size(text: &str) -> Result<u64, UnitError> {
     let error = || UnitError::new(text, "a size: write bytes such as 4096, 4KiB, 32MiB or 1G");
     let plain = text.trim().replace('_', "");
@@ -163,7 +163,7 @@ pub fn is_host_and_port(address: &str) -> bool {
     host_is_legal && digits && port.parse::<u16>().is_ok_and(|port| port > 0)
 }
 
-/// `path` with a leading `~` replaced by `home`: a shell does that only for words of its own, not within a file or behind `=`.
+/// Replaces a leading `~` in `path` with `home`. The shell does not expand it in files or after `=`.
 pub fn expand_home(path: &Path, home: impl FnOnce() -> Option<PathBuf>) -> PathBuf {
     match path.strip_prefix("~") {
         Ok(rest) => home().map_or_else(|| path.to_owned(), |home| home.join(rest)),
@@ -174,7 +174,7 @@ pub fn expand_home(path: &Path, home: impl FnOnce() -> Option<PathBuf>) -> PathB
 /// Reads an optional size from a file that may write it as a number or as text: for `#[serde(deserialize_with)]`.
 ///
 /// # Errors
-/// Those of [`parse_size`], with the place that the format knows.
+/// Those of [`parse_size`], with the location if the format provides one.
 pub fn deserialize_size<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u64>, D::Error> {
     struct Size;
     impl Visitor<'_> for Size {

@@ -1,4 +1,4 @@
-//! What people write, and what it means.
+//! Valid and invalid inputs of the parsers.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

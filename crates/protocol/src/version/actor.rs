@@ -1,21 +1,20 @@
-//! The incarnations that one life of a node mints under.
+//! Derived incarnations: the ids under which a node mints dots during one *life*, the lifetime of its base incarnation.
 //!
-//! A context names one counter per incarnation, so it cannot leave out a write below the last one that it covers. A put
-//! whose client has not read such a write is therefore minted under another incarnation, which derives from that of the
-//! node's life ([`derived`]). Which one is chosen by `record/put.rs`.
+//! A context has one counter per incarnation, so it cannot exclude an earlier write of that incarnation. If the client has not
+//! read such a write, its put uses another incarnation, derived from the base ([`derived`]). `record/put.rs` chooses which.
 //!
-//! The number of a derived incarnation stands in the first bits, exclusive-or those of the life; number 0 is the life's
-//! own. So it can be told of any incarnation whether it derives from another one ([`is_of_life`]).
+//! A derived incarnation is the base with a number XORed into its top bits; number 0 is the base itself. It is therefore easy to
+//! test whether one incarnation derives from another ([`is_of_life`]).
 //!
 //! Invariants
-//! - All incarnations of a life share one counter per partition: a dot is minted once whichever of them it is under.
-//! - Two lives share no incarnation, unless their random numbers agree in 58 bits: of 10 000 lives two do with a chance of
-//!   1 in 5 billion.
+//! - All incarnations of a life share one counter per partition, so no dot is minted twice.
+//! - Two lives share incarnations only if their random bases agree in 58 bits. Among 10 000 lives, the probability is 1 in 5
+//!   billion.
 
 use crate::ids::Incarnation;
 use crate::limits::SIBLINGS_MAX;
 
-/// Incarnations of one life: a key has at most so many siblings that a client may not have read.
+/// Incarnations per base: one for each unread sibling that a key can have.
 pub const ACTORS_MAX: u64 = SIBLINGS_MAX as u64;
 
 /// Bits that the number of a derived incarnation takes.
@@ -23,18 +22,18 @@ const NUMBER_BITS: u32 = ACTORS_MAX.ilog2();
 
 const _: () = assert!(ACTORS_MAX.is_power_of_two(), "every number has its own bits");
 
-/// All incarnations that the life `life` mints under, its own first.
+/// All incarnations derived from the base incarnation `life`, starting with the base itself.
 pub fn actors(life: Incarnation) -> impl Iterator<Item = Incarnation> {
     (0..ACTORS_MAX).map(move |number| derived(life, number))
 }
 
-/// The incarnation with this number of the life `life`.
+/// Derives the incarnation with this number from the base `life`.
 fn derived(life: Incarnation, number: u64) -> Incarnation {
     debug_assert!(number < ACTORS_MAX);
     Incarnation(life.0 ^ number.rotate_right(NUMBER_BITS))
 }
 
-/// Whether `incarnation` is that of the life `life`, or derives from it.
+/// Whether `incarnation` is the base incarnation `life`, or derives from it.
 pub fn is_of_life(incarnation: Incarnation, life: Incarnation) -> bool {
     (incarnation.0 ^ life.0).rotate_left(NUMBER_BITS) < ACTORS_MAX
 }

@@ -1,15 +1,14 @@
-//! Dots, contexts and hybrid timestamps: who wrote what, and what a writer had seen.
+//! Causality tracking: dots, contexts and hybrid timestamps.
 //!
-//! A dot names one write event: (incarnation, counter). A context is the causal past that a get hands to the client
-//! and a put hands back: per incarnation the greatest counter seen. `record.rs` holds the dotted version vector that
-//! both are read from.
+//! A dot identifies one write: (incarnation, counter). A context is the causal past that a get returns and a put sends back: the
+//! highest counter seen of each incarnation. Both come from the dotted version vector in `record`.
 //!
 //! 1. A get returns the context of the joined record.
 //! 2. A put that carries it supersedes every dot that it covers; everything else survives as a sibling.
 //! 3. An acknowledged put returns its own context with its new dot, and so never covers what its client has not read
 //!    (`record/put.rs`; `actor.rs` has the incarnations that this takes).
-//! 4. A context is bound to its key by the key's token and carries a checksum, so that a damaged or mixed-up context
-//!    is refused instead of discarding a stranger's write.
+//! 4. A context contains its key's token and a checksum, so a corrupt context or one of another key is rejected instead of
+//!    discarding unrelated writes.
 //!
 //! Invariants
 //! - A context entry (actor, n) implies that its holder has seen every live dot of that actor up to n.
@@ -68,7 +67,7 @@ impl std::fmt::Display for Dot {
 pub struct Timestamp(pub u64);
 
 impl Timestamp {
-    /// The timestamp of a new event: the clock's, unless something seen is already there.
+    /// The timestamp for a new event: the later of `now` and `seen + 1`.
     #[must_use]
     pub fn next(now: WallTime, seen: Self) -> Self {
         if seen.0 >= now.as_micros() && seeded_bug(Mutant::WallClockOnly) {
@@ -78,7 +77,7 @@ impl Timestamp {
     }
 }
 
-/// The only entry in the context of a serial key. Clients tell by it that the timestamp is a version.
+/// The only entry in the context of a serial key. It tells clients that the timestamp is a version.
 const SERIAL: Incarnation = Incarnation(u64::from_le_bytes(*b"\0serial\0"));
 
 /// What a client has seen of one key. Opaque to clients; see [`Context::encode`] for its bytes.
@@ -86,12 +85,12 @@ const SERIAL: Incarnation = Incarnation(u64::from_le_bytes(*b"\0serial\0"));
 pub struct Context {
     token: u64,
     timestamp: Timestamp,
-    /// In order of incarnation. Three replicas write most keys.
+    /// Sorted by incarnation. Three are stored inline, because most keys are written by three replicas.
     entries: SmallVec<[(Incarnation, u64); 3]>,
     is_backfill: bool,
 }
 
-/// Why bytes are not a context.
+/// An error from decoding a context.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ContextError {
     /// Truncated, altered or never a context.
@@ -134,7 +133,7 @@ impl Context {
         Self { is_backfill: false, ..self.clone() }
     }
 
-    /// Whether it is that of a serial key.
+    /// Whether this is the context of a serial key.
     pub fn is_serial(&self) -> bool {
         matches!(self.entries[..], [(SERIAL, _)])
     }
@@ -200,7 +199,7 @@ impl Context {
         );
     }
 
-    /// The bytes that travel to clients and back.
+    /// Encodes the context for clients.
     ///
     /// ```text
     /// offset size                all integers little-endian
@@ -245,7 +244,7 @@ impl Context {
         if context.token == token { Ok(context) } else { Err(ContextError::OtherKey) }
     }
 
-    /// Reads a context of whatever key.
+    /// Decodes a context without checking which key it belongs to.
     ///
     /// # Errors
     /// [`ContextError::Damaged`] for anything but the exact bytes of [`Context::encode`].

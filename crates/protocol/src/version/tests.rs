@@ -1,4 +1,4 @@
-//! Contexts: laws, bytes and every small damage to them.
+//! Contexts: algebraic laws, encoding and corruption.
 
 use proptest::prelude::*;
 use xxhash_rust::xxh3::xxh3_64;

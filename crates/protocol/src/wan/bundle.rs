@@ -21,7 +21,7 @@ pub const BODY_BYTES_MAX: usize = 128 * 1_024;
 /// The maximum size of incomplete frames on one connection: more than the sender can queue.
 const PARTIAL_BYTES_MAX: usize = 192 * 1_024 * 1_024;
 
-/// What a buffered fragment counts in addition to its length.
+/// The overhead charged per buffered fragment, in bytes.
 const FRAGMENT_OVERHEAD: usize = 256;
 
 /// The largest frame that can be reassembled.

@@ -1,4 +1,4 @@
-//! Puts while a partition changes its owners: whatever is acknowledged is so among the old owners, and among the new ones.
+//! Puts during a partition move: an acknowledged put meets its level among both the old and the new owners.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use crate::put::{Liveness, PutEffect, PutInput, PutMachine, PutPlan, Replica};
 use crate::quorum::{Level, QuorumSpec};
 use crate::time::MonoTime;
 
-/// `factor` owners of which the last `leaving` are followed by others; the first numbers are those that stay.
+/// `factor` owners, of which the last `leaving` are being replaced. The remaining owners have the lowest indices.
 struct Joint {
     factor: u16,
     leaving: u16,
@@ -33,7 +33,7 @@ impl Joint {
         (0..self.factor + self.leaving).map(replica).collect()
     }
 
-    /// Whether so many acknowledgements are there among the old and among the new owners.
+    /// Whether `acked` includes `needed` nodes of both the old and the new owners.
     fn has(&self, acked: u32, needed: u32) -> bool {
         let stay = (1u32 << (self.factor - self.leaving)) - 1;
         let old = (1u32 << self.factor) - 1;
@@ -41,7 +41,7 @@ impl Joint {
         (acked & old).count_ones() >= needed && (acked & new).count_ones() >= needed
     }
 
-    /// Whether a put is acknowledged that these replicas have acknowledged.
+    /// Whether a put succeeds with acknowledgements from the replicas in `acked`.
     fn is_met(&self, level: Level, acked: u32) -> bool {
         let plan = PutPlan {
             spec: QuorumSpec::new(level, &[u8::try_from(self.factor).unwrap()], DcIndex(0))
@@ -87,7 +87,7 @@ fn a_level_is_met_among_old_and_new_owners() {
                     let is_met = joint.is_met(level, acked);
                     let what = || format!("{level}, {leaving} of {factor}, acked {acked:b}");
                     assert!(!is_met || joint.has(acked, needed), "{}", what());
-                    // More is asked only where several owners change at once, and then only of those.
+                    // Pairing is stricter than a joint quorum only if several owners change at once.
                     assert!(is_met || leaving > 1 || !joint.has(acked, needed), "{}", what());
                 }
             }

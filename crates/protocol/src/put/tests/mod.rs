@@ -1,4 +1,4 @@
-//! Scenarios as text (`scenarios.txt`), and every order of every fate for small clusters.
+//! Text scenarios (`scenarios.txt`), and all orders of replica outcomes in small clusters.
 
 mod joint;
 mod relays;
@@ -17,8 +17,8 @@ use crate::quorum::tests::is_met;
 use crate::quorum::{Level, QuorumSpec, Shortfall};
 use crate::time::MonoTime;
 
-/// The replicas of a key by name: `eu=(e1 e2! e3) us=(u1)`, where `!` marks one that is down; `eu+=(f1)` behind them are
-/// fallbacks. In `eu=(e1 e2>e3)` one owner is followed by another.
+/// The replicas of a key by name: `eu=(e1 e2! e3) us=(u1)`, where `!` marks one that is down. A following `eu+=(f1)` lists
+/// fallbacks. In `eu=(e1 e2>e3)`, `e3` is replacing `e2`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Cluster {
     pub(crate) replicas: Vec<Replica>,
@@ -87,7 +87,7 @@ impl Cluster {
 
     pub(crate) fn node(&self, name: &str) -> NodeIndex {
         let index = self.names.iter().position(|known| known == name);
-        // A stranger is any number beyond the list.
+        // An unknown name maps to an index outside the list.
         NodeIndex(index.map_or(99, |index| u16::try_from(index).unwrap()))
     }
 
@@ -264,7 +264,7 @@ fn scenarios() {
     assert!(actual == text, "put/scenarios.txt should read:\n{actual}");
 }
 
-/// What one replica reports, in order.
+/// The possible report sequences of one replica: `a` is an ack, `f` a failure.
 const FATES: [&[char]; 5] = [&['a'], &['f'], &[], &['f', 'a'], &['a', 'f']];
 
 const LEVELS: [Level; 9] = [
@@ -487,7 +487,7 @@ fn all_orders_of_all_fates_of_three_replicas() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
-    /// Larger clusters, random events in random order, duplicates, strangers and early losses included.
+    /// Random events in larger clusters, including duplicates, unknown nodes and early failures.
     #[test]
     fn laws_hold_in_larger_clusters(
         shape in prop::sample::select(vec![

@@ -32,7 +32,7 @@ const PEAKS_MAX: usize = 32;
 /// Longest reason, in bytes.
 const REASON_BYTES_MAX: usize = 200;
 
-/// Servers in a row that never joined, after which none is asked for any more.
+/// Autoscaling pauses after this many consecutive servers fail to join.
 const FAILURES_MAX: u32 = 3;
 
 /// The autoscaling state of each datacenter that has autoscaling configured.
@@ -186,7 +186,7 @@ impl Scaling {
         self.dcs.get(dc)
     }
 
-    /// Whether numbers and rules are as they must be.
+    /// Whether the rules are valid, and request numbers are ascending and in range.
     pub(crate) fn is_legal(&self) -> bool {
         self.dcs.values().all(|dc| {
             let requests: Vec<u64> = dc.servers.iter().map(|server| server.request).collect();
@@ -214,7 +214,7 @@ impl DcScaling {
         self.servers.iter().find(|server| server.stage.node() == Some(node))
     }
 
-    /// Makes `edit`; `node_called` tells the numbers of nodes that belong to the cluster.
+    /// Applies `edit`. `node_called` resolves the name of a cluster member to its index.
     pub(crate) fn make(
         &mut self,
         edit: &ScaleEdit,
@@ -296,7 +296,7 @@ impl DcScaling {
         assert!(self.servers.is_sorted_by(|a, b| a.request < b.request), "requests ascend");
     }
 
-    /// Brings the server of `request` to the stage that `next` says, if any; whether it is there now and was not before.
+    /// Moves the server of `request` to the stage that `next` returns, if any. Returns whether the stage changed.
     fn advance(
         &mut self,
         request: u64,
@@ -351,7 +351,7 @@ fn count(servers: usize) -> u16 {
     u16::try_from(servers).unwrap_or(u16::MAX)
 }
 
-/// `text`, or as much of it as is kept.
+/// Truncates `text` to the maximum length of a reason.
 fn cut(text: &str) -> String {
     text.get(..text.floor_char_boundary(REASON_BYTES_MAX)).unwrap_or_default().to_owned()
 }

@@ -1,4 +1,4 @@
-//! The life of a server, step by step; what repeats changes nothing.
+//! The server lifecycle, and the idempotence of its edits.
 
 use std::time::Duration;
 
@@ -49,7 +49,7 @@ fn a_server_only_advances() {
     assert_eq!(stage_after(&all[..3]), Some(Stage::Leaving(NodeIndex(4))));
     assert_eq!(stage_after(&all[..4]), Some(Stage::Unwanted));
     assert_eq!(stage_after(&all), None);
-    // Somebody with an old topology repeats what was true before.
+    // A node with a stale topology repeats earlier edits.
     for old in [join("n5"), leave, order(0, &["a"])] {
         let late = [&all[..4], std::slice::from_ref(&old)].concat();
         assert_eq!(stages(&after(&late)), [(1, Stage::Unwanted)], "{old:?}");

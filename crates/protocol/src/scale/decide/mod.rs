@@ -1,9 +1,11 @@
-//! More servers, fewer, or as it is.
+//! Decides whether to scale out, scale in or do nothing.
 //!
-//! Servers come if nearly half of what they can do will be needed, and so many that a third is. They leave one per rack at a time, if
-//! that would not bring them back within hours: between the two lines there is room for every day's ups and downs.
+//! When the projected load nears half of the capacity, enough servers are added to bring it down to a third. Servers are removed
+//! one per rack at a time, if they are unlikely to be needed within hours. The gap between the thresholds absorbs daily
+//! fluctuations.
 //!
-//! The numbers are those with which simulated datacenters (`cargo xtask sim scale`) serve ten times the traffic within half an hour.
+//! The constants are tuned so that simulated datacenters (`cargo xtask sim scale`) handle a tenfold traffic increase within half
+//! an hour.
 
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
@@ -16,105 +18,106 @@ use crate::ids::Name;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::time::{MonoTime, WallTime};
 
-/// Load that servers are to have, in thousandths: above it more of them come.
+/// The load above which servers are added, in thousandths.
 const LOAD_WANTED: u64 = 450;
 
-/// Load that servers have once more of them are there, in thousandths: less, so that the next ones are not needed at once.
+/// The target load after a scale-out, in thousandths. It is below the threshold, so that another scale-out does not follow at
+/// once.
 const LOAD_AFTER: u64 = 330;
 
-/// Load that servers would have had, after some have left, in thousandths.
+/// The maximum projected load of the remaining servers after a scale-in, in thousandths.
 const LOAD_LEFT_MAX: u64 = 360;
 
 const _: () = assert!(LOAD_AFTER < LOAD_WANTED, "servers that came are enough for a while");
 const _: () = assert!(LOAD_LEFT_MAX < LOAD_WANTED, "servers that left are not needed at once");
 
-/// So long it must last.
+/// How long high load must persist to trigger a scale-out.
 const LASTS: Duration = Duration::from_secs(30);
 
-/// The present is the mean of that span.
+/// The averaging window for the current demand.
 const PRESENT: Duration = Duration::from_mins(1);
 
-/// So much of the past must fit into fewer servers.
+/// A scale-in requires the peak demand of this window to fit the remaining servers.
 const QUIET: Duration = Duration::from_hours(2);
 
-/// After servers came, none leaves for so long.
+/// The scale-in cool-down after a scale-out.
 const AFTER_OUT: Duration = Duration::from_hours(2);
 
-/// After servers left, none leaves for so long.
+/// The cool-down between scale-ins.
 const AFTER_IN: Duration = Duration::from_mins(30);
 
-/// Times within an hour that servers may come. A steep rise takes three steps in its first minutes, before its trend is clear.
+/// Maximum scale-outs per hour. A steep rise takes three in its first minutes, before its trend is clear.
 const OUTS_MAX: usize = 6;
 
-/// A trend is believed up to that many hundredths of the present. Ten times the traffic in half an hour is four times in ten minutes.
+/// The cap on extrapolated demand, as a percentage of current demand. Tenfold growth in half an hour is fourfold in ten minutes.
 const TREND_PERCENT_MAX: u64 = 400;
 
-/// Disks of servers that stay are to be emptier than that, in thousandths.
+/// The maximum projected disk usage after a scale-in, in thousandths.
 const DISK_LEFT_MAX: u64 = 600;
 
-/// A server with that load, while all have half of it on average, has a key that all want, in thousandths.
+/// The load that indicates a hot key on a server if the average load is at most half of it, in thousandths.
 const LOAD_OF_HOT: u64 = 900;
 
-/// What to do.
+/// A scaling decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// So many more servers in each rack.
+    /// Add servers to every rack.
     Out {
-        /// How many.
+        /// The number of servers to add per rack.
         per_rack: u16,
-        /// What for.
+        /// The reason.
         why: Why,
     },
-    /// These servers leave.
+    /// Remove servers.
     In {
-        /// One of each rack, or of those that more have come to than to others.
+        /// One server from each of the racks with the most autoscaled servers.
         servers: Vec<Name>,
-        /// Why that can be.
+        /// The reason.
         why: Why,
     },
-    /// Nothing.
+    /// Make no change.
     Stay(Why),
 }
 
 /// The reason for a decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Why {
-    /// No server says how busy it is.
+    /// No server reports its load.
     Silent,
-    /// So many thousandths of what there is are or will be needed.
+    /// The current or projected demand, in thousandths of the capacity.
     Needed(u64, Cause),
-    /// So many thousandths of the fewer servers would have been needed at most.
+    /// The recent peak demand, in thousandths of the capacity that remains after the scale-in.
     Enough(u64),
-    /// There are as many servers as may be.
+    /// The maximum number of servers has been reached.
     AtMost,
-    /// There are as few servers as may be.
+    /// No server can be removed, for the given reason.
     AtLeast(&'static str),
-    /// Servers came too often within the last hour.
+    /// The hourly limit on scale-outs has been reached.
     TooOften,
-    /// One server has a key that all want: others do not relieve it.
+    /// This server has a hot key, so more servers would not help.
     Hot(Name),
-    /// Something must end first before any server leaves.
+    /// A temporary condition blocks scale-in.
     Unrest(String),
-    /// The past is not known for long enough.
+    /// The demand history is too short.
     Young,
-    /// Servers have too much data each: so many are needed for data to move in time.
+    /// At least this many servers are needed to move data in time for a scale-out.
     Floor(usize),
-    /// The rules want at least so many in each rack.
+    /// The rules require at least this many servers per rack.
     Fewest(u16),
     /// If one server failed, the others would be too busy.
     Spare,
 }
 
-/// What will be needed.
+/// The source of a demand estimate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// What is needed now.
+    /// The current demand.
     Present,
-    /// It rises.
+    /// An extrapolation of rising demand.
     Trend,
-    /// It was announced.
+    /// An announced peak.
     Announced,
-    /// It was needed yesterday at this time.
+    /// The demand at this time yesterday.
     Yesterday,
 }
 
@@ -166,20 +169,20 @@ impl Display for Why {
     }
 }
 
-/// What is known at one moment.
+/// The time-dependent inputs of a decision.
 #[derive(Clone, Copy, Debug)]
 pub struct Moment<'a> {
-    /// By the clock that never jumps.
+    /// The monotonic time.
     pub now: MonoTime,
-    /// By the clock of the wall.
+    /// The wall-clock time.
     pub wall: WallTime,
-    /// What was needed.
+    /// The demand history.
     pub history: &'a History,
-    /// What was announced for this datacenter.
+    /// The announced peaks of this datacenter.
     pub peaks: &'a [Peak],
-    /// When servers came, in the last hours.
+    /// The times of recent scale-outs.
     pub outs: &'a [MonoTime],
-    /// When servers left, in the last hours.
+    /// The times of recent scale-ins.
     pub ins: &'a [MonoTime],
 }
 
@@ -190,7 +193,7 @@ impl Moment<'_> {
         changes.iter().filter(|at| self.now.since(**at) < span).count()
     }
 
-    /// What will be needed until new servers can help, without what is needed now.
+    /// The demand expected within the lead time, from announced peaks and yesterday's traffic only.
     fn known_ahead(&self, rules: &Rules) -> (u64, Cause) {
         let lead = rules.hastened(rules.lead);
         let soon = self.wall.after(lead);
@@ -203,7 +206,7 @@ impl Moment<'_> {
         }
     }
 
-    /// The most that will be needed.
+    /// The highest demand estimate, and its source.
     fn needed(&self, rules: &Rules, capacity: u64) -> (u64, Cause) {
         let Self { now, history, .. } = *self;
         let present = history.mean(now, PRESENT);
@@ -220,7 +223,7 @@ impl Moment<'_> {
     }
 }
 
-/// What to do with the servers of `group`.
+/// Decides how to scale `group`.
 pub fn decide(rules: &Rules, group: &Group, moment: &Moment<'_>) -> Decision {
     let capacity = group.capacity();
     let Some(demand) = group.demand() else { return Decision::Stay(Why::Silent) };
@@ -254,7 +257,7 @@ pub fn decide(rules: &Rules, group: &Group, moment: &Moment<'_>) -> Decision {
     }
 }
 
-/// How many servers each of so many racks has once `demand` has lasted: as many as the rules allow at most.
+/// The servers per rack for a sustained `demand`, within the limits of the rules.
 pub fn per_rack_for(rules: &Rules, racks: usize, demand: u64) -> u16 {
     let servers = (demand * 1_000).div_ceil(LOAD_AFTER * SERVER);
     let per_rack = servers.div_ceil(racks.max(1) as u64);
@@ -262,7 +265,7 @@ pub fn per_rack_for(rules: &Rules, racks: usize, demand: u64) -> u16 {
     u16::try_from(per_rack).unwrap_or(u16::MAX).clamp(rules.per_rack_min, rules.per_rack_max)
 }
 
-/// How many servers each rack is to get for `needed`: a quarter more at least, twice as many at most.
+/// The servers to add per rack for the demand `needed`. Aims for 25% to 100% growth, subject to the rack limit.
 fn more(rules: &Rules, group: &Group, needed: u64) -> u16 {
     let racks = group.racks.len().max(1) as u64;
     let servers = group.capacity() / SERVER;
@@ -277,7 +280,7 @@ fn more(rules: &Rules, group: &Group, needed: u64) -> u16 {
     u16::try_from(per_rack).unwrap_or(u16::MAX)
 }
 
-/// Has a server of each rack leave, if nothing speaks against it. Where some never came or were lost, racks become equal first.
+/// Removes one server per rack if all safety checks pass. Racks left uneven by failed or lost servers are evened out first.
 fn fewer(rules: &Rules, group: &Group, moment: &Moment<'_>) -> Decision {
     let stay = |what| Decision::Stay(Why::AtLeast(what));
     let elastic = |servers: &[Server]| -> Vec<Name> {

@@ -1,4 +1,4 @@
-//! Decisions by tables, and what no decision ever does.
+//! Table tests of scaling decisions, and their safety properties.
 
 use proptest::prelude::*;
 
@@ -25,7 +25,7 @@ fn group(elastic: usize, load: u64) -> Group {
     Group { racks: RACKS.map(rack).into(), replicas: 3, copy_rate: 50 << 20, ..Group::default() }
 }
 
-/// A datacenter, and what it has needed.
+/// A datacenter with its demand history.
 struct Scene {
     rules: Rules,
     history: History,
@@ -36,7 +36,7 @@ struct Scene {
 }
 
 impl Scene {
-    /// So much was needed for `span`.
+    /// A history of constant `demand` for `span`.
     fn steady(span: Duration, demand: u64) -> Self {
         let rules = Rules::default();
         let mut history = History::new(&rules);
@@ -109,14 +109,14 @@ fn racks_become_equal_again() {
     uneven.racks.get_mut(&name("b")).unwrap().pop();
     let Decision::In { servers, .. } = quiet.decide(&uneven) else { panic!("none leaves") };
     assert_eq!(servers, ["eu-a-1", "eu-c-1"].map(name));
-    // Nor does a rack that has only that one keep those of others.
+    // A rack whose only server is autoscaled does not block scale-in of other racks.
     let mut lone = group(1, 100);
     lone.racks.get_mut(&name("b")).unwrap().remove(0);
     let Decision::In { servers, .. } = quiet.decide(&lone) else { panic!("none leaves") };
     assert_eq!(servers, ["eu-a-1", "eu-c-1"].map(name));
 }
 
-/// Each of these alone keeps all servers.
+/// Each of these conditions alone blocks scale-in.
 #[test]
 fn nothing_leaves_while_anything_speaks_against_it() {
     let mut quiet = Scene::steady(Duration::from_hours(2), 600);

@@ -43,7 +43,7 @@ impl Pair {
             .for_each(|_| self.sender.enqueue(self.now, 0, frame.clone(), traffic(class)).unwrap());
     }
 
-    /// What leaves 100 ms later.
+    /// The bundles that are sent 100 ms later.
     fn send(&mut self) -> Vec<(Class, Scope, Bundle)> {
         self.now = self.now.after(Duration::from_millis(100));
         std::iter::from_fn(|| {
