@@ -188,7 +188,7 @@ impl Dispatch {
         // The last attempt is reserved for another datacenter, unless the node has blamed itself.
         let is_reserved = self.attempts + 1 == self.attempts_max
             && matches!(error, AttemptError::Failed(_))
-            && routing::everyone(nodes).iter().any(|other| dc_of(nodes, other.node) != dc);
+            && routing::all_candidates(nodes).iter().any(|other| dc_of(nodes, other.node) != dc);
         !is_reserved
             && self.best(nodes, 0).is_some_and(|next| {
                 dc_of(nodes, next) == dc && nodes.condition(next).is_responsive()
@@ -219,7 +219,7 @@ impl Dispatch {
                 routing::choose(&near, random)
             };
         }
-        let mut all = routing::everyone(nodes);
+        let mut all = routing::all_candidates(nodes);
         all.retain(|candidate| is_open(candidate.node));
         routing::choose(&all, random)
     }

@@ -83,7 +83,7 @@ pub(super) enum Verdict {
 
 /// Decides whether and where to retry a failed attempt.
 pub(super) fn decide(
-    trouble: AttemptError<'_>,
+    error: AttemptError<'_>,
     operation: Access,
     keyspace: KeyspaceHere,
 ) -> Verdict {
@@ -92,7 +92,7 @@ pub(super) fn decide(
         Access::Write if seeded_bug(Mutant::SdkRepeatsUnknownWrite) => Verdict::OtherNode,
         Access::Write => Verdict::Stop,
     };
-    let failure = match trouble {
+    let failure = match error {
         AttemptError::NotSent => return Verdict::OtherNode,
         AttemptError::Lost | AttemptError::TimedOut(_) => return if_read,
         AttemptError::Failed(failure) | AttemptError::Impaired(failure) => failure,

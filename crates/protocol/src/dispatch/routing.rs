@@ -204,7 +204,7 @@ pub(super) fn own_replicas(nodes: &impl Nodes) -> SmallVec<[Candidate; 3]> {
 }
 
 /// Every node that may be asked. Cost: reads all nodes; the shortcut for a healthy cluster is [`own_replicas`].
-pub(super) fn everyone(nodes: &impl Nodes) -> Vec<Candidate> {
+pub(super) fn all_candidates(nodes: &impl Nodes) -> Vec<Candidate> {
     let own = nodes.own_dc();
     let topology = nodes.topology();
     let conditions: Vec<(NodeIndex, DcIndex, Condition)> = topology

@@ -18,7 +18,7 @@ impl GetMachine {
         }
     }
 
-    pub(super) fn stands(&self) -> bool {
+    pub(super) fn is_level_met(&self) -> bool {
         self.plan.spec.shortfall(&self.counted_replicas()).is_none()
     }
 

@@ -57,7 +57,7 @@ impl GetMachine {
         let target = self.digest;
         debug_assert_eq!(target, self.joined.digest(), "replicas are sent what the level holds");
         for (replica, state) in self.plan.replicas.iter().zip(&mut self.states) {
-            let lacks = !state.is_under_way() && *state != ReplicaState::Holds { digest: target };
+            let lacks = !state.is_in_flight() && *state != ReplicaState::Holds { digest: target };
             if lacks && replica.liveness == Liveness::Alive {
                 *state = ReplicaState::Repairing { target };
                 out.push(GetEffect::Repair { to: replica.node });

@@ -15,13 +15,13 @@ impl GetMachine {
         }
         let state = self.position(from).and_then(|index| self.states.get_mut(index));
         // A reply that was already received still counts.
-        if let Some(state) = state.filter(|state| state.is_under_way()) {
+        if let Some(state) = state.filter(|state| state.is_in_flight()) {
             *state = ReplicaState::Full;
         }
     }
 
     /// Chooses the error for the shortfall `short` when no replica is left to query.
-    pub(super) fn why_none_is_left(&self, short: Shortfall) -> GetError {
+    pub(super) fn exhausted_error(&self, short: Shortfall) -> GetError {
         let reachable =
             self.tally(|state| !matches!(state, ReplicaState::Idle | ReplicaState::Failed));
         match self.plan.spec.shortfall(&reachable) {
@@ -35,7 +35,7 @@ impl GetMachine {
     }
 
     /// Chooses the error when the session's version was not found. A skipped replica may have it, so overload takes precedence.
-    pub(super) fn why_behind(&self, answered: u16) -> GetError {
+    pub(super) fn session_error(&self, answered: u16) -> GetError {
         match self.states.contains(&ReplicaState::Full) {
             true => GetError::Full,
             false => GetError::Behind { answered },

@@ -87,7 +87,7 @@ impl ReplicaState {
         matches!(self, Self::Holds { .. } | Self::Repairing { .. })
     }
 
-    fn is_under_way(&self) -> bool {
+    fn is_in_flight(&self) -> bool {
         matches!(self, Self::Reading { .. } | Self::Repairing { .. })
     }
 }
@@ -184,7 +184,7 @@ impl GetMachine {
     pub fn is_closed(&self) -> bool {
         match self.stage {
             Stage::Pending => false,
-            Stage::Answered => !self.states.iter().any(|state| state.is_under_way()),
+            Stage::Answered => !self.states.iter().any(|state| state.is_in_flight()),
             Stage::GaveUp => true,
         }
     }
@@ -305,8 +305,8 @@ impl GetMachine {
     /// Queries more replicas until the received and pending replies could satisfy the level.
     fn ask_more(&mut self, out: &mut Vec<GetEffect>) {
         loop {
-            let hopeful = self.tally(|state| state.has_answered() || state.is_under_way());
-            let Some(short) = self.plan.spec.shortfall(&hopeful) else {
+            let optimistic = self.tally(|state| state.has_answered() || state.is_in_flight());
+            let Some(short) = self.plan.spec.shortfall(&optimistic) else {
                 return;
             };
             // Wait for the local read unless it is overdue: its digest lets the other replicas omit their values.
@@ -316,8 +316,8 @@ impl GetMachine {
             if coordinator_reads && !self.hedge.has_fired {
                 return;
             }
-            let Some(next) = self.next_to_ask(&hopeful) else {
-                return self.finish(Err(self.why_none_is_left(short)), out);
+            let Some(next) = self.next_to_ask(&optimistic) else {
+                return self.finish(Err(self.exhausted_error(short)), out);
             };
             self.read(next, ReadReason::Needed, out);
         }
@@ -325,14 +325,14 @@ impl GetMachine {
 
     /// The index of the nearest idle replica that helps meet the level. The partner of a queried replica is preferred, because
     /// only a complete pair counts.
-    fn next_to_ask(&self, hopeful: &Tally) -> Option<usize> {
+    fn next_to_ask(&self, optimistic: &Tally) -> Option<usize> {
         let is_asked = |node| {
             let state = self.position(node).and_then(|index| self.states.get(index));
-            state.is_some_and(|state| state.has_answered() || state.is_under_way())
+            state.is_some_and(|state| state.has_answered() || state.is_in_flight())
         };
         let slots = self.plan.replicas.iter().zip(&self.states).enumerate();
         let helpful = slots.filter(|(_, (replica, state))| {
-            **state == ReplicaState::Idle && self.plan.spec.wants(hopeful, *replica)
+            **state == ReplicaState::Idle && self.plan.spec.wants(optimistic, *replica)
         });
         let next = helpful.min_by_key(|(_, (replica, _))| !replica.partner.is_some_and(is_asked));
         next.map(|(index, _)| index)
@@ -360,7 +360,7 @@ impl GetMachine {
 
     fn finish(&mut self, answer: Result<GetOutcome, GetError>, out: &mut Vec<GetEffect>) {
         assert_eq!(self.stage, Stage::Pending, "a get answers once");
-        debug_assert!(answer.is_err() || self.stands(), "the answer stands on its level");
+        debug_assert!(answer.is_err() || self.is_level_met(), "the answer stands on its level");
         debug_assert!(answer.is_err() || !self.is_behind(), "the session goes forward");
         self.stage = if answer.is_ok() { Stage::Answered } else { Stage::GaveUp };
         out.push(GetEffect::Finish(answer));
@@ -380,7 +380,7 @@ impl GetMachine {
 
     /// Past its deadline, an answered get waits for no replica.
     fn abandon_unfinished(&mut self) {
-        for state in self.states.iter_mut().filter(|state| state.is_under_way()) {
+        for state in self.states.iter_mut().filter(|state| state.is_in_flight()) {
             *state = ReplicaState::Failed;
         }
     }

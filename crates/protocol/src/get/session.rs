@@ -23,7 +23,7 @@ impl GetMachine {
     pub(super) fn seek(&mut self, now: MonoTime, answered: u16, out: &mut Vec<GetEffect>) {
         debug_assert!(self.is_behind());
         if now >= self.seek_until {
-            return self.finish(Err(self.why_behind(answered)), out);
+            return self.finish(Err(self.session_error(answered)), out);
         }
         let own = self.plan.spec.local();
         let near = self.idle(|dc| dc == own);
@@ -43,7 +43,7 @@ impl GetMachine {
             return self.read_all(far, out);
         }
         if !slots().any(|(_, state)| matches!(state, ReplicaState::Reading { .. })) {
-            self.finish(Err(self.why_behind(answered)), out);
+            self.finish(Err(self.session_error(answered)), out);
         }
     }
 

@@ -112,7 +112,7 @@ impl GetMachine {
 
     fn overdue(&self) -> Vec<Replica> {
         let slots = self.plan.replicas.iter().zip(&self.states);
-        slots.filter(|(_, state)| state.is_under_way()).map(|(replica, _)| *replica).collect()
+        slots.filter(|(_, state)| state.is_in_flight()).map(|(replica, _)| *replica).collect()
     }
 
     /// The indices of idle replicas that would satisfy the level if no overdue one ever answered. Partners come last, because a
@@ -167,7 +167,7 @@ impl GetMachine {
     pub(super) fn won(&self) -> u16 {
         let slots = || self.plan.replicas.iter().zip(&self.states);
         let is_speculative = |replica: &Replica| self.speculative.contains(&replica.node);
-        let is_overdue = slots().any(|(r, state)| !is_speculative(r) && state.is_under_way());
+        let is_overdue = slots().any(|(r, state)| !is_speculative(r) && state.is_in_flight());
         let won = slots().filter(|(r, state)| is_speculative(r) && state.has_answered()).count();
         if is_overdue { u16::try_from(won).unwrap_or(u16::MAX) } else { 0 }
     }

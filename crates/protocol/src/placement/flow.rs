@@ -37,7 +37,7 @@ pub(super) struct EdgeId(usize);
 struct Edge {
     to: u32,
     next: u32,
-    room: u32,
+    residual: u32,
     cost: i32,
 }
 
@@ -67,8 +67,8 @@ impl Network {
         assert_ne!(from, to, "a loop carries nothing");
         let edge = self.edges.len();
         let cost = i32::from(cost);
-        self.append(from, Edge { to: number(to), next: NONE, room: capacity, cost });
-        self.append(to, Edge { to: number(from), next: NONE, room: 0, cost: -cost });
+        self.append(from, Edge { to: number(to), next: NONE, residual: capacity, cost });
+        self.append(to, Edge { to: number(from), next: NONE, residual: 0, cost: -cost });
         EdgeId(edge)
     }
 
@@ -76,12 +76,12 @@ impl Network {
     /// sink at zero cost, so that [`solve`](Self::solve) still finds a minimum-cost flow.
     pub(super) fn send_free(&mut self, path: &[EdgeId]) -> u32 {
         assert!(path.iter().all(|edge| self.edges[edge.0].cost == 0), "the path is free");
-        if path.iter().any(|edge| self.edges[edge.0].room == 0) {
+        if path.iter().any(|edge| self.edges[edge.0].residual == 0) {
             return 0;
         }
         for &EdgeId(edge) in path {
-            self.edges[edge].room -= 1;
-            self.edges[edge ^ 1].room += 1;
+            self.edges[edge].residual -= 1;
+            self.edges[edge ^ 1].residual += 1;
         }
         1
     }
@@ -100,7 +100,7 @@ impl Network {
 
     /// Whether a solved edge carries anything.
     pub(super) fn carries(&self, edge: EdgeId) -> bool {
-        self.edges[edge.0 ^ 1].room > 0
+        self.edges[edge.0 ^ 1].residual > 0
     }
 
     fn append(&mut self, from: Vertex, edge: Edge) {
@@ -128,7 +128,7 @@ impl Network {
             if reached_at > distance[from] {
                 continue;
             }
-            for edge in self.roomy_edges(from) {
+            for edge in self.residual_edges(from) {
                 let to = edge.to as usize;
                 let reduced = edge.cost + potential[from] - potential[to];
                 debug_assert!(reduced >= 0, "potentials keep reduced costs from being negative");
@@ -155,7 +155,7 @@ impl Network {
         let mut queue = VecDeque::from([source]);
         hops[source] = 0;
         while let Some(from) = queue.pop_front() {
-            for edge in self.roomy_edges(from) {
+            for edge in self.residual_edges(from) {
                 let to = edge.to as usize;
                 if hops[to] == NONE && edge.cost + potential[from] == potential[to] {
                     hops[to] = hops[from] + 1;
@@ -191,9 +191,9 @@ impl Network {
                 current[at] = self.edges[back].next;
                 continue;
             }
-            let Edge { to, room, cost, next } = self.edges[edge];
+            let Edge { to, residual, cost, next } = self.edges[edge];
             let to = to as usize;
-            let onward = room > 0 && hops[to] == hops[at] + 1;
+            let onward = residual > 0 && hops[to] == hops[at] + 1;
             if onward && cost + potential[at] == potential[to] {
                 path.push(edge);
                 at = to;
@@ -205,23 +205,23 @@ impl Network {
 
     /// Augments `path` by its bottleneck capacity, and returns that amount.
     fn push(&mut self, path: &[usize]) -> u32 {
-        let amount = path.iter().map(|&edge| self.edges[edge].room).min().unwrap_or(0);
+        let amount = path.iter().map(|&edge| self.edges[edge].residual).min().unwrap_or(0);
         assert!(amount > 0, "only edges with room are walked");
         for &edge in path {
-            self.edges[edge].room -= amount;
-            self.edges[edge ^ 1].room += amount;
+            self.edges[edge].residual -= amount;
+            self.edges[edge ^ 1].residual += amount;
         }
         amount
     }
 
-    fn roomy_edges(&self, from: Vertex) -> impl Iterator<Item = &Edge> {
+    fn residual_edges(&self, from: Vertex) -> impl Iterator<Item = &Edge> {
         let mut next = self.lists[from].first;
         std::iter::from_fn(move || {
             let edge = self.edges.get(next as usize)?;
             next = edge.next;
             Some(edge)
         })
-        .filter(|edge| edge.room > 0)
+        .filter(|edge| edge.residual > 0)
     }
 }
 

@@ -62,23 +62,23 @@ impl Fallbacks {
 
     /// The slot that `node` stands in for.
     pub(super) fn slot_of(&self, node: NodeIndex) -> Option<usize> {
-        self.slots.iter().position(|stand_in| stand_in.is_some_and(|of| of.node == node))
+        self.slots.iter().position(|fallback| fallback.is_some_and(|of| of.node == node))
     }
 
     /// Records an acknowledgement from the fallback `from`. Returns the slot that it counts for, unless that replica has already
     /// acknowledged.
     pub(super) fn ack(&mut self, from: NodeIndex, replicas: &[ReplicaState]) -> Option<usize> {
         let slot = self.slot_of(from)?;
-        let stand_in = self.slots.get_mut(slot)?.as_mut()?;
-        if stand_in.state != FallbackState::Waiting {
+        let fallback = self.slots.get_mut(slot)?.as_mut()?;
+        if fallback.state != FallbackState::Waiting {
             return None;
         }
         if replicas.get(slot) == Some(&ReplicaState::Acked) {
             // Too late to count. The fallback still keeps the record; handoff will find that the replica has it.
-            stand_in.state = FallbackState::Failed;
+            fallback.state = FallbackState::Failed;
             return None;
         }
-        stand_in.state = FallbackState::Acked;
+        fallback.state = FallbackState::Acked;
         debug_assert!(self.has_acked(slot), "it counts once, here");
         Some(slot)
     }
@@ -107,12 +107,12 @@ impl Fallbacks {
 
 impl PutMachine {
     /// Handles the failure of the replica in `slot`: uses a fallback if possible, and otherwise tallies the failure.
-    pub(super) fn stand_in_or_fail(&mut self, slot: usize, out: &mut Vec<PutEffect>) {
+    pub(super) fn fall_back_or_fail(&mut self, slot: usize, out: &mut Vec<PutEffect>) {
         let is_covered = matches!(
             self.fallbacks.state(slot),
             Some(FallbackState::Waiting | FallbackState::Acked)
         );
-        if is_covered || self.stage != Stage::Pending || self.stand_in(slot, out) {
+        if is_covered || self.stage != Stage::Pending || self.send_to_fallback(slot, out) {
             return;
         }
         // Count only the first failure in a pair of partners.
@@ -122,37 +122,37 @@ impl PutMachine {
         }
     }
 
-    pub(super) fn on_stand_in_failed(&mut self, from: NodeIndex, out: &mut Vec<PutEffect>) {
+    pub(super) fn on_fallback_failed(&mut self, from: NodeIndex, out: &mut Vec<PutEffect>) {
         let Some(slot) = self.fallbacks.slot_of(from) else { return };
         if self.fallbacks.state(slot) != Some(FallbackState::Waiting) {
             return;
         }
-        if let Some(Some(stand_in)) = self.fallbacks.slots.get_mut(slot) {
-            stand_in.state = FallbackState::Failed;
+        if let Some(Some(fallback)) = self.fallbacks.slots.get_mut(slot) {
+            fallback.state = FallbackState::Failed;
         }
         if self.states.get(slot) == Some(&ReplicaState::Failed) {
-            self.stand_in_or_fail(slot, out);
+            self.fall_back_or_fail(slot, out);
         }
     }
 
     /// Assigns fallbacks to overdue replicas, once per put.
-    pub(super) fn stand_in_if_due(&mut self, now: MonoTime, out: &mut Vec<PutEffect>) {
-        if self.stage != Stage::Pending || self.stand_in_at.is_none_or(|at| now < at) {
+    pub(super) fn fall_back_if_due(&mut self, now: MonoTime, out: &mut Vec<PutEffect>) {
+        if self.stage != Stage::Pending || self.fallback_at.is_none_or(|at| now < at) {
             return;
         }
-        self.stand_in_at = None;
+        self.fallback_at = None;
         for slot in 0..self.states.len() {
             let is_other =
                 self.plan.replicas.get(slot).is_some_and(|r| r.node != self.plan.coordinator);
             let is_waiting = self.states.get(slot) == Some(&ReplicaState::Waiting);
             if is_other && is_waiting && self.fallbacks.state(slot).is_none() {
-                self.stand_in(slot, out);
+                self.send_to_fallback(slot, out);
             }
         }
     }
 
     /// Sends the record to the next fallback for `slot`. Returns false if there is none.
-    fn stand_in(&mut self, slot: usize, out: &mut Vec<PutEffect>) -> bool {
+    fn send_to_fallback(&mut self, slot: usize, out: &mut Vec<PutEffect>) -> bool {
         let owner = self.plan.replicas.get(slot).map(|replica| replica.node);
         let (Some(owner), Some(to)) = (owner, self.fallbacks.assign(slot)) else { return false };
         assert!(owner != to, "a node does not stand in for itself");

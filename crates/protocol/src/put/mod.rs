@@ -71,7 +71,7 @@ pub struct PutMachine {
     tally: Tally,
     rerelay_at: Option<MonoTime>,
     /// When fallbacks stand in for replicas that have not answered.
-    stand_in_at: Option<MonoTime>,
+    fallback_at: Option<MonoTime>,
     relays: Vec<Relay>,
     stage: Stage,
     minted: bool,
@@ -109,7 +109,7 @@ impl PutMachine {
             states,
             tally,
             rerelay_at: None,
-            stand_in_at: None,
+            fallback_at: None,
             relays: Vec::new(),
             stage: Stage::Pending,
             minted: false,
@@ -133,7 +133,7 @@ impl PutMachine {
             PutInput::Failed { from } | PutInput::Refused { from }
                 if self.fallbacks.slot_of(from).is_some() =>
             {
-                self.on_stand_in_failed(from, out)
+                self.on_fallback_failed(from, out)
             }
             PutInput::Failed { from } => self.on_failed(from, Miss::Unheard, out),
             PutInput::Refused { from } => self.on_failed(from, Miss::Refused, out),
@@ -142,7 +142,7 @@ impl PutMachine {
         }
         self.decide(now, out);
         self.check_relays(now, out);
-        self.stand_in_if_due(now, out);
+        self.fall_back_if_due(now, out);
         self.close_if_over(now, out);
     }
 
@@ -184,12 +184,12 @@ impl PutMachine {
         for index in 0..self.plan.replicas.len() {
             self.miss_if_down(index, out);
         }
-        let patience_ends = now.after(self.plan.rerelay_after);
+        let overdue_at = now.after(self.plan.rerelay_after);
         let is_sloppy = !self.plan.fallbacks.is_empty();
-        if (!self.relays.is_empty() || is_sloppy) && patience_ends < self.plan.deadline {
-            self.rerelay_at = Some(patience_ends);
-            self.stand_in_at = Some(patience_ends).filter(|_| is_sloppy);
-            out.push(PutEffect::WakeAt(patience_ends));
+        if (!self.relays.is_empty() || is_sloppy) && overdue_at < self.plan.deadline {
+            self.rerelay_at = Some(overdue_at);
+            self.fallback_at = Some(overdue_at).filter(|_| is_sloppy);
+            out.push(PutEffect::WakeAt(overdue_at));
         }
         out.push(PutEffect::WakeAt(self.plan.deadline));
     }
@@ -251,7 +251,7 @@ impl PutMachine {
             if from != self.plan.coordinator {
                 out.push(PutEffect::Missed { owner: from, miss });
             }
-            self.stand_in_or_fail(index, out);
+            self.fall_back_or_fail(index, out);
             self.on_relay_failed(from, out);
         }
     }

@@ -36,15 +36,15 @@ impl Entry {
         if self.cells.len() > count_before {
             self.cells.sort();
             self.cells.dedup();
-            self.keep_longest_lives();
+            self.keep_latest_expiries();
         }
     }
 
     /// Where cells of one write differ only in expiry, keeps the one that expires last.
-    fn keep_longest_lives(&mut self) {
-        let is_twice = |pair: &[(u64, Cell)]| matches!(pair, [a, b] if a.0 == b.0);
+    fn keep_latest_expiries(&mut self) {
+        let is_duplicate = |pair: &[(u64, Cell)]| matches!(pair, [a, b] if a.0 == b.0);
         // Duplicate counters are rare, so avoid the copy below if there are none.
-        if !self.cells.windows(2).any(is_twice) {
+        if !self.cells.windows(2).any(is_duplicate) {
             return;
         }
         let all = self.cells.clone();

@@ -6,7 +6,7 @@
 //! 1. A put uses an incarnation whose writes to this key the client has all seen ([`Record::actor_of`]). This is usually the
 //!    node's own, or a derived one if there are unread siblings (`version/actor.rs`). A put with the returned context can reuse
 //!    it, so a chain of puts does not grow the record.
-//! 2. A blind put would always need an unused incarnation. To keep records small, once [`APART_MAX`] are in use, it reuses the
+//! 2. A blind put would always need an unused incarnation. To keep records small, once [`ACTORS_BEFORE_REUSE`] are in use, it reuses the
 //!    least recently used one whose unread writes are all superseded. The returned context then covers all superseded writes of
 //!    the record ([`Record::context_of_put`]), because a context that covers a write must also cover that write's causal past.
 //!
@@ -19,7 +19,7 @@ use crate::version::{Context, Dot, actors};
 
 /// How many incarnations one node start uses in a record before reusing them, unless unread siblings need more. Each costs 18
 /// bytes, and 16 in every context. Repeated blind writes and deletes of a key reach this limit.
-const APART_MAX: usize = 8;
+const ACTORS_BEFORE_REUSE: usize = 8;
 
 impl Record {
     /// The incarnation for a put with this context, on the node whose base incarnation is `life`. `None` if all of its
@@ -33,7 +33,7 @@ impl Record {
         };
         let known = actors(life).enumerate().find(|(_, actor)| knows_all(*actor));
         if let Some((number, actor)) = known
-            && (number < APART_MAX || self.counter_max(actor) > 0)
+            && (number < ACTORS_BEFORE_REUSE || self.counter_max(actor) > 0)
         {
             return Some(actor);
         }
@@ -43,8 +43,8 @@ impl Record {
         };
         let superseded = actors(life).filter(|actor| self.counter_max(*actor) > 0);
         let superseded = superseded.filter(|actor| !has_unread(*actor));
-        let longest_ago = superseded.min_by_key(|actor| self.counter_max(*actor));
-        longest_ago.or(known.map(|(_, actor)| actor))
+        let least_recent = superseded.min_by_key(|actor| self.counter_max(*actor));
+        least_recent.or(known.map(|(_, actor)| actor))
     }
 
     /// The newest write and the floors. Replicated instead of the whole record after a put, if the record exceeds a frame.

@@ -3,7 +3,7 @@
 //! ```text
 //! offset size field
 //!      0    1 version    1
-//!      1    8 question   digest of keyspace, filter and segment: another scan refuses the cursor
+//!      1    8 query      digest of keyspace, filter and segment: another scan refuses the cursor
 //!      9    8 checksum   xxh3 of everything else
 //!     17    … place      stored key at which the scan resumes (inclusive)
 //! ```
@@ -29,7 +29,7 @@ const PLACE_BYTES_MAX: usize = 8 + 8 + KEY_BYTES_MAX + 1;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cursor {
     /// A digest of the scan's keyspace, filter and segment.
-    question: u64,
+    query: u64,
     /// The stored key at which the scan resumes (inclusive).
     pub place: Bytes,
 }
@@ -51,10 +51,10 @@ impl Cursor {
     /// The cursor at `place` of the scan for `keys` of `keyspace` in `segment`.
     pub fn new((keyspace, keys, segment): (KeyspaceId, &KeyFilter, Segment), place: Bytes) -> Self {
         assert!(place.len() <= PLACE_BYTES_MAX, "a place is not longer than a key");
-        let mut question = Canonical::new();
-        question.number(keyspace.0).bytes(&keys.prefix).bytes(&keys.from).bytes(&keys.to);
-        question.number(u64::from(segment.index)).number(u64::from(segment.of));
-        Self { question: question.finish(), place }
+        let mut query = Canonical::new();
+        query.number(keyspace.0).bytes(&keys.prefix).bytes(&keys.from).bytes(&keys.to);
+        query.number(u64::from(segment.index)).number(u64::from(segment.of));
+        Self { query: query.finish(), place }
     }
 
     /// The cursor of the same scan at `place`.
@@ -67,7 +67,7 @@ impl Cursor {
     pub fn encode(&self) -> Bytes {
         let mut bytes = BytesMut::with_capacity(HEAD_BYTES + self.place.len());
         bytes.put_u8(VERSION);
-        bytes.put_u64_le(self.question);
+        bytes.put_u64_le(self.query);
         bytes.put_u64_le(self.checksum());
         bytes.put_slice(&self.place);
         bytes.freeze()
@@ -83,12 +83,12 @@ impl Cursor {
         {
             return Err(CursorError::Damaged);
         }
-        let (question, checksum) = (bytes.get_u64_le(), bytes.get_u64_le());
-        let cursor = Self { question, place: bytes };
+        let (query, checksum) = (bytes.get_u64_le(), bytes.get_u64_le());
+        let cursor = Self { query, place: bytes };
         if cursor.checksum() != checksum {
             return Err(CursorError::Damaged);
         }
-        if question != self.question {
+        if query != self.query {
             return Err(CursorError::OtherScan);
         }
         Ok(cursor)
@@ -102,6 +102,6 @@ impl Cursor {
     }
 
     fn checksum(&self) -> u64 {
-        xxh3_64(&[&[VERSION], &self.question.to_le_bytes()[..], &self.place].concat())
+        xxh3_64(&[&[VERSION], &self.query.to_le_bytes()[..], &self.place].concat())
     }
 }

@@ -80,7 +80,7 @@ impl Topology {
     }
 
     /// Appends the capacities of `before` to the history.
-    pub(super) fn keep_aim(&mut self, before: &Self) {
+    pub(super) fn record_capacities(&mut self, before: &Self) {
         let nodes = (0..).map(NodeIndex).zip(&before.nodes);
         let capacities =
             nodes.map(|(index, node)| if before.has(index) { node.capacity } else { 0 }).collect();

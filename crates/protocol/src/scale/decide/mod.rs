@@ -19,32 +19,33 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::time::{MonoTime, WallTime};
 
 /// The load above which servers are added, in thousandths.
-const LOAD_WANTED: u64 = 450;
+const SCALE_OUT_LOAD: u64 = 450;
 
 /// The target load after a scale-out, in thousandths. It is below the threshold, so that another scale-out does not follow at
 /// once.
-const LOAD_AFTER: u64 = 330;
+const TARGET_LOAD: u64 = 330;
 
 /// The maximum projected load of the remaining servers after a scale-in, in thousandths.
-const LOAD_LEFT_MAX: u64 = 360;
+const SCALE_IN_LOAD_MAX: u64 = 360;
 
-const _: () = assert!(LOAD_AFTER < LOAD_WANTED, "servers that came are enough for a while");
-const _: () = assert!(LOAD_LEFT_MAX < LOAD_WANTED, "servers that left are not needed at once");
+const _: () = assert!(TARGET_LOAD < SCALE_OUT_LOAD, "servers that came are enough for a while");
+const _: () =
+    assert!(SCALE_IN_LOAD_MAX < SCALE_OUT_LOAD, "servers that left are not needed at once");
 
 /// How long high load must persist to trigger a scale-out.
-const LASTS: Duration = Duration::from_secs(30);
+const SUSTAINED_WINDOW: Duration = Duration::from_secs(30);
 
 /// The averaging window for the current demand.
-const PRESENT: Duration = Duration::from_mins(1);
+const MEAN_WINDOW: Duration = Duration::from_mins(1);
 
 /// A scale-in requires the peak demand of this window to fit the remaining servers.
-const QUIET: Duration = Duration::from_hours(2);
+const SCALE_IN_WINDOW: Duration = Duration::from_hours(2);
 
 /// The scale-in cool-down after a scale-out.
-const AFTER_OUT: Duration = Duration::from_hours(2);
+const COOLDOWN_AFTER_OUT: Duration = Duration::from_hours(2);
 
 /// The cool-down between scale-ins.
-const AFTER_IN: Duration = Duration::from_mins(30);
+const COOLDOWN_AFTER_IN: Duration = Duration::from_mins(30);
 
 /// Maximum scale-outs per hour. A steep rise takes three in its first minutes, before its trend is clear.
 const OUTS_MAX: usize = 6;
@@ -53,10 +54,10 @@ const OUTS_MAX: usize = 6;
 const TREND_PERCENT_MAX: u64 = 400;
 
 /// The maximum projected disk usage after a scale-in, in thousandths.
-const DISK_LEFT_MAX: u64 = 600;
+const SCALE_IN_DISK_MAX: u64 = 600;
 
 /// The load that indicates a hot key on a server if the average load is at most half of it, in thousandths.
-const LOAD_OF_HOT: u64 = 900;
+const HOT_KEY_LOAD: u64 = 900;
 
 /// A scaling decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -209,13 +210,13 @@ impl Moment<'_> {
     /// The highest demand estimate, and its source.
     fn needed(&self, rules: &Rules, capacity: u64) -> (u64, Cause) {
         let Self { now, history, .. } = *self;
-        let present = history.mean(now, PRESENT);
+        let present = history.mean(now, MEAN_WINDOW);
         let trend = history.trend(now, rules.hastened(rules.lead) * 2);
-        let trend = match history.covers(now, LASTS) {
+        let trend = match history.covers(now, SUSTAINED_WINDOW) {
             true => trend.min(present * TREND_PERCENT_MAX / 100),
             false => 0,
         };
-        let is_lasting = history.least(now, LASTS) * 1_000 > capacity * LOAD_WANTED;
+        let is_lasting = history.least(now, SUSTAINED_WINDOW) * 1_000 > capacity * SCALE_OUT_LOAD;
         let lasting = if is_lasting { present } else { 0 };
         let now = if trend > lasting { (trend, Cause::Trend) } else { (lasting, Cause::Present) };
         let ahead = self.known_ahead(rules);
@@ -232,18 +233,19 @@ pub fn decide(rules: &Rules, group: &Group, moment: &Moment<'_>) -> Decision {
     let is_small = group.racks.values().any(|of| of.len() < usize::from(rules.per_rack_min));
     let fewest = if is_small { group.racks.len() * usize::from(rules.per_rack_min) } else { 0 };
     let mean = demand * 1_000 / capacity.max(1);
-    let is_hot = |server: &&Server| server.told.is_some_and(|(load, _)| load >= LOAD_OF_HOT);
-    let hot = group.serving().find(is_hot).filter(|_| mean <= LOAD_WANTED);
-    let with_spare = if hot.is_some() { 0 } else { group.with_spare(needed.div_ceil(LOAD_WANTED)) };
+    let is_hot = |server: &&Server| server.told.is_some_and(|(load, _)| load >= HOT_KEY_LOAD);
+    let hot = group.serving().find(is_hot).filter(|_| mean <= SCALE_OUT_LOAD);
+    let with_spare =
+        if hot.is_some() { 0 } else { group.with_spare(needed.div_ceil(SCALE_OUT_LOAD)) };
     let floor = group.floor(rules).max(fewest).max(with_spare);
-    if share > LOAD_WANTED || is_small || group.servers().count() < floor {
+    if share > SCALE_OUT_LOAD || is_small || group.servers().count() < floor {
         let why = match share {
-            _ if share > LOAD_WANTED => Why::Needed(share, cause),
+            _ if share > SCALE_OUT_LOAD => Why::Needed(share, cause),
             _ if is_small => Why::Fewest(rules.per_rack_min),
             _ if floor == with_spare => Why::Spare,
             _ => Why::Floor(floor),
         };
-        return match more(rules, group, needed.max(floor as u64 * LOAD_AFTER)) {
+        return match servers_to_add(rules, group, needed.max(floor as u64 * TARGET_LOAD)) {
             0 => Decision::Stay(Why::AtMost),
             _ if moment.within(rules, moment.outs, Duration::from_hours(1)) >= OUTS_MAX => {
                 Decision::Stay(Why::TooOften)
@@ -253,23 +255,23 @@ pub fn decide(rules: &Rules, group: &Group, moment: &Moment<'_>) -> Decision {
     }
     match hot {
         Some(hot) => Decision::Stay(Why::Hot(hot.name.clone())),
-        None => fewer(rules, group, moment),
+        None => decide_scale_in(rules, group, moment),
     }
 }
 
 /// The servers per rack for a sustained `demand`, within the limits of the rules.
 pub fn per_rack_for(rules: &Rules, racks: usize, demand: u64) -> u16 {
-    let servers = (demand * 1_000).div_ceil(LOAD_AFTER * SERVER);
+    let servers = (demand * 1_000).div_ceil(TARGET_LOAD * SERVER);
     let per_rack = servers.div_ceil(racks.max(1) as u64);
     assert!(rules.per_rack_min <= rules.per_rack_max, "rules make sense");
     u16::try_from(per_rack).unwrap_or(u16::MAX).clamp(rules.per_rack_min, rules.per_rack_max)
 }
 
 /// The servers to add per rack for the demand `needed`. Aims for 25% to 100% growth, subject to the rack limit.
-fn more(rules: &Rules, group: &Group, needed: u64) -> u16 {
+fn servers_to_add(rules: &Rules, group: &Group, needed: u64) -> u16 {
     let racks = group.racks.len().max(1) as u64;
     let servers = group.capacity() / SERVER;
-    let wanted = (needed * 1_000).div_ceil(LOAD_AFTER * SERVER);
+    let wanted = (needed * 1_000).div_ceil(TARGET_LOAD * SERVER);
     let wanted = wanted.clamp((servers * 5).div_ceil(4), servers * 2);
     assert!(wanted >= servers, "more servers are not fewer");
     let per_rack = (wanted - servers).div_ceil(racks);
@@ -281,7 +283,7 @@ fn more(rules: &Rules, group: &Group, needed: u64) -> u16 {
 }
 
 /// Removes one server per rack if all safety checks pass. Racks left uneven by failed or lost servers are evened out first.
-fn fewer(rules: &Rules, group: &Group, moment: &Moment<'_>) -> Decision {
+fn decide_scale_in(rules: &Rules, group: &Group, moment: &Moment<'_>) -> Decision {
     let stay = |what| Decision::Stay(Why::AtLeast(what));
     let elastic = |servers: &[Server]| -> Vec<Name> {
         let came = servers.iter().filter(|server| server.kind == Kind::Elastic);
@@ -312,25 +314,25 @@ fn fewer(rules: &Rules, group: &Group, moment: &Moment<'_>) -> Decision {
     if group.servers().any(|server| server.told.is_none()) {
         return Decision::Stay(Why::Unrest("a server does not say how busy it is".to_owned()));
     }
-    if !moment.history.covers(moment.now, QUIET) {
+    if !moment.history.covers(moment.now, SCALE_IN_WINDOW) {
         return Decision::Stay(Why::Young);
     }
-    let came = moment.within(rules, moment.outs, AFTER_OUT);
-    if came + moment.within(rules, moment.ins, AFTER_IN) > 0 {
+    let came = moment.within(rules, moment.outs, COOLDOWN_AFTER_OUT);
+    if came + moment.within(rules, moment.ins, COOLDOWN_AFTER_IN) > 0 {
         return Decision::Stay(Why::Unrest("servers came or left lately".to_owned()));
     }
     let capacity = left as u64 * SERVER;
-    let most = moment.history.most(moment.now, QUIET).max(moment.known_ahead(rules).0);
+    let most = moment.history.most(moment.now, SCALE_IN_WINDOW).max(moment.known_ahead(rules).0);
     let share = most * 1_000 / capacity;
-    if share > LOAD_LEFT_MAX {
+    if share > SCALE_IN_LOAD_MAX {
         return Decision::Stay(Why::Needed(most * 1_000 / group.capacity(), Cause::Present));
     }
-    if left < group.with_spare(most.div_ceil(LOAD_LEFT_MAX)) {
+    if left < group.with_spare(most.div_ceil(SCALE_IN_LOAD_MAX)) {
         return Decision::Stay(Why::Spare);
     }
     let fullest = group.serving().filter_map(|server| server.told).map(|(_, disk)| disk).max();
     let servers = group.serving().count() as u64;
-    if fullest.unwrap_or(0) * servers > DISK_LEFT_MAX * left as u64 {
+    if fullest.unwrap_or(0) * servers > SCALE_IN_DISK_MAX * left as u64 {
         return stay("the disks of the others would be too full");
     }
     assert!(left >= group.replicas, "a datacenter keeps as many servers as replicas");

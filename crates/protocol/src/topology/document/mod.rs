@@ -100,7 +100,7 @@ impl Topology {
 
     /// Returns a copy reduced to the state that version 3 can hold.
     fn for_operators(&self) -> Self {
-        let mut told = Self {
+        let mut reduced = Self {
             keyspaces: Arc::default(),
             intents: Arc::default(),
             passwords: Arc::default(),
@@ -111,17 +111,17 @@ impl Topology {
             ..self.clone()
         };
         for (index, dc) in
-            self.dc_indices().zip(&mut told.dcs).filter(|(dc, _)| self.is_shrinking(*dc))
+            self.dc_indices().zip(&mut reduced.dcs).filter(|(dc, _)| self.is_shrinking(*dc))
         {
             let nodes = u8::try_from(self.candidates(index).len()).unwrap_or(u8::MAX);
             dc.replication_factor = dc.replication_factor.min(nodes);
         }
         // Leave room for the placeholder nodes of empty datacenters.
-        if told.nodes.len() + DCS_MAX > NODES_MAX {
-            told.drop_removed();
+        if reduced.nodes.len() + DCS_MAX > NODES_MAX {
+            reduced.drop_removed();
         }
-        assert!(!sections::is_needed(&told), "released clients read no sections");
-        told
+        assert!(!sections::is_needed(&reduced), "released clients read no sections");
+        reduced
     }
 
     /// Encodes only the nodes, in version 1, for clients that predate data moves. They require a node and a replica in every

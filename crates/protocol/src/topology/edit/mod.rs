@@ -221,7 +221,7 @@ impl Topology {
         let mut next = Self { epoch, ..self.clone() };
         next.membership.parent = self.digest();
         let counting = Counting::of(edits);
-        edits.iter().try_for_each(|edit| next.make(edit, counting))?;
+        edits.iter().try_for_each(|edit| next.apply_edit(edit, counting))?;
         Ok(next)
     }
 
@@ -274,7 +274,7 @@ impl Topology {
         parts.into_iter().filter_map(|(name, differs)| differs.then_some(name)).collect()
     }
 
-    fn make(&mut self, edit: &Edit, counting: Counting) -> Result<(), Refusal> {
+    fn apply_edit(&mut self, edit: &Edit, counting: Counting) -> Result<(), Refusal> {
         match edit {
             Edit::Add { node, dc, rack, address, capacity } => {
                 if self.node_by_name(node).is_none() {
@@ -295,7 +295,7 @@ impl Topology {
                 Ok(())
             }
             Edit::Weigh { node, capacity } => {
-                self.weigh(node, *capacity).map(|index| self.find(index))
+                self.weigh(node, *capacity).map(|index| self.clear_lost(index))
             }
             Edit::Lose { node } => self.weigh(node, 0).map(|index| self.lose(index)),
             Edit::Join(places) => {

@@ -101,9 +101,9 @@ impl Topology {
     /// The same topology without the replication factors of the keyspaces that `is_hidden` selects, for a client without a grant.
     #[must_use]
     pub fn without_factors_of(&self, is_hidden: impl Fn(KeyspaceId) -> bool) -> Self {
-        let mut told = self.clone();
-        Arc::make_mut(&mut told.factors).0.retain(|keyspace, _| !is_hidden(*keyspace));
-        told
+        let mut filtered = self.clone();
+        Arc::make_mut(&mut filtered.factors).0.retain(|keyspace, _| !is_hidden(*keyspace));
+        filtered
     }
 
     /// Sets a keyspace's target factors. Requesting the factors already in effect cancels a pending change.

@@ -242,7 +242,7 @@ impl Topology {
         let was_closed: bool = self.grants_of(keyspace).is_some();
         let mut changed = self.changed(keyspace).cloned().unwrap_or_default();
         let was_erased = changed.stage == Stage::Erased;
-        changed.make((keyspace, edit), self.epoch)?;
+        changed.apply((keyspace, edit), self.epoch)?;
         assert!(
             !was_closed
                 || changed.grants.is_some()
@@ -289,7 +289,7 @@ impl KeyspaceChanges {
 }
 
 impl Changed {
-    fn make(
+    fn apply(
         &mut self,
         (keyspace, edit): (KeyspaceId, &KeyspaceEdit),
         epoch: Epoch,

@@ -84,7 +84,7 @@ impl Owners {
         floors: BTreeMap<DcPartition, Epoch>,
     ) -> Self {
         let mut owners = Self { tables, moves, lost, floors, holders: BTreeSet::new() };
-        owners.note_holders();
+        owners.update_holders();
         owners
     }
 
@@ -93,7 +93,7 @@ impl Owners {
         self.tables.is_empty()
     }
 
-    fn note_holders(&mut self) {
+    fn update_holders(&mut self) {
         let current = self.tables.values().flat_map(|table| table.nodes());
         let next = self.moves.values().flat_map(|next| next.rows.values().flatten().copied());
         self.holders = current.chain(next).collect();
@@ -220,11 +220,11 @@ impl Topology {
         let nodes = self.candidates(dc).len();
         let owners = Arc::make_mut(&mut self.owners);
         owners.tables.retain(|(of, factor), _| *of != dc || usize::from(*factor) <= nodes);
-        owners.note_holders();
+        owners.update_holders();
     }
 
     /// Clears an owner's lost mark.
-    pub(super) fn find(&mut self, index: NodeIndex) {
+    pub(super) fn clear_lost(&mut self, index: NodeIndex) {
         if self.is_lost(index) {
             Arc::make_mut(&mut self.owners).lost.remove(&index);
         }
@@ -312,16 +312,16 @@ impl Topology {
         if changed.is_empty() {
             // A node without partitions must not stay marked as lost: decoding drops the mark, which would change the digest.
             if !self.owners.lost.is_subset(&self.owners.holders) {
-                Arc::make_mut(&mut self.owners).note_holders();
+                Arc::make_mut(&mut self.owners).update_holders();
             }
             return;
         }
-        self.keep_aim(before);
+        self.record_capacities(before);
         let mut owners = self.owners.as_ref().clone();
         for dc in changed {
             owners.plan(before, self, dc, handing);
         }
-        owners.note_holders();
+        owners.update_holders();
         self.owners = Arc::new(owners);
     }
 
@@ -365,7 +365,7 @@ impl Topology {
             }
             owners.moves.remove(place);
         }
-        owners.note_holders();
+        owners.update_holders();
     }
 }
 

@@ -16,7 +16,7 @@ impl Topology {
         &self,
         dc: DcIndex,
         agreed: &DcScaling,
-        told: &BTreeMap<NodeIndex, Signals>,
+        signals: &BTreeMap<NodeIndex, Signals>,
         replicas: usize,
     ) -> Group {
         let mut racks: BTreeMap<Name, Vec<Server>> = BTreeMap::new();
@@ -31,7 +31,7 @@ impl Topology {
                 Some(_) if waiting.contains(&index) => Kind::Coming,
                 Some(_) => Kind::Elastic,
             };
-            let told = told.get(&index);
+            let told = signals.get(&index);
             let told = told.map(|of| (of.load(agreed.rules.objective), of.disk));
             let server = Server { name: node.name.clone(), kind, told };
             racks.entry(node.rack.clone()).or_default().push(server);
@@ -50,19 +50,19 @@ impl Topology {
         }
         assert!(racks.values().all(|servers| !servers.is_empty()), "a rack has a server");
         let rates: Vec<u64> =
-            told.values().map(|of| of.copy_rate).filter(|rate| *rate > 0).collect();
+            signals.values().map(|of| of.copy_rate).filter(|rate| *rate > 0).collect();
         let mean = rates.iter().sum::<u64>().checked_div(rates.len() as u64);
         let moves = self.moves().len() > 0 || self.factor_changes().next().is_some();
         let is_drained = |index| self.node(index).is_some_and(|node| !node.holds_data());
         // Clients keep sending requests to a server for a few seconds after it has been drained.
         let leaves = |index| self.holds_data(index) || agreed.server_of(index).is_some();
-        let of_leaving = told.iter().filter(|(index, _)| is_drained(**index) && leaves(**index));
+        let of_leaving = signals.iter().filter(|(index, _)| is_drained(**index) && leaves(**index));
         Group {
             load_of_leaving: of_leaving.map(|(_, of)| of.load(agreed.rules.objective)).sum(),
             racks,
             replicas,
             unrest: (moves || leaving).then(|| "data moves".to_owned()),
-            data: told.values().map(|of| of.data).sum(),
+            data: signals.values().map(|of| of.data).sum(),
             copy_rate: mean.unwrap_or(COPY_RATE),
         }
     }

@@ -59,9 +59,9 @@ fn due_changes(
     let Some(agreed) = topology.scaling().of(dc) else { return Vec::new() };
     let due = agreed.servers.iter().filter_map(|server| {
         let request = server.request;
-        let told = provided.and_then(|all| all.iter().find(|of| of.request == request));
+        let reported = provided.and_then(|all| all.iter().find(|of| of.request == request));
         match server.stage {
-            Stage::Ordered => due_for_order((dc, agreed), server, told, now),
+            Stage::Ordered => due_for_order((dc, agreed), server, reported, now),
             Stage::Joined(node) | Stage::Leaving(node) if !topology.has(node) => {
                 Some(vec![scale(dc, ScaleEdit::Release { request, at: now })])
             }
@@ -74,7 +74,7 @@ fn due_changes(
                 let hand_over = Edit::Weigh { node: name, capacity: 0 };
                 Some(vec![hand_over, scale(dc, ScaleEdit::GiveUp { request, at: now, why })])
             }
-            Stage::Joined(node) if told.is_some_and(|of| of.is_ending) => {
+            Stage::Joined(node) if reported.is_some_and(|of| of.is_ending) => {
                 let name = name_of(topology, node)?;
                 let why = format!("the machine of {name} is taken back");
                 let leave = ScaleEdit::Leave { requests: vec![request], at: now, why };
@@ -93,7 +93,7 @@ fn due_changes(
                 let remove = Edit::Remove { node: name_of(topology, node)? };
                 Some(vec![remove, scale(dc, ScaleEdit::Release { request, at: now })])
             }
-            Stage::Unwanted if provided.is_some() && told.is_none() => {
+            Stage::Unwanted if provided.is_some() && reported.is_none() => {
                 Some(vec![scale(dc, ScaleEdit::Forget { request })])
             }
             Stage::Joined(_) | Stage::Leaving(_) | Stage::Unwanted => None,
@@ -113,11 +113,11 @@ fn scale(dc: &Name, edit: ScaleEdit) -> Edit {
 fn due_for_order(
     (dc, agreed): (&Name, &DcScaling),
     server: &ElasticServer,
-    told: Option<&Provided>,
+    reported: Option<&Provided>,
     now: WallTime,
 ) -> Option<Vec<Edit>> {
     let request = server.request;
-    match told {
+    match reported {
         Some(Provided { is_ending: true, .. }) => {
             let why = format!("the machine for request {request} ends before it has joined");
             Some(vec![scale(dc, ScaleEdit::GiveUp { request, at: now, why })])

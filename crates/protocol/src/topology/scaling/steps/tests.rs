@@ -41,8 +41,8 @@ fn provided(request: u64) -> Provided {
 }
 
 /// Makes all changes that are due.
-fn advance(topology: &Topology, told: Option<&[Provided]>, now: WallTime) -> Topology {
-    let changes = due_changes(topology, &eu(), told, now);
+fn advance(topology: &Topology, reported: Option<&[Provided]>, now: WallTime) -> Topology {
+    let changes = due_changes(topology, &eu(), reported, now);
     changes.iter().fold(topology.clone(), |topology, change| topology.after(change).unwrap())
 }
 
@@ -66,8 +66,8 @@ fn stages(topology: &Topology) -> Vec<Stage> {
 fn a_server_joins_and_leaves_with_its_data() {
     let ordered = with_orders(&["a"]);
     assert_eq!(due_changes(&ordered, &eu(), None, at(1)), Vec::<Vec<Edit>>::new());
-    let told = [provided(1)];
-    let joined = advance(&ordered, Some(&told), at(1));
+    let reported = [provided(1)];
+    let joined = advance(&ordered, Some(&reported), at(1));
     let (index, node) = joined.node_by_name(&name("eu-s1")).unwrap();
     assert_eq!((node.rack.as_str(), node.capacity), ("a", 100));
     assert_eq!(stages(&joined), [Stage::Joined(index)]);
@@ -75,8 +75,8 @@ fn a_server_joins_and_leaves_with_its_data() {
     let leave = ScaleEdit::Leave { requests: vec![1], at: at(2), why: "quiet".to_owned() };
     let weigh = Edit::Weigh { node: name("eu-s1"), capacity: 0 };
     let leaving = joined.after(&[weigh, scale(leave)]).unwrap();
-    assert_eq!(advance(&leaving, Some(&told), at(99)), leaving, "it still has data");
-    let gone = advance(&settled(leaving), Some(&told), at(3));
+    assert_eq!(advance(&leaving, Some(&reported), at(99)), leaving, "it still has data");
+    let gone = advance(&settled(leaving), Some(&reported), at(3));
     assert!(!gone.has(index) && stages(&gone) == [Stage::Unwanted]);
     assert_eq!(advance(&gone, None, at(99)), gone, "its provider does not answer");
     assert_eq!(stages(&advance(&gone, Some(&[]), at(4))), []);
@@ -88,9 +88,9 @@ fn a_server_that_leaves_counts_as_demand_and_not_as_capacity() {
     let leaving = joined.after(&[Edit::Weigh { node: name("eu-s1"), capacity: 0 }]).unwrap();
     let seen = |topology: &Topology| {
         let busy = Signals { processors: 200, ..Signals::default() };
-        let told = topology.node_indices().map(|node| (node, busy)).collect();
+        let reported = topology.node_indices().map(|node| (node, busy)).collect();
         let (dc, _) = topology.dc_by_name(&eu()).unwrap();
-        let group = topology.scaling_group(dc, topology.scaling().of(&eu()).unwrap(), &told, 3);
+        let group = topology.scaling_group(dc, topology.scaling().of(&eu()).unwrap(), &reported, 3);
         (group.demand(), group.capacity())
     };
     assert_eq!(seen(&joined), (Some(800), 4 * SERVER));
@@ -103,12 +103,12 @@ fn a_server_that_is_taken_back_hands_its_data_over_first() {
     let ordered = with_orders(&["a", "b"]);
     let joined = settled(advance(&ordered, Some(&[provided(1)]), at(1)));
     let ends = |request| Provided { is_ending: true, ..provided(request) };
-    let told = [ends(1), ends(2)];
-    let leaving = advance(&joined, Some(&told), at(2));
+    let reported = [ends(1), ends(2)];
+    let leaving = advance(&joined, Some(&reported), at(2));
     let (index, _) = joined.node_by_name(&name("eu-s1")).unwrap();
     assert_eq!(stages(&leaving), [Stage::Leaving(index), Stage::Unwanted]);
     assert!(leaving.has(index) && leaving.holds_data(index));
-    let gone = advance(&settled(leaving), Some(&told), at(3));
+    let gone = advance(&settled(leaving), Some(&reported), at(3));
     assert!(!gone.has(index) && stages(&gone) == [Stage::Unwanted; 2]);
 }
 
@@ -123,36 +123,36 @@ fn a_server_whose_data_an_operator_has_taken_away_ends() {
 
 #[test]
 fn a_server_that_leaves_loses_a_share_that_an_operator_gives_back() {
-    let told = [provided(1)];
-    let joined = settled(advance(&with_orders(&["a"]), Some(&told), at(1)));
+    let reported = [provided(1)];
+    let joined = settled(advance(&with_orders(&["a"]), Some(&reported), at(1)));
     let leave = ScaleEdit::Leave { requests: vec![1], at: at(2), why: "quiet".to_owned() };
     let weigh = |capacity| Edit::Weigh { node: name("eu-s1"), capacity };
     let leaving = joined.after(&[weigh(0), scale(leave)]).unwrap();
     for edit in [Edit::Revert { to: joined.epoch() }, weigh(50)] {
         let given_back = settled(leaving.after(&[edit]).unwrap());
-        let drained = settled(advance(&given_back, Some(&told), at(3)));
-        assert_eq!(stages(&advance(&drained, Some(&told), at(4))), [Stage::Unwanted]);
+        let drained = settled(advance(&given_back, Some(&reported), at(3)));
+        assert_eq!(stages(&advance(&drained, Some(&reported), at(4))), [Stage::Unwanted]);
     }
 }
 
 #[test]
 fn servers_that_do_not_run_in_time_are_given_up() {
     let ordered = with_orders(&["a", "b"]);
-    let told = [provided(2)];
-    let late = advance(&ordered, Some(&told), at(10));
+    let reported = [provided(2)];
+    let late = advance(&ordered, Some(&reported), at(10));
     let (index, _) = late.node_by_name(&name("eu-s2")).unwrap();
     assert_eq!(stages(&late), [Stage::Unwanted, Stage::Joined(index)]);
     // The machine started, but its node never did.
-    let silent = advance(&late, Some(&told), at(20));
+    let silent = advance(&late, Some(&reported), at(20));
     assert_eq!(stages(&silent), [Stage::Leaving(index)], "the first one has ended");
     assert!(!silent.holds_data(index), "nothing was copied yet");
-    let given_up = advance(&silent, Some(&told), at(21));
+    let given_up = advance(&silent, Some(&reported), at(21));
     assert!(!given_up.has(index) && stages(&given_up) == [Stage::Unwanted]);
     assert_eq!(given_up.scaling().of(&eu()).unwrap().failures, 1, "it was in the cluster");
     let id = DirectoryId(7);
     let directory = DirectoryVersion { id, generation: 0 };
     let started = late.after(&[Edit::Directories(vec![(index, directory)])]).unwrap();
-    assert_eq!(stages(&advance(&started, Some(&told), at(20))), [Stage::Joined(index)]);
+    assert_eq!(stages(&advance(&started, Some(&reported), at(20))), [Stage::Joined(index)]);
 }
 
 /// A mock provider that executes requests from any node, in any order.
@@ -198,12 +198,12 @@ fn no_machine_with_data_ends_and_none_is_forgotten_when_scalers_die() {
             let newest = known.last().unwrap().clone();
             let back = if prng.per_mille(300) { prng.below(known.len() as u64) } else { 0 };
             let seen = &known[known.len() - 1 - usize::try_from(back).unwrap()];
-            let told = machines.apply(seen);
-            let told = prng.per_mille(700).then_some(told.as_slice());
+            let reported = machines.apply(seen);
+            let reported = prng.per_mille(700).then_some(reported.as_slice());
             // The voters accept only what was planned with the newest topology.
             let mut next = newest.clone();
             if back == 0 {
-                for change in due_changes(&newest, &eu(), told, at(minute)) {
+                for change in due_changes(&newest, &eu(), reported, at(minute)) {
                     if prng.per_mille(800) {
                         next = next.after(&change).unwrap();
                     }
@@ -236,8 +236,8 @@ fn no_machine_with_data_ends_and_none_is_forgotten_when_scalers_die() {
         let last = known.last().unwrap();
         let (mut topology, mut minute) = (last.clone(), 60);
         while !stages(&topology).iter().all(|stage| matches!(stage, Stage::Joined(_))) {
-            let told = machines.apply(&topology);
-            topology = settled(advance(&topology, Some(&told), at(minute)));
+            let reported = machines.apply(&topology);
+            topology = settled(advance(&topology, Some(&reported), at(minute)));
             minute += 1;
             assert!(minute < 100, "seed {seed}: {:?}", stages(&topology));
         }
