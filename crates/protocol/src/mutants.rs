@@ -554,4 +554,24 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a cold or moved key.
     BatchCountsUnknown = "batch-counts-unknown", "Atoll design", "P3", Tests("atoll_protocol", "get::batch::"),
         "a quorum get reads one replica";
+
+    /// Voters are spread before finalization (`topology/spread`).
+    /// Circumstance: a cluster grows to three datacenters during an upgrade.
+    VotersSpreadEarly = "voters-spread-early", "Atoll design", "P11", Cluster,
+        "two releases compute different topologies";
+
+    /// Voters are never spread (`topology/spread`).
+    /// Circumstance: a cluster grows to three datacenters.
+    VotersNeverSpread = "voters-never-spread", "Atoll design", "P9", Cluster,
+        "the loss of one datacenter stops administration";
+
+    /// Cluster IDs are not compared (`wire/hello`).
+    /// Circumstance: an isolated founder has founded a second cluster.
+    ClusterIdIgnored = "cluster-id-ignored", "Atoll design", "P1", Cluster,
+        "two clusters exchange data";
+
+    /// A peer's release is not checked (`wire/hello`).
+    /// Circumstance: an emptied node starts with a release that cannot read the topology.
+    OldPeerAdmitted = "old-peer-admitted", "Atoll design", "P11", Cluster,
+        "a node serves without the grants";
 }

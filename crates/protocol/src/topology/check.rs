@@ -81,6 +81,7 @@ impl TopologyFile {
                 settings: Arc::default(),
                 network: Arc::default(),
                 policy: Arc::default(),
+                finalization: None,
             };
             topology.dcs.sort_by(|a, b| a.name.cmp(&b.name));
             topology.nodes = nodes

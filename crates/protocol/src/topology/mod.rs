@@ -40,6 +40,7 @@ mod edit;
 pub(crate) mod digest;
 mod factors;
 mod file;
+mod finalization;
 mod intents;
 mod keyspaces;
 mod member;
@@ -55,6 +56,7 @@ mod raw;
 mod scaling;
 mod section_edit;
 mod settings;
+mod spread;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -63,6 +65,7 @@ mod voters;
 
 use databases::Databases;
 use factors::FactorChanges;
+use finalization::Finalization;
 use intents::Intents;
 use keyspaces::KeyspaceChanges;
 use member::Membership;
@@ -76,9 +79,11 @@ use weight_history::Aims;
 pub use check::Addresses;
 pub use databases::{AcrossKeys, Database, DatabaseEdit, DatabaseModes, IfAbsent};
 pub use document::DocumentError;
+pub(crate) use document::Part;
 pub use edit::{Edit, Refusal};
 pub use factors::{Factors, NextFactors};
 pub use file::{DcEntry, LinkEntry, NodeEntry, TopologyFile};
+pub use finalization::{Ancestry, ClusterId, ClusterVersion};
 pub use intents::{InternalEdit, Loss};
 pub use keyspaces::{Dropped, KeyspaceEdit, Right};
 pub use member::{DirectoryVersion, Member};
@@ -126,6 +131,7 @@ pub struct Topology {
     settings: Arc<StoredSettings>,
     network: Arc<Network>,
     policy: Arc<Policy>,
+    finalization: Option<Box<Finalization>>,
 }
 
 /// A datacenter.
@@ -323,6 +329,9 @@ impl Topology {
         self.settings.describe(&mut canonical);
         self.network.describe(&mut canonical);
         self.policy.describe(&mut canonical);
+        if let Some(finalization) = &self.finalization {
+            finalization.describe(&mut canonical);
+        }
         if self.epoch > Epoch(1) {
             let Membership { parent, members, voters } = &*self.membership;
             canonical.number(*parent).number(voters.len() as u64);

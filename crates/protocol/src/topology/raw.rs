@@ -113,6 +113,7 @@ impl RawTopology {
             settings: Arc::default(),
             network: Arc::default(),
             policy: Arc::default(),
+            finalization: None,
         }
     }
 }

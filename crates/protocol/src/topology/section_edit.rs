@@ -10,7 +10,7 @@ use std::num::NonZeroU32;
 
 use serde::{Deserialize, Serialize};
 
-use super::{DefaultAccess, Edit, InternalEdit, LinkChange, Refusal, Topology};
+use super::{ClusterVersion, DefaultAccess, Edit, InternalEdit, LinkChange, Refusal, Topology};
 use crate::ids::{KeyspaceId, Name};
 
 /// A change of one section.
@@ -41,6 +41,11 @@ pub enum SectionEdit {
         /// The limit at each node, or `None` to remove it.
         requests_per_second: Option<NonZeroU32>,
     },
+    /// Raises the cluster version, and assigns the cluster ID if there is none.
+    Finalize {
+        /// The new version.
+        version: ClusterVersion,
+    },
 }
 
 impl SectionEdit {
@@ -61,6 +66,7 @@ impl SectionEdit {
 impl Topology {
     pub(super) fn change_section(&mut self, json: &str) -> Result<(), Refusal> {
         match SectionEdit::parse(json)? {
+            SectionEdit::Finalize { version } => self.finalize(version),
             SectionEdit::Link(change) => self.change_link(&change),
             SectionEdit::DefaultAccess { access, existing } => {
                 self.set_default_access(access, &existing);

@@ -93,9 +93,11 @@ impl Topology {
         self.choose_voters_without(&[])
     }
 
-    /// Whether there would be more voters if the `alive` nodes could be chosen.
+    /// Whether choosing among the `alive` nodes would give more voters, or voters that tolerate more failures.
     pub fn lacks_voters(&self, alive: &[NodeIndex]) -> bool {
-        self.has_known_voters() && self.choose_voters_among(alive).len() > self.voters().len()
+        self.has_known_voters()
+            && (self.choose_voters_among(alive).len() > self.voters().len()
+                || self.better_voters(alive).is_some())
     }
 
     /// Chooses among the voters, the `alive` nodes, and those added since the last forced change, as far as their data directories
@@ -123,6 +125,9 @@ impl Topology {
         if !chosen.is_empty() && (!are_all_there || chosen.len() > self.voters().len()) {
             self.membership.voters = chosen;
             assert!(self.has_known_voters(), "a majority goes on deciding");
+        }
+        if let Some(better) = self.better_voters(alive) {
+            self.membership.voters = better;
         }
     }
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::directory::Presented;
 use crate::time::WallTime;
-use crate::topology::{KeyspaceSettings, SectionEdit};
+use crate::topology::{ClusterVersion, KeyspaceSettings, Part, SectionEdit, Topology};
 
 /// A protocol capability that older releases may lack. Numbers are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +67,8 @@ pub enum Feature {
     Feeds = 26,
     /// Reads of several keys in one message, and comparisons by stored digest.
     ReadBatches = 27,
+    /// Cluster version 2, and the [`Hello`](super::Hello) that opens a peer link.
+    Finalization = 28,
 }
 
 /// A set of [features](Feature).
@@ -113,6 +115,7 @@ impl Feature {
         match edit {
             SectionEdit::Link(_) | SectionEdit::LocalAddress { .. } => Self::Wan,
             SectionEdit::DefaultAccess { .. } | SectionEdit::RateLimit { .. } => Self::Policy,
+            SectionEdit::Finalize { .. } => Self::Finalization,
         }
     }
 }
@@ -152,7 +155,8 @@ impl Features {
         .with(Feature::Recovery)
         .with(Feature::Policy)
         .with(Feature::Feeds)
-        .with(Feature::ReadBatches);
+        .with(Feature::ReadBatches)
+        .with(Feature::Finalization);
 
     /// Returns the set with `feature` added.
     #[must_use]
@@ -170,6 +174,35 @@ impl Features {
     pub const fn common(self, other: Self) -> Self {
         Self(self.0 & other.0)
     }
+
+    /// Whether all of `other` are among them.
+    pub const fn includes(self, other: Self) -> bool {
+        self.0 & other.0 == other.0
+    }
+
+    /// The newest cluster version that a node with these features supports.
+    pub const fn cluster_version(self) -> ClusterVersion {
+        if self.has(Feature::Finalization) { ClusterVersion::V2 } else { ClusterVersion::V1 }
+    }
+
+    /// The features that a node needs to read `topology`.
+    pub fn required_by(topology: &Topology) -> Self {
+        let of_version = match topology.cluster_version() {
+            ClusterVersion::V1 => Self::NONE,
+            _ => Self::NONE.with(Feature::Finalization),
+        };
+        topology.parts().fold(of_version, |all, part| match part {
+            Part::Owners => all.with(Feature::Moves),
+            Part::Scaling => all.with(Feature::Scaling),
+            Part::Keyspaces => all.with(Feature::Keyspaces),
+            Part::Intents => all.with(Feature::Changes),
+            Part::Passwords => all.with(Feature::Passwords),
+            Part::Databases => all.with(Feature::Redis),
+            Part::Settings(settings) => Feature::required_by(settings).fold(all, Self::with),
+            Part::Network => all.with(Feature::Wan),
+            Part::Policy => all.with(Feature::Policy),
+        })
+    }
 }
 
 #[cfg(test)]
@@ -178,12 +211,12 @@ mod tests {
 
     #[test]
     fn a_set_has_what_was_put_in() {
-        assert_eq!(Features::OWN, Features(0xdff_ffff));
+        assert_eq!(Features::OWN, Features(0x1dff_ffff));
         assert!(Features::OWN.has(Feature::Introductions));
         assert!(!Features::NONE.has(Feature::Introductions));
         assert!(!Features(0b1).has(Feature::Traces), "a node that only knows introductions");
         // A newer release has additional features.
-        assert_eq!(Features(0x1fff_ffff).common(Features::OWN), Features::OWN);
+        assert_eq!(Features(0x3fff_ffff).common(Features::OWN), Features::OWN);
         assert_eq!(Features(0x200_0000).common(Features::OWN), Features::NONE);
     }
 }

@@ -17,6 +17,7 @@
 //! - A `NodeIndex` is interpreted under the epoch in the frame header.
 
 pub mod methods;
+mod hello;
 mod call;
 mod extensions;
 mod released;
@@ -41,6 +42,7 @@ use crate::trace::TraceContext;
 pub use call::{Call, Effect, Method, NodeMethod, NodeReply, from_json, to_json};
 pub use datagram::{DATAGRAM_HEADER_BYTES, DATAGRAM_VERSION, Datagram, DatagramError, Pool};
 pub use extensions::{ErrorCode, Extended, Extensions, WanGossip};
+pub use hello::{Hello, Incompatible};
 pub use introduction::{Feature, Features, Introduction};
 // The module is frozen, so this publishes nothing by accident.
 pub use released::*;

@@ -13,6 +13,7 @@
 //! - A decoded topology passes the same checks as one from a client's view (`raw.rs`).
 
 mod released;
+mod parts;
 mod sections;
 #[cfg(test)]
 mod tests;
@@ -28,6 +29,8 @@ use super::raw::{RawTopology, TopologyInvalid, broken_rule};
 use super::{Node, Topology};
 use crate::codec::CodecError;
 use crate::limits::{DCS_MAX, NODES_MAX};
+
+pub(crate) use parts::Part;
 
 /// The size of the version and the checksum.
 const HEADER_BYTES: usize = 9;
@@ -108,6 +111,7 @@ impl Topology {
             settings: Arc::default(),
             network: Arc::default(),
             policy: Arc::default(),
+            finalization: None,
             ..self.clone()
         };
         for (index, dc) in

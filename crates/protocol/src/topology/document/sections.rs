@@ -15,7 +15,7 @@ use crate::codec::{self, CodecError};
 use crate::limits::PAYLOAD_BYTES_MAX;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::tagged::{self, CRITICAL, Reader, Writer};
-use crate::topology::{Network, Owners, Policy, StoredSettings, Topology};
+use crate::topology::{Finalization, Network, Owners, Policy, StoredSettings, Topology};
 
 pub(super) const VERSION: u8 = 8;
 
@@ -31,12 +31,14 @@ const DATABASES: u16 = 9 | CRITICAL;
 const SETTINGS: u16 = 10 | CRITICAL;
 const NETWORK: u16 = 11 | CRITICAL;
 const POLICY: u16 = 12 | CRITICAL;
+const FINALIZATION: u16 = 13 | CRITICAL;
 
 /// Whether `topology` has state that no older version can hold.
 pub(super) fn is_needed(topology: &Topology) -> bool {
     (!topology.settings.is_empty() && !seeded_bug(Mutant::SettingsNotStored))
         || !topology.network.is_empty()
         || !topology.policy.is_empty()
+        || topology.finalization.is_some()
 }
 
 pub(super) fn encode(topology: &Topology) -> Result<BytesMut, CodecError> {
@@ -63,6 +65,9 @@ pub(super) fn encode(topology: &Topology) -> Result<BytesMut, CodecError> {
     }
     if !topology.policy.is_empty() {
         sections.put(POLICY, topology.policy.encode().as_bytes());
+    }
+    if let Some(finalization) = &topology.finalization {
+        sections.put(FINALIZATION, &codec::encode(finalization)?);
     }
     match HEADER_BYTES + sections.as_bytes().len() {
         ..=PAYLOAD_BYTES_MAX => Ok(sections.as_bytes().into()),
@@ -91,6 +96,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Topology, DocumentError> {
             SETTINGS => topology.settings = Arc::new(StoredSettings::decode(section)?),
             NETWORK => topology.network = Arc::new(Network::decode(section)?),
             POLICY => topology.policy = Arc::new(Policy::decode(section)?),
+            FINALIZATION => topology.finalization = Some(Finalization::decode(section)?.into()),
             unknown => tagged::skip(unknown)?,
         }
     }

@@ -241,12 +241,13 @@ impl Topology {
             && self.settings == other.settings
             && self.network == other.network
             && self.policy == other.policy
+            && self.finalization == other.finalization
     }
 
     /// The names of the parts that differ from `before`, for the log.
     #[doc(hidden)]
     pub fn changed_parts(&self, before: &Self) -> Vec<&'static str> {
-        let parts: [(&str, bool); 10] = [
+        let parts: [(&str, bool); 11] = [
             (
                 "nodes",
                 self.nodes != before.nodes
@@ -266,6 +267,7 @@ impl Topology {
             ("databases", self.databases != before.databases),
             ("network", self.network != before.network),
             ("client policy", self.policy != before.policy),
+            ("cluster version", self.finalization != before.finalization),
         ];
         debug_assert!(
             self.has_same_nodes(before) || parts.iter().any(|(_, differs)| *differs),

@@ -9,6 +9,7 @@ mod policy;
 mod traffic;
 mod replication;
 mod sync;
+mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,6 +30,7 @@ pub use policy::{ClientPolicy, GetPolicy, SetDefaultAccess, SetRateLimit};
 pub use replication::{GetReplication, ReplicationLink};
 pub use sync::{PollSync, StartSync, SyncProgress};
 pub use traffic::{GetTraffic, KeyTraffic, RequestCounts, Traffic};
+pub use upgrade::{FinalizeUpgrade, GetUpgrade, NodeUpgrade, UpgradeStatus};
 
 /// Reports the build of every node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

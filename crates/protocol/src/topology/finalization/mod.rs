@@ -1,0 +1,173 @@
+//! The cluster version and the cluster ID, which finalizing an upgrade records in the topology.
+//!
+//! Feature bits say what a running process can decode, and gate messages. The cluster version gates everything that outlives a
+//! process: stored formats, cursors, tokens, and the rules for editing the topology, merging and purging. It changes only by a vote.
+//!
+//! Invariants
+//! - At [`ClusterVersion::V1`], every edit gives the same topology document as in release 0.1.1.
+//! - The version never decreases, and the ID never changes.
+
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+use std::num::NonZeroU64;
+
+use serde::{Deserialize, Serialize};
+
+use super::digest::Canonical;
+use super::{Refusal, Topology};
+use crate::codec::{self, CodecError};
+use crate::ids::Epoch;
+
+/// The formats and rules that a cluster has agreed to use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ClusterVersion(pub u32);
+
+/// Distinguishes a cluster from others with the same name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ClusterId(pub NonZeroU64);
+
+/// What is needed to tell whether two topologies belong to the same cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Ancestry {
+    /// The epoch of the topology.
+    pub epoch: Epoch,
+    /// The cluster ID, and the epoch that assigned it.
+    pub id: Option<(ClusterId, Epoch)>,
+}
+
+/// The section of the topology document.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Finalization {
+    version: ClusterVersion,
+    id: ClusterId,
+    id_since: Epoch,
+}
+
+impl ClusterVersion {
+    /// Everything up to release 0.1.1: the version of a cluster that was never finalized.
+    pub const V1: Self = Self(1);
+    /// The cluster has an ID, and spreads its voters.
+    pub const V2: Self = Self(2);
+    /// The newest version that this build supports.
+    pub const LATEST: Self = Self::V2;
+}
+
+impl fmt::Display for ClusterVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl ClusterId {
+    /// The ID with this value; `None` for 0.
+    pub fn new(value: u64) -> Option<Self> {
+        NonZeroU64::new(value).map(Self)
+    }
+}
+
+impl fmt::Display for ClusterId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+impl Ancestry {
+    /// Whether the two certainly belong to different clusters. A topology without an ID can only precede the epoch that assigned one.
+    pub fn conflicts_with(self, other: Self) -> bool {
+        match (self.id, other.id) {
+            (Some((ours, _)), Some((theirs, _))) => ours != theirs,
+            (Some((_, since)), None) => other.epoch >= since,
+            (None, Some((_, since))) => self.epoch >= since,
+            (None, None) => false,
+        }
+    }
+}
+
+impl Finalization {
+    pub(super) fn describe(&self, canonical: &mut Canonical) {
+        canonical.number(self.version.0.into()).number(self.id.0.get()).number(self.id_since.0);
+    }
+
+    pub(super) fn decode(section: &[u8]) -> Result<Self, CodecError> {
+        let decoded: Self = codec::decode(section)?;
+        check_supported(decoded.version)
+            .map_err(|refusal| CodecError::Malformed { detail: refusal.to_string() })?;
+        Ok(decoded)
+    }
+}
+
+impl Topology {
+    /// The cluster version. A client's topology always says 1.
+    #[doc(hidden)]
+    pub fn cluster_version(&self) -> ClusterVersion {
+        self.finalization.as_ref().map_or(ClusterVersion::V1, |section| section.version)
+    }
+
+    /// The cluster ID; `None` before the first finalization, and in a client's topology.
+    #[doc(hidden)]
+    pub fn cluster_id(&self) -> Option<ClusterId> {
+        self.finalization.as_ref().map(|section| section.id)
+    }
+
+    /// Its place in the history of its cluster.
+    #[doc(hidden)]
+    pub fn ancestry(&self) -> Ancestry {
+        let id = self.finalization.as_ref().map(|section| (section.id, section.id_since));
+        Ancestry { epoch: self.epoch, id }
+    }
+
+    /// Checks that the cluster has reached `version`, which `operation` needs.
+    ///
+    /// # Errors
+    /// The upgrade is not finalized.
+    #[doc(hidden)]
+    pub fn require_version(&self, version: ClusterVersion, operation: &str) -> Result<(), Refusal> {
+        let current = self.cluster_version();
+        if current >= version {
+            return Ok(());
+        }
+        Err(Refusal::new(
+            format!("{operation} needs cluster version {version}, and the cluster has {current}"),
+            "upgrade all nodes, then run `atoll upgrade finalize`",
+        ))
+    }
+
+    pub(super) fn finalize(&mut self, version: ClusterVersion) -> Result<(), Refusal> {
+        if version <= self.cluster_version() {
+            return Ok(());
+        }
+        check_supported(version)?;
+        let (id, id_since) = match self.ancestry().id {
+            Some(assigned) => assigned,
+            None => (self.derive_id()?, self.epoch),
+        };
+        self.finalization = Some(Finalization { version, id, id_since }.into());
+        Ok(())
+    }
+
+    /// Hashes the random IDs of the voters' data directories. A sole voter that repeats the decision, after its directory was
+    /// restored from a copy, therefore assigns the same ID.
+    fn derive_id(&self) -> Result<ClusterId, Refusal> {
+        let mut hash = Canonical::new();
+        for &voter in self.voters() {
+            let directory = self.member(voter).directory.ok_or_else(|| {
+                Refusal::new("some voters have never connected", "start all nodes, then retry")
+            })?;
+            hash.number(directory.id.0);
+        }
+        Ok(ClusterId(NonZeroU64::new(hash.finish()).unwrap_or(NonZeroU64::MIN)))
+    }
+}
+
+fn check_supported(version: ClusterVersion) -> Result<(), Refusal> {
+    if (ClusterVersion::V2..=ClusterVersion::LATEST).contains(&version) {
+        return Ok(());
+    }
+    let found = format!("this release does not support cluster version {version}");
+    Err(Refusal::new(found, "upgrade this node"))
+}

@@ -1,0 +1,85 @@
+//! Moves votes to other nodes when that lets the majority survive the loss of more datacenters or racks.
+//!
+//! Invariants
+//! - Votes move only to live nodes, and only if the tolerance strictly improves, so they never move back and forth.
+//! - Nothing moves before cluster version 2: nodes of earlier releases must compute the same epoch.
+
+use std::cmp::Reverse;
+
+use super::{ClusterVersion, Node, Topology};
+use crate::ids::NodeIndex;
+use crate::mutants::{Mutant, seeded_bug};
+
+/// Nodes that fail together.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Domain {
+    Datacenter,
+    Rack,
+}
+
+impl Topology {
+    /// The same number of voters among the `alive` nodes, if they tolerate more failures than the current ones.
+    pub(super) fn better_voters(&self, alive: &[NodeIndex]) -> Option<Vec<NodeIndex>> {
+        let is_enabled =
+            self.cluster_version() >= ClusterVersion::V2 || seeded_bug(Mutant::VotersSpreadEarly);
+        if !is_enabled || seeded_bug(Mutant::VotersNeverSpread) {
+            return None;
+        }
+        let mut candidates = alive.to_vec();
+        candidates.retain(|&node| {
+            self.has(node)
+                && self.member(node).directory.is_some()
+                && self.node(node).is_some_and(Node::holds_data)
+        });
+        // With two datacenters, balancing the racks first can tolerate more. A tie goes to the last order.
+        [[Domain::Rack, Domain::Datacenter], [Domain::Datacenter, Domain::Rack]]
+            .into_iter()
+            .filter_map(|order| self.balanced_voters(&candidates, order))
+            .max_by_key(|voters| self.tolerance(voters))
+            .filter(|voters| self.tolerance(voters) > self.tolerance(self.voters()))
+    }
+
+    /// Picks each voter from the domains with the fewest voters so far, preferring the current ones.
+    fn balanced_voters(
+        &self,
+        candidates: &[NodeIndex],
+        order: [Domain; 2],
+    ) -> Option<Vec<NodeIndex>> {
+        let mut chosen = Vec::new();
+        while chosen.len() < self.voters().len() {
+            let left = candidates.iter().copied().filter(|node| !chosen.contains(node));
+            let next = left.min_by_key(|&node| {
+                let votes = order.map(|domain| self.votes_in(domain, node, &chosen));
+                (votes, Reverse(self.voters().contains(&node)), node)
+            });
+            chosen.push(next?);
+        }
+        chosen.sort_unstable();
+        Some(chosen)
+    }
+
+    /// How many datacenters, and how many racks, can fail in the worst case while a majority of `voters` remains.
+    fn tolerance(&self, voters: &[NodeIndex]) -> [usize; 2] {
+        [Domain::Datacenter, Domain::Rack].map(|domain| {
+            let mut left = voters.to_vec();
+            let remaining = std::iter::from_fn(|| {
+                let worst = *left.iter().max_by_key(|node| self.votes_in(domain, **node, &left))?;
+                left.retain(|node| !self.fail_together(domain, *node, worst));
+                Some(left.len())
+            });
+            remaining.take_while(|count| *count > voters.len() / 2).count()
+        })
+    }
+
+    /// The number of `voters` in the domain of `node`.
+    fn votes_in(&self, domain: Domain, node: NodeIndex, voters: &[NodeIndex]) -> usize {
+        voters.iter().filter(|voter| self.fail_together(domain, node, **voter)).count()
+    }
+
+    fn fail_together(&self, domain: Domain, a: NodeIndex, b: NodeIndex) -> bool {
+        let place = |index| {
+            self.node(index).map(|node| (node.dc, (domain == Domain::Rack).then_some(&node.rack)))
+        };
+        place(a) == place(b)
+    }
+}

@@ -1,0 +1,77 @@
+//! The first message on a peer link, and the rule for whether two nodes may exchange anything else.
+//!
+//! It is sent as a call without a reply. Releases up to 0.1.1 answer it with an error, and announce their features in their
+//! introduction instead.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Call, Features, PeerRequest, to_json};
+use crate::ids::{Epoch, NodeIndex};
+use crate::mutants::{Mutant, seeded_bug};
+use crate::topology::{Ancestry, Topology};
+
+/// A node's cluster and release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Hello {
+    /// Identifies its topology.
+    pub ancestry: Ancestry,
+    /// The features of its release.
+    pub features: Features,
+    /// The features that the members of its cluster need.
+    pub required: Features,
+    /// Its index in its topology. A name gets a new index when it is removed and added again.
+    pub index: Option<NodeIndex>,
+    /// Whether it is founding a cluster, on a data directory that no older release has used.
+    pub is_founding: bool,
+}
+
+/// Why two nodes must not work together.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Incompatible {
+    /// They belong to different clusters with the same name.
+    OtherCluster,
+    /// The peer cannot read this node's topology.
+    PeerTooOld,
+    /// This node cannot read the peer's topology.
+    SelfTooOld,
+}
+
+impl Hello {
+    /// The name of the call.
+    pub const METHOD: &str = "node.hello";
+
+    /// The message of a node with `topology` and `features`.
+    pub fn new(topology: &Topology, features: Features) -> Self {
+        let (ancestry, required) = (topology.ancestry(), Features::required_by(topology));
+        Self { ancestry, features, required, index: None, is_founding: false }
+    }
+
+    /// Stands for the message of a release that sends none.
+    pub fn of_older_release(epoch: Epoch, features: Features) -> Self {
+        let ancestry = Ancestry { epoch, id: None };
+        Self { ancestry, features, required: Features::NONE, index: None, is_founding: false }
+    }
+
+    /// The request that carries it.
+    pub fn to_request(&self) -> PeerRequest {
+        PeerRequest::Call(Call { method: Self::METHOD.to_owned(), params: to_json(self) })
+    }
+
+    /// Checks that the sender may work with `peer`.
+    ///
+    /// # Errors
+    /// The cluster is compared first: the requirements of another cluster must not take a node out of service.
+    pub fn check(&self, peer: &Self) -> Result<(), Incompatible> {
+        if self.ancestry.conflicts_with(peer.ancestry) && !seeded_bug(Mutant::ClusterIdIgnored) {
+            Err(Incompatible::OtherCluster)
+        } else if !peer.features.includes(self.required) && !seeded_bug(Mutant::OldPeerAdmitted) {
+            Err(Incompatible::PeerTooOld)
+        } else if !self.features.includes(peer.required) {
+            Err(Incompatible::SelfTooOld)
+        } else {
+            Ok(())
+        }
+    }
+}
