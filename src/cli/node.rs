@@ -22,6 +22,7 @@ use atoll_node::cluster::net::FaultPolicy;
 use atoll_node::runtime::env::{Env, RealEnv, spare_processors, stop_at_panics};
 use atoll_node::server::config::{Config, ConfigFile, GatewayConfig, ScaleConfig, check_log_level};
 use atoll_node::server::node::{NodeOptions, Wan};
+use atoll_node::store::meta::FirstStart;
 use atoll_protocol::redis::{NoScripts, ScriptEngine};
 use atoll_quic::Stamp;
 use clap::{ArgAction, Args};
@@ -54,6 +55,10 @@ pub(super) struct NodeArgs {
     /// Shut down when stdin is closed, as on SIGTERM
     #[arg(long)]
     watch_stdin: bool,
+    /// Declare that the cluster does not exist yet, so that an empty founder serves without waiting 5 s to be contacted. Use it
+    /// only for a first start, never in a service definition
+    #[arg(long, action = ArgAction::SetTrue, value_parser = flag(FirstStart::FromFile, FirstStart::NewCluster))]
+    new_cluster: FirstStart,
     /// Number of worker threads that serve requests [default: number of CPUs minus one]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=WORKERS_MAX))]
     workers: Option<u16>,
@@ -105,6 +110,9 @@ pub(super) async fn node(args: NodeArgs) -> Result<(), Error> {
     let mut level = LogLevel::begin(&args, filter, &config);
     let mut stops = Stops::listen(args.watch_stdin.then(watch_stdin))?;
     let options = NodeOptions { faults: args.allow_faults, wan: args.wan };
+    if args.new_cluster == FirstStart::NewCluster {
+        atoll_node::server::node::declare_new_cluster(&config)?;
+    }
     let mut stop = Box::pin(stops.next());
     tokio::select! {
         joined = crate::join::join_with(&env, &config, network) => joined?,

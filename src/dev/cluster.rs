@@ -20,7 +20,8 @@ use atoll_client::{Client, ClientBuilder, ProfileFile, Role};
 use atoll_node::cluster::net::FaultPolicy;
 use atoll_node::runtime::env::{Env, spare_processors};
 use atoll_node::runtime::tasks::Tasks;
-use atoll_node::server::node::Wan;
+use atoll_node::server::config::Config;
+use atoll_node::server::node::{Wan, declare_new_cluster};
 use atoll_protocol::ids::Name;
 use atoll_protocol::topology::Topology;
 use tokio::sync::{mpsc, watch};
@@ -92,6 +93,7 @@ impl DevCluster {
         binary: &Path,
     ) -> Result<(Self, mpsc::Receiver<Event>), DevError> {
         let prepared = prepare_patiently(env, options).await?;
+        skip_founding_wait(&prepared.nodes);
         let layout = prepared.layout;
         // What an earlier run left behind must not be taken for this one's.
         remove_if_present(&layout.roster())?;
@@ -273,6 +275,17 @@ async fn prepare_patiently(env: &Env, options: &DevOptions) -> Result<Prepared, 
             }
             prepared => return prepared,
         }
+    }
+}
+
+/// If no node has a data directory, no cluster exists that the founders would have to wait for.
+fn skip_founding_wait(nodes: &[PlannedNode]) {
+    let configs = nodes.iter().map(|node| Config::load(&node.config).ok());
+    let empty: Option<Vec<Config>> =
+        configs.map(|config| config.filter(|config| !config.data_dir.exists())).collect();
+    for config in empty.unwrap_or_default() {
+        // The node reports an unusable directory when it starts.
+        let _ = declare_new_cluster(&config);
     }
 }
 

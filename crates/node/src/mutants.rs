@@ -613,4 +613,24 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a bulk transfer contains a later term.
     CachedRoundSurvivesIngest = "cached-round-survives-ingest", "Atoll design", "P3", Tests("atoll_node", "a_cached_round_hides"),
         "a replica votes for an outvoted term";
+
+    /// Finalization does not check the members (`request/service/admin/upgrade`).
+    /// Circumstance: a node was rolled back.
+    FinalizedWithOldMember = "finalized-with-old-member", "Atoll design", "P11", Cluster,
+        "a member cannot read the topology";
+
+    /// The first decision finalizes every cluster (`control/topology/founding`).
+    /// Circumstance: a cluster is upgraded at epoch 1.
+    FirstDecisionFinalizes = "first-decision-finalizes", "Atoll design", "P11", Cluster,
+        "an upgrade cannot be rolled back";
+
+    /// Members do not contact removed founders (`cluster/membership/founders`).
+    /// Circumstance: a removed founder is reinstalled.
+    RemovedFounderNotContacted = "removed-founder-not-contacted", "Atoll design", "P1", Cluster,
+        "a second cluster acknowledges writes";
+
+    /// A node serves although it cannot read the topology (`cluster/state/removal`).
+    /// Circumstance: its release is too old.
+    UnreadableTopologyIgnored = "unreadable-topology-ignored", "Atoll design", "P11", Cluster,
+        "a node serves with outdated grants";
 }

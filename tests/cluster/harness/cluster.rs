@@ -59,7 +59,7 @@ impl Cluster {
     /// Starts every node; false if a port was taken.
     async fn try_start(&mut self) -> bool {
         for index in 0..self.folder.members.len() {
-            let process = self.spawn(index);
+            let process = self.spawn(index, &["--new-cluster"]);
             self.nodes.push(Some(process));
         }
         for process in self.nodes.iter_mut().flatten() {
@@ -72,10 +72,10 @@ impl Cluster {
         true
     }
 
-    fn spawn(&self, index: usize) -> Process {
+    fn spawn(&self, index: usize, more: &[&str]) -> Process {
         let id = &self.folder.members[index].id;
         let arguments: Vec<&str> = self.arguments.iter().map(String::as_str).collect();
-        spawn_node(&self.folder.config(id), &self.folder.log(id), &arguments)
+        spawn_node(&self.folder.config(id), &self.folder.log(id), &[&arguments, more].concat())
     }
 
     /// The process of a node that runs.
@@ -103,7 +103,7 @@ impl Cluster {
         assert!(self.nodes[index].is_none(), "it does not run");
         // Only a short-lived client can have taken the port meanwhile, and it leaves by itself.
         let process = until("a node starts again", async || {
-            let mut process = self.spawn(index);
+            let mut process = self.spawn(index, &[]);
             match started(&mut process).await {
                 Start::Serving => Ok(process),
                 Start::Ended { output, .. } if output.contains(PORT_TAKEN) => Err(output),

@@ -49,6 +49,10 @@ pub enum ConditionKind {
     CertificatesRefused,
     /// Disk operations hang or take seconds.
     DiskStalled,
+    /// This node or a peer runs a release that cannot read the topology.
+    ReleaseTooOld,
+    /// A peer belongs to another cluster with the same name.
+    OtherCluster,
 }
 
 /// The conditions of one node. Cheap to clone.
@@ -73,6 +77,8 @@ impl ConditionKind {
         match self {
             Self::DiskFull => "disk-full",
             Self::DiskStalled => "disk-stalled",
+            Self::ReleaseTooOld => "release-too-old",
+            Self::OtherCluster => "other-cluster",
             Self::Filling => "filling",
             Self::DataMayBeLost => "data-may-be-lost",
             Self::DataLost => "data-lost",
@@ -98,6 +104,8 @@ impl ConditionKind {
             | Self::CertificatesRefused => Severity::Notice,
             Self::DiskFull
             | Self::DiskStalled
+            | Self::ReleaseTooOld
+            | Self::OtherCluster
             | Self::Filling
             | Self::DataMayBeLost
             | Self::DataLost

@@ -100,19 +100,25 @@ impl Membership {
         self.peers.close(peer, &LinkClose::Denied(reason));
     }
 
-    async fn dial(&self, peer: NodeIndex, address: &PeerAddress) {
+    /// Connects, and runs the handshake. Returns `Ok` early if the node is stopping.
+    pub(super) async fn connect(&self, address: &PeerAddress) -> Result<(), String> {
         let deadline = self.env.mono().after(DIAL_DEADLINE);
-        let attempt = self.env.until(deadline, self.transport.connect(address.clone()));
-        let outcome = tokio::select! {
+        let attempt = async {
+            match self.env.until(deadline, self.transport.connect(address.clone())).await {
+                Some(Ok(link)) => self.links.open_peer(link).await,
+                Some(Err(failure)) => Err(failure.detail),
+                None => Err(format!("{} did not answer within {DIAL_DEADLINE:?}", address.address)),
+            }
+        };
+        tokio::select! {
             biased;
-            () = self.tasks.cancelled() => return,
+            () = self.tasks.cancelled() => Ok(()),
             outcome = attempt => outcome,
-        };
-        let trouble = match outcome {
-            Some(Ok(link)) => return self.links.serve_peer(peer, link),
-            Some(Err(failure)) => failure.detail,
-            None => format!("{} did not answer within {DIAL_DEADLINE:?}", address.address),
-        };
+        }
+    }
+
+    async fn dial(&self, peer: NodeIndex, address: &PeerAddress) {
+        let Err(trouble) = self.connect(address).await else { return };
         self.links.on_dial_failed(&trouble);
         if self.peers.note_trouble(peer, &trouble) {
             tracing::warn!(peer = %address.identity, trouble, "cannot connect");
@@ -121,9 +127,14 @@ impl Membership {
 
     /// The address of `peer`; `None` if it or this node was removed.
     fn address_of(&self, peer: NodeIndex) -> Option<PeerAddress> {
+        let are_members = self.cluster.view().topology.has(peer) && !self.cluster.is_removed();
+        self.last_address_of(peer).filter(|_| are_members)
+    }
+
+    /// The address of `peer`, even if it was removed.
+    pub(super) fn last_address_of(&self, peer: NodeIndex) -> Option<PeerAddress> {
         let view = self.cluster.view();
-        let are_members = view.topology.has(peer) && !self.cluster.is_removed();
-        let node = view.topology.node(peer).filter(|_| are_members)?;
+        let node = view.topology.node(peer)?;
         let role = Role::Node {
             dc: view.dc_name(node.dc)?.clone(),
             rack: node.rack.clone(),

@@ -11,6 +11,7 @@
 //! marks a dead node down within 5 s in the local datacenter, and within 15 s elsewhere. Readers of the snapshot decide how to
 //! react; this module never moves data.
 
+mod founders;
 mod dial;
 mod gossip;
 mod watch;
@@ -68,6 +69,7 @@ impl Membership {
         self.connect_to_new(&mut known);
         let membership = self.clone();
         self.tasks.spawn("dial-new-nodes", async move { membership.follow_topology(known).await });
+        self.tasks.spawn_until_stopped("dial-founders", self.clone().contact_removed_founders());
         workers.start(&self.tasks, "gossip", Gossiper::new(self.clone()));
         let membership = self.clone();
         self.tasks.spawn("detector", async move { membership.watch(inputs).await });

@@ -1,8 +1,7 @@
 //! Reads every link: replies go to the calls that wait, everything else to the [`Handler`].
 //!
 //! 1. [`serve_links`] accepts connections until the transport closes, and starts their reader tasks.
-//! 2. A peer link is admitted only if its certified identity is a member of the topology; it is adopted into
-//!    [`Peers`] and dropped from it when it breaks.
+//! 2. A peer link is adopted into [`Peers`] once it has passed the handshake, and is dropped from it when it breaks.
 //! 3. Datagrams of peers go to the [`Handler`] by a task of their own, so that frames do not hold them up.
 //! 4. A frame kind that the link's protocol does not allow closes the connection, with a reason.
 
@@ -22,7 +21,7 @@ use super::clients::Clients;
 use super::local::LocalLink;
 use super::peers::{AfterDrop, Peers};
 use super::stop_notice::StopNotice;
-use super::{Handler, Link, LinkChange, LinkClose, PeerLink, Protocol, Transport};
+use super::{AdmittedPeer, Handler, Link, LinkChange, LinkClose, PeerLink, Protocol, Transport};
 use crate::runtime::tasks::Tasks;
 
 /// Frames received per batch. A burst needs one wake-up, and blocks other tasks for less than a millisecond.
@@ -52,10 +51,15 @@ pub async fn serve_links(server: LinkServer, transport: Arc<dyn Transport>) {
         let Some(link) = link else { return };
         match link.protocol() {
             Protocol::Client => server.serve_client(link),
-            Protocol::Peer => match server.handler.admit_peer(link.identity()) {
-                Ok(peer) => server.serve_peer(peer, link),
-                Err(_) => server.handler.on_stranger(link),
-            },
+            Protocol::Peer => {
+                let accepting = server.clone();
+                server.tasks.spawn_until_stopped("handshake", async move {
+                    if let Err(reason) = accepting.open_peer(link.clone()).await {
+                        tracing::warn!(remote = link.remote(), reason, "peer refused");
+                        accepting.handler.on_peer_closed(&reason);
+                    }
+                });
+            }
         }
     }
 }
@@ -84,6 +88,21 @@ impl LinkServer {
 
     /// Registers a peer link and reads it until it closes.
     pub fn serve_peer(&self, peer: NodeIndex, link: Arc<dyn Link>) {
+        self.adopt(AdmittedPeer { peer, frames: Vec::new() }, link);
+    }
+
+    /// Runs the handshake on a new peer link, and then serves it.
+    ///
+    /// # Errors
+    /// The reason why the link was closed instead.
+    pub(crate) async fn open_peer(&self, link: Arc<dyn Link>) -> Result<(), String> {
+        let admitted = self.handler.handshake(&*link).await;
+        let admitted = admitted.inspect_err(|why| link.close(LinkClose::Denied(why.clone())))?;
+        self.adopt(admitted, link);
+        Ok(())
+    }
+
+    fn adopt(&self, AdmittedPeer { peer, mut frames }: AdmittedPeer, link: Arc<dyn Link>) {
         let id = self.peers.adopt(peer, link.clone());
         let server = self.clone();
         let from = PeerLink { peer, id, link };
@@ -93,6 +112,9 @@ impl LinkServer {
             let link = &from.link;
             tracing::info!(peer = %link.identity(), remote = link.remote(), "peer connected");
             server.handler.on_peer_link(&from);
+            if !frames.is_empty() {
+                server.handle_frames(&from, &mut frames);
+            }
             server.read_in_parallel(&from).await;
             let why = link.closed().await;
             server.handler.on_peer_closed(&why);
@@ -128,17 +150,8 @@ impl LinkServer {
         let link = &from.link;
         let mut frames = Vec::new();
         while link.recv_many(&mut frames, BATCH_FRAMES).await > 0 {
-            self.peers.heard(from.peer);
-            if link.is_outdated() {
-                self.peers.heard_on_outdated(from);
-            }
             let is_burst = frames.len() >= BATCH_FRAMES.get();
-            for frame in frames.drain(..) {
-                if let Err(reason) = self.unbundle(from, frame) {
-                    tracing::warn!(peer = %link.identity(), reason, "peer broke the protocol");
-                    link.close(LinkClose::Protocol(reason));
-                }
-            }
+            self.handle_frames(from, &mut frames);
             if is_burst {
                 // Let this batch's output be sent before the next batch fills the outboxes.
                 tokio::task::yield_now().await;
@@ -206,6 +219,20 @@ impl LinkServer {
             server.handler.on_client_link(LinkChange::Closed);
             tracing::debug!(client = %link.identity(), remote = link.remote(), "client disconnected");
         });
+    }
+
+    fn handle_frames(&self, from: &PeerLink, frames: &mut Vec<Frame>) {
+        let link = &from.link;
+        self.peers.heard(from.peer);
+        if link.is_outdated() {
+            self.peers.heard_on_outdated(from);
+        }
+        for frame in frames.drain(..) {
+            if let Err(reason) = self.unbundle(from, frame) {
+                tracing::warn!(peer = %link.identity(), reason, "peer broke the protocol");
+                link.close(LinkClose::Protocol(reason));
+            }
+        }
     }
 
     fn unbundle(&self, from: &PeerLink, frame: Frame) -> Result<(), String> {

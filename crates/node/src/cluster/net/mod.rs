@@ -270,7 +270,18 @@ pub trait Handler: Send + Sync + 'static {
         None
     }
 
-    /// Takes a peer link that was not admitted, and closes it soon with the reason.
+    /// Decides whether a new peer link is used, before any of its frames is handled.
+    ///
+    /// # Errors
+    /// The reason for closing it.
+    fn handshake<'a>(&'a self, link: &'a dyn Link) -> BoxFuture<'a, Result<AdmittedPeer, String>> {
+        Box::pin(async {
+            Ok(AdmittedPeer { peer: self.admit_peer(link.identity())?, frames: Vec::new() })
+        })
+    }
+
+    /// Closes a peer link that was not admitted.
+    #[deprecated(note = "replaced by `handshake`")]
     fn on_stranger(&self, link: Arc<dyn Link>) {
         let reason = self.admit_peer(link.identity()).err().unwrap_or_default();
         link.close(LinkClose::Denied(reason));
@@ -297,4 +308,13 @@ pub enum LinkChange {
     Opened,
     /// It was closed.
     Closed,
+}
+
+/// The result of a successful [handshake](Handler::handshake).
+#[non_exhaustive]
+pub struct AdmittedPeer {
+    /// The peer.
+    pub peer: NodeIndex,
+    /// The frames that arrived during the handshake, and are still to be handled.
+    pub frames: Vec<Frame>,
 }

@@ -23,6 +23,7 @@ use tokio::sync::Notify;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::meta::{Meta, MetaError};
 
+mod admit;
 mod quorums;
 mod replicas;
 mod removal;
@@ -33,6 +34,7 @@ mod health;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use admit::admit_peer;
 pub(crate) use health::{Impairment, OwnHealth};
 pub use quorums::count_lacking;
 pub use removal::removal_reason;
@@ -62,6 +64,8 @@ pub struct Cluster {
     seals: Seals,
     /// The epoch in which this node was removed, according to a peer; 0 if none has reported a removal.
     removed_in: AtomicU64,
+    /// The latest epoch whose topology this release cannot read; 0 if there is none.
+    unreadable: AtomicU64,
     pub(crate) health: OwnHealth,
 }
 
@@ -93,6 +97,7 @@ impl Cluster {
             lacked: AtomicU64::default(),
             seals,
             removed_in: AtomicU64::default(),
+            unreadable: AtomicU64::default(),
             health: OwnHealth::default(),
         }
     }
@@ -127,7 +132,9 @@ impl Cluster {
     pub fn change_topology(&self, topology: Topology) -> Result<Arc<View>, MetaError> {
         let _alone = self.change.lock();
         let before = self.view.load_full();
-        if topology.epoch() <= before.topology.epoch() {
+        if topology.epoch() <= before.topology.epoch()
+            || topology.ancestry().conflicts_with(before.topology.ancestry())
+        {
             return Ok(before);
         }
         self.meta.store_topology(&topology)?;

@@ -1,11 +1,14 @@
 //! Detects that this node was removed while it was offline. Peers refuse its connections, so it cannot fetch the new topology,
 //! and learns of its removal from their close reason instead.
+//!
+//! A node whose release cannot read the current topology is out of service in a similar way.
 
 use std::sync::atomic::Ordering;
 
 use atoll_protocol::ids::{Epoch, Name};
 
 use super::Cluster;
+use crate::mutants::{Mutant, seeded_bug};
 
 /// The close reason for connections from `node`, which was removed in `epoch`.
 ///
@@ -25,6 +28,17 @@ fn removal_in(reason: &str, node: &Name) -> Option<Epoch> {
 }
 
 impl Cluster {
+    /// Notes that this release cannot read the topology of `epoch`.
+    pub(crate) fn note_unreadable(&self, epoch: Epoch) {
+        self.unreadable.fetch_max(epoch.0, Ordering::Relaxed);
+    }
+
+    /// Whether the cluster has a later topology that this release cannot read. Grants and owners may have changed in it.
+    pub(crate) fn is_release_too_old(&self) -> bool {
+        self.unreadable.load(Ordering::Relaxed) > self.epoch.load(Ordering::Relaxed)
+            && !seeded_bug(Mutant::UnreadableTopologyIgnored)
+    }
+
     /// Checks the close reason of a peer connection. Returns true if it is the first report of this node's removal.
     pub fn hear_of_removal(&self, reason: &str) -> bool {
         let view = self.view.load();

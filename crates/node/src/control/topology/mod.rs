@@ -10,7 +10,7 @@
 //!    they agree on epoch 2, which records the directories ([`follow`]).
 //! 2. Any node may propose a change. Requests never wait for the voters: without them the cluster serves, and does not change.
 //! 3. A node that learns of a later epoch fetches the topology from the sender, even if the sender is not in its own topology
-//!    ([`strangers`]).
+//!    ([`handshake`]).
 //!
 //! Invariants
 //! - A topology is stored before it is published, and a vote before it is sent.
@@ -20,16 +20,18 @@
 mod decide;
 mod follow;
 mod force;
+mod founding;
+mod handshake;
 mod history;
-mod strangers;
 mod vote;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use atoll_protocol::ids::{Epoch, NodeIndex};
+use atoll_protocol::ids::{Epoch, Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::Topology;
+use atoll_protocol::wire::Hello;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -46,6 +48,13 @@ pub use decide::ChangeError;
 /// The condition message of a node that was removed from the cluster.
 const REMOVED: &str = "this node was removed from the cluster: stop it. To have it back, empty its data directory, set `join = true`, \
                        and add it again";
+
+/// The same for a node whose data directory has never served as a replica.
+const REINSTALLED: &str = "this node was removed from the cluster, and serves nothing. Stop it, or add it again with `atoll topology add`";
+
+/// Why a node stops that has a new index.
+const ADDED_AGAIN: &str = "this node was added to the cluster again. The cluster's topology is now stored in the data directory: start \
+                           the node again";
 
 /// The exit message of a node whose index and links came from a different topology file than the cluster was founded with.
 const RENUMBERED: &str = "the topology file lists other nodes than the cluster was founded with. The cluster's topology is now stored \
@@ -71,6 +80,10 @@ struct Inner {
     heard: Notify,
     /// The era of the topology, and when this node first saw it.
     era: Mutex<(u64, MonoTime)>,
+    /// The hello of each peer's last admitted link.
+    hellos: Mutex<BTreeMap<NodeIndex, Hello>>,
+    /// When each incompatible peer was last refused.
+    refused: Mutex<BTreeMap<(ConditionKind, Name), MonoTime>>,
 }
 
 impl Epochs {
@@ -83,6 +96,8 @@ impl Epochs {
             proposing: tokio::sync::Mutex::default(),
             history: Mutex::default(),
             ahead: Mutex::default(),
+            hellos: Mutex::default(),
+            refused: Mutex::default(),
             heard: Notify::new(),
             era: Mutex::new((deps.cluster.view().topology.epoch().era(), deps.env.mono())),
         };
@@ -99,12 +114,25 @@ impl Epochs {
 
     /// Stores and publishes `topology`, unless there is a later one.
     async fn install(&self, topology: Topology) -> Result<Arc<View>, MetaError> {
-        let Deps { env, cluster, conditions, meta, .. } = &self.inner.deps;
+        let Deps { env, cluster, meta, .. } = &self.inner.deps;
         let (epoch, to) = (topology.epoch(), cluster.clone());
-        if renumbers(&cluster.view().topology, &topology) {
+        let current = cluster.view();
+        if topology.ancestry().conflicts_with(current.topology.ancestry()) {
+            return Ok(current);
+        }
+        let is_renumbered = renumbers(&current.topology, &topology);
+        let named = current.node_name(cluster.own()).and_then(|own| topology.node_by_name(own));
+        let is_added_again = named.is_some_and(|(index, _)| index != cluster.own());
+        if is_renumbered || (is_added_again && self.inner.directory.is_unused()) {
             let meta = meta.clone();
             env.blocking(move || meta.store_topology(&topology)).await?;
-            env.exit(RENUMBERED);
+            env.exit(if is_renumbered { RENUMBERED } else { ADDED_AGAIN });
+        }
+        if is_added_again {
+            // With this topology stored, the next start would serve the removed node's data as the new member.
+            cluster.note_foreign(epoch);
+            self.report_removal();
+            return Ok(current);
         }
         self.remember(&topology);
         let changed: String = topology.changed_parts(&cluster.view().topology).join(", ");
@@ -113,17 +141,21 @@ impl Epochs {
             tracing::info!(%epoch, changed, "cluster state updated");
         }
         if !view.topology.has(cluster.own()) {
-            conditions.raise(ConditionKind::Removed, "", REMOVED);
+            self.report_removal();
         }
         Ok(view)
     }
 
     /// Checks whether a peer closed its connection because this node was removed from the cluster.
     pub fn hear_of_close(&self, reason: &str) {
-        let Deps { cluster, conditions, .. } = &self.inner.deps;
-        if cluster.hear_of_removal(reason) {
-            conditions.raise(ConditionKind::Removed, "", REMOVED);
+        if self.inner.deps.cluster.hear_of_removal(reason) {
+            self.report_removal();
         }
+    }
+
+    fn report_removal(&self) {
+        let detail = if self.inner.directory.is_unused() { REINSTALLED } else { REMOVED };
+        self.inner.deps.conditions.raise(ConditionKind::Removed, "", detail);
     }
 }
 

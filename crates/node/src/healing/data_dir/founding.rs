@@ -1,22 +1,24 @@
 //! Cluster bootstrap: a founding node with a new data directory may be creating a cluster, or may have lost its disk long after
 //! the cluster has grown. This module tells the two cases apart.
 //!
-//! 1. If the initial topology file lists no other node, there is no peer to ask. The founder waits a few seconds for incoming
-//!    connections, and serves no requests meanwhile.
+//! 1. The other founders may be missing, or just as empty. So the founder waits a few seconds to be contacted by a member, and
+//!    serves no requests meanwhile. The wait ends early if it learns a later topology, or that its directory is outdated.
 //! 2. If a connecting peer has a topology that records a different data directory for this node, the node stops serving reads,
 //!    adopts that topology, and is refilled from the other replicas. This also applies after the wait has ended.
 
 use std::time::Duration;
 
 use atoll_protocol::directory::ServingState;
+use atoll_protocol::ids::Epoch;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::DirectoryVersion;
 
 use super::Directory;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::store::meta::FirstStart;
 
-/// How long a lone founder with a new data directory waits for incoming connections. After a quick restart, its peers' old
+/// How long a founder with a new data directory waits for incoming connections. After a quick restart, its peers' old
 /// connections take up to 4 s to time out. They then redial after 0.1 s, and at least every 1.5 s.
 pub const FOUNDING_WAIT: Duration = Duration::from_secs(5);
 
@@ -24,7 +26,7 @@ pub const FOUNDING_WAIT: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Hold {
     None,
-    /// A lone founder waits for incoming connections until this time.
+    /// A founder waits for incoming connections until this time.
     Founding(MonoTime),
     /// The topology is being replaced by that of the cluster.
     Rejoining,
@@ -32,9 +34,12 @@ pub(super) enum Hold {
 
 impl Hold {
     /// The hold of a node whose data directory is stored as `stored`.
-    pub(super) fn at_start(deps: &Deps, stored: ServingState) -> Self {
-        let is_alone = deps.cluster.view().topology.nodes().len() == 1;
-        match is_alone
+    pub(super) fn at_start(deps: &Deps, stored: ServingState, start: Option<FirstStart>) -> Self {
+        let topology = &deps.cluster.view().topology;
+        let may_exist =
+            start.map_or(topology.nodes().len() == 1, |start| start == FirstStart::FromFile);
+        match may_exist
+            && topology.epoch() == Epoch(1)
             && stored == ServingState::Unconfirmed
             && !seeded_bug(Mutant::FounderServesAtOnce)
         {
@@ -53,6 +58,22 @@ impl Hold {
 }
 
 impl Directory {
+    /// Whether this node is founding a cluster: this release created its directory, and nothing shows that it had an earlier one.
+    pub(crate) fn is_founding(&self) -> bool {
+        let deps = &self.inner.deps;
+        self.inner.first_start.is_some()
+            && deps.peers.latest_epoch() == Epoch(1)
+            && deps.replica.standing() != ServingState::Filling
+            && self.inner.own.lock().directory.is_original()
+    }
+
+    /// Whether the directory has never served as a replica.
+    pub(crate) fn is_unused(&self) -> bool {
+        let standing = self.inner.deps.replica.standing();
+        matches!(standing, ServingState::Undecided | ServingState::Unconfirmed)
+            && self.inner.own.lock().directory.is_unused()
+    }
+
     /// Whether this node does not know yet which cluster it belongs to. It then takes no writes either.
     pub fn is_on_hold(&self) -> bool {
         let deps = &self.inner.deps;
@@ -71,12 +92,7 @@ impl Directory {
         let is_outdated =
             named.is_some_and(|named| named.id != own.id && named.generation >= own.generation);
         if !is_outdated || replica.standing() == ServingState::Filling {
-            let installed = install.await;
-            let mut hold = self.inner.hold.lock();
-            if installed.is_ok() && matches!(*hold, Hold::Founding(_)) {
-                *hold = Hold::None;
-            }
-            return Some(installed);
+            return Some(install.await);
         }
         {
             let mut hold = self.inner.hold.lock();

@@ -34,7 +34,7 @@ use std::time::Duration;
 use atoll_protocol::clocks::{ClockAnchor, base};
 use atoll_protocol::directory::{Opinion, Origin, Progress, ServingState, Verdict, standing};
 use atoll_protocol::feed::Position;
-use atoll_protocol::ids::{Incarnation, Name, NodeIndex};
+use atoll_protocol::ids::{Epoch, Incarnation, Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::Introduction;
@@ -46,7 +46,7 @@ use crate::cluster::net::PeerLink;
 use crate::deps::Deps;
 use crate::healing::repair::Repair;
 use crate::runtime::workers::{Next, Report, Worker};
-use crate::store::meta::{KnownNode, OwnDirectory};
+use crate::store::meta::{FirstStart, KnownNode, OwnDirectory};
 use crate::telemetry::conditions::ConditionKind;
 
 pub use founding::FOUNDING_WAIT;
@@ -98,6 +98,7 @@ struct Inner {
     started: MonoTime,
     /// Withholds reads regardless of the verdicts (`founding.rs`).
     hold: Mutex<Hold>,
+    first_start: Option<FirstStart>,
     own: Mutex<Own>,
     others: Others,
     /// Held while the cluster's features are computed and published, so that an older result never replaces a newer one.
@@ -163,7 +164,7 @@ impl Worker for Watcher {
 }
 
 impl Directory {
-    /// Creates the state for the `opened` directory. A lone founder with a new one first waits for connections from an existing
+    /// Creates the state for the `opened` directory. A founder with a new one first waits for connections from an existing
     /// cluster.
     pub fn new(deps: &Deps, repair: Repair, boot: u64, opened: Opened) -> Self {
         if opened.origin == Origin::Blank {
@@ -176,13 +177,16 @@ impl Directory {
         let (started, changed) = (deps.env.mono(), Notify::new());
         let clocks = Clocks::default();
         let anchor = Mutex::new(ClockAnchor::new(base(deps.env.machine_wall(), started)));
-        let hold = Mutex::new(Hold::at_start(&deps, directory.standing));
+        let first_start =
+            deps.meta.first_start().unwrap_or_else(|error| deps.env.exit(&error.to_string()));
+        let hold = Mutex::new(Hold::at_start(&deps, directory.standing, first_start));
         let inner = Inner {
             deps,
             repair,
             boot,
             started,
             hold,
+            first_start,
             own,
             others,
             publishing: Mutex::new(()),
@@ -264,20 +268,28 @@ impl Directory {
         let deps = &self.inner.deps;
         self.forget_claims();
         // Locked until the serving state is set, so that a concurrent hold is not overwritten.
-        let hold = self.inner.hold.lock();
-        if hold.is_active(deps.env.mono()) {
-            return;
-        }
+        let mut hold = self.inner.hold.lock();
         let now = deps.replica.standing();
         let stored = self.inner.own.lock().directory.standing;
         let opinions = self.opinions();
+        let next = match deps.cluster.is_removed() && self.is_unused() {
+            // It must stay unused, so that it can join when it is added again.
+            true => ServingState::Unconfirmed,
+            false => standing(now, stored, &opinions),
+        };
+        let cluster_exists = deps.peers.epoch() > Epoch(1) || next == ServingState::Filling;
+        if cluster_exists && matches!(*hold, Hold::Founding(_)) {
+            *hold = Hold::None;
+        }
+        if hold.is_active(deps.env.mono()) {
+            return;
+        }
         let is_accepted = |opinion: &Opinion| {
             matches!(opinion, Opinion::Said(Verdict::Confirmed | Verdict::Unknown))
         };
         if !opinions.is_empty() && opinions.iter().all(is_accepted) {
             self.inner.own.lock().origin = Origin::Used;
         }
-        let next = standing(now, stored, &opinions);
         if next == now {
             return;
         }
@@ -288,6 +300,7 @@ impl Directory {
                     "other nodes know more of this node than its data directory holds: it is filled from them"
                 );
             }
+            ServingState::Unconfirmed if deps.cluster.is_removed() => {}
             ServingState::Unconfirmed => {
                 let detail = "the data directory is new, and no other node can be reached that could tell whether this node had \
                               another one before. It takes writes, and answers reads once it is connected to another node. In a \

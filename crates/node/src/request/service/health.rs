@@ -53,6 +53,8 @@ impl Service {
         };
         let stopping = self.clients.is_draining().then_some("the node is stopping");
         let removed = deps.cluster.is_removed().then_some("the node was removed from the cluster");
-        [stopping, removed, starting].into_iter().flatten()
+        let too_old =
+            deps.cluster.is_release_too_old().then_some("the release is too old for the cluster");
+        [stopping, removed, too_old, starting].into_iter().flatten()
     }
 }

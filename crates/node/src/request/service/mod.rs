@@ -32,7 +32,6 @@ mod console_links;
 mod accounts;
 mod audited;
 mod grants;
-mod admit;
 mod check;
 mod params;
 mod parts;
@@ -50,7 +49,9 @@ use atoll_storage::Disk;
 use bytes::Bytes;
 
 use crate::cluster::membership::Input;
-use crate::cluster::net::{ClientLink, Handler, Link, LinkChange, PeerLink};
+use crate::cluster::net::{AdmittedPeer, ClientLink, Handler, Link, LinkChange, PeerLink};
+use crate::cluster::state::admit_peer;
+use crate::runtime::env::BoxFuture;
 use crate::telemetry::audit::AuditLog;
 use crate::telemetry::protocols::Protocols;
 
@@ -215,7 +216,7 @@ impl Handler for Service {
     }
 
     fn admit_peer(&self, identity: &Identity) -> Result<NodeIndex, String> {
-        admit::admit_peer(&self.parts.deps.cluster, identity)
+        admit_peer(&self.parts.deps.cluster, identity)
     }
 
     fn remote_dc(&self, peer: NodeIndex) -> Option<DcIndex> {
@@ -223,12 +224,8 @@ impl Handler for Service {
         Some(cluster.view().topology.node(peer)?.dc).filter(|dc| *dc != cluster.own_dc())
     }
 
-    fn on_stranger(&self, link: Arc<dyn Link>) {
-        let service = self.peers.clone();
-        self.parts
-            .deps
-            .tasks
-            .spawn_until_stopped("stranger", async move { service.hear_stranger(&*link).await });
+    fn handshake<'a>(&'a self, link: &'a dyn Link) -> BoxFuture<'a, Result<AdmittedPeer, String>> {
+        Box::pin(self.parts.epochs.handshake(link))
     }
 
     fn on_client_link(&self, change: LinkChange) {

@@ -12,8 +12,10 @@
 
 use std::sync::Arc;
 
+use atoll_protocol::ids::Epoch;
 use atoll_protocol::keyspace::KeyspaceMap;
 use atoll_protocol::topology::Topology;
+use atoll_protocol::wire::Feature;
 use atoll_storage::{Disk, Engine, Options};
 
 use super::error::StartError;
@@ -21,7 +23,7 @@ use super::opening::{self, StartState};
 use crate::healing::handoff::HintStore;
 use crate::runtime::disk::{DiskFolder, MeteredDisk, SyncMeter};
 use crate::runtime::env::Env;
-use crate::store::meta::{LastStop, Meta, MetaError, Owner};
+use crate::store::meta::{FirstStart, LastStop, Meta, MetaError, Owner};
 use crate::store::replica::JoinRecords;
 
 /// The name of the metadata file, and its temporary name during creation.
@@ -92,6 +94,12 @@ impl Data {
         let topology = match meta.topology()? {
             Some(stored) => Arc::new(stored),
             None => {
+                if claim.topology.epoch() == Epoch(1)
+                    && env.features().has(Feature::Finalization)
+                    && meta.first_start()?.is_none()
+                {
+                    meta.store_first_start(FirstStart::FromFile)?;
+                }
                 meta.store_topology(&claim.topology)?;
                 claim.topology
             }

@@ -3,6 +3,8 @@
 //! 1. A node with `join = true` and an empty data directory asks the nodes in its topology file.
 //! 2. It logs a warning and retries until an operator adds it (`atoll topology add`).
 //! 3. Then it stores the topology. Later starts find that, and ask no other node.
+//!
+//! A reinstalled founder that has learned of its removal joins in the same way, through the nodes of the topology that it stored.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -18,7 +20,7 @@ use super::start::{credential_paths, load_credentials, make_private_directory, o
 use super::topology::{find_own, load_topology, stored};
 use crate::runtime::env::Env;
 use crate::server::config::Config;
-use crate::store::meta::Meta;
+use crate::store::meta::{FirstStart, Meta};
 
 /// Pause before the cluster is asked again.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -36,10 +38,11 @@ pub async fn join<E: Display, F: Future<Output = Result<Topology, E>>>(
     config: &Config,
     fetch_topology: impl Fn(Vec<String>, CredentialPaths) -> F,
 ) -> Result<(), StartError> {
-    if !config.join || stored(config)?.is_some() {
-        return Ok(());
-    }
-    let file = load_topology(&config.topology)?;
+    let file = match stored(config)? {
+        None if config.join => load_topology(&config.topology)?,
+        Some(stored) if is_reinstalled(config, &stored)? => stored,
+        _ => return Ok(()),
+    };
     load_credentials(env.wall(), config, &file)?;
     let seeds = seeds(config, &file);
     let mut last_logged = String::new();
@@ -65,7 +68,28 @@ pub async fn join<E: Display, F: Future<Output = Result<Topology, E>>>(
     };
     find_own(config, &topology)?;
     tracing::info!(epoch = %topology.epoch(), "joining");
-    store(config, &topology)
+    let meta = open_meta(config)?;
+    meta.claim(&owner(config, &topology))?;
+    Ok(meta.store_topology(&topology)?)
+}
+
+/// Declares that the cluster does not exist yet, so that this founder does not wait to be contacted by it. Does nothing if the
+/// node joins, or has been started before.
+///
+/// # Errors
+/// The data directory cannot be created.
+pub fn declare_new_cluster(config: &Config) -> Result<(), StartError> {
+    if config.join || [META, "storage"].iter().any(|name| config.data_dir.join(name).exists()) {
+        return Ok(());
+    }
+    Ok(open_meta(config)?.store_first_start(FirstStart::NewCluster)?)
+}
+
+/// Whether the node is not a member of `stored`, and may join with its data directory.
+fn is_reinstalled(config: &Config, stored: &Topology) -> Result<bool, StartError> {
+    Ok(stored.node_by_name(&config.node).is_none()
+        && stored.was_removed(&config.node).is_some()
+        && open_meta(config)?.directory()?.is_some_and(|directory| directory.is_unused()))
 }
 
 /// The other nodes of `file`, by their local addresses within this node's datacenter.
@@ -80,14 +104,12 @@ fn seeds(config: &Config, file: &Topology) -> Vec<String> {
     file.node_indices().filter_map(address).collect()
 }
 
-fn store(config: &Config, topology: &Topology) -> Result<(), StartError> {
+fn open_meta(config: &Config) -> Result<Meta, StartError> {
     make_private_directory(&config.data_dir)?;
     let path = config.data_dir.display().to_string();
     let unusable = |detail| StartError::DataDirectory { path: path.clone(), detail };
     let root: Arc<dyn Disk> = Arc::new(RealDisk::new(&config.data_dir));
     let open = |name: &str| Meta::open(&config.data_dir.join(name));
     create_meta(&*root, open, unusable)?;
-    let meta = open(META)?;
-    meta.claim(&owner(config, topology))?;
-    Ok(meta.store_topology(topology)?)
+    Ok(open(META)?)
 }

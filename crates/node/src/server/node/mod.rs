@@ -78,7 +78,7 @@ pub use check::{Checked, check};
 pub use data::{Claim, Data, DataDisks};
 pub use error::StartError;
 pub use gateway::GatewayHost;
-pub use join::join;
+pub use join::{declare_new_cluster, join};
 pub use local::LocalConnector;
 pub use opening::StartState;
 pub use pace::Pacing;
@@ -271,7 +271,7 @@ impl Node {
         }
     }
 
-    /// Resolves once it knows which cluster it belongs to: at once, unless it is a lone founder with a new data directory.
+    /// Resolves once it knows which cluster it belongs to: at once, unless it is a founder with a new data directory.
     async fn founded(&self) {
         if self.directory.is_on_hold() {
             tracing::info!(wait = %humantime::format_duration(FOUNDING_WAIT), "the data directory is new: waiting for calls from an existing cluster");

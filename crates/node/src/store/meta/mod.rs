@@ -59,6 +59,7 @@ pub use directory::{KnownNode, OwnDirectory};
 pub use error::MetaError;
 pub(crate) use frontiers::PurgeWait;
 pub use frontiers::StoredFrontier;
+pub use topology::FirstStart;
 
 /// All metadata entries, by name.
 const FACTS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("facts");

@@ -3,12 +3,14 @@
 //! ```text
 //! topology            the newest one, as a document
 //! epoch, topology/1   the topology of the founding file, as earlier releases store it
+//! first-start         how a founder's directory was created
 //! vote                what this node has promised and accepted as a voter
 //! ```
 
 use atoll_protocol::ballot::Vote;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::topology::Topology;
+use serde::{Deserialize, Serialize};
 
 use super::{Meta, MetaError};
 
@@ -18,7 +20,36 @@ const NEWEST: &str = "topology";
 /// The key of the vote.
 const VOTE: &str = "vote";
 
+/// Key of the [`FirstStart`]. Older releases ignore it.
+const FIRST_START: &str = "first-start";
+
+/// How a founder's data directory was created. It matters only at epoch 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum FirstStart {
+    /// From the topology file. The cluster may exist already.
+    FromFile,
+    /// The operator has declared that the cluster does not exist yet.
+    NewCluster,
+}
+
 impl Meta {
+    /// How the directory was created; `None` if the node joined, or an older release created it.
+    ///
+    /// # Errors
+    /// [`MetaError`].
+    pub fn first_start(&self) -> Result<Option<FirstStart>, MetaError> {
+        self.read(FIRST_START)
+    }
+
+    /// Stores it durably.
+    ///
+    /// # Errors
+    /// [`MetaError`].
+    pub fn store_first_start(&self, start: FirstStart) -> Result<(), MetaError> {
+        self.write(FIRST_START, &start)
+    }
+
     /// The newest stored topology.
     ///
     /// # Errors

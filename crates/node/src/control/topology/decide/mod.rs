@@ -8,7 +8,9 @@ use atoll_protocol::change::{Reason, Rejection};
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::topology::{Edit, InternalEdit, Refusal, Topology};
+use atoll_protocol::topology::{
+    ClusterVersion, Edit, InternalEdit, Refusal, SectionEdit, Topology,
+};
 use atoll_protocol::wire::{Failure, Feature, Invalid, PeerReply, PeerRequest};
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -329,6 +331,9 @@ impl Epochs {
             && let Some(directories) = self.first_directories(topology)
         {
             edits.insert(0, Edit::Directories(directories));
+            if self.is_founding(topology) {
+                edits.push(SectionEdit::Finalize { version: ClusterVersion::LATEST }.to_edit());
+            }
         }
         if may_scatter(topology, &edits, |node| self.knows_scatter(node)) {
             edits.push(Edit::Scatter);

@@ -61,6 +61,7 @@ impl Worker for Follower {
         {
             report.error(format!("the newest topology is not stored: {error}"));
         }
+        self.epochs.recheck_peers();
         if env.mono().since(self.started) < SETTLE {
             return Next::Wait(POLL_INTERVAL);
         }
@@ -105,7 +106,10 @@ impl Follower {
     async fn propose(&mut self, deadline: MonoTime) -> Result<(), ChangeError> {
         let Deps { cluster, replica, .. } = &self.epochs.inner.deps;
         let topology = cluster.view().topology.clone();
-        if replica.standing() != ServingState::Serving || !topology.has(cluster.own()) {
+        if replica.standing() != ServingState::Serving
+            || !topology.has(cluster.own())
+            || cluster.is_release_too_old()
+        {
             return Ok(());
         }
         let vote = self.epochs.last_vote().await;
@@ -137,13 +141,13 @@ impl Epochs {
         let deadline = env.mono().after(REPLY_TIMEOUT);
         let answer = peers.call(node, &PeerRequest::Topology, Bytes::new(), deadline).await;
         let Ok((PeerReply::Topology, document)) = answer else { return Ok(()) };
-        match Topology::from_document(&document) {
-            Ok(topology) => self.install(topology).await.map(drop),
-            Err(error) => {
-                tracing::error!(node = %self.inner.deps.cluster.view().label(node), %error, "the topology of another node cannot be read");
-                Ok(())
-            }
+        let epoch = peers.latest_epoch();
+        let Some(topology) = self.read_topology(&document, epoch) else { return Ok(()) };
+        let theirs = topology.ancestry();
+        if self.install(topology).await?.topology.ancestry().conflicts_with(theirs) {
+            self.disconnect(node);
         }
+        Ok(())
     }
 
     /// Whether voters could be added, and this node is responsible for proposing that.
@@ -185,6 +189,7 @@ impl Epochs {
             let knows = voter == own || self.inner.directory.knows(voter, Feature::Epochs);
             knows && directories.iter().any(|(node, _)| *node == voter)
         };
-        topology.voters().iter().all(is_ready).then_some(directories)
+        let is_undetermined = self.is_founding(topology) && !self.have_voters_greeted(topology);
+        (topology.voters().iter().all(is_ready) && !is_undetermined).then_some(directories)
     }
 }

@@ -3,10 +3,10 @@
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::LinkChange;
 use atoll_protocol::wire::methods::{
-    AddNode, AlterKeyspace, Build, ClusterIdentity, CreateKeyspace, GetAudit, GetBuild,
-    GetClusterIdentity, GetEpochDigest, GetKeyspaceSettings, GetNetwork, GetPolicy, GetReplication,
-    GetTraffic, KeyspaceCreated, LimitRate, PollSync, SetDefaultAccess, SetLocalAddress,
-    SetRateLimit, StartSync,
+    AddNode, AlterKeyspace, Build, ClusterIdentity, CreateKeyspace, FinalizeUpgrade, GetAudit,
+    GetBuild, GetClusterIdentity, GetEpochDigest, GetKeyspaceSettings, GetNetwork, GetPolicy,
+    GetReplication, GetTraffic, GetUpgrade, KeyspaceCreated, LimitRate, PollSync, SetDefaultAccess,
+    SetLocalAddress, SetRateLimit, StartSync,
 };
 
 use super::alterations::Alteration;
@@ -22,6 +22,8 @@ pub(super) const METHODS: &[Route] = &[
     Route::new::<CreateKeyspace>(),
     Route::new::<GetKeyspaceSettings>(),
     Route::new::<GetClusterIdentity>(),
+    Route::new::<GetUpgrade>(),
+    Route::new::<FinalizeUpgrade>(),
     Route::new::<StartSync>(),
     Route::new::<PollSync>(),
     Route::new::<GetNetwork>(),

@@ -5,6 +5,7 @@ mod methods;
 mod clients;
 mod network;
 mod sync;
+mod upgrade;
 mod calls;
 mod catalog;
 mod create;

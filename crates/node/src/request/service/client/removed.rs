@@ -25,6 +25,11 @@ impl ClientService {
                 "its data directory is new, and it waits for calls from an existing cluster",
             ));
         }
+        if deps.cluster.is_release_too_old() && class != Class::Discovery {
+            return Err(self
+                .parts
+                .not_serving("its release is too old for the cluster; upgrade it"));
+        }
         let has_links = || view.topology.holders().any(|node| deps.peers.is_connected(node));
         let is_served = !deps.cluster.is_removed()
             // The answer leads the client to the members.

@@ -4,13 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::directory::Verdict;
-use atoll_protocol::identity::Role;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::wire::{Feature, Gossip, Introduction, PeerReply, PeerRequest};
 
 use super::PeerService;
-use crate::cluster::net::{Admission, Link, LinkClose, PeerLink};
-use crate::request::service::admit::admit_peer;
+use crate::cluster::net::{Admission, LinkClose, PeerLink};
 
 /// The time that a rejected process gets to read the reason before its connection is closed.
 const REJECT_DELAY: Duration = Duration::from_millis(500);
@@ -63,23 +61,6 @@ impl PeerService {
             }
         };
         PeerReply::Introduced { introduction: self.parts.directory.introduction(), verdict }
-    }
-
-    /// Closes a link that was not admitted. A node of this cluster is first asked whether it has a later topology.
-    pub(in crate::request::service) async fn hear_stranger(&self, link: &dyn Link) {
-        let (cluster, identity) = (&self.parts.deps.cluster, link.identity());
-        if identity.cluster == *cluster.view().topology.cluster()
-            && matches!(identity.role, Role::Node { .. })
-        {
-            self.parts.epochs.learn_from_stranger(link).await;
-        }
-        match admit_peer(cluster, identity) {
-            Ok(_) => link.close(LinkClose::Replaced),
-            Err(reason) => {
-                tracing::warn!(remote = link.remote(), reason, "peer refused");
-                link.close(LinkClose::Denied(reason));
-            }
-        }
     }
 
     /// Handles a peer's report that it rejected another process which claims this node's name.

@@ -185,7 +185,7 @@ impl PubSub {
     fn reason_to_close(&self, owner: &Owner) -> Option<Closed> {
         let view = self.deps.cluster.view();
         let database = view.topology.database(owner.database);
-        if self.deps.cluster.is_removed() {
+        if self.deps.cluster.is_removed() || self.deps.cluster.is_release_too_old() {
             Some(Closed::NodeRemoved)
         } else if database.is_none_or(|database| database.keyspace != owner.keyspace) {
             Some(Closed::DatabaseRemoved)

@@ -3,13 +3,13 @@
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::NodeIndex;
 
-use crate::cluster::state::{Cluster, removal_reason};
+use super::{Cluster, removal_reason};
 
 /// The member that `identity` names.
 ///
 /// # Errors
 /// The identity belongs to another cluster, is not a known peer, or has another datacenter or rack than in the topology.
-pub(super) fn admit_peer(cluster: &Cluster, identity: &Identity) -> Result<NodeIndex, String> {
+pub(crate) fn admit_peer(cluster: &Cluster, identity: &Identity) -> Result<NodeIndex, String> {
     let view = cluster.view();
     if identity.cluster != *view.topology.cluster() {
         return Err(format!(

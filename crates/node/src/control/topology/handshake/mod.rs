@@ -1,0 +1,143 @@
+//! The handshake on every new peer link: it decides whether the two nodes are members of the same cluster.
+//!
+//! 1. Both send a [`Hello`]. A node of another cluster, or with a release that cannot read the topology, is refused.
+//! 2. A node whose topology cannot decide the question fetches the peer's later one. It may have only its topology file, or have
+//!    been down while all nodes that it knows were replaced.
+//! 3. The peer must be a member under the index that it uses.
+//!
+//! Invariant: until the handshake has succeeded, the two exchange nothing but topologies.
+
+mod exchange;
+mod refusals;
+
+use std::time::Duration;
+
+use atoll_protocol::identity::Role;
+use atoll_protocol::ids::{Epoch, NodeIndex};
+use atoll_protocol::topology::Topology;
+use atoll_protocol::wire::{Feature, Features, Hello};
+
+use super::Epochs;
+use crate::cluster::net::{AdmittedPeer, Link};
+use crate::cluster::state::{admit_peer, removal_reason};
+use crate::deps::Deps;
+use crate::mutants::{Mutant, seeded_bug};
+use crate::telemetry::conditions::ConditionKind;
+
+use exchange::Exchange;
+
+/// The delay before an incompatible peer's link is closed. Closing at once could discard this node's hello, and older releases
+/// would reconnect without a pause.
+const REFUSAL_DELAY: Duration = Duration::from_millis(500);
+
+const OTHER_FILE: &str = "this node started from a topology file that the running cluster was not founded with: stop it, empty its \
+                          data directory, and start it with `join = true`";
+
+impl Epochs {
+    /// Runs the handshake on `link`.
+    ///
+    /// # Errors
+    /// The reason for closing the link.
+    pub(crate) async fn handshake(&self, link: &dyn Link) -> Result<AdmittedPeer, String> {
+        let Deps { env, cluster, peers, .. } = &self.inner.deps;
+        let identity = link.identity();
+        let is_node = identity.cluster == *cluster.view().topology.cluster()
+            && matches!(identity.role, Role::Node { .. });
+        let mut exchange = Exchange::new(&self.inner.deps, link);
+        let ours = self.hello();
+        // The simulator runs older releases as this code with fewer features. They send no hello.
+        let theirs = match admit_peer(cluster, identity) {
+            Err(reason) if !is_node => return Err(reason),
+            _ if ours.features.has(Feature::Finalization) => exchange.greet(&ours).await?,
+            Ok(peer) => return Ok(AdmittedPeer { peer, frames: Vec::new() }),
+            Err(_) => Hello::of_older_release(exchange.peer_epoch().await?, Features::OWN),
+        };
+        let epoch = theirs.ancestry.epoch;
+        let cannot_decide = peers.epoch() == Epoch(1) || self.member(link, &theirs).is_err();
+        if cannot_decide && epoch > peers.epoch() && self.hello().check(&theirs).is_ok() {
+            self.learn_topology(&mut exchange, epoch).await?;
+        }
+        if let Err(reason) = self.check_peer(identity.role.name(), &theirs) {
+            env.sleep(REFUSAL_DELAY).await;
+            return Err(reason);
+        }
+        let member = self.member(link, &theirs);
+        if member.is_err() && epoch < ours.ancestry.epoch {
+            exchange.offer_topology().await;
+        }
+        let peer = member?;
+        self.note_admitted(peer, identity.role.name(), theirs);
+        Ok(AdmittedPeer { peer, frames: exchange.kept })
+    }
+
+    /// Adopts the topology of the non-member at the other end of `link`, if that is later than this node's.
+    #[deprecated(note = "every peer link has a handshake, which does this")]
+    pub async fn learn_from_stranger(&self, link: &dyn Link) {
+        let _ = self.handshake(link).await;
+    }
+
+    fn hello(&self) -> Hello {
+        let Deps { env, cluster, .. } = &self.inner.deps;
+        let view = cluster.view();
+        let mut hello = Hello::new(&view.topology, env.features());
+        // Keyspace definitions are not part of the topology.
+        if view.in_use.iter().any(|keyspace| keyspace.id.is_serial()) {
+            hello.required = hello.required.with(Feature::Serial);
+        }
+        hello.index = Some(cluster.own());
+        hello.is_founding = self.inner.directory.is_founding();
+        hello
+    }
+
+    /// The peer's index, if both nodes are members.
+    fn member(&self, link: &dyn Link, theirs: &Hello) -> Result<NodeIndex, String> {
+        let cluster = &self.inner.deps.cluster;
+        let peer = admit_peer(cluster, link.identity())?;
+        let (topology, name) = (&cluster.view().topology, link.identity().role.name());
+        if let Some(index) = theirs.index.filter(|index| *index != peer) {
+            let is_former = topology.node(index).is_some_and(|node| node.name == *name);
+            return Err(match topology.member(index).removed.filter(|_| is_former) {
+                Some(epoch) => removal_reason(name, epoch),
+                None => format!(
+                    "the topology of node {name} lists other nodes; compare the topology files"
+                ),
+            });
+        }
+        // A peer that is behind may have no other source for the epoch that removed this node.
+        if cluster.is_removed() && theirs.ancestry.epoch >= topology.epoch() {
+            return Err("the node at this address was removed from the cluster; its log says how it can return".to_owned());
+        }
+        Ok(peer)
+    }
+
+    async fn learn_topology(
+        &self,
+        exchange: &mut Exchange<'_>,
+        epoch: Epoch,
+    ) -> Result<(), String> {
+        let Deps { cluster, conditions, .. } = &self.inner.deps;
+        let is_stranger = admit_peer(cluster, exchange.link.identity()).is_err();
+        if is_stranger && seeded_bug(Mutant::StrangerNeverHeard) {
+            return Ok(());
+        }
+        let document = exchange.fetch_topology().await?;
+        let later = self.read_topology(&document, epoch).ok_or("the topology cannot be read")?;
+        let own = cluster.view().topology.clone();
+        if later.epoch() <= own.epoch() || later.ancestry().conflicts_with(own.ancestry()) {
+            return Ok(());
+        }
+        let name = |topology: &Topology| topology.node(cluster.own()).map(|node| node.name.clone());
+        if (is_stranger && name(&later) != name(&own)) || later.partitions() != own.partitions() {
+            conditions.raise(ConditionKind::Removed, "", OTHER_FILE);
+            cluster.note_foreign(later.epoch());
+            return Ok(());
+        }
+        // A peer that this node knows sends a verdict on the directory, and a removed node is not refilled.
+        let named = later.member(cluster.own()).directory;
+        let named = named.filter(|_| is_stranger && later.has(cluster.own()));
+        if let Some(Err(error)) = self.inner.directory.rejoin(named, self.install(later)).await {
+            tracing::warn!(%error, "the newest topology is not stored");
+        }
+        Ok(())
+    }
+}

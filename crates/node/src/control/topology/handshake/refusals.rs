@@ -1,0 +1,108 @@
+//! Reports incompatible peers as conditions, and disconnects peers that a new topology has made incompatible.
+
+use std::time::Duration;
+
+use atoll_protocol::ids::{Epoch, Name, NodeIndex};
+use atoll_protocol::topology::{DocumentError, Topology};
+use atoll_protocol::wire::{Feature, Hello, Incompatible};
+
+use crate::cluster::net::LinkClose;
+use crate::control::topology::Epochs;
+use crate::deps::Deps;
+use crate::telemetry::conditions::ConditionKind;
+
+/// How long a refusal is reported. A peer that still runs is refused again within 4 s.
+const REPORTED_FOR: Duration = Duration::from_secs(10);
+
+const SELF_TOO_OLD: &str =
+    "this node's release cannot read the cluster's topology, so it serves no clients; upgrade it";
+
+impl Epochs {
+    /// Checks that the peer `name` is compatible, and raises a condition if not.
+    pub(super) fn check_peer(&self, name: &Name, theirs: &Hello) -> Result<(), String> {
+        let Deps { env, cluster, conditions, .. } = &self.inner.deps;
+        let (kind, reason) = match self.hello().check(theirs) {
+            Ok(()) => return Ok(()),
+            Err(Incompatible::SelfTooOld) => {
+                self.note_unreadable(theirs.ancestry.epoch);
+                return Err(SELF_TOO_OLD.to_owned());
+            }
+            Err(Incompatible::PeerTooOld) => (
+                ConditionKind::ReleaseTooOld,
+                format!(
+                    "node {name} runs a release that is too old for this cluster, and is refused; upgrade it"
+                ),
+            ),
+            Err(_) => (
+                ConditionKind::OtherCluster,
+                format!(
+                    "nodes {name} and {} belong to different clusters of one name. Export what you need from the wrong one, \
+                     then stop it and empty its data directory",
+                    cluster.view().label(cluster.own())
+                ),
+            ),
+        };
+        let mut refused = self.inner.refused.lock();
+        refused.insert((kind, name.clone()), env.mono());
+        conditions.raise(kind, name.as_str(), &reason);
+        Err(reason)
+    }
+
+    pub(super) fn note_admitted(&self, peer: NodeIndex, name: &Name, theirs: Hello) {
+        self.inner.hellos.lock().insert(peer, theirs);
+        self.end_refusals(|refused, _| refused == name);
+    }
+
+    /// Decodes a peer's topology of `epoch`. One that is intact but not readable takes this node out of service.
+    pub(in crate::control::topology) fn read_topology(
+        &self,
+        document: &[u8],
+        epoch: Epoch,
+    ) -> Option<Topology> {
+        let decoded = Topology::from_document(document).inspect_err(|error| {
+            tracing::error!(%error, "the topology of another node cannot be read");
+            if *error != DocumentError::Damaged {
+                self.note_unreadable(epoch);
+            }
+        });
+        decoded.ok()
+    }
+
+    /// Checks the connected peers against the current topology, and clears the conditions that have ended.
+    pub(in crate::control::topology) fn recheck_peers(&self) {
+        let Deps { cluster, conditions, .. } = &self.inner.deps;
+        self.end_refusals(|_, age| age > REPORTED_FOR);
+        if !cluster.is_release_too_old() {
+            conditions.clear(ConditionKind::ReleaseTooOld, "");
+        }
+        let ours = self.hello();
+        for (peer, introduced) in self.inner.directory.known_features() {
+            let Some(mut theirs) = self.inner.hellos.lock().get(&peer).copied() else { continue };
+            if !theirs.features.has(Feature::Finalization) {
+                theirs.features.0 |= introduced.0;
+            }
+            if ours.check(&theirs).is_err() {
+                self.disconnect(peer);
+            }
+        }
+    }
+
+    /// Closes the links to `peer`, so that a new handshake decides on it.
+    pub(in crate::control::topology) fn disconnect(&self, peer: NodeIndex) {
+        let reason = "the topologies of the two nodes have become incompatible".to_owned();
+        self.inner.deps.peers.close(peer, &LinkClose::Denied(reason));
+    }
+
+    fn note_unreadable(&self, epoch: Epoch) {
+        let Deps { cluster, conditions, .. } = &self.inner.deps;
+        cluster.note_unreadable(epoch);
+        conditions.raise(ConditionKind::ReleaseTooOld, "", SELF_TOO_OLD);
+    }
+
+    fn end_refusals(&self, has_ended: impl Fn(&Name, Duration) -> bool) {
+        let Deps { env, conditions, .. } = &self.inner.deps;
+        let mut refused = self.inner.refused.lock();
+        let ended = refused.extract_if(.., |(_, name), at| has_ended(name, env.mono().since(*at)));
+        ended.for_each(|((kind, name), _)| conditions.clear(kind, name.as_str()));
+    }
+}

@@ -1,0 +1,62 @@
+//! Handlers for the cluster version.
+
+use atoll_protocol::change::{Plan, Reason, Rejection};
+use atoll_protocol::topology::{SectionEdit, Topology};
+use atoll_protocol::wire::methods::{FinalizeUpgrade, GetUpgrade, UpgradeStatus};
+
+use super::calls::{Context, Handler};
+use crate::cluster::state::View;
+use crate::control::topology::ChangeError;
+use crate::mutants::{Mutant, seeded_bug};
+
+/// The most nodes that a refusal names.
+const NAMED_MAX: usize = 5;
+
+impl Handler for GetUpgrade {
+    async fn handle(&self, context: &Context) -> Result<UpgradeStatus, ChangeError> {
+        context.admin.parts.wait_for_peers(context.deadline).await;
+        Ok(status(context, &context.admin.parts.deps.cluster.view().topology))
+    }
+}
+
+impl Handler for FinalizeUpgrade {
+    async fn handle(&self, context: &Context) -> Result<UpgradeStatus, ChangeError> {
+        let Context { admin, deadline, .. } = context;
+        admin.parts.wait_for_peers(*deadline).await;
+        let plan = |view: &View| {
+            let status = status(context, &view.topology);
+            check_members(&status)?;
+            let edit = SectionEdit::Finalize { version: status.latest }.to_edit();
+            Ok(Plan {
+                edits: Vec::from_iter((!status.is_finalized()).then_some(edit)),
+                ..Plan::default()
+            })
+        };
+        let (_, topology) = admin.parts.changes.decide(plan, *deadline).await?;
+        admin.spread(&topology, *deadline).await;
+        Ok(status(context, &topology))
+    }
+}
+
+fn status(context: &Context, topology: &Topology) -> UpgradeStatus {
+    let epochs = &context.admin.parts.epochs;
+    let member = |node| Some((topology.node(node)?.name.clone(), epochs.supported_version(node)));
+    let mut status = UpgradeStatus::new(topology, topology.node_indices().filter_map(member));
+    status.is_founding = epochs.is_founding(topology);
+    status
+}
+
+fn check_members(status: &UpgradeStatus) -> Result<(), Rejection> {
+    let blockers = status.blockers().take(NAMED_MAX).map(|member| match member.supports {
+        Some(_) => format!("{} runs an older release", member.node),
+        None => format!("{} is not connected", member.node),
+    });
+    let blockers = Vec::from_iter(blockers).join(", ");
+    if blockers.is_empty() || seeded_bug(Mutant::FinalizedWithOldMember) {
+        return Ok(());
+    }
+    let detail = format!(
+        "the upgrade cannot be finalized: {blockers}. Upgrade, start or remove the nodes that `atoll upgrade status` names"
+    );
+    Err(Rejection::new(Reason::NeedsUpgrade, detail))
+}
