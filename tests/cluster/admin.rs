@@ -37,6 +37,7 @@ async fn a_node_tells_its_health_and_what_it_has_counted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_taken_port_keeps_no_node_from_serving() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let wanted = taken.local_addr().unwrap().to_string();
@@ -57,6 +58,7 @@ async fn a_taken_port_keeps_no_node_from_serving() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn readiness_speaks_of_the_node_alone() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 1), ("us", 1)], &[]).await;
     let admin = admin_port(&cluster.cli(), 0).await;

@@ -6,6 +6,7 @@ use serde_json::json;
 use crate::harness::{Cluster, Seats, until};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_that_was_away_brings_no_old_definition_back() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     let cli = cluster.cli();

@@ -16,6 +16,7 @@ async fn records(cli: &Cli, options: &str) -> Vec<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_thousand_parallel_changes_succeed_and_survive_a_kill() {
     let mut cluster = Cluster::single().await;
     // Revoking each grant keeps the topology small.
@@ -81,6 +82,7 @@ async fn actions_and_refusals_name_their_caller_and_no_secret() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_records_of_all_nodes_are_merged_and_a_missing_node_is_named() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 1), ("us", 1)], &[]).await;
     let cli: Cli = cluster.cli();

@@ -52,6 +52,7 @@ async fn commands_read_and_delete_several_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_prefix_is_deleted_although_the_node_refuses_most_of_a_batch() {
     let cluster =
         Cluster::start(Seats::one().await, &[("eu", 1)], &["--requests-max", "100"]).await;

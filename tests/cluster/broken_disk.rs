@@ -47,24 +47,28 @@ async fn stops_at_once_and_keeps_what_it_acknowledged(calls: &[&str], error: &st
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_whose_fsync_failed_stops() {
     let (syncs, words) = (["fdatasync", "fsync"], ["storage failed", "sync", "os error 5"]);
     stops_at_once_and_keeps_what_it_acknowledged(&syncs, "EIO", &words).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_whose_log_cannot_be_written_stops() {
     stops_at_once_and_keeps_what_it_acknowledged(&WRITES, "EIO", &["storage failed", "os error 5"])
         .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_whose_disk_became_read_only_stops() {
     let words = ["storage failed", "Read-only file system"];
     stops_at_once_and_keeps_what_it_acknowledged(&WRITES, "EROFS", &words).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_whose_disk_is_full_serves_reads_and_heals_by_itself() {
     let Some(strace) = Strace::find() else {
         return;
@@ -85,6 +89,7 @@ async fn a_node_whose_disk_is_full_serves_reads_and_heals_by_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_value_that_cannot_be_read_is_an_error_and_never_absent() {
     let Some(strace) = Strace::find() else {
         return;

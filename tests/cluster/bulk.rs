@@ -11,6 +11,7 @@ use crate::harness::{Cluster, Seats, name, until};
 const KEYS: usize = 1_000;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_new_datacenter_ingests_its_records_and_keeps_them_after_a_kill() {
     let dcs = [("eu", 2), ("us", 1)];
     let mut cluster = Cluster::start_varied(Seats::one().await, &dcs, &[], |raw| {

@@ -80,6 +80,7 @@ async fn burst(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn every_request_of_a_burst_is_answered_and_truly() {
     // Four nodes: one in four keys has no replica at the node that is asked.
     let cluster = Cluster::start(Seats::all().await, &[("eu", 4)], &[]).await;

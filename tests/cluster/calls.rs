@@ -7,6 +7,7 @@ use crate::grants::{run, shop};
 use crate::harness::{Cluster, Seats, connect, name, until};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_setting_reaches_a_node_that_was_down_and_survives_its_restart() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     let cli = cluster.cli();

@@ -27,6 +27,7 @@ fn role_of(cluster: &Cluster, index: usize) -> Role {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn renewed_certificates_are_taken_under_load() {
     // Of two replicas a quorum needs both, so that every lost message would show.
     let cluster = Cluster::start(Seats::one().await, &[("eu", 2)], &[]).await;

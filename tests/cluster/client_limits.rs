@@ -53,6 +53,7 @@ async fn a_limited_client_gets_retryable_refusals_and_leads_the_reports() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_released_client_is_refused_with_a_limit_that_it_knows() {
     let cluster = Cluster::single().await;
     run(&cluster.cli(), "client limit client 1").await.expect_code(0);

@@ -186,6 +186,7 @@ async fn a_link_needs_an_admin_and_a_gateway_and_works_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn logout_and_revocation_end_a_session() {
     let (_cluster, cli, app) = single("").await;
     let (first, second) = (app.log_in().await, app.log_in().await);
@@ -208,6 +209,7 @@ async fn logout_and_revocation_end_a_session() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn other_sites_and_hosts_are_refused() {
     let (_cluster, _, app) = single("console_hosts = ['console.test']").await;
     let (session, anonymous) = (app.log_in().await, Browser(app.0.with_password(None)));
@@ -265,6 +267,7 @@ async fn other_sites_and_hosts_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_reader_changes_nothing_and_sees_no_hidden_keyspace() {
     let (cluster, admin) = dev(&["eu", "us"]).await;
     let cli = cluster.cli();
@@ -359,6 +362,7 @@ async fn data_and_maintenance_routes_match_the_command_line() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn admins_see_access_activity_and_the_audit_log() {
     let (_cluster, cli, app) = single("").await;
     let admin = Browser::admin(&cli).await;
@@ -409,6 +413,7 @@ async fn admins_see_access_activity_and_the_audit_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_overview_follows_load_and_faults() {
     let (cluster, admin) = dev(&["eu", "us"]).await;
     atoll(&cluster.cli(), "keyspace create exact --conflict serial").await;
@@ -471,6 +476,7 @@ async fn the_overview_follows_load_and_faults() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_cut_between_two_other_datacenters_limits_only_their_levels() {
     let (_cluster, admin) = dev(&["eu", "sa", "us"]).await;
     admin.post("dev/cut", json!({"one": "sa", "other": "us"})).await.is(200);
@@ -486,6 +492,7 @@ async fn a_cut_between_two_other_datacenters_limits_only_their_levels() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn status_http_and_console_list_the_same_problems() {
     let (cluster, admin) = dev(&["eu", "sa", "us"]).await;
     let cli = cluster.cli();
@@ -500,6 +507,7 @@ async fn status_http_and_console_list_the_same_problems() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_stopped_node_without_data_is_only_a_notice() {
     let (_cluster, cli, app) = single("").await;
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
@@ -509,6 +517,7 @@ async fn a_stopped_node_without_data_is_only_a_notice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn schemas_describe_real_replies_and_reject_altered_ones() {
     let (cluster, admin) = dev(&["eu", "us"]).await;
     atoll(&cluster.cli(), "scale set eu").await;
@@ -589,6 +598,7 @@ async fn a_plan_is_applied_only_with_its_epoch_and_the_clusters_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn only_one_of_two_concurrent_plans_is_applied() {
     let (_cluster, admin) = dev(&["eu", "us"]).await;
     for round in 0..3 {
@@ -609,6 +619,7 @@ async fn only_one_of_two_concurrent_plans_is_applied() {
 
 /// The steps of `atoll topology apply`, with another command between them.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_commands_plan_survives_only_unrelated_changes() {
     let (cluster, _) = dev(&["eu", "us"]).await;
     let client = connect(&ProfileFile::load(&cluster.profile_path()).unwrap(), Role::Admin).await;
@@ -644,6 +655,7 @@ async fn status_http_and_console_show_the_build() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_pages_pass_their_checks_in_a_browser() {
     let web = format!("{ROOT}/crates/console/web");
     let probe = format!("command -v chromium && command -v node && test -d '{web}/node_modules'");

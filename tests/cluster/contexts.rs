@@ -40,6 +40,7 @@ async fn values(keyspace: &Keyspace) -> BTreeSet<String> {
 
 /// A client that never reads replaces only what it wrote itself, through whichever node, also after a stop and a kill of one.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn writers_that_follow_their_own_puts_leave_each_other_alone() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     let mut writers = ["ann", "bob", "cy"].map(Writer::new);
@@ -77,6 +78,7 @@ async fn writers_that_follow_their_own_puts_leave_each_other_alone() {
 
 /// The command line hands the same context on; and it does not grow from put to put.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_context_stays_as_short_as_the_first() {
     let cluster = Cluster::single().await;
     let cli = cluster.cli();

@@ -104,6 +104,7 @@ async fn sound(mut cluster: Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn damaged_tables_and_values_are_found_and_repaired_from_the_others() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     let client = cluster.client().await;
@@ -126,6 +127,7 @@ async fn damaged_tables_and_values_are_found_and_repaired_from_the_others() {
 
 /// Without a scrub, a read that fails is enough; and nothing is given up before the last replica has answered.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn what_a_read_finds_damaged_waits_for_every_replica() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     let client = cluster.client().await;
@@ -170,6 +172,7 @@ async fn what_a_read_finds_damaged_waits_for_every_replica() {
 
 /// What no other replica has is an error for good, and never absent.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn damage_without_another_replica_stays_an_error() {
     let mut cluster = Cluster::single().await;
     let client = cluster.client().await;

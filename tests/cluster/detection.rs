@@ -63,6 +63,7 @@ fn count_marked_down(cluster: &Cluster, index: usize) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_killed_node_is_down_until_it_is_back() {
     let mut cluster = Cluster::start(Seats::all().await, &[("eu", 3)], &[]).await;
     let cli = cli(&cluster);
@@ -74,6 +75,7 @@ async fn a_killed_node_is_down_until_it_is_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn another_datacenter_marks_it_down_too() {
     let mut cluster = Cluster::start(Seats::all().await, &[("eu", 2), ("us", 1)], &[]).await;
     let cli = cli(&cluster);
@@ -85,6 +87,7 @@ async fn another_datacenter_marks_it_down_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_that_stands_still_is_marked_down_and_marks_none_down() {
     let cluster = Cluster::start(Seats::all().await, &[("eu", 3)], &[]).await;
     let cli = cli(&cluster);

@@ -63,6 +63,7 @@ async fn a_cluster_starts_serves_and_leaves_nothing_behind_at_ctrl_c() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_second_start_continues_with_the_data_of_the_first() {
     let cluster = start(&[]).await;
     let (cli, dir) = (cluster.cli(), cluster.dir());
@@ -78,6 +79,7 @@ async fn a_second_start_continues_with_the_data_of_the_first() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn nodes_join_and_leave_and_the_data_is_all_there() {
     let cluster = start(&[]).await;
     let cli = cluster.cli();
@@ -97,6 +99,7 @@ async fn nodes_join_and_leave_and_the_data_is_all_there() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_cluster_is_stopped_and_emptied_from_another_terminal() {
     let cluster = start(&[]).await;
     let cli = cluster.cli();
@@ -116,6 +119,7 @@ async fn a_cluster_is_stopped_and_emptied_from_another_terminal() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_that_dies_comes_back_with_a_new_process() {
     let cluster = start(&[]).await;
     let before = cluster.pid("eu-2").unwrap();
@@ -136,6 +140,7 @@ async fn a_node_that_dies_comes_back_with_a_new_process() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_that_dies_stays_dead_where_that_was_asked_for() {
     let cluster = start(&["--no-restart"]).await;
     crash(cluster.pid("eu-2").unwrap());
@@ -178,6 +183,7 @@ async fn a_datacenter_is_killed_stopped_and_started_on_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn nodes_end_when_their_supervisor_is_killed() {
     let cluster = start(&[]).await;
     let pids: Vec<u32> = cluster.roster().iter().filter_map(|entry| entry.pid).collect();

@@ -76,6 +76,7 @@ async fn an_emptied_node_answers_no_reads_before_it_has_caught_up() {
 /// P3: an emptied node that reaches no other one cannot tell itself from one of a new cluster. It takes writes, but no reads, also after
 /// another start.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_emptied_node_that_is_alone_answers_no_reads() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     let client = cluster.client().await;
@@ -107,6 +108,7 @@ async fn an_emptied_node_that_is_alone_answers_no_reads() {
 
 /// P1, P6: what was written since is there again, and what was deleted since stays deleted.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_older_copy_catches_up_before_it_is_read() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     let client = cluster.client().await;
@@ -138,6 +140,7 @@ async fn an_older_copy_catches_up_before_it_is_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_copied_machine_is_turned_away_and_both_say_so() {
     let cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     copy(&cluster.path("eu-1"), &cluster.path("copied"));

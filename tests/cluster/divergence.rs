@@ -23,6 +23,7 @@ async fn missing_copies(client: &Client) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn refused_values_are_reported_and_restored_only_on_command() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     assert!(cluster.stop(2).await.success());

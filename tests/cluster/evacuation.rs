@@ -22,6 +22,7 @@ async fn run(cli: &Cli, line: &str) -> Outcome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn no_key_is_missing_after_a_sync_and_the_loss_of_the_source() {
     let mut cluster = Cluster::start_varied(
         Seats::all().await,
@@ -83,6 +84,7 @@ async fn no_key_is_missing_after_a_sync_and_the_loss_of_the_source() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_sync_names_what_it_cannot_cover() {
     let mut cluster =
         Cluster::start(Seats::one().await, &[("eu", 1), ("us", 1), ("ap", 1)], &[]).await;

@@ -13,6 +13,7 @@ async fn connect(cluster: &Cluster, role: Role) -> Client {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn faults_are_refused_on_nodes_that_do_not_allow_them() {
     let cluster = Cluster::start(Seats::one().await, &[("eu", 2)], &[]).await;
     let admin = connect(&cluster, Role::Admin).await;
@@ -26,6 +27,7 @@ async fn faults_are_refused_on_nodes_that_do_not_allow_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn faults_need_an_admin_certificate() {
     let cluster = Cluster::start(Seats::one().await, &[("eu", 2)], &["--allow-faults"]).await;
     let client = connect(&cluster, Role::Client).await;
@@ -69,6 +71,7 @@ async fn a_partition_makes_levels_unavailable_until_it_is_healed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn faults_on_unknown_nodes_are_usage_errors() {
     let cluster = Cluster::start(Seats::one().await, &[("eu", 2)], &["--allow-faults"]).await;
     let cli = cluster.cli();

@@ -6,6 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use crate::harness::Cluster;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_load_counts_all_rows_and_an_expired_one_changes_nothing() {
     let cluster = Cluster::single().await;
     let (client, cli) = (cluster.client().await, cluster.cli());

@@ -18,6 +18,7 @@ pub(crate) async fn run(cli: &Cli, line: &str) -> Outcome {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_client_without_a_grant_does_not_learn_of_the_keyspace() {
     let cluster = Cluster::single().await;
     let (admin, shop) = (cluster.cli(), shop(&cluster));

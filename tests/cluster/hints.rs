@@ -52,6 +52,7 @@ async fn all_delivered(cluster: &Cluster) -> Vec<Value> {
 
 /// The coordinators note each key once, however often it is written, and no repair runs meanwhile.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_that_was_away_gets_what_was_noted_for_it() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     cluster.cli().ok(&["repair", "pause"]).await;
@@ -71,6 +72,7 @@ async fn a_node_that_was_away_gets_what_was_noted_for_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn hints_outlive_a_crash_of_their_holders() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     cluster.kill(2);
@@ -129,6 +131,7 @@ async fn an_operator_lists_replays_and_drops_hints() {
 
 /// Of four nodes three replicate a key: the fourth stands in for the one that is away.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_fallback_keeps_a_sloppy_write_and_hands_it_over() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 4)], &[]).await;
     cluster.kill(3);

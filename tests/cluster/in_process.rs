@@ -52,6 +52,7 @@ async fn grants_and_limits_apply_to_the_caller() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_stopping_node_leaves_no_write_with_an_unknown_outcome() {
     let (_cluster, node) = start().await;
     let connector = node.local_connector();

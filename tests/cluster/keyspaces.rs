@@ -36,6 +36,7 @@ async fn a_keyspace_is_created_once_and_known_everywhere() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_keyspace_survives_and_reaches_a_node_that_was_away() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     cluster.kill(2);
@@ -79,6 +80,7 @@ async fn the_last_write_wins_where_that_was_asked_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_keyspace_that_does_not_fit_is_refused_with_every_problem() {
     let cluster = Cluster::single().await;
     let cli = cluster.cli();

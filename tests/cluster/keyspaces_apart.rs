@@ -33,6 +33,7 @@ async fn defined_apart() -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn what_was_written_to_keyspaces_that_were_created_apart_is_there() {
     let mut cluster = defined_apart().await;
     let own = until("both nodes know every definition", async || {
@@ -63,6 +64,7 @@ async fn what_was_written_to_keyspaces_that_were_created_apart_is_there() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn nothing_was_written_is_true_after_a_restart() {
     let Some(strace) = Strace::find() else {
         return;

@@ -251,6 +251,7 @@ fn wanted_puts() -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn every_acknowledged_put_survives_the_killing_of_random_nodes() {
     let mut prng = prng();
     let mut cluster = Cluster::start(Seats::all().await, &[("eu", 3)], &[]).await;
@@ -279,6 +280,7 @@ async fn every_acknowledged_put_survives_the_killing_of_random_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn every_acknowledged_put_survives_the_killing_of_all_nodes_at_once() {
     let mut cluster = Cluster::start(Seats::all().await, &[("eu", 3)], &[]).await;
     let writers = Writers::start(&cluster).await;

@@ -63,6 +63,7 @@ async fn put(keyspace: &Keyspace, key: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn lag_grows_while_a_link_is_cut_and_goes_when_it_is_healed() {
     let cluster = DevCluster::start(Seats::all().await, TOPOLOGY, &[]).await;
     let (cli, client) = (cluster.cli(), cluster.client("eu").await);

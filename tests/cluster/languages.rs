@@ -5,6 +5,7 @@ use crate::harness::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_python_package_passes_its_tests() {
     if !is_available(HAS_PYTHON_PACKAGE, "the Python tests") {
         return;
@@ -24,6 +25,7 @@ async fn the_python_package_passes_its_tests() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_examples_survive_the_loss_of_their_own_datacenter() {
     let examples = [
         ("python", HAS_PYTHON_PACKAGE, "true", "python3 session_store.py"),

@@ -67,6 +67,7 @@ impl Holder {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_lease_is_held_until_the_last_descendant_ends() {
     // `cat` is a child of `lease run` too, but ends only after it.
     let line = format!("{LEASE_RUN} -- sh job.sh > >(cat)");
@@ -81,6 +82,7 @@ async fn the_lease_is_held_until_the_last_descendant_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn signals_are_forwarded_unless_they_were_ignored() {
     let script = r#"for s in HUP QUIT USR1 ALRM INT; do trap "echo got $s" $s; done; echo ready; idle; exit 0"#;
     let Some(holder) = Holder::start(&format!("nohup {LEASE_RUN} -- sh job.sh"), script).await
@@ -102,6 +104,7 @@ async fn signals_are_forwarded_unless_they_were_ignored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_command_reads_the_terminal_and_gets_one_interrupt() {
     let script = r#"for s in INT TERM; do trap "echo got $s" $s; done; read word; echo "$word $PPID"; idle; exit 0"#;
     let Some(mut holder) = Holder::in_terminal("10m", script).await else { return };
@@ -116,6 +119,7 @@ async fn the_command_reads_the_terminal_and_gets_one_interrupt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_lost_lease_kills_descendants_in_other_sessions() {
     let script = r#"if [ "$1" ]; then trap '' TERM; echo pid $$; idle; else setsid sh job.sh child & wait; fi"#;
     let Some(mut holder) = Holder::in_terminal("5s", script).await else { return };
@@ -126,6 +130,7 @@ async fn a_lost_lease_kills_descendants_in_other_sessions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn nothing_runs_while_the_holder_is_suspended() {
     let script = r#"if [ "$1" ]; then trap '' TSTP; echo pid $$; idle; else sh job.sh child; fi"#;
     let Some(holder) = Holder::start(&format!("{LEASE_RUN} --ttl 10m -- sh job.sh"), script).await

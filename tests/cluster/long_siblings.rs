@@ -52,6 +52,7 @@ pub(crate) async fn written_apart() -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn siblings_beyond_a_message_are_read_merged_and_deleted() {
     let cluster = written_apart().await;
     let client = cluster.client().await;

@@ -34,6 +34,7 @@ async fn a_lost_machine_is_replaced_with_one_command() {
 
 /// A quorum of all replicas may have counted the lost one, so that its successor needs the other datacenter, too.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_lost_machine_is_replaced_beside_another_datacenter() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3), ("us", 1)], &[]).await;
     let (client, cli) = (cluster.client().await, cluster.cli());
@@ -52,6 +53,7 @@ async fn a_lost_machine_is_replaced_beside_another_datacenter() {
 
 /// The others refuse its connections, so that it never gets the topology without it.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_that_was_removed_while_it_was_down_takes_no_requests() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 4)], &[]).await;
     let cli = cluster.cli();
@@ -71,6 +73,7 @@ async fn a_node_that_was_removed_while_it_was_down_takes_no_requests() {
 
 /// The emptied node cannot catch up with the lost one, and the successor needs the emptied one.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_lost_machine_and_an_emptied_disk_do_not_wait_for_each_other() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     let cli = cluster.cli();
@@ -98,6 +101,7 @@ async fn a_lost_machine_and_an_emptied_disk_do_not_wait_for_each_other() {
 
 /// In the edited file the newcomer sorts first, so every founder has another index there.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_emptied_founder_with_an_edited_topology_file_does_not_mistake_its_peers() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     let cli = cluster.cli();

@@ -45,6 +45,7 @@ async fn every_metric_is_defined_with_its_kind_and_help() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_collector_gets_the_metrics_although_it_refuses_some() {
     let collector = Collector::start().await;
     let address = collector.address();

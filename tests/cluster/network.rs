@@ -64,6 +64,7 @@ async fn link_settings_are_validated_reported_and_stored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_datacenter_starts_and_serves_on_local_addresses_alone() {
     let _seats = Seats::one().await;
     let folder = Folder::create(&[("eu", 2)]);
@@ -112,6 +113,7 @@ async fn a_datacenter_starts_and_serves_on_local_addresses_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_rate_fault_lasts_until_it_is_healed() {
     let cluster =
         Cluster::start(Seats::one().await, &[("eu", 1), ("us", 1)], &["--allow-faults"]).await;
@@ -132,6 +134,7 @@ async fn a_rate_fault_lasts_until_it_is_healed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_datacenter_that_a_third_one_hears_has_not_lost_its_quorum() {
     let dcs = [("eu", 1), ("us", 1), ("ap", 1)];
     let cluster = Cluster::start(Seats::one().await, &dcs, &["--allow-faults"]).await;

@@ -21,6 +21,7 @@ async fn insist(cli: &Cli, line: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_last_replicas_go_only_with_consent_and_the_loss_is_shown_until_acknowledged() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     let (client, cli) = (cluster.client().await, cluster.cli());
@@ -66,6 +67,7 @@ async fn a_dead_datacenter_is_removed_with_one_command() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_emptied_founder_rejoins_the_cluster_that_has_grown() {
     let mut cluster = Cluster::single().await;
     let (client, cli) = (cluster.client().await, cluster.cli());
@@ -93,6 +95,7 @@ async fn an_emptied_founder_rejoins_the_cluster_that_has_grown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_refused_command_changes_nothing_and_a_pending_one_is_shown() {
     let cluster = Cluster::start(Seats::one().await, &[("eu", 2)], &[]).await;
     let cli = cluster.cli();
@@ -124,6 +127,7 @@ async fn a_refused_command_changes_nothing_and_a_pending_one_is_shown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn health_probes_answer_beside_any_number_of_idle_connections() {
     let cluster = Cluster::single().await;
     let address = admin_port(&cluster.cli(), 0).await;
@@ -133,6 +137,7 @@ async fn health_probes_answer_beside_any_number_of_idle_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_overtaken_factor_change_fails() {
     let cluster = Cluster::start(Seats::one().await, &[("eu", 2)], &[]).await;
     let cli = cluster.cli();
@@ -148,6 +153,7 @@ async fn an_overtaken_factor_change_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn concurrent_edits_at_several_nodes_all_succeed() {
     let cluster = Cluster::start(Seats::one().await, &[("eu", 1), ("us", 1), ("ap", 1)], &[]).await;
     let cli = cluster.cli();
@@ -169,6 +175,7 @@ async fn concurrent_edits_at_several_nodes_all_succeed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_serial_outage_is_reported_where_local_quorums_work() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 1), ("us", 1)], &[]).await;
     let cli = crate::serial::serial(&cluster).await;

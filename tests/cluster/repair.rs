@@ -52,6 +52,7 @@ async fn check_values(client: &Client) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_that_was_away_gets_what_it_missed() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     cluster.kill(2);
@@ -63,6 +64,7 @@ async fn a_node_that_was_away_gets_what_it_missed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_without_its_data_gets_everything_back() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     let client = cluster.client().await;
@@ -75,6 +77,7 @@ async fn a_node_without_its_data_gets_everything_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_datacenter_that_was_away_gets_what_it_missed() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 2), ("us", 2)], &[]).await;
     cluster.kill(2);

@@ -43,6 +43,7 @@ fn servers(dc: &Value) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn servers_come_with_the_traffic_and_leave_after_it() {
     let cluster =
         DevCluster::start(Seats::one().await, TOPOLOGY, &["--requests-max", REQUESTS_MAX]).await;

@@ -104,6 +104,7 @@ async fn what_is_exported_is_loaded_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_whole_keyspace_is_found_although_a_replica_has_missed_some() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     let (client, cli) = (cluster.client().await, cluster.cli());

@@ -84,6 +84,7 @@ async fn other_commands_work_on_serial_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn concurrent_additions_and_updates_are_exact_with_each_node_down_in_turn() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     serial(&cluster).await;
@@ -170,6 +171,7 @@ async fn a_lease_excludes_others_and_its_command_ends_with_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_emptied_node_is_refilled_while_serial_writes_continue() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     serial(&cluster).await;

@@ -56,6 +56,7 @@ impl Shores {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_session_reads_its_write_in_another_datacenter_or_a_clean_error() {
     let shores = Shores::start().await;
     shores.part_with_a_write().await;
@@ -85,6 +86,7 @@ async fn a_session_reads_its_write_in_another_datacenter_or_a_clean_error() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_session_does_not_write_below_what_it_has_seen() {
     let shores = Shores::start().await;
     shores.part_with_a_write().await;

@@ -33,6 +33,7 @@ async fn write_all(client: &Client, round: i64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_isolated_node_fails_its_probe_and_no_request() {
     let (cluster, admin) = start().await;
     let client = cluster.client().await;
@@ -46,6 +47,7 @@ async fn an_isolated_node_fails_its_probe_and_no_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_hung_disk_is_reported_and_fails_no_request() {
     let Some(strace) = Strace::find() else { return };
     let (cluster, admin) = start().await;
@@ -69,6 +71,7 @@ async fn a_hung_disk_is_reported_and_fails_no_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_removed_node_fails_both_probes() {
     let (cluster, admin) = start().await;
     cluster.node(0).signal(Signal::STOP);

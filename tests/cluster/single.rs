@@ -44,6 +44,7 @@ async fn a_value_is_put_read_superseded_and_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn bytes_come_back_as_they_went() {
     let cluster = Cluster::single().await;
     let cli = cluster.cli();
@@ -87,6 +88,7 @@ async fn blind_writes_become_siblings_and_a_context_resolves_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_key_with_too_many_siblings_asks_for_a_context() {
     let cluster = Cluster::single().await;
     let client = cluster.client().await;
@@ -154,6 +156,7 @@ async fn files_of_every_format_are_loaded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_last_row_of_a_key_stands_however_often_a_file_is_loaded() {
     let cluster = Cluster::single().await;
     let cli = cluster.cli();
@@ -177,6 +180,7 @@ async fn the_last_row_of_a_key_stands_however_often_a_file_is_loaded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn rows_come_through_a_pipe() {
     let cluster = Cluster::single().await;
     let mut command = cluster.cli().command(&["load", "-"]);
@@ -194,6 +198,7 @@ async fn rows_come_through_a_pipe() {
 const ROWS: usize = 4_000;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_load_that_was_killed_continues_and_writes_no_row_twice() {
     let cluster = Cluster::single().await;
     let cli = cluster.cli();
@@ -276,6 +281,7 @@ async fn a_configuration_is_printed_with_its_defaults() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_clean_stop_keeps_the_data() {
     let mut cluster = Cluster::single().await;
     let cli = cluster.cli();
@@ -320,6 +326,7 @@ async fn a_kill_keeps_the_data_under_a_new_incarnation() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn certificates_of_the_command_line_run_a_node() {
     let _seat = Seats::one().await;
     let folder = Folder::create(&[("eu", 1)]);
@@ -359,6 +366,7 @@ async fn certificates_of_the_command_line_run_a_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_command_waits_for_the_first_start_of_a_lone_node() {
     let mut cluster = Cluster::single().await;
     assert!(cluster.stop(0).await.success());

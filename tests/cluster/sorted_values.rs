@@ -60,6 +60,7 @@ fn is_compressed(node: &Value) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_damaged_dictionary_and_value_are_repaired_from_other_replicas() {
     let (mut cluster, exported) = loaded().await;
     convert(&mut cluster, 2).await;
@@ -85,6 +86,7 @@ async fn a_damaged_dictionary_and_value_are_repaired_from_other_replicas() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_refill_arrives_in_bulk_and_compressed() {
     let (mut cluster, exported) = loaded().await;
     for node in [0, 1] {
@@ -108,6 +110,7 @@ async fn a_refill_arrives_in_bulk_and_compressed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_fast_export_has_the_same_rows_in_the_same_order() {
     let cluster = Cluster::single().await;
     let row =

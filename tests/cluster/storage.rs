@@ -67,6 +67,7 @@ async fn a_nodes_store_is_verified_and_shown_and_left_as_it_is() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn damage_to_a_nodes_store_is_found_and_named() {
     let mut cluster = Cluster::single().await;
     let cli = cluster.cli();

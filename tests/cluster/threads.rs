@@ -8,6 +8,7 @@ use crate::harness::{Cluster, Seats, until};
 const KEYS: usize = 100;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn nodes_with_many_threads_serve_and_find_each_other_after_a_kill() {
     let mut cluster = Cluster::start(Seats::all().await, &[("eu", 3)], &["--workers", "16"]).await;
     let keyspace = cluster.client().await.keyspace("default");

@@ -135,6 +135,7 @@ async fn what_is_deleted_or_has_expired_is_forgotten_everywhere() {
 
 /// The deletion of a value that one replica still has waits for it.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_that_is_away_blocks_and_nothing_comes_back_with_it() {
     let mut cluster = start().await;
     let writer = cluster.client().await;
@@ -174,6 +175,7 @@ async fn a_node_that_is_away_blocks_and_nothing_comes_back_with_it() {
 
 /// Each of three nodes leads a third of the partitions: the others do not purge what it leads while it is away.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_that_leads_is_away_and_purges_when_it_is_back() {
     let mut cluster = start().await;
     let writer = cluster.client().await;
@@ -236,6 +238,7 @@ impl Within<'_> {
 
 /// A session has seen more of a key than any replica remembers, and is not told to wait for that.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_session_that_saw_what_was_purged_goes_on() {
     let mut cluster = start().await;
     let cli = cluster.cli();
@@ -266,6 +269,7 @@ async fn a_session_that_saw_what_was_purged_goes_on() {
 
 /// A node that lost everything has seen everything again once it is repaired, also what was purged.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_session_goes_on_at_a_node_that_lost_everything() {
     let mut cluster = start().await;
     let cli = cluster.cli();

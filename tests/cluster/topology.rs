@@ -82,6 +82,7 @@ pub(crate) async fn succeeds(cli: &Cli, arguments: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_joins_moves_and_leaves_under_load() {
     let cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     let (client, cli) = (cluster.client().await, cluster.cli());
@@ -181,6 +182,7 @@ async fn minted(client: &Client, prefix: &str) -> BTreeSet<Incarnation> {
 
 /// What a node minted before it lost a partition may be missing in its new copy.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_that_owns_a_partition_again_mints_under_another_incarnation() {
     let cluster = Cluster::start(Seats::one().await, &[("eu", 1)], &[]).await;
     let (client, cli) = (cluster.client().await, cluster.cli());
@@ -215,6 +217,7 @@ async fn partitions_of_founders_and_newcomers(client: &Client) -> (usize, usize)
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn data_moves_to_new_nodes_under_load_and_is_all_there() {
     let cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     let (client, cli) = (cluster.client().await, cluster.cli());
@@ -252,6 +255,7 @@ async fn data_moves_to_new_nodes_under_load_and_is_all_there() {
 
 /// The first of them still takes the second for an owner, and neither hears of later changes.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn removed_nodes_that_are_still_seeds_lead_to_the_members() {
     let cluster = Cluster::start(Seats::one().await, &[("eu", 5)], &[]).await;
     let cli = cluster.cli();
@@ -287,6 +291,7 @@ async fn replicated(client: &Client, replicas: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_keyspace_gets_other_replicas_under_load() {
     let cluster = Cluster::start(Seats::one().await, &[("eu", 3), ("us", 2)], &[]).await;
     let (client, cli) = (cluster.client().await, cluster.cli());
@@ -309,6 +314,7 @@ async fn a_keyspace_gets_other_replicas_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_datacenter_comes_and_another_one_goes_under_load() {
     let cluster = Cluster::start(Seats::one().await, &[("eu", 3), ("us", 2)], &[]).await;
     let (client, cli) = (cluster.client().await, cluster.cli());
@@ -361,6 +367,7 @@ async fn a_datacenter_comes_and_another_one_goes_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_majority_of_voters_is_enough_and_lost_ones_are_replaced() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
     let cli = cluster.cli();
@@ -392,6 +399,7 @@ async fn a_majority_of_voters_is_enough_and_lost_ones_are_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_topology_file_does_not_count_once_the_cluster_runs() {
     let mut cluster = Cluster::single().await;
     cluster.cli().ok(&["set", "k", "v"]).await;

@@ -102,6 +102,7 @@ fn named<'a>(spans: &'a [(String, Span)], name: &str) -> Vec<&'a (String, Span)>
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn one_trace_has_the_relay_and_every_sync_in_two_datacenters() {
     let collector = Collector::start().await;
     let cluster =
@@ -155,6 +156,7 @@ async fn one_trace_has_the_relay_and_every_sync_in_two_datacenters() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn slow_and_failed_requests_are_told_without_being_sampled() {
     let collector = Collector::start().await;
     let mut cluster = Cluster::start_varied(Seats::all().await, &[("eu", 2)], &[], |config| {

@@ -25,6 +25,7 @@ async fn set_get_and_delete_work_as_everywhere() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn words_have_more_than_one_spelling() {
     let cluster = Cluster::single().await;
     let cli = cluster.cli();

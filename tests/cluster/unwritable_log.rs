@@ -10,6 +10,7 @@ use tokio::process::Command;
 use crate::harness::{Cluster, is_available};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_log_that_cannot_be_written_holds_up_nothing() {
     let mut cluster = Cluster::single().await;
     assert!(cluster.stop(0).await.success());

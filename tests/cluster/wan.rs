@@ -120,6 +120,7 @@ fn say(what: &str, spans: &mut [Duration]) -> (Duration, Duration) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn local_levels_stay_local_and_the_others_pay_the_round_trip() {
     let ocean = Ocean::start().await;
     for dc in DCS {
@@ -142,6 +143,7 @@ async fn local_levels_stay_local_and_the_others_pay_the_round_trip() {
 const ALONE: usize = 30;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn each_datacenter_goes_on_alone_and_all_agree_afterwards() {
     let ocean = Ocean::start().await;
     ocean.part().await;

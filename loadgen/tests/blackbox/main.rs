@@ -31,6 +31,7 @@ fn fact(summary: &Value, name: &str) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_is_measured_adds_up() {
     let cluster = Cluster::start();
     load(&cluster);

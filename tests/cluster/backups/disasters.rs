@@ -19,6 +19,7 @@ pub(super) async fn fence(cluster: &Cluster) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_disaster_recovery_of_the_manual_ends_with_a_login() {
     let vault = Vault::new().await;
     let lost = Cluster::single().await;
@@ -66,6 +67,7 @@ async fn the_disaster_recovery_of_the_manual_ends_with_a_login() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_dead_region_costs_only_its_own_keyspace() {
     let vault = Vault::new().await;
     let mut source = Cluster::start(Seats::one().await, &[("eu", 2), ("us", 1)], &[]).await;

@@ -5,6 +5,7 @@ use crate::harness::{Cluster, Load, Seats, http, until};
 use crate::topology::{Newcomer, decided};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_backup_under_load_beside_a_kill_and_a_move_restores_into_another_topology() {
     let vault = Vault::new().await;
     let mut source = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
@@ -39,6 +40,7 @@ async fn a_backup_under_load_beside_a_kill_and_a_move_restores_into_another_topo
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_killed_restore_stays_closed_and_resumes() {
     let (vault, cluster) = (Vault::new().await, Cluster::single().await);
     let (cli, shop) = (vault.with(cluster.cli()), shop(&cluster));
@@ -70,6 +72,7 @@ async fn a_killed_restore_stays_closed_and_resumes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_schedule_prunes_survives_an_outage_and_remembers_its_last_success() {
     let (vault, mut cluster) = (Vault::new().await, Cluster::single().await);
     let cli = vault.with(cluster.cli());

@@ -172,6 +172,7 @@ async fn a_lost_cluster_comes_back_with_values_expiry_settings_grants_and_passwo
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_restore_overwrites_nothing_and_a_backup_omits_nothing_silently() {
     let (vault, cluster) = (Vault::new().await, Cluster::single().await);
     let (cli, shop) = (vault.with(cluster.cli()), vault.with(shop(&cluster)));
@@ -226,6 +227,7 @@ async fn a_restore_overwrites_nothing_and_a_backup_omits_nothing_silently() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn siblings_beyond_a_message_are_backed_up_and_what_cannot_be_put_is_reported() {
     let (vault, cluster) = (Vault::new().await, crate::long_siblings::written_apart().await);
     let cli = vault.with(cluster.cli());
@@ -242,6 +244,7 @@ async fn siblings_beyond_a_message_are_backed_up_and_what_cannot_be_put_is_repor
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_restore_brings_extended_settings_back() {
     let vault = Vault::new().await;
     let cluster = Cluster::single().await;

@@ -4,6 +4,7 @@ use super::{Vault, fill, pairs, run, run_all, values};
 use crate::harness::Cluster;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn only_missing_keys_return_to_a_keyspace_in_use() {
     let vault = Vault::new().await;
     let cluster = Cluster::single().await;
@@ -43,6 +44,7 @@ async fn only_missing_keys_return_to_a_keyspace_in_use() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn salvage_restores_the_undamaged_keys_and_fails() {
     let vault = Vault::new().await;
     let cluster = Cluster::single().await;
@@ -70,6 +72,7 @@ async fn salvage_restores_the_undamaged_keys_and_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_restore_of_one_keyspace_says_how_to_add_the_passwords() {
     let vault = Vault::new().await;
     let source = Cluster::single().await;

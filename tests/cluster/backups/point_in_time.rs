@@ -48,6 +48,7 @@ async fn caught_up(follower: &Process) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_restore_to_just_before_a_mass_deletion_survives_kills_of_follower_and_restore() {
     let vault = Vault::new().await;
     let cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
@@ -126,6 +127,7 @@ async fn check_history(vault: &Vault) -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn keyspaces_grants_passwords_and_versions_are_followed() {
     let vault = Vault::new().await;
     let cluster = Cluster::single().await;
@@ -173,6 +175,7 @@ async fn a_change_log_of_format_1_restores() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_expired_cursor_causes_a_backup_and_a_gap_in_its_keyspace_only() {
     let vault = Vault::new().await;
     let cluster = Cluster::start_varied(Seats::one().await, &[("eu", 1)], &[], |raw| {

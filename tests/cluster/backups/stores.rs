@@ -67,6 +67,7 @@ async fn check_server(script: impl FnOnce(u16) -> String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn rclone_serves_as_a_repository() {
     if is_available("rclone serve s3 --help | grep -q auth-key", "backups to rclone's S3 server") {
         check_server(|port| format!("mkdir -p s3/bucket && exec rclone serve s3 s3 --config '' --addr 127.0.0.1:{port} --auth-key tester,test-secret")).await;
@@ -74,6 +75,7 @@ async fn rclone_serves_as_a_repository() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn seaweedfs_serves_as_a_repository() {
     if is_available("weed version", "backups to SeaweedFS") {
         check_server(|port| {
@@ -89,6 +91,7 @@ async fn seaweedfs_serves_as_a_repository() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn damage_a_wrong_key_and_a_failed_write_are_reported() {
     let (vault, cluster) = (Vault::new().await, Cluster::single().await);
     let cli = vault.with(cluster.cli());

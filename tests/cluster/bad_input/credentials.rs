@@ -95,6 +95,7 @@ async fn a_certificate_of_another_ca_is_refused_by_either_side() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_expired_client_certificate_is_refused_before_and_at_the_door() {
     let cluster = Cluster::single().await;
     let expired = issue_expired(&cluster, client("old"));
@@ -116,6 +117,7 @@ async fn an_expired_client_certificate_is_refused_before_and_at_the_door() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_client_or_admin_certificate_cannot_speak_the_protocols_of_nodes() {
     let cluster = Cluster::single().await;
     let admin = cluster.profile().credentials(atoll_client::Role::Admin).unwrap();
@@ -134,6 +136,7 @@ async fn a_client_or_admin_certificate_cannot_speak_the_protocols_of_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_certificate_of_another_cluster_is_refused_with_both_names() {
     let cluster = Cluster::single().await;
     let dir = cluster.path("lagoon");

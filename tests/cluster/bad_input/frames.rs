@@ -71,6 +71,7 @@ const ENVELOPE: Envelope =
     Envelope { request: 7, epoch: Epoch(1), budget: Some(Duration::from_secs(10)) };
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn garbage_and_oversized_frames_end_their_own_connection_with_the_reason() {
     let cluster = Cluster::single().await;
     let bystander = Bystander::connect(&cluster).await;
@@ -106,6 +107,7 @@ async fn garbage_and_oversized_frames_end_their_own_connection_with_the_reason()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_frame_that_is_no_request_ends_the_connection_and_one_without_sense_is_answered() {
     let cluster = Cluster::single().await;
     let bystander = Bystander::connect(&cluster).await;

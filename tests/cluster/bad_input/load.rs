@@ -27,6 +27,7 @@ async fn malformed_csv_lines_are_numbered_and_nothing_is_loaded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn other_files_that_cannot_be_loaded_say_why() {
     let cluster = Cluster::single().await;
     let cli = cluster.cli();

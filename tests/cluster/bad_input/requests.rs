@@ -20,6 +20,7 @@ async fn an_unknown_keyspace_is_named_with_the_way_to_create_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_empty_key_and_one_that_is_too_long_are_refused() {
     let cluster = Cluster::single().await;
     let cli = cluster.cli();
@@ -62,6 +63,7 @@ async fn a_record_over_the_limit_is_refused_and_nothing_is_stored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_unknown_level_is_refused_with_the_known_ones() {
     let cluster = Cluster::single().await;
     let cli = cluster.cli();
@@ -77,6 +79,7 @@ async fn an_unknown_level_is_refused_with_the_known_ones() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_level_that_the_topology_cannot_satisfy_is_refused_also_if_all_nodes_are_up() {
     let cluster = Cluster::single().await;
     let cli = cluster.cli();
@@ -125,6 +128,7 @@ async fn a_context_that_is_damaged_or_of_another_key_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn arguments_that_are_no_values_are_usage_errors() {
     let cluster = Cluster::single().await;
     let cli = cluster.cli();

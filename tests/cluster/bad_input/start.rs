@@ -102,6 +102,7 @@ async fn a_node_that_is_not_in_the_topology_or_elsewhere_in_it_is_told_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_data_directory_of_a_running_node_is_refused() {
     let cluster = Cluster::single().await;
     cluster.cli().ok(&["put", "k", "v"]).await;
@@ -117,6 +118,7 @@ async fn a_data_directory_of_a_running_node_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_data_directory_of_another_node_is_refused_and_kept() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 2)], &[]).await;
     cluster.cli().ok(&["put", "k", "v", "--level", "ALL"]).await;

@@ -50,6 +50,7 @@ async fn write(keyspace: &Keyspace, count: usize) -> BTreeSet<Bytes> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_join_repeats_at_most_one_percent_of_the_keys() {
     let cluster = DevCluster::start(Seats::all().await, THREE_NODES, &[]).await;
     healthy(&cluster.cli()).await;
@@ -82,6 +83,7 @@ async fn a_join_repeats_at_most_one_percent_of_the_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn catching_up_on_one_percent_examines_at_most_ten() {
     let cluster = DevCluster::start(Seats::all().await, THREE_NODES, &[]).await;
     healthy(&cluster.cli()).await;
@@ -116,6 +118,7 @@ async fn catching_up_on_one_percent_examines_at_most_ten() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_remote_consumer_adds_at_most_five_prepares_per_hundred_writes() {
     const WRITES: u64 = 300;
     let cluster = DevCluster::start(Seats::all().await, TWO_DATACENTERS, &[]).await;

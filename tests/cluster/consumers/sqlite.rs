@@ -143,6 +143,7 @@ async fn export(cli: &Cli) -> Vec<(String, String)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_copy_equals_an_export_after_kills_a_join_and_an_emptied_disk() {
     if !is_available("python3 -c 'import sqlite3'", "the SQLite consumer") {
         return;

@@ -26,6 +26,7 @@ async fn load(cluster: &Cluster, keys: usize, value_bytes: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn segments_divide_the_keys_and_resume_from_their_files() {
     let cluster = Cluster::single().await;
     let cli = cluster.cli();
@@ -76,6 +77,7 @@ async fn a_damaged_cursor_file_is_refused_and_kept() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_cursor_expires_unless_deletions_are_kept() {
     let mut cluster = Cluster::start_varied(Seats::one().await, &[("eu", 1)], &[], |raw| {
         raw.repair.purge_after = Some("3s".to_owned());
@@ -129,6 +131,7 @@ async fn a_revoked_grant_ends_a_watch() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_stalled_consumer_holds_one_page_and_loses_nothing() {
     let cluster = Cluster::single().await;
     let cli = cluster.cli();

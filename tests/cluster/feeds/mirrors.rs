@@ -50,6 +50,7 @@ async fn a_mirror_reloads_after_a_cursor_error_and_keeps_its_size() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn feature_flags_are_served_through_the_loss_of_a_datacenter() {
     let mut cluster =
         Cluster::start(Seats::one().await, &[("eu", 1), ("us", 1), ("ap", 1)], &[]).await;

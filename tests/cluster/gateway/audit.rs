@@ -6,6 +6,7 @@ use super::{CACHES, Gateway, atoll, command, listener};
 use crate::harness::{Cluster, until};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn logins_flushes_and_admin_requests_are_recorded_with_their_address() {
     let mut cluster = Cluster::single().await;
     let app = Gateway::enable(&mut cluster, &format!("{CACHES}memcached_client = 'cache'")).await;

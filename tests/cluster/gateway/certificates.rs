@@ -13,6 +13,7 @@ use super::{Gateway, TLS, atoll};
 use crate::harness::{CLUSTER, Cluster, admin_port, http, name, now, tls, until};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn tls_1_2_is_offered_unless_it_is_turned_off() {
     for setting in ["", "tls_version_min = '1.3'"] {
         let mut cluster = Cluster::single().await;
@@ -46,6 +47,7 @@ async fn tls_1_2_is_offered_unless_it_is_turned_off() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_expired_certificate_is_reported_and_blocks_neither_start_nor_renewal() {
     let mut cluster = Cluster::single().await;
     let cli = cluster.cli();

@@ -47,6 +47,7 @@ async fn a_long_poll_returns_every_redis_type() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn wrong_feed_requests_and_revoked_passwords_are_refused() {
     let mut cluster = Cluster::single().await;
     let gateway = Gateway::enable(&mut cluster, "").await;

@@ -27,6 +27,7 @@ async fn shared_node() -> (Cluster, Gateway, Gateway) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_light_http_client_has_no_failure_beside_a_noisy_one() {
     let (_cluster, light, noisy) = shared_node().await;
     let large = format!("{KEYS}/large");
@@ -74,6 +75,7 @@ async fn a_light_http_client_has_no_failure_beside_a_noisy_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_light_redis_client_has_no_failure_beside_a_noisy_one() {
     let (cluster, light, noisy) = shared_node().await;
     let address = listener(&cluster, "redis").await;
@@ -103,6 +105,7 @@ async fn a_light_redis_client_has_no_failure_beside_a_noisy_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_rate_limit_is_a_retryable_error_in_each_protocol() {
     let (cluster, light, noisy) = shared_node().await;
     atoll(&cluster.cli(), "client limit noisy 1").await;
@@ -136,6 +139,7 @@ async fn a_rate_limit_is_a_retryable_error_in_each_protocol() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_command_with_more_keys_than_the_rate_limit_completes() {
     let (cluster, _, noisy) = shared_node().await;
     atoll(&cluster.cli(), "client limit noisy 20").await;

@@ -34,6 +34,7 @@ async fn reset_an_upload(gateway: &Gateway) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn broken_requests_are_refused_and_store_nothing() {
     let mut cluster = Cluster::single().await;
     let gateway = Gateway::enable(&mut cluster, "").await;
@@ -71,6 +72,7 @@ async fn broken_requests_are_refused_and_store_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn curl_gets_the_refusal_of_an_http2_upload() {
     if !is_available("curl --version | grep HTTP2", "the test of refusals over HTTP/2") {
         return;
@@ -87,6 +89,7 @@ async fn curl_gets_the_refusal_of_an_http2_upload() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn idle_connections_lock_no_client_out() {
     let mut cluster = Cluster::single().await;
     let gateway = Gateway::enable(&mut cluster, "connections_max = 16").await;

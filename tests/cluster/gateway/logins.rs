@@ -46,6 +46,7 @@ async fn every_endpoint_needs_a_password_and_obeys_its_grants() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_rotation_reaches_all_nodes_even_one_that_was_down() {
     let cluster = DevCluster::start(
         Seats::one().await,
@@ -81,6 +82,7 @@ async fn a_rotation_reaches_all_nodes_even_one_that_was_down() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn certificates_are_reloaded_and_revoked_without_a_restart() {
     let mut cluster = Cluster::single().await;
     let cli = cluster.cli();

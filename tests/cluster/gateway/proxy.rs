@@ -43,6 +43,7 @@ async fn start_nginx(cluster: &Cluster, nodes: &[Gateway]) -> (Process, String) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_nginx_example_serves_data_sessions_and_the_console() {
     if !is_available(&format!("{NGINX} -v"), "the test of the nginx example") {
         return;

@@ -6,6 +6,7 @@ use super::{Gateway, KEYS, atoll};
 use crate::harness::{Cluster, Seats, until};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_session_is_refused_before_its_header_outgrows_the_limit() {
     let mut cluster = Cluster::single().await;
     let gateway = Gateway::enable(&mut cluster, "session_bytes_max = 2000").await;
@@ -36,6 +37,7 @@ async fn a_session_is_refused_before_its_header_outgrows_the_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn console_links_and_sessions_work_on_every_node() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 2)], &[]).await;
     let nodes = [

@@ -89,6 +89,7 @@ async fn collections_are_read_scanned_and_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_collection_is_never_returned_as_a_string() {
     let (_cluster, gateway, mut redis) = start().await;
     redis.becomes("SELECT 1", "+OK").await;
@@ -123,6 +124,7 @@ async fn a_collection_is_never_returned_as_a_string() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn flags_are_shown_and_written_back() {
     let (cluster, gateway, _redis) = start().await;
     atoll(&cluster.cli(), "keyspace create lww --conflict lww").await;

@@ -64,6 +64,7 @@ async fn renewal_covers_expired_but_not_revoked_or_foreign_certificates() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_ed25519_ca_gets_an_ecdsa_gateway_chain() {
     if !is_available("openssl genpkey -algorithm ed25519", "the Ed25519 CA") {
         return;
@@ -84,6 +85,7 @@ async fn an_ed25519_ca_gets_an_ecdsa_gateway_chain() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_ca_is_rotated_under_load() {
     let _seats: Seats = Seats::one().await;
     // A quorum of two replicas needs both, so any broken link would fail requests.

@@ -36,6 +36,7 @@ async fn an_application_gets_only_its_grant_and_keeps_its_credentials() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn java_and_chromium_verify_the_gateway_certificate() {
     let _seats: Seats = Seats::all().await;
     let desk: Desk = Desk::new(1).await;

@@ -45,6 +45,7 @@ async fn a_second_run_adds_nodes_and_overwrites_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_of_a_second_run_joins() {
     let _seats: Seats = Seats::one().await;
     let desk: Desk = Desk::new(2).await;

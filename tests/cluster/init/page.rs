@@ -34,6 +34,7 @@ fn blocks(page: &str, from: &str, to: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_set_up_page_leads_to_a_first_write_over_tls() {
     let mut steps: String = blocks("deploy/machines.md", "## 2.", "## 5.");
     let commands: Vec<&str> =

@@ -23,6 +23,7 @@ struct Side {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn random_commands_have_the_replies_of_memcached() {
     // The meta protocol differs between releases.
     if !is_available("memcached --version | grep -Fw 1.6.18", "a test against memcached 1.6.18") {

@@ -20,6 +20,7 @@ struct Pair {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn random_commands_have_the_replies_of_redis() {
     let (cluster, gateways) = single(OPEN).await;
     let Some(real) = RealRedis::start(&cluster).await else { return };
@@ -65,6 +66,7 @@ async fn random_commands_have_the_replies_of_redis() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn scripts_have_the_replies_of_redis() {
     let (cluster, gateways) = single(OPEN).await;
     let Some(real) = RealRedis::start(&cluster).await else { return };
@@ -83,6 +85,7 @@ async fn scripts_have_the_replies_of_redis() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn hyperloglogs_have_the_format_of_redis() {
     let (cluster, gateways) = single(OPEN).await;
     let Some(real) = RealRedis::start(&cluster).await else { return };

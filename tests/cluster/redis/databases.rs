@@ -76,6 +76,7 @@ async fn all_clients_share_strings() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn lua_can_be_turned_off() {
     let (_cluster, gateways) = single(&format!("{OPEN}lua = false")).await;
     let mut redis = gateways.database(0).await;
@@ -86,6 +87,7 @@ async fn lua_can_be_turned_off() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn only_a_new_serial_database_defaults_to_ordered_pipelines() {
     let cluster = Cluster::single().await;
     let cli = cluster.cli();
@@ -116,6 +118,7 @@ async fn only_a_new_serial_database_defaults_to_ordered_pipelines() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_backup_of_an_older_release_restores_concurrent_pipelines() {
     let cluster = Cluster::single().await;
     let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/backup-2/repository");

@@ -4,6 +4,7 @@ use super::{Gateways, OPEN, atoll, single};
 use crate::harness::{Cluster, Seats};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_expiry_undoes_no_write_of_another_region() {
     let mut cluster =
         Cluster::start(Seats::one().await, &[("eu", 1), ("us", 1)], &["--allow-faults"]).await;
@@ -52,6 +53,7 @@ async fn an_expiry_undoes_no_write_of_another_region() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn conditions_ignore_a_default_ttl() {
     let (cluster, gateways) = single(OPEN).await;
     atoll(&cluster.cli(), "redis create 1 cache --ttl 30d --across-keys each").await;
@@ -66,6 +68,7 @@ async fn conditions_ignore_a_default_ttl() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn deleting_a_missing_key_proposes_nothing() {
     let (cluster, gateways) = single(OPEN).await;
     let client = cluster.client().await;

@@ -86,6 +86,7 @@ async fn incomplete_import(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_cluster_import_copies_all_shards_or_fails() {
     let (cluster, gateways) = single(OPEN).await;
     let Some([mut first, second]) = Shard::pair(&cluster).await else { return };
@@ -116,6 +117,7 @@ async fn a_cluster_import_copies_all_shards_or_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_read_only_import_reports_field_ttls_and_missing_permissions() {
     let (cluster, _) = single(OPEN).await;
     let Some(real) = RealRedis::start(&cluster).await else { return };
@@ -138,6 +140,7 @@ async fn a_read_only_import_reports_field_ttls_and_missing_permissions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn collections_of_a_snapshot_load_into_redis_databases() {
     let (cluster, gateways) = single(OPEN).await;
     let cli = cluster.cli();

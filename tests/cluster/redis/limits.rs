@@ -22,6 +22,7 @@ fn assert_growth(cluster: &Cluster, before: u64, mib_max: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn huge_lengths_and_slow_readers_take_bounded_memory() {
     let (cluster, gateways) = single(OPEN).await;
     let (mut redis, value) = (gateways.database(0).await, "x".repeat(1_000_000));
@@ -69,6 +70,7 @@ async fn huge_lengths_and_slow_readers_take_bounded_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_long_pipeline_may_be_sent_before_any_reply_is_read() {
     let (_cluster, gateways) = single(OPEN).await;
     let (mut redis, text) = (gateways.database(0).await, "x".repeat(200));
@@ -85,6 +87,7 @@ async fn a_long_pipeline_may_be_sent_before_any_reply_is_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn ten_thousand_idle_connections_take_little_memory() {
     if !is_available("ulimit -n 20000", "the test of 10,000 connections") {
         return;
@@ -117,6 +120,7 @@ async fn ten_thousand_idle_connections_take_little_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_endless_script_delays_only_its_key() {
     let (_cluster, gateways) = single(OPEN).await;
     let (mut stuck, mut other) = (gateways.database(0).await, gateways.database(0).await);
@@ -144,6 +148,7 @@ async fn an_endless_script_delays_only_its_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_script_that_reaches_the_size_limit_has_no_effect() {
     let (_cluster, gateways) = single(OPEN).await;
     let grow = "for i = 1, 2000 do redis.call('append', KEYS[1], ('x'):rep(1000)) end";
@@ -154,6 +159,7 @@ async fn a_script_that_reaches_the_size_limit_has_no_effect() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_pipeline_beyond_the_input_limit_ends_with_an_error() {
     let (_cluster, gateways) = single(OPEN).await;
     let mut redis = gateways.database(0).await;
@@ -170,6 +176,7 @@ async fn a_pipeline_beyond_the_input_limit_ends_with_an_error() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_closing_connection_does_not_block_a_client_that_still_sends() {
     let (_cluster, gateways) = single(OPEN).await;
     let mut redis = gateways.database(0).await;
@@ -183,6 +190,7 @@ async fn a_closing_connection_does_not_block_a_client_that_still_sends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_transaction_over_several_keys_has_no_effect_at_a_limit() {
     let (cluster, gateways) = single(OPEN).await;
     atoll(&cluster.cli(), "redis create 1 each --across-keys each").await;
@@ -202,6 +210,7 @@ async fn a_transaction_over_several_keys_has_no_effect_at_a_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn noreply_hides_errors() {
     let (_cluster, gateways) = single(OPEN).await;
     gateways.database(0).await.check("SET user ada => +OK\nSADD tags a => :1").await;

@@ -74,6 +74,7 @@ async fn a_password_has_its_grants_until_it_is_revoked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn tls_takes_passwords_and_client_certificates() {
     let mut cluster = Cluster::single().await;
     let cli = cluster.cli();

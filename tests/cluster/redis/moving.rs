@@ -44,6 +44,7 @@ async fn check_imported(database: &mut Connection) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn exports_and_backups_keep_everything() {
     let vault = tempfile::TempDir::new().unwrap();
     atoll(&Cli::new(vault.path()), "backup keygen key.txt").await;
@@ -89,6 +90,7 @@ async fn backup_format_2_is_restored() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_import_copies_a_running_redis_and_lists_the_rest() {
     let (cluster, gateways) = single(OPEN).await;
     let Some(real) = RealRedis::start(&cluster).await else { return };

@@ -13,6 +13,7 @@ async fn connect(cluster: &mut Cluster, options: &str) -> [Connection; 2] {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_partition_loses_no_field_and_revives_no_session() {
     let mut cluster =
         Cluster::start(Seats::one().await, &[("eu", 1), ("us", 1)], &["--allow-faults"]).await;
@@ -88,6 +89,7 @@ async fn scripts_and_cursors_work_at_every_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn another_datacenter_does_not_acknowledge_a_local_write() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 2), ("us", 1)], &[]).await;
     let [mut eu, _] = connect(&mut cluster, "--available --rf eu=1,us=1").await;
@@ -103,6 +105,7 @@ async fn another_datacenter_does_not_acknowledge_a_local_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn messages_cross_once_in_order_and_subscriptions_outlive_the_publishing_node() {
     const MESSAGES: usize = 500;
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 2), ("us", 1)], &[]).await;

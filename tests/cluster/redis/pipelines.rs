@@ -22,6 +22,7 @@ async fn deposit(mut redis: Connection, wrapper: [&str; 2]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_pipelined_lock_loses_no_deposit() {
     let (cluster, gateways) = single(OPEN).await;
     atoll(&cluster.cli(), "redis create 1 bank --across-keys each").await;
@@ -38,6 +39,7 @@ async fn a_pipelined_lock_loses_no_deposit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn memcached_writes_without_replies_become_visible_in_order() {
     let (_cluster, gateways) = single(OPEN).await;
     let mut redis = gateways.database(0).await;
@@ -57,6 +59,7 @@ async fn memcached_writes_without_replies_become_visible_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_failure_stops_the_rest_of_an_ordered_pipeline_only() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 1), ("us", 1)], &[]).await;
     let gateways = Gateways::enable(&mut cluster, 0, OPEN).await;

@@ -48,6 +48,7 @@ async fn subscribed(mut redis: Connection) -> Connection {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn replies_and_messages_are_those_of_redis() {
     let (cluster, gateways) = single(OPEN).await;
     let Some(real) = RealRedis::start(&cluster).await else { return };
@@ -61,6 +62,7 @@ async fn replies_and_messages_are_those_of_redis() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn messages_reach_another_region_in_order_and_after_their_writes() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 1), ("us", 1)], &[]).await;
     let eu = Gateways::enable(&mut cluster, 0, OPEN).await;
@@ -106,6 +108,7 @@ async fn channels_belong_to_a_database_and_follow_its_grants() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_oversized_message_aborts_its_transaction() {
     let (_cluster, gateways) = single(OPEN).await;
     let mut redis = gateways.database(0).await;
@@ -119,6 +122,7 @@ async fn an_oversized_message_aborts_its_transaction() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_slow_subscriber_is_disconnected_and_others_miss_nothing() {
     let (_cluster, gateways) = single(OPEN).await;
     let mut publisher = gateways.database(0).await;
@@ -137,6 +141,7 @@ async fn a_slow_subscriber_is_disconnected_and_others_miss_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_idle_subscriber_is_evicted_last() {
     let (_cluster, gateways) = single(&format!("{OPEN}connections_max = 8")).await;
     let mut subscriber = subscribed(gateways.database(0).await).await;

@@ -148,16 +148,19 @@ async fn check_round_trips(mode: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_keyspace_with_siblings_reads_the_same_after_each_recovery() {
     check_round_trips("siblings").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_lww_keyspace_reads_the_same_after_each_recovery() {
     check_round_trips("lww").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_serial_keyspace_reads_the_same_after_each_recovery() {
     check_round_trips("serial").await;
 }

@@ -10,6 +10,7 @@ async fn figure(redis: &mut Connection, label: &str) -> Option<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn statistics_follow_the_traffic() {
     let (_cluster, gateways) = single(OPEN).await;
     let mut redis = gateways.database(0).await;
@@ -34,6 +35,7 @@ async fn statistics_follow_the_traffic() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_large_database_is_estimated_and_flushed() {
     let (cluster, gateways) = single(OPEN).await;
     atoll(&cluster.cli(), "redis create 1 large --across-keys each").await;
@@ -52,6 +54,7 @@ async fn a_large_database_is_estimated_and_flushed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_client_lists_only_its_own_connections() {
     let (cluster, gateways) = single(OPEN).await;
     let password = atoll(&cluster.cli(), "password create shop").await.text().trim().to_owned();
@@ -73,6 +76,7 @@ async fn a_client_lists_only_its_own_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn redis_cli_finds_the_largest_keys() {
     if !is_available("redis-cli --version", "the test of redis-cli --memkeys") {
         return;

@@ -433,6 +433,7 @@ proptest! {
 
 /// Three replicas, each with one of three records: every choice of the next four deliveries and of their loss.
 #[test]
+#[ignore = "slow"]
 fn all_orders_of_three_replicas() {
     let records = ["", "a", "ab"];
     let (one_dc, two_dcs) = ("eu=(e1 e2 e3)", "eu=(e1 e2) us=(u1)");

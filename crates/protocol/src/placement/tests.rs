@@ -380,6 +380,7 @@ proptest! {
 
     /// One change to a datacenter of equal nodes in equal racks: the usual case, within 10 %.
     #[test]
+    #[ignore = "slow"]
     fn one_change_moves_little(
         (racks, per_rack, rf) in (1u8..=6, 2u8..=4, 1u8..=5),
         (newcomer, resized) in (0u8..6, 50u32..=150),

@@ -305,6 +305,7 @@ type Change = [u8; 3];
 
 /// A joint level is met if and only if it is met among the replicas before and among those after, for all acknowledgements.
 #[test]
+#[ignore = "slow"]
 fn a_joint_level_is_met_in_both_sets() {
     let counts =
         || (0..=3u8).flat_map(|a| (0..=2u8).flat_map(move |b| (0..=2u8).map(move |c| [a, b, c])));

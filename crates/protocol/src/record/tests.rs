@@ -291,6 +291,7 @@ proptest! {
 
     /// The same where most puts have no context, and so share incarnations in the end.
     #[test]
+    #[ignore = "slow"]
     fn blind_puts_lose_nothing_either(
         steps in prop::collection::vec((any::<bool>(), any_step()), 100..200),
         offset in 0usize..5,

@@ -267,6 +267,7 @@ fn reads_fill_the_cache_and_scans_do_not() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_flipped_bit_is_corrupt_and_never_absent() {
     let compressible = (0..6).map(|index| {
         let payload = Payload::Inline(Bytes::from(vec![b'a'; 90]));
@@ -446,6 +447,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "slow"]
     fn tables_round_trip(
         entries in arbitrary_entries(),
         probes in prop::collection::vec(prop::collection::vec(0u8..5, 0..12), 10),

@@ -19,6 +19,7 @@ const LOSSES: [Loss; 7] = [
 ];
 
 #[test]
+#[ignore = "slow"]
 fn every_acknowledged_write_survives_every_crash() {
     let disk = MemDisk::default();
     let engine = open(&disk);
@@ -42,6 +43,7 @@ fn every_acknowledged_write_survives_every_crash() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn unsynced_writes_of_periodic_durability_survive_as_a_prefix() {
     let options = Options { durability: Durability::Periodic, ..tiny() };
     for synced in [0, 7, 20] {

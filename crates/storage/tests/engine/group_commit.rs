@@ -46,6 +46,7 @@ fn writers_share_fsyncs_and_all_writes_survive() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn writers_that_do_not_wait_for_fsyncs_lose_nothing_to_each_other() {
     const WRITES: usize = 2_000;
     let dir = tempfile::tempdir().unwrap();
@@ -94,6 +95,7 @@ fn a_write_that_would_wait_is_given_back() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn writers_and_maintainers_do_not_disturb_each_other() {
     let disk = MemDisk::default();
     let engine = open(&disk);

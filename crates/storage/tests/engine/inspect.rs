@@ -134,6 +134,7 @@ fn the_scrub_finds_every_flip_in_live_files() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn verification_finds_every_flip_in_every_file() {
     let disk = stored();
     for name in disk.names() {

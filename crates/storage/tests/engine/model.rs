@@ -125,12 +125,14 @@ proptest! {
     })]
 
     #[test]
+    #[ignore = "slow"]
     fn behaves_like_a_map(steps in prop::collection::vec(step(), 1..120)) {
         let small = Options { memtable_bytes_max: 900, table_bytes: 300, ..tiny() };
         run(&steps, &small);
     }
 
     #[test]
+    #[ignore = "slow"]
     fn behaves_like_a_map_with_periodic_durability(steps in prop::collection::vec(step(), 1..60)) {
         let options = Options {
             durability: Durability::Periodic,

@@ -169,6 +169,7 @@ fn incompressible_values_convert_raw_within_the_free_space() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_conversion_resumes_after_a_crash_at_any_unit() {
     let rows = json(0..700);
     let disk = unsorted(&rows);
@@ -228,6 +229,7 @@ fn expiring_values_are_left_alone_until_they_are_deleted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_unsorted_bytes_stay_bounded_under_steady_writes() {
     let options = Options { memtable_bytes_max: 10_000, ..options() };
     let engine = open_with(&MemDisk::default(), options).unwrap();

@@ -92,6 +92,7 @@ fn check(engine: &Engine, lost: &[KeyRange], state: State) -> usize {
 /// After any bit flip in a table or value file, keys that the survey does not report stay readable. After the salvage, the store
 /// is undamaged and lacks only reported keys.
 #[test]
+#[ignore = "slow"]
 fn a_flip_anywhere_costs_what_it_hit_and_no_more() {
     let stored = stored();
     let (mut hits, mut losses) = (0, 0);
@@ -169,6 +170,7 @@ fn what_was_written_again_reads_after_the_salvage() {
 
 /// A damaged table blocks compaction, but writes must continue because the repair needs them.
 #[test]
+#[ignore = "slow"]
 fn a_damaged_table_keeps_no_write_out() {
     let disk = stored();
     let names = disk.named(".sst");

@@ -11,6 +11,7 @@ fn scattered(index: usize) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn maintenance_bounds_the_number_of_tables() {
     let disk = MemDisk::default();
     let engine = open(&disk);

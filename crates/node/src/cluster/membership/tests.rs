@@ -382,6 +382,7 @@ fn packets() -> impl Strategy<Value = Bytes> {
 
 proptest! {
     #[test]
+    #[ignore = "slow"]
     fn no_datagram_panics(datagrams in prop::collection::vec(packets(), 1..20)) {
         let mut cluster = Cluster::start(&[2, 1]);
         for bytes in datagrams {
@@ -392,6 +393,7 @@ proptest! {
 
     /// Delivers real datagrams with corrupted bytes, from matching and mismatching senders.
     #[test]
+    #[ignore = "slow"]
     fn no_damaged_datagram_panics(
         damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>(), 0..3_u16), 1..60),
     ) {

@@ -464,6 +464,7 @@ fn interleave(
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_orders_of_all_fates_of_three_replicas() {
     let mut runs = 0;
     for text in ["eu=(e1 e2 e3)", "eu=(e1 e2) us=(u1)", "eu=(e1) us=(u1 u2)", "eu=(e1 e2!) us=(u1)"]

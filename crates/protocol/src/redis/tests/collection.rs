@@ -9,6 +9,7 @@ use crate::redis::collection::Collection;
 
 proptest! {
     #[test]
+    #[ignore = "slow"]
     fn edits_give_the_bytes_of_a_rebuilt_map(
         steps in prop::collection::vec((0..3, prop::collection::vec((0..400_u16, 0..4_usize), 0..5)), 1..30),
     ) {

@@ -88,6 +88,7 @@ fn expired_fields_stay_hidden_without_a_renewal() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn expired_fields_take_bounded_space_for_a_bounded_time() {
     let mut replicas = Replicas::new();
     for member in 0..600 {

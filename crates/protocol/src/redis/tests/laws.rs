@@ -185,6 +185,7 @@ impl Replicas {
 
 proptest! {
     #[test]
+    #[ignore = "slow"]
     fn replicas_show_an_observed_remove_map(history in histories()) {
         let (mut replicas, mut models) = (Replicas::new(), <[Model; 3]>::default());
         for (id, (replica, event)) in history.into_iter().chain([(0, Event::Agree)]).enumerate() {

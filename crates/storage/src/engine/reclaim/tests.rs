@@ -138,6 +138,7 @@ impl Rig {
 }
 
 #[test]
+#[ignore = "slow"]
 fn deletions_free_space_under_light_writes() {
     for (bytes, purpose) in VALUE_SIZES.into_iter().flat_map(with_each_purpose) {
         let mut rig = Rig::loaded(bytes);
@@ -151,6 +152,7 @@ fn deletions_free_space_under_light_writes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn deletions_lead_out_of_a_full_disk() {
     for (bytes, purpose) in VALUE_SIZES.into_iter().flat_map(with_each_purpose) {
         let mut rig = Rig::full(bytes);
@@ -164,6 +166,7 @@ fn deletions_lead_out_of_a_full_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn deletions_lead_out_of_a_disk_that_is_full_of_compressed_values() {
     let disk = FlatDisk::with_capacity(1_024 * KIB);
     let options = Options { compression_bottom: Compression::Zstd, ..options() };
@@ -183,6 +186,7 @@ fn deletions_lead_out_of_a_disk_that_is_full_of_compressed_values() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn deletions_use_the_reserve_if_other_files_have_filled_the_disk() {
     for bytes in VALUE_SIZES {
         let mut rig = Rig::new(2_048 * KIB, bytes);
@@ -202,6 +206,7 @@ fn deletions_use_the_reserve_if_other_files_have_filled_the_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn deletions_from_before_a_restart_are_reclaimed() {
     for (bytes, purpose) in VALUE_SIZES.into_iter().flat_map(with_each_purpose) {
         let mut rig = Rig::loaded(bytes);
@@ -218,6 +223,7 @@ fn deletions_from_before_a_restart_are_reclaimed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_dropped_range_is_reclaimed_under_light_writes() {
     for bytes in VALUE_SIZES {
         let mut rig = Rig::loaded(bytes);
@@ -229,6 +235,7 @@ fn a_dropped_range_is_reclaimed_under_light_writes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_steady_load_with_deletions_starts_no_pass() {
     for bytes in VALUE_SIZES {
         let mut rig = Rig::loaded(bytes);

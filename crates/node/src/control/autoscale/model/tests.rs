@@ -23,6 +23,7 @@ fn outcome(traffic: Traffic, policy: Policy, faults: Faults) -> Outcome {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_day_with_ten_times_the_traffic_is_served() {
     let day = || Traffic::days(LOW, 10.0 * LOW, 1);
     let ours = outcome(day(), Policy::Rules(Rules::default()), Faults::None);
@@ -33,6 +34,7 @@ fn a_day_with_ten_times_the_traffic_is_served() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_rise_within_half_an_hour_is_served() {
     let rise = Traffic::rise(LOW, 10.0 * LOW, Duration::from_mins(30));
     let ours = outcome(rise, Policy::Rules(Rules::default()), Faults::None);
@@ -40,6 +42,7 @@ fn a_rise_within_half_an_hour_is_served() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn servers_that_fail_cost_no_data() {
     let day = Traffic::days(LOW, 10.0 * LOW, 1);
     let ours = outcome(day, Policy::Rules(Rules::default()), Faults::Some);

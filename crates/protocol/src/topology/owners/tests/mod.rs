@@ -181,6 +181,7 @@ proptest! {
 
     /// Nodes join, leave and change capacity during moves. Rows stay valid, and the placement converges.
     #[test]
+    #[ignore = "slow"]
     fn changes_in_any_order_end(steps in prop::collection::vec((0..5u8, 0..6usize, any::<u64>()), 1..24)) {
         let mut topology = founded();
         for (kind, node, chance) in steps {

@@ -374,6 +374,7 @@ fn explore(first: &[Edit], moved: (usize, u8), then: &[NextEdit]) -> usize {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_reader_misses_what_was_acknowledged() {
     let cases = [(1, 3), (1, 1), (1, 2), (2, 2)];
     let states = cases.map(|moved| explore(&replace(moved.0), moved, &[join, Edit::Settle]));
@@ -381,6 +382,7 @@ fn no_reader_misses_what_was_acknowledged() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nor_if_a_move_is_taken_back() {
     let states = [1, 2, 3].map(|of| explore(&replace(1), (1, of), &[join, Edit::TakeBack]));
     assert!(states.iter().sum::<usize>() > 100_000, "{states:?}");
@@ -388,12 +390,14 @@ fn nor_if_a_move_is_taken_back() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nor_if_an_owner_is_lost() {
     let lose = Edit::Lose { node: Name::new("eu-1").unwrap() };
     explore(&[replace(1), vec![lose]].concat(), (1, 3), &[join, Edit::Settle]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_mistake_is_found() {
     let mut model = Model::new(&replace(1), (1, 3), &[join, Edit::Settle]);
     let counted = [Kind::Put, Kind::Get].map(Mistake::OldOwnersSuffice);

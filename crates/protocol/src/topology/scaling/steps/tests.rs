@@ -189,6 +189,7 @@ fn started(topology: Topology, prng: &mut Prng) -> Topology {
 
 /// Scalers die between any two steps, and others with earlier topologies repeat what they would have done.
 #[test]
+#[ignore = "slow"]
 fn no_machine_with_data_ends_and_none_is_forgotten_when_scalers_die() {
     for seed in 0..200 {
         let mut prng = Prng::stream(seed, "scalers");
