@@ -2,7 +2,7 @@
 //!
 //! Built by the caller; becomes a log record, which the memtable keeps slices of.
 //!
-//! 1. Each operation is appended to one buffer in the log's entry format (`docs/formats-storage.md`), behind room for the
+//! 1. Each operation is appended to one buffer in the log's entry format (`docs/internals/formats-storage.md`), behind room for the
 //!    record header, so a large batch that is logged alone is never copied.
 //! 2. The log writes the buffer. Replay, the memtable and value file verification decode it with [`operations`].
 //!
