@@ -30,6 +30,7 @@
 //! | `certificates` | renewed ones are taken, and revoked ones refused, without another failed request |
 //! | `topology` | nodes join, move and leave while the others serve |
 //! | `lost_machines` | they are replaced, and one that comes back serves nothing |
+//! | `founders` | a reinstalled one joins, or is refused by nodes and clients |
 //! | `operator` | commands are checked as a whole, lose no data silently, and lead out of every state |
 //! | `storage` | `atoll storage` verifies and shows a store, and changes nothing |
 //! | `released_data` | a data directory of a release opens |
@@ -78,6 +79,7 @@ mod calls;
 mod certificates;
 mod topology;
 mod lost_machines;
+mod founders;
 mod divergence;
 mod faults;
 
@@ -85,6 +87,7 @@ mod sorted_values;
 
 mod storage;
 mod released_data;
+mod upgrade;
 
 mod broken_disk;
 mod corruption;
