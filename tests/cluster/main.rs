@@ -75,6 +75,7 @@ mod keyspaces;
 mod keyspaces_apart;
 
 mod calls;
+mod sdk;
 mod certificates;
 mod topology;
 mod lost_machines;
