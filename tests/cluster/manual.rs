@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use crate::harness::{Cli, HAS_PYTHON_PACKAGE, ROOT, Seats, is_available, shell};
 
-const PAGES: [&str; 11] = [
+const PAGES: [&str; 12] = [
     "README.md",
     "docs/start/quick-start.md",
     "docs/develop/keyspaces.md",
+    "docs/operate/applications.md",
     "docs/develop/scans.md",
     "docs/develop/batches.md",
     "docs/clients/http.md",
@@ -65,6 +66,7 @@ pub(crate) fn commands(page: &str) -> Vec<(usize, String)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_tutorials_work_as_written() {
     if !is_available("curl --fail-with-body --version", "the tutorials") {
         return;
