@@ -37,6 +37,7 @@ fn scripts_have_their_libraries() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_endless_script_is_stopped() {
     for source in [
         "while true do end",

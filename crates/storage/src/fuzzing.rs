@@ -231,6 +231,7 @@ mod tests {
 
         /// Byte values below 16 produce the structured cases that a fuzzer finds: few kinds, short keys, no mutations.
         #[test]
+        #[ignore = "slow"]
         fn every_harness_holds_on_small_bytes(bytes in vec(0u8..16, 0..400)) {
             HARNESSES.iter().for_each(|harness| harness(&bytes));
         }

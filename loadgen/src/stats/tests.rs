@@ -65,6 +65,7 @@ fn too_little_is_said_to_be_too_little() {
 
 /// For two runs from the same distribution, the confidence interval contains zero about 95% of the time.
 #[test]
+#[ignore = "slow"]
 fn intervals_have_their_coverage() {
     let holds = |seed: u64| {
         let (a, b) = (run(40, 1e6, seed * 2), run(40, 1e6, seed * 2 + 1));

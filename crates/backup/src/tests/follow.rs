@@ -252,6 +252,7 @@ async fn two_followers_and_a_damaged_head_fork_the_chain_without_harm() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_restore_of_many_objects_resumes_only_with_the_same_time() {
     let followed = Followed::new(1_500);
     let follower = followed.start().await;

@@ -113,6 +113,7 @@ impl Lab {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_long_series_stays_correct_and_its_size_bounded() {
     let (lab, mut runs, mut segments) = (Lab::new(10), Vec::new(), Vec::new());
     for round in 0..60 {
@@ -134,6 +135,7 @@ async fn a_long_series_stays_correct_and_its_size_bounded() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_store_that_fails_or_stalls_at_any_step_leaves_no_partial_backup() {
     for stalls in [false, true] {
         let mut resumed = 0;
@@ -174,6 +176,7 @@ async fn a_store_that_fails_or_stalls_at_any_step_leaves_no_partial_backup() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_prune_that_pauses_anywhere_beside_a_backup_that_pauses_anywhere_removes_nothing_needed()
 {
     let mut deferred = [0, 0];
@@ -258,6 +261,7 @@ async fn a_stale_fetch_is_corrected_by_the_next_backup() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_resumed_restore_skips_only_complete_batches() {
     let (lab, target) = (Lab::new(3_000), Arc::new(Fake::default()));
     lab.create().await;

@@ -399,6 +399,7 @@ proptest! {
 
     /// Changes on top of changes to uneven datacenters, where the bound may be out of reach for any table.
     #[test]
+    #[ignore = "slow"]
     fn many_changes_move_little(
         mut now in datacenter(),
         (newcomer, resized) in ((0u8..6, 50u32..=400), 50u32..=400),

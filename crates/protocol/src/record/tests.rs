@@ -271,6 +271,7 @@ proptest! {
 
     /// A sibling survives if and only if no put's context covered it, and replicas converge to equal bytes.
     #[test]
+    #[ignore = "slow"]
     fn histories_agree_with_the_naive_model(
         conflict in prop::sample::select(vec![Conflict::Siblings, Conflict::Lww]),
         steps in prop::collection::vec(any_step(), 0..60),

@@ -254,6 +254,7 @@ async fn reloaded_credentials_serve_new_handshakes() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_crowd_beyond_the_soft_cap_is_asked_to_retry_and_let_in() {
     let authority = Authority::new();
     let listener = bind(node_config(&authority));

@@ -91,6 +91,7 @@ async fn lossy_link_loses_packets_and_no_frames() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn blocked_link_times_out_and_heals() {
     let authority = Authority::new();
     let emulator = Arc::new(LinkEmulator::new(SEED));

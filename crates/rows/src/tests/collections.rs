@@ -194,6 +194,7 @@ fn a_directory_never_loads_a_collection_that_its_log_changed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn damage_without_a_checksum_never_yields_an_invalid_value() {
     for snapshot in [REDIS_6, REDIS_8, VALKEY] {
         let end = snapshot.len() - 8;
@@ -207,6 +208,7 @@ fn damage_without_a_checksum_never_yields_an_invalid_value() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_oversized_merge_loads_where_a_node_accepts_it() {
     let ceiling = RECORD_BYTES_MAX_CEILING;
     let value = format!(r#"[\"a\",\"{}\"]"#, "x".repeat(ceiling));

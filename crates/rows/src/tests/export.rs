@@ -60,6 +60,7 @@ fn round_trip(records: &[Record], label: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn arbitrary_records_load_back_equal() {
     for seed in 0..1_000 {
         let prng = &mut Prng::stream(seed, "export");

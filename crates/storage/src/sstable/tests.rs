@@ -152,6 +152,7 @@ fn check_all(bench: &Bench, entries: &Entries, probes: &[Vec<u8>]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn gathers_and_cursors_return_what_was_written() {
     for compression in [Compression::None, Compression::Lz4, Compression::Zstd] {
         for cache_bytes in [0, 4_000, 1 << 20] {

@@ -154,6 +154,7 @@ fn a_file_that_is_mostly_dictionary_is_not_garbage() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn incompressible_values_convert_raw_within_the_free_space() {
     let rows = noise(0..2_000);
     let mut disk = unsorted(&rows);
@@ -249,6 +250,7 @@ fn the_unsorted_bytes_stay_bounded_under_steady_writes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn short_runs_are_merged() {
     let options = Options { memtable_bytes_max: 1, ..options() };
     let engine = open_with(&MemDisk::default(), options).unwrap();

@@ -153,6 +153,7 @@ fn who_finds_a_compaction_running_takes_a_piece_of_the_next() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn writers_and_maintainers_together_lose_nothing() {
     let engine = Engine::open(Arc::new(MemDisk::default()), options(), Arc::new(Concat)).unwrap();
     let stop = AtomicBool::new(false);

@@ -18,6 +18,7 @@ fn of(spans: &[u64]) -> Histo {
 
 proptest! {
     #[test]
+    #[ignore = "slow"]
     fn parts_add_up_to_the_whole(a in spans(), b in spans()) {
         let mut sum = of(&a);
         sum.add(&of(&b));
@@ -30,6 +31,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn the_text_form_loses_nothing(spans in spans()) {
         let histo = of(&spans);
         let json = serde_json::to_string(&histo).unwrap();

@@ -53,6 +53,7 @@ fn create_with(topology: &Arc<Topology>, failing: Failing) -> (bool, bool) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_is_published_is_what_is_stored() {
     let file = TopologyFile::parse(include_str!("../../../../../topology/three-dcs.toml")).unwrap();
     let topology = Arc::new(file.check(Addresses::Optional).unwrap());

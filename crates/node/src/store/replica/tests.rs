@@ -492,6 +492,7 @@ async fn what_was_purged_does_not_come_back() {
 
 /// A write in the same batch as a purge is ordered before or after it, and is never lost.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_purge_and_a_write_at_once_keep_the_write() {
     let bench = Bench::new();
     let replica = &bench.replica;

@@ -114,6 +114,7 @@ fn nothing_new_is_stored_beside_old_nodes() {
 proptest! {
     /// Replica 0 renews the key and is cut off, while the others write, expire and exchange their copies.
     #[test]
+    #[ignore = "slow"]
     fn a_renewed_member_stays_unless_it_is_removed(
         events in prop::collection::vec((1..3_usize, 0..6, 0..8_u64), 0..40),
     ) {

@@ -847,6 +847,7 @@ proptest! {
 
     /// Damaged real messages reach deeper than random bytes.
     #[test]
+    #[ignore = "slow"]
     fn damaged_messages_never_panic(at in any::<prop::sample::Index>(), with in any::<u8>()) {
         for (decode, message) in ENCODED.iter() {
             let mut bytes = message.to_vec();

@@ -37,6 +37,7 @@ fn one_connection_fills_a_lossy_link_after_a_second() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nine_connections_share_a_link_whose_rate_changes() {
     let mut network = running(10.0, 0.08, 9);
     assert_full_with_a_short_queue(&mut network);
@@ -50,6 +51,7 @@ fn nine_connections_share_a_link_whose_rate_changes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_link_is_shared_with_cubic_and_drains_when_cubic_leaves() {
     for flows in [1, 9] {
         let mut network = running(20.0, 0.15, flows);

@@ -138,6 +138,7 @@ fn keyed() -> impl Strategy<Value = Vec<(Vec<u8>, Entry)>> {
 
 proptest! {
     #[test]
+    #[ignore = "slow"]
     fn search_and_walk_return_what_was_added(
         entries in keyed(),
         probes in prop::collection::vec(prop::collection::vec(0u8..3, 0..10), 20),

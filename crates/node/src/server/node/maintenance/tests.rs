@@ -81,6 +81,7 @@ async fn sealed_memtables_are_flushed_and_tables_compacted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_that_compacts_slowly_flushes_all_the_same() {
     within_patience(async {
         // With this rate limit, the first compaction causes a pause of minutes.

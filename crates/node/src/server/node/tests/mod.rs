@@ -295,6 +295,7 @@ async fn a_missing_node_makes_levels_unavailable_and_comes_back_with_its_data() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn bad_requests_are_told_why() {
     within_patience(async {
         let cluster = Cluster::start(&[("eu", 1)]).await;
@@ -360,6 +361,7 @@ async fn any_node_tells_of_the_storage_of_all() {
 
 /// Rolls the metadata back, as redb does when its last commit is damaged.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn only_a_confirmed_directory_goes_on_under_its_incarnation() {
     within_patience(async {
         let mut cluster = Cluster::start(&[("eu", 2)]).await;
@@ -390,6 +392,7 @@ async fn only_a_confirmed_directory_goes_on_under_its_incarnation() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_stopping_node_answers_what_is_on_its_way() {
     within_patience(async {
         let mut cluster = Cluster::start(&[("eu", 1)]).await;

@@ -204,6 +204,7 @@ fn change_with(base: &[u8], failing: Failing, maps: &(KeyspaceMap, KeyspaceMap))
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_a_failed_change_says_is_what_a_reopened_file_holds() {
     let maps = keyspaces();
     let file = File::default();

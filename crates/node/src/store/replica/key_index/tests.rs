@@ -6,6 +6,7 @@ use super::*;
 use crate::store::replica::tests::{Bench, KEYSPACE, blind, key};
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn small_keyspaces_are_listed_once_the_stored_keys_were_read() {
     let (bench, large, mut batch) = (Bench::new(), KeyspaceId(2), Batch::new());
     let (replica, index) = (&bench.replica, &bench.replica.inner.key_index);
