@@ -76,6 +76,7 @@ mod keyspaces;
 mod keyspaces_apart;
 
 mod calls;
+mod sdk;
 mod certificates;
 mod topology;
 mod lost_machines;
