@@ -83,6 +83,20 @@ def test_argo_cd_drains_before_the_pods_change_and_rolls_out_beside_them() -> No
     assert needed < waves["atoll-drain"] < waves["StatefulSet"] == waves["atoll-rollout"]
 
 
+@pytest.mark.parametrize(
+    ("values", "progress", "total"),
+    [
+        ("", 1800, 86400),
+        ("hooks: null", 1800, 86400),
+        ("hooks: {progressDeadlineSeconds: 1000000, activeDeadlineSeconds: 9}", 1000000, 9),
+    ],
+)
+def test_both_hooks_have_deadlines(values: str, progress: int, total: int) -> None:
+    hooks = render(values, "--show-only=templates/hooks.yaml")
+    assert re.findall(r'PROGRESS_DEADLINE\s+value: "(.*)"', hooks) == [str(progress)] * 2
+    assert hooks.count(f"activeDeadlineSeconds: {total}\n") == 2
+
+
 def test_the_console_is_served_under_service_names_and_configured_ones() -> None:
     manifests = render("settings: {gateway: {console_hosts: [db.test]}}", "--namespace=shop")
     hosts = re.search("console_hosts = (.*)", manifests)[1]

@@ -115,3 +115,45 @@ def test_the_drain_refuses_a_changed_fixed_value(
     result = hook(tmp_path, "state", f"{stubs} . {CHART}/scripts/drain.sh", **env)
     assert result.returncode == code, result
     assert ('back to zones=["a"]' in result.stderr) == bool(code)
+
+
+# Each pause takes 10 seconds of a fake clock. Unsetting SECONDS detaches it from the real one.
+CLOCK = "unset SECONDS; SECONDS=0; PROGRESS_DEADLINE=30; sleep() { SECONDS=$((SECONDS + 10)); }; "
+
+
+@pytest.mark.parametrize(
+    ("step", "code"),
+    [
+        ("moving $((100 - SECONDS))", 0),
+        ("moving 5", 2),
+        ("moving $((SECONDS % 20))", 2),
+        ("rm -f pods.json", 2),
+    ],
+)
+def test_a_rollout_fails_only_without_progress(tmp_path: Path, step: str, code: int) -> None:
+    write_stateful_set(tmp_path, {"name": "a"})
+    loop = "".join((CHART / "scripts/rollout.sh").read_text().partition("until reconcile")[1:])
+    stubs = 'moving() { jq -n "{moving: $1}" >topology.json; }; '
+    stubs += f"reconcile() {{ {step}; ((SECONDS == 100)); }}; "
+    result = hook(tmp_path, "rollout", CLOCK + stubs + loop, NODES="[]")
+    assert result.returncode == code, result
+    assert ("no progress for 30 seconds" in result.stderr) == bool(code)
+
+
+@pytest.mark.parametrize(
+    ("stub", "code", "advice"),
+    [
+        ("api() { :; }", 2, "remove its finalizers"),
+        ("apply() { exec tail -f /dev/null; }", 2, "finish the drain"),
+        ("sleep() { :; }; apply() { return 4; }", 4, ""),
+        ("sleep() { :; }; apply() { :; }", 0, ""),
+    ],
+)
+def test_a_drain_ends(tmp_path: Path, stub: str, code: int, advice: str) -> None:
+    write_stateful_set(tmp_path, {"name": "a"})
+    topology = json.dumps({"moving": 1, "nodes": [{"node": "a-0", "address": POD}]})
+    stubs = """api() { echo '"NotFound"'; false; }; list() { :; }; atoll() { "$2"; }; """
+    script = f"{CLOCK}{stubs} show() {{ echo '{topology}'; }}; {stub}; . {CHART}/scripts/drain.sh"
+    result = hook(tmp_path, "state", script, RELEASE="a", NODES="[]", DOMAIN="own.svc.test")
+    assert result.returncode == code, result
+    assert advice in result.stderr

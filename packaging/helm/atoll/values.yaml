@@ -1,6 +1,7 @@
 # See docs/deploy/kubernetes.md.
 
 # Build the image from the Containerfile, and push it to your registry.
+# A new release can be rolled back until you run `atoll upgrade finalize`. The chart never does that.
 image: localhost/atoll:latest
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []
@@ -36,6 +37,12 @@ external:
 
 # Problem codes of `atoll status` that do not hold up restarts, such as [dc-down].
 rolloutIgnores: []
+
+hooks:
+  # A drain or rollout fails after this long without a replaced pod or a moved partition.
+  progressDeadlineSeconds: 1800
+  # The total time limit of each hook. It also ends one whose own pod cannot start.
+  activeDeadlineSeconds: 86400
 
 certificates:
   # Secret with ca.crt, and POD.crt and POD.key for each pod. Default: RELEASE-nodes.

@@ -5,7 +5,7 @@
 # The rollout of an upgrade that timed out may still run, and would add the nodes again.
 while api DELETE apis/batch/v1 "jobs/$RELEASE-rollout?propagationPolicy=Foreground" >answer.json 2>error.txt; do
     echo "stopping the previous rollout"
-    sleep 2
+    wait_for_progress stopping "the Job $RELEASE-rollout is not deleted. If its pod is gone, remove its finalizers and try again"
 done
 if ! grep -q '"NotFound"' answer.json; then
     cat error.txt answer.json >&2
@@ -40,5 +40,13 @@ changes=$(query '[(members - wanted)[] | "--remove=\(.)"]
 if [ -n "$changes" ]; then
     echo "atoll topology apply $changes"
     read -ra arguments <<<"$changes"
-    atoll topology apply "${arguments[@]}"
+    atoll topology apply "${arguments[@]}" &
+    drain=$!
+    trap 'kill "$drain" 2>/dev/null || true' EXIT
+    while kill -0 "$drain" 2>/dev/null; do
+        state=$(read_topology && query '[topology.moving, members] | tojson') || true
+        wait_for_progress "$state" "check 'atoll status', then upgrade again to finish the drain, or roll back to cancel it"
+    done
+    trap - EXIT
+    wait "$drain"
 fi

@@ -88,5 +88,8 @@ reconcile() {
         restart_next_pod
 }
 
-until reconcile; do sleep 2; done
+until reconcile; do
+    state=$(query '[outdated, ready, topology.moving, [topology.nodes[]? | .address, .local_address]] | tojson' 2>/dev/null) || true
+    wait_for_progress "$state" "fix the cause above and upgrade again, or roll back"
+done
 echo "all nodes are members, up to date and ready"

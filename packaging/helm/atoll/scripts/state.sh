@@ -8,6 +8,21 @@ refuse() {
     exit 2
 }
 
+declare -A seen_states=()
+
+# wait_for_progress STATE ADVICE: pauses a polling loop, and fails the hook if no new STATE has appeared for too long.
+# A state that returns, as in a crash loop, is not progress. Argo CD starts no further sync while a hook runs.
+wait_for_progress() {
+    local state="state $1"
+    if [ -z "${seen_states[$state]:-}" ]; then
+        seen_states[$state]=1
+        progressed_at=$SECONDS
+    elif ((SECONDS - progressed_at >= PROGRESS_DEADLINE)); then
+        refuse "no progress for $PROGRESS_DEADLINE seconds (hooks.progressDeadlineSeconds); $2"
+    fi
+    sleep 2
+}
+
 # api METHOD GROUP RESOURCE [CURL_OPTION...]: calls the Kubernetes API in the release's namespace.
 api() {
     local account=/var/run/secrets/kubernetes.io/serviceaccount host=$KUBERNETES_SERVICE_HOST

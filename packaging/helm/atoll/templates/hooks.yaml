@@ -1,3 +1,5 @@
+{{- /* `helm upgrade --reuse-values` from an older chart has no `hooks`. */}}
+{{- $hooks := .Values.hooks | default dict }}
 {{- $env := dict
   "RELEASE" .Release.Name
   "NAMESPACE" .Release.Namespace
@@ -5,6 +7,7 @@
   "DOMAIN" (include "atoll.domain" .)
   "FIXED_VALUES" (include "atoll.fixedValues" .)
   "IGNORED_PROBLEMS" (prepend (.Values.rolloutIgnores | default list) "certificate-ended" | join ",")
+  "PROGRESS_DEADLINE" ($hooks.progressDeadlineSeconds | default 1800 | int)
   "NODES" (include "atoll.nodes" .) }}
 {{- range $name, $events := dict "drain" "pre-upgrade,pre-rollback" "rollout" "post-install,post-upgrade,post-rollback" }}
 {{- $script := print ($.Files.Get "scripts/state.sh") "\n" ($.Files.Get (printf "scripts/%s.sh" $name)) }}
@@ -23,8 +26,9 @@ metadata:
     argocd.argoproj.io/sync-wave: {{ ternary "-1" "0" (eq $name "drain") | quote }}
     argocd.argoproj.io/hook-delete-policy: BeforeHookCreation,HookSucceeded
 spec:
+  activeDeadlineSeconds: {{ $hooks.activeDeadlineSeconds | default 86400 | int }}
   backoffLimit: 4
-  # Exit code 2 is a refusal, which a retry cannot fix.
+  # Exit code 2 is a refusal or a lack of progress, which a retry cannot fix.
   podFailurePolicy:
     rules:
       - action: FailJob
