@@ -1,9 +1,13 @@
 //! `atoll init`, `atoll install`, `atoll app`, and the maintenance of their certificates.
 
+mod applications;
 mod certificates;
 mod clients;
+mod directory;
 mod files;
+mod life;
 mod page;
+mod site;
 
 use std::fs;
 use std::path::PathBuf;
