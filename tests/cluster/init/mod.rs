@@ -4,6 +4,7 @@ mod certificates;
 mod clients;
 mod files;
 mod page;
+mod procedures;
 
 use std::fs;
 use std::path::PathBuf;
