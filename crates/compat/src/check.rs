@@ -1,80 +1,135 @@
-//! `cargo xtask compat`: lists each interface, and compares it with its baseline in `tests/compat/released`.
+//! `cargo xtask compat`: lists each interface once, and compares it with the baseline of every release.
 
-use std::fs;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use atoll_node::request::service::metric_definitions;
 use clap::ValueEnum;
 
-use crate::listing::Listing;
+use crate::accepted::{self, Accepted};
+use crate::baseline::Baselines;
+use crate::interface::Interface;
+use crate::listing::{Facts, Listing};
 use crate::programs::Programs;
 use crate::{Result, api, flags, probes, python, release};
 
+const PYTHON_PACKAGE: &str = "bindings/python/atoll";
+
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Interfaces to check [default: all]
+    /// Interfaces to check or record [default: all]
     interfaces: Vec<Interface>,
-    /// Replace the baselines. Without a list of interfaces, also record HEAD as the release
+    /// Generate the baselines of the checked-out commit, and add it to the releases
     #[arg(long)]
     record: bool,
+    /// Clean checkout of the release to record [default: this one]
+    #[arg(long, value_name = "DIR", requires = "record")]
+    sources: Option<PathBuf>,
     /// Directory with the atoll and loadgen to use for flags and probes [default: this build]
     #[arg(long, value_name = "DIR")]
     programs: Option<PathBuf>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Interface {
-    Rust,
-    Python,
-    Flags,
-    Metrics,
-    Probes,
-}
-
 pub(crate) async fn run(args: Args) -> Result<()> {
     let programs = Programs::find(args.programs)?;
     let is_all = args.interfaces.is_empty();
-    let mut breaks = 0;
-    for &interface in if is_all { Interface::value_variants() } else { &args.interfaces } {
-        let name = format!("{interface:?}").to_lowercase();
-        let path = format!("tests/compat/released/{name}.txt");
-        if args.record {
-            fs::write(&path, list(interface, &programs, None).await?.to_string())?;
-            eprintln!("{name}: wrote {path}");
-        } else if interface != Interface::Python || python::is_available() {
-            let text = fs::read_to_string(&path).map_err(|error| format!("{path}: {error}"))?;
-            let released = Listing::parse(&text);
-            let found = released.breaks(&list(interface, &programs, Some(&released)).await?);
-            eprintln!("{name}: {} of {} released facts are broken", found.len(), released.size());
-            found.iter().for_each(|line| eprintln!("  {line}"));
-            breaks += found.len();
+    let interfaces = if is_all { Interface::value_variants() } else { &args.interfaces };
+    if args.record {
+        record(interfaces, args.sources.as_deref(), &programs).await
+    } else {
+        check(interfaces, &programs).await
+    }
+}
+
+async fn check(interfaces: &[Interface], programs: &Programs) -> Result<()> {
+    let baselines = Baselines::of_repository();
+    let releases = baselines.releases()?;
+    let accepted = Accepted::read()?;
+    let mut problems = 0;
+    for &interface in interfaces {
+        let name = interface.name();
+        let released = releases.iter().map(|commit| baselines.listing(commit, &name));
+        let released = released.collect::<Result<Vec<_>>>()?;
+        if interface == Interface::Python && !python::is_available()? {
+            continue;
+        }
+        let differences = compare(interface, &released, programs, &accepted).await?;
+        for ((commit, listing), found) in releases.iter().zip(&released).zip(&differences) {
+            let known = found.iter().filter(|line| accepted.contains(interface, line)).count();
+            let (facts, breaks) = (listing.size(), found.len() - known);
+            eprintln!("{name} of {commit:.8}: {facts} facts, {breaks} broken, {known} accepted");
+        }
+        for line in accepted.problems(interface, &BTreeSet::from_iter(differences.concat())) {
+            eprintln!("  {line}");
+            problems += 1;
         }
     }
-    if args.record && is_all {
-        release::record()?;
-    }
-    if breaks > 0 {
-        let commit = release::commit()?;
+    if problems > 0 {
         let fix = "docs/internals/compatibility.md lists compatible alternatives";
-        return Err(format!("these changes break users of release {commit:.8}; {fix}").into());
+        return Err(format!("the differences above do not match {}; {fix}", accepted::FILE).into());
     }
     Ok(())
 }
 
-/// Lists `interface` for a comparison with `released`, or else as a new baseline.
-async fn list(
+/// The differences of `interface` from each of its `released` listings.
+async fn compare(
     interface: Interface,
+    released: &[Listing],
     programs: &Programs,
-    released: Option<&Listing>,
-) -> Result<Listing> {
-    match (interface, released) {
-        (Interface::Rust, _) => api::list(released.unwrap_or(&Listing::default())),
-        (Interface::Python, _) => python::list(Path::new("bindings/python/atoll")),
-        (Interface::Flags, _) => flags::list(programs).await,
-        (Interface::Metrics, _) => Ok(metrics()),
-        (Interface::Probes, Some(released)) => probes::list(programs, released).await,
-        (Interface::Probes, None) => probes::record(programs).await,
+    accepted: &Accepted,
+) -> Result<Vec<Vec<String>>> {
+    let current = match interface {
+        Interface::Rust => {
+            // An item is listed under a path that the release had, so each release needs its own listing.
+            let docs = api::document(Path::new("."))?;
+            return Ok(released.iter().map(|old| old.breaks(&api::describe(&docs, old))).collect());
+        }
+        Interface::Python => python::list(Path::new(PYTHON_PACKAGE))?,
+        Interface::Flags => flags::list(programs).await?,
+        Interface::Metrics => metrics(),
+        Interface::Probes => {
+            let is_compatible = |subject: &str, facts: &Facts| {
+                let mut breaks = released.iter().flat_map(|old| old.breaks_of(subject, facts));
+                breaks.all(|line| accepted.contains(interface, &line))
+            };
+            probes::list(programs, &is_compatible).await?
+        }
+    };
+    Ok(released.iter().map(|old| old.breaks(&current)).collect())
+}
+
+async fn record(
+    interfaces: &[Interface],
+    sources: Option<&Path>,
+    programs: &Programs,
+) -> Result<()> {
+    let baselines = Baselines::of_repository();
+    let checkout = sources.unwrap_or(Path::new("."));
+    let commit = release::checked_out(checkout)?;
+    let is_new = !baselines.releases()?.contains(&commit);
+    if is_new && interfaces != Interface::value_variants() {
+        let fix = "record all interfaces, or name a checkout of a release with --sources DIR";
+        return Err(format!("{commit:.8} is not a release yet; {fix}").into());
     }
+    if interfaces.contains(&Interface::Flags) || interfaces.contains(&Interface::Probes) {
+        release::check_programs(programs, &commit).await?;
+    }
+    for &interface in interfaces {
+        let listing = match interface {
+            Interface::Rust => api::describe(&api::document(checkout)?, &Listing::default()),
+            Interface::Python => python::list(&checkout.join(PYTHON_PACKAGE))?,
+            Interface::Flags => flags::list(programs).await?,
+            Interface::Metrics if sources.is_some() && !is_new => {
+                eprintln!("metrics: unchanged, because they cannot be read from another checkout");
+                continue;
+            }
+            Interface::Metrics => metrics(),
+            Interface::Probes => probes::record(programs).await?,
+        };
+        baselines.record(&commit, &interface.name(), &listing)?;
+        eprintln!("{} of {commit:.8}: recorded {} facts", interface.name(), listing.size());
+    }
+    baselines.add_release(&commit)
 }
 
 /// All defined metrics. A scrape shows only those that have samples.

@@ -67,20 +67,26 @@ impl Listing {
 
     /// Describes each subject and fact of this listing that `current` lacks.
     pub(crate) fn breaks(&self, current: &Self) -> Vec<String> {
-        let mut breaks = Vec::new();
-        for (subject, released) in &self.0 {
-            let Some(facts) = current.facts(subject) else {
-                breaks.push(format!("{subject} is missing"));
-                continue;
-            };
-            for fact in released.iter().filter(|fact| !holds(fact, facts)) {
-                breaks.push(match facts.difference(released).find(|new| name(new) == name(fact)) {
-                    Some(new) => format!("{subject}: `{fact}` became `{new}`"),
-                    None => format!("{subject}: `{fact}` is missing"),
-                });
+        let breaks = self.0.keys().flat_map(|subject| match current.facts(subject) {
+            Some(facts) => self.breaks_of(subject, facts),
+            None => vec![format!("{subject} is missing")],
+        });
+        breaks.collect()
+    }
+
+    /// Describes each fact of `subject` that `current` lacks.
+    pub(crate) fn breaks_of(&self, subject: &str, current: &Facts) -> Vec<String> {
+        let Some(released) = self.facts(subject) else { return Vec::new() };
+        let changes = released.iter().filter(|fact| !holds(fact, current)).flat_map(|fact| {
+            match current.difference(released).find(|new| name(new) == name(fact)) {
+                Some(new) => {
+                    additions(fact, new).unwrap_or_else(|| vec![format!("`{fact}` became `{new}`")])
+                }
+                None if name(fact) == "all fields" => vec!["can no longer be constructed".into()],
+                None => vec![format!("`{fact}` is missing")],
             }
-        }
-        breaks
+        });
+        changes.map(|change| format!("{subject}: {change}")).collect()
     }
 }
 
@@ -95,8 +101,25 @@ impl fmt::Display for Listing {
 }
 
 /// Whether `facts` imply `fact`.
-pub(crate) fn holds(fact: &str, facts: &Facts) -> bool {
+fn holds(fact: &str, facts: &Facts) -> bool {
     facts.contains(fact) || facts.iter().any(|other| name(other) == fact)
+}
+
+/// Describes each new member separately, if a complete list has only grown. An accepted addition then survives the next one.
+fn additions(old: &str, new: &str) -> Option<Vec<String>> {
+    let ((kind, old), (_, new)) = (members(old)?, members(new)?);
+    let added = new.difference(&old).map(|member| format!("new {kind} `{member}`"));
+    (old.is_subset(&new) && old != new).then(|| added.collect())
+}
+
+/// The kind and the names of the members, if `fact` lists all variants or all named fields.
+fn members(fact: &str) -> Option<(&str, BTreeSet<&str>)> {
+    let (kind, list) = match fact.split_once(": ")? {
+        ("all variants", list) => ("variant", list),
+        ("all fields", list) => ("field", list.strip_prefix('{')?.strip_suffix('}')?),
+        _ => return None,
+    };
+    Some((kind, list.split(", ").collect()))
 }
 
 fn name(fact: &str) -> &str {

@@ -1,4 +1,4 @@
-//! Compatibility with the last release (`docs/internals/compatibility.md`). `cargo xtask` builds the programs and runs this one in the
+//! Compatibility with earlier releases (`docs/internals/compatibility.md`). `cargo xtask` builds the programs and runs this one in the
 //! repository's root.
 //!
 //! Modules are in layer order: a module uses only modules listed below itself.
@@ -11,8 +11,11 @@ mod api;
 mod flags;
 mod probes;
 mod python;
-mod listing;
 mod release;
+mod baseline;
+mod accepted;
+mod interface;
+mod listing;
 mod clients;
 mod programs;
 
@@ -26,7 +29,7 @@ type Result<T, E = Box<dyn std::error::Error>> = std::result::Result<T, E>;
 #[derive(Debug, Parser)]
 #[command(bin_name = "cargo xtask")]
 enum Command {
-    /// Compare the public interfaces with the baselines of the last release
+    /// Compare the public interfaces with the baselines of all releases
     Compat(check::Args),
     /// Upgrade a cluster of the last release node by node, under load
     UpgradeTest(upgrade::Args),

@@ -72,15 +72,16 @@ pub(crate) fn cargo() -> Command {
     Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
 }
 
-/// The output of `cargo metadata` for the workspace.
-pub(crate) fn metadata() -> Result<serde_json::Value> {
-    let text = run_tool(cargo().args(["metadata", "--no-deps", "--format-version=1"]))?;
+/// The output of `cargo metadata` for the workspace at `root`.
+pub(crate) fn metadata(root: &Path) -> Result<serde_json::Value> {
+    let text =
+        run_tool(cargo().args(["metadata", "--no-deps", "--format-version=1"]).current_dir(root))?;
     Ok(serde_json::from_str(&text)?)
 }
 
 /// Cargo's target directory.
-pub(crate) fn target_directory() -> Result<PathBuf> {
-    let metadata = metadata()?;
+pub(crate) fn target_directory(root: &Path) -> Result<PathBuf> {
+    let metadata = metadata(root)?;
     let directory = metadata.get("target_directory").and_then(|path| path.as_str());
     Ok(directory.ok_or("`cargo metadata` names no target directory")?.into())
 }

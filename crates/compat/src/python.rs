@@ -14,13 +14,17 @@ pub(crate) fn list(package: &Path) -> Result<Listing> {
 }
 
 /// Whether a supported Python is installed. If not, says so, bypassing the capture of test output.
-pub(crate) fn is_available() -> bool {
+/// With `ATOLL_TOOLS_REQUIRED`, a missing Python is an error.
+pub(crate) fn is_available() -> Result<bool> {
     let probe = "import sys; sys.exit(sys.version_info < (3, 10))";
     let found = run_tool(Command::new("python3").args(["-c", probe])).is_ok();
     if !found {
+        if std::env::var_os("ATOLL_TOOLS_REQUIRED").is_some_and(|value| !value.is_empty()) {
+            return Err("Python 3.10 or later is missing, and ATOLL_TOOLS_REQUIRED is set".into());
+        }
         let _ = writeln!(std::io::stderr(), "python: skipped, because it needs Python 3.10");
     }
-    found
+    Ok(found)
 }
 
 #[cfg(test)]
@@ -36,7 +40,7 @@ class Value(NamedTuple):
 
     #[test]
     fn only_breaking_changes_are_rejected() {
-        if !super::is_available() {
+        if !super::is_available().unwrap() {
             return;
         }
         let package = tempfile::tempdir().unwrap();

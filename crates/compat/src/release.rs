@@ -1,30 +1,40 @@
-//! The last release: its commit, and a cached build of its programs.
+//! Identifies the sources and programs of a release, and builds the last release.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::Result;
-use crate::programs::{cargo, run_tool, target_directory};
+use crate::baseline::Baselines;
+use crate::programs::{Programs, cargo, run_tool, target_directory};
 
-/// Holds the full hash of the released commit.
-const COMMIT_FILE: &str = "tests/compat/released/commit.txt";
-
-/// The released commit.
-pub(crate) fn commit() -> Result<String> {
-    let text = fs::read_to_string(COMMIT_FILE);
-    Ok(text.map_err(|error| format!("cannot read {COMMIT_FILE}: {error}"))?.trim().to_owned())
+/// The commit of `checkout`, which must have no uncommitted changes outside `tests/compat`.
+pub(crate) fn checked_out(checkout: &Path) -> Result<String> {
+    let git =
+        |line: &str| run_tool(Command::new("git").arg("-C").arg(checkout).args(line.split(' ')));
+    let changes = git("status --porcelain -- . :!tests/compat")?;
+    if !changes.is_empty() {
+        return Err(format!("recording needs a clean checkout, but found:\n{changes}").into());
+    }
+    Ok(git("rev-parse HEAD")?.trim().to_owned())
 }
 
-/// Records the checked-out commit as the release.
-pub(crate) fn record() -> Result<()> {
-    Ok(fs::write(COMMIT_FILE, run_tool(Command::new("git").args(["rev-parse", "HEAD"]))?)?)
+/// Fails unless `programs` were built from `commit`.
+pub(crate) async fn check_programs(programs: &Programs, commit: &str) -> Result<()> {
+    for line in ["atoll --version", "loadgen --version"] {
+        let version = programs.stdout(Path::new("."), line).await?;
+        if !version.contains(&format!("({commit:.8})")) {
+            let fix = "name its programs with --programs DIR";
+            return Err(format!("{} is not a build of {commit:.8}; {fix}", version.trim()).into());
+        }
+    }
+    Ok(())
 }
 
-/// The directory of the released programs. The first call builds them from the git history.
+/// The directory of the last release's programs. The first call builds them from the git history.
 pub(crate) fn build() -> Result<PathBuf> {
-    let commit = commit()?;
-    let cache = target_directory()?.join("released").join(&commit);
+    let commit = Baselines::of_repository().releases()?.pop().ok_or("no release is recorded")?;
+    let cache = target_directory(Path::new("."))?.join("released").join(&commit);
     if cache.is_dir() {
         return Ok(cache);
     }

@@ -17,7 +17,7 @@ pub(super) struct Item {
 /// A public path. It has no item if it re-exports one of a third-party crate.
 pub(super) type Export = (String, Option<Item>);
 
-pub(super) struct Docs {
+pub(crate) struct Docs {
     crates: Vec<Value>,
     definitions: BTreeMap<String, Item>,
 }
@@ -27,8 +27,10 @@ impl Docs {
         let mut docs = Self { crates: Vec::new(), definitions: BTreeMap::new() };
         for (krate, name) in names.iter().enumerate() {
             let path = directory.join(format!("{name}.json"));
-            let bytes = std::fs::read(&path).map_err(|error| format!("{path:?}: {error}"))?;
-            let json: Value = serde_json::from_slice(&bytes)?;
+            let text =
+                std::fs::read_to_string(&path).map_err(|error| format!("{path:?}: {error}"))?;
+            // Unlike the generic `from_str`, this is compiled in serde_json, which is optimized in debug builds.
+            let json: Value = text.parse()?;
             let paths = json["paths"].as_object().ok_or("unknown format of rustdoc's JSON")?;
             for (id, summary) in paths.iter().filter(|(_, summary)| summary["crate_id"] == 0) {
                 docs.definitions.insert(definition(summary), Item { krate, id: id.parse()? });

@@ -10,22 +10,15 @@ use crate::listing::Facts;
 const AUTO_TRAITS: [&str; 3] = ["Send", "Sync", "Unpin"];
 const UNSTABLE_MARKERS: [&str; 2] = ["StructuralPartialEq", "TrivialClone"];
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Detail {
-    Names,
-    Signatures,
-}
-
 struct Collector<'a> {
     renderer: Renderer<'a>,
-    detail: Detail,
     facts: Facts,
 }
 
 /// The facts of `item`, and the items that its signatures reach.
-pub(super) fn of(docs: &Docs, names: &Names, item: Item, detail: Detail) -> (Facts, Vec<Item>) {
+pub(super) fn of(docs: &Docs, names: &Names, item: Item) -> (Facts, Vec<Item>) {
     let renderer = Renderer { docs, names, item, reached: Vec::new() };
-    let mut collector = Collector { renderer, detail, facts: Facts::new() };
+    let mut collector = Collector { renderer, facts: Facts::new() };
     collector.item(docs.get(item));
     (collector.facts, collector.renderer.reached)
 }
@@ -34,7 +27,7 @@ impl<'a> Collector<'a> {
     fn item(&mut self, item: &Value) {
         let (kind, inner) = tagged(&item["inner"]);
         let signature = self.signature("is", item);
-        self.promise(format!("is: {signature}"));
+        self.facts.insert(format!("is: {signature}"));
         match kind {
             "struct" => self.fields("", item),
             "enum" => {
@@ -45,7 +38,7 @@ impl<'a> Collector<'a> {
                     self.fields(name, variant);
                 }
                 if !has_attribute(item, "non_exhaustive") {
-                    self.promise(format!("all variants: {}", sorted_names(&variants)));
+                    self.facts.insert(format!("all variants: {}", sorted_names(&variants)));
                 }
             }
             "trait" => return self.trait_items(inner),
@@ -73,11 +66,9 @@ impl<'a> Collector<'a> {
                 _ if content.is_null() => "unit".to_owned(),
                 _ => format!("{{{}}}", sorted_names(&fields)),
             };
-            if self.detail == Detail::Signatures {
-                self.facts.remove(prefix);
-            }
+            self.facts.remove(prefix);
             let name = if prefix.is_empty() { "all fields" } else { prefix };
-            self.promise(format!("{name}: {list}"));
+            self.facts.insert(format!("{name}: {list}"));
         }
     }
 
@@ -89,9 +80,9 @@ impl<'a> Collector<'a> {
             ("assoc_const", constant) => constant["value"].is_null(),
             (_, associated) => associated["type"].is_null(),
         });
-        self.promise(format!("required items: {{{}}}", sorted_names(&members)));
+        self.facts.insert(format!("required items: {{{}}}", sorted_names(&members)));
         if inner["is_dyn_compatible"] == true {
-            self.promise("dyn compatible".to_owned());
+            self.facts.insert("dyn compatible".to_owned());
         }
         for block in self.members(&inner["implementations"]) {
             self.implementation(&block["inner"]["impl"]);
@@ -107,7 +98,7 @@ impl<'a> Collector<'a> {
         {
             return;
         }
-        // A conversion from or to an internal type does not make that type stable.
+        // A conversion from or to a private type does not make that type public.
         let reached = self.renderer.reached.len();
         let generics = self.renderer.generics(&block["generics"]);
         let implemented = wrap("", &self.renderer.path(&block["trait"]), " for ");
@@ -119,21 +110,19 @@ impl<'a> Collector<'a> {
                 self.member("", member);
             } else if let Some(associated) = member["inner"].get("assoc_type") {
                 let target = self.renderer.term(&associated["type"]);
-                self.promise(format!("{header}, type {}: {target}", text(&member["name"])));
+                self.facts.insert(format!("{header}, type {}: {target}", text(&member["name"])));
             }
         }
         if header != "impl Self" {
-            self.promise(header.to_owned());
+            self.facts.insert(header.to_owned());
         }
     }
 
-    /// A field or an associated item. Hidden ones are internal, and only keep their names.
+    /// A field or an associated item.
     fn member(&mut self, prefix: &str, member: &Value) {
-        let mut fact = format!("{prefix}{}", text(&member["name"]));
-        if self.detail == Detail::Signatures && !has_attribute(member, "doc(hidden)") {
-            fact = format!("{fact}: {}", self.signature(&fact, member));
-        }
-        self.facts.insert(fact);
+        let name = format!("{prefix}{}", text(&member["name"]));
+        let signature = self.signature(&name, member);
+        self.facts.insert(format!("{name}: {signature}"));
     }
 
     fn signature(&mut self, name: &str, item: &Value) -> String {
@@ -142,7 +131,7 @@ impl<'a> Collector<'a> {
             ("function", function) => {
                 // A separate fact, because a function may become const.
                 if function["header"]["is_const"] == true {
-                    self.promise(format!("{name} const"));
+                    self.facts.insert(format!("{name} const"));
                 }
                 self.renderer.function(function)
             }
@@ -152,13 +141,6 @@ impl<'a> Collector<'a> {
                 let of = wrap(" ", &self.renderer.term(&inner["type"]), "");
                 format!("{kind}{generics}{bounds}{of}")
             }
-        }
-    }
-
-    /// Adds a fact that only stable items must keep.
-    fn promise(&mut self, fact: String) {
-        if self.detail == Detail::Signatures {
-            self.facts.insert(fact);
         }
     }
 

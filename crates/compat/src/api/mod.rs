@@ -2,7 +2,7 @@
 //!
 //! 1. `docs.rs` finds every public path, following re-exports and aliases across crates.
 //! 2. Each item is described under one of its paths, a released one if possible. So an item may move if its paths remain.
-//! 3. Items of the SDK, and those that their signatures reach, are listed with signatures. Of the others only names are listed.
+//! 3. Every public item is listed with its signatures, and so is every item that these signatures reach.
 
 #![expect(
     clippy::indexing_slicing,
@@ -18,14 +18,14 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::path::Path;
 
 use crate::Result;
 use crate::listing::Listing;
 use crate::programs::{cargo, metadata, run_tool, target_directory};
 use docs::{Docs, array, text};
-use facts::Detail;
 
-/// The prefix of the paths whose signatures are stable.
+/// The prefix of the SDK's paths, which are preferred as names.
 const SDK: &str = "atoll_client::";
 
 /// The prefix of the paths that mostly repeat those of other crates.
@@ -34,21 +34,24 @@ const FACADE: &str = "atolldb::";
 const RUSTDOCFLAGS: &str =
     "-Zunstable-options --output-format=json --document-hidden-items --cap-lints=allow";
 
-/// Documents the workspace and lists its interface.
-pub(crate) fn list(released: &Listing) -> Result<Listing> {
-    let mut doc = cargo();
-    doc.args(["doc", "--quiet", "--workspace", "--lib", "--no-deps"]);
-    doc.env("RUSTDOC", fs::canonicalize("crates/compat/rustdoc-json")?);
-    run_tool(doc.env("RUSTDOCFLAGS", RUSTDOCFLAGS).env_remove("CARGO_ENCODED_RUSTDOCFLAGS"))?;
-    let metadata = metadata()?;
+/// Runs rustdoc on the published crates of the workspace at `root`.
+pub(crate) fn document(root: &Path) -> Result<Docs> {
+    let metadata = metadata(root)?;
     let published = array(&metadata["packages"]).filter(|package| package["publish"].is_null());
     let targets = published.flat_map(|package| array(&package["targets"]));
     let libraries = targets.filter(|target| target["kind"][0] == "lib");
     let names = Vec::from_iter(libraries.map(|target| text(&target["name"])));
-    Ok(describe(&Docs::read(&target_directory()?.join("doc"), &names)?, released))
+    let mut doc = cargo();
+    // Selecting fewer packages could change the features of dependencies and rebuild them, so the wrapper skips the others.
+    doc.args(["doc", "--quiet", "--workspace", "--lib", "--no-deps"]).current_dir(root);
+    doc.env("RUSTDOC", fs::canonicalize("crates/compat/rustdoc-json")?);
+    doc.env("ATOLL_PUBLISHED_CRATES", names.join(" "));
+    run_tool(doc.env("RUSTDOCFLAGS", RUSTDOCFLAGS).env_remove("CARGO_ENCODED_RUSTDOCFLAGS"))?;
+    Docs::read(&target_directory(root)?.join("doc"), &names)
 }
 
-fn describe(docs: &Docs, released: &Listing) -> Listing {
+/// Lists the interface for a comparison with `released`.
+pub(crate) fn describe(docs: &Docs, released: &Listing) -> Listing {
     let mut paths = docs.public_paths();
     paths.sort_by_cached_key(|(path, _)| {
         let is_new = released.facts(path).is_none();
@@ -56,28 +59,22 @@ fn describe(docs: &Docs, released: &Listing) -> Listing {
     });
     let mut listing = Listing::default();
     let mut names = BTreeMap::new();
-    let mut pending = Vec::new();
     for (path, item) in paths {
         listing.add(&path, []);
         let Some(item) = item else { continue };
         let name = names.entry(item).or_insert_with(|| path.clone());
-        if path.starts_with(SDK) {
-            pending.push(item);
-        }
         if *name != path {
             listing.add(&path, [format!("same as: {name}")]);
         }
     }
-    let mut stable = BTreeSet::new();
+    let mut pending = Vec::from_iter(names.keys().copied());
+    let mut listed = BTreeSet::new();
     while let Some(item) = pending.pop() {
-        if stable.insert(item) {
-            let (facts, reached) = facts::of(docs, &names, item, Detail::Signatures);
+        if listed.insert(item) {
+            let (facts, reached) = facts::of(docs, &names, item);
             listing.add(&render::name(docs, &names, item), facts);
             pending.extend(reached);
         }
-    }
-    for (item, name) in names.iter().filter(|(item, _)| !stable.contains(*item)) {
-        listing.add(name, facts::of(docs, &names, *item, Detail::Names).0);
     }
     listing
 }

@@ -13,7 +13,13 @@ pub enum Edit { Add { weight: u8 }, Remove }
 impl Report { pub fn row(&self, index: usize) -> Option<Row> { None } }
 pub struct Row { pub cells: u32 }
 pub trait Handler { fn handle(&self); }
-pub enum Internal { One }
+#[non_exhaustive] pub enum Internal { One }
+pub enum Message { Ping }
+pub struct Manifest { pub id: i16 }
+pub struct Options { pub limit: i32 }
+pub struct Marker;
+impl Report { #[doc(hidden)] pub fn raw(flags: u8) {} }
+pub fn open(path: &str) {}
 pub fn helper(count: i8) {}
 ";
 
@@ -42,16 +48,22 @@ fn breaks(changed: &str) -> Vec<String> {
 #[test]
 fn breaking_changes_are_rejected() {
     let cases = [
-        ("Remove", "Remove, Restore", "became `all variants: Add, Remove, Restore`"),
+        ("Remove", "Remove, Restore", "Edit: new variant `Restore`"),
         ("weight: u8", "weight: u8, rack: u8", "became `Add: {rack, weight}`"),
-        ("pub cells: u32", "pub cells: u32, more: u8", "inner::Row: `all fields: {cells}`"),
+        ("pub cells: u32", "pub cells: u32, more: u8", "inner::Row: can no longer be constructed"),
         ("cells: u32", "cells: u64", "became `.cells: u64`"),
         ("First", "#[non_exhaustive] First", "Open: `First: unit`"),
         ("index: usize", "index: u8", "became `row: fn(self: &Self, u8) -> Option<inner::Row>`"),
         ("#[derive(Clone)]", "", "Report: `impl Clone` is missing"),
         ("secret: u16", "secret: std::cell::Cell<u16>", "Report: `impl Sync` is missing"),
         ("handle(&self);", "handle(&self); fn more(&self);", "required items: {handle, more}"),
-        ("One", "Two", "inner::Internal: `One` is missing"),
+        ("One", "Two", "inner::Internal: `One: unit` is missing"),
+        ("Ping", "Ping, Pong", "inner::Message: new variant `Pong`"),
+        ("id: i16", "id: i16, private: u8", "inner::Manifest: can no longer be constructed"),
+        ("limit: i32", "limit: i32, pub rate: u8", "inner::Options: new field `rate`"),
+        ("pub struct Marker", "#[non_exhaustive] pub struct Marker", "Marker: can no longer be"),
+        ("flags: u8", "flags: u16", "`raw: fn(u8)` became `raw: fn(u16)`"),
+        ("path: &str", "path: &str, mode: u8", "`is: fn(&str)` became `is: fn(&str, u8)`"),
         ("pub fn helper", "fn helper", "inner::helper is missing"),
     ];
     let changed = cases.iter().fold(INNER.to_owned(), |text, case| text.replace(case.0, case.1));

@@ -17,7 +17,7 @@ use atoll_launcher::{DevCluster, PATIENCE};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::listing::{Facts, Listing, holds};
+use crate::listing::{Facts, Listing};
 use crate::programs::{Output, Programs};
 use crate::{Result, clients};
 
@@ -29,6 +29,9 @@ const TRAFFIC: &str = "tests/compat/traffic.csv";
 const RECORDINGS: usize = 3;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// Decides whether the facts of a probe satisfy the baselines.
+type IsCompatible<'a> = &'a dyn Fn(&str, &Facts) -> bool;
 
 /// One line of the script: `[? ]REQUEST[ ~ TEXT][ > NAME POINTER]`.
 struct Probe<'a> {
@@ -52,9 +55,9 @@ struct Session<'a> {
 
 /// Makes a baseline.
 pub(crate) async fn record(programs: &Programs) -> Result<Listing> {
-    let mut listing = list(programs, &Listing::default()).await?;
+    let mut listing = list(programs, &|_, _| true).await?;
     for _ in 1..RECORDINGS {
-        listing.intersect(&list(programs, &Listing::default()).await?);
+        listing.intersect(&list(programs, &|_, _| true).await?);
     }
     for volatile in fs::read_to_string(SCRIPT)?.lines().filter_map(|line| line.strip_prefix("! ")) {
         listing.omit(volatile);
@@ -63,7 +66,7 @@ pub(crate) async fn record(programs: &Programs) -> Result<Listing> {
 }
 
 /// Runs the script on a new cluster.
-pub(crate) async fn list(programs: &Programs, released: &Listing) -> Result<Listing> {
+pub(crate) async fn list(programs: &Programs, is_compatible: IsCompatible<'_>) -> Result<Listing> {
     let home = tempfile::tempdir()?;
     let directory = home.path().join(".atoll");
     let atoll = programs.path("atoll");
@@ -71,12 +74,16 @@ pub(crate) async fn list(programs: &Programs, released: &Listing) -> Result<List
     let profile = directory.join("client.toml");
     fs::write(&profile, format!("deadline = '20s'\n{}", fs::read_to_string(&profile)?))?;
     fs::copy(TRAFFIC, home.path().join("traffic.csv"))?;
-    let listing = run_script(programs, home.path(), released).await;
+    let listing = run_script(programs, home.path(), is_compatible).await;
     cluster.process().terminate().await;
     listing
 }
 
-async fn run_script(programs: &Programs, home: &Path, released: &Listing) -> Result<Listing> {
+async fn run_script(
+    programs: &Programs,
+    home: &Path,
+    is_compatible: IsCompatible<'_>,
+) -> Result<Listing> {
     let mut session = Session::log_in(programs, home).await?;
     let mut listing = Listing::default();
     let mut section = "";
@@ -91,7 +98,7 @@ async fn run_script(programs: &Programs, home: &Path, released: &Listing) -> Res
         if listing.facts(&subject).is_some() {
             return Err(format!("{SCRIPT} has `{subject}` twice; start a new section").into());
         }
-        let facts = session.run(&probe, released.facts(&subject)).await;
+        let facts = session.run(&probe, |facts| is_compatible(&subject, facts)).await;
         listing.add(&subject, facts.map_err(|error| format!("{subject}: {error}"))?);
     }
     Ok(listing)
@@ -121,14 +128,18 @@ impl<'a> Session<'a> {
         Ok(Self { programs, home, gateway, token, variables: BTreeMap::new(), patience: PATIENCE })
     }
 
-    async fn run(&mut self, probe: &Probe<'_>, released: Option<&Facts>) -> Result<Facts> {
+    async fn run(
+        &mut self,
+        probe: &Probe<'_>,
+        is_compatible: impl Fn(&Facts) -> bool,
+    ) -> Result<Facts> {
         let started = Instant::now();
         loop {
             let output = self.send(probe.request).await?;
             let facts = shape::facts(&output);
             let is_ready =
                 [&output.body, &output.stderr].iter().any(|it| it.contains(probe.awaited));
-            let is_compatible = released.into_iter().flatten().all(|fact| holds(fact, &facts));
+            let is_compatible = is_compatible(&facts);
             let patience = if is_ready { self.patience } else { PATIENCE };
             if !(is_ready && is_compatible) && probe.is_repeatable && started.elapsed() < patience {
                 tokio::time::sleep(RETRY_PAUSE).await;
