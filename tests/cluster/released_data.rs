@@ -1,4 +1,4 @@
-//! A whole data directory of release `e788ebc1` opens, with its values, keyspaces, grants and passwords.
+//! The data directory of each release opens, with its values, keyspaces, grants and passwords.
 //!
 //! The stored topology has the address of the node that wrote it, which an SDK would connect to. So the test uses the gateways.
 
@@ -15,11 +15,47 @@ const GATEWAYS: &str =
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_data_directory_of_e788ebc1_opens() {
+    check_release("e788ebc1", 1_798_523_576_258_521, async |_, _, _| {}).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_data_directory_of_40105c18_opens() {
+    check_release("40105c18", 1_798_694_432_429_869, async |folder, http, redis| {
+        for number in 0..100 {
+            let order =
+                http.send(&format!("GET /v1/keyspaces/default/keys/order/{number}"), "").await;
+            let expected = format!("order {number} is ready for delivery; ").repeat(160);
+            assert_eq!(order.is(200).body, expected.as_bytes());
+        }
+        let session = read_line(folder, "session.txt");
+        let city = format!("GET /v1/keyspaces/default/keys/city?session={session}");
+        assert_eq!(http.send(&city, "").await.is(200).body, b"London");
+        check_settings(folder, http).await;
+        for (command, reply) in [
+            ("SELECT 0", "+OK"),
+            ("PFCOUNT visitors", ":3"),
+            ("EXPIRETIME expiring", ":4102444800"),
+            ("SELECT 1", "+OK"),
+            ("SMISMEMBER renewed a b", "*[:1 :1]"),
+            ("TTL renewed", ":-1"),
+        ] {
+            redis.becomes(command, reply).await;
+        }
+    })
+    .await;
+}
+
+/// Checks the contents that all fixtures share, and calls `check_more` for the rest.
+async fn check_release(
+    commit: &str,
+    lock_version: u64,
+    check_more: impl AsyncFn(&Folder, &Gateway, &mut Connection),
+) {
     let _seat = Seats::one().await;
     let folder = Folder::create(&[("eu", 1)]);
-    let archive = File::open(format!("{ROOT}/tests/fixtures/data-e788ebc1/data.tar.gz")).unwrap();
+    let archive = File::open(format!("{ROOT}/tests/fixtures/data-{commit}/data.tar.gz")).unwrap();
     tar::Archive::new(GzDecoder::new(archive)).unpack(folder.path("")).unwrap();
-    let password = fs::read_to_string(folder.path("password.txt")).unwrap().trim().to_owned();
+    let password = read_line(&folder, "password.txt");
     let config = fs::read_to_string(folder.config("eu-0")).unwrap();
     let config = folder.write("eu-0.toml", format!("{config}\n{GATEWAYS}"));
     // The second start reads what the first one has recovered and written.
@@ -33,8 +69,10 @@ async fn a_data_directory_of_e788ebc1_opens() {
         if sum == "44\n" {
             converted(&folder).await;
         }
-        check_keyspaces(&http).await;
-        check_databases(&address(&node, "redis").await).await;
+        check_keyspaces(&http, lock_version).await;
+        let mut redis = Connection::to(&address(&node, "redis").await).await;
+        check_databases(&mut redis).await;
+        check_more(&folder, &http, &mut redis).await;
         let added = http.send("POST /v1/keyspaces/serial/add/count", "").await.is(200);
         assert_eq!(added.body, sum.as_bytes());
         assert!(node.terminate().await.success());
@@ -53,12 +91,16 @@ async fn converted(folder: &Folder) {
     .await;
 }
 
+fn read_line(folder: &Folder, file: &str) -> String {
+    fs::read_to_string(folder.path(file)).unwrap().trim().to_owned()
+}
+
 async fn address(node: &Process, scheme: &str) -> String {
     let line = node.prints(&["gateway open", &format!("{scheme}://")]).await;
     line.split_once("://").unwrap().1.to_owned()
 }
 
-async fn check_keyspaces(http: &Gateway) {
+async fn check_keyspaces(http: &Gateway, lock_version: u64) {
     let get = async |path: &str| http.send(&format!("GET /v1/keyspaces/{path}"), "").await;
     until("the node serves reads", async || match get("default/keys/plain").await {
         response if response.status == 503 => Err(format!("{response:?}")),
@@ -73,7 +115,7 @@ async fn check_keyspaces(http: &Gateway) {
     ] {
         assert_eq!(get(path).await.is(200).body, value.as_bytes(), "{path}");
     }
-    assert_eq!(get("serial/keys/lock").await.header("etag"), "\"1798523576258521\"");
+    assert_eq!(get("serial/keys/lock").await.header("etag"), format!("\"{lock_version}\""));
     get("default/keys/deleted").await.refused(404, "key-not-found");
     let cart = get("default/keys/cart").await.refused(409, "siblings").json();
     let mut values = [0, 1].map(|index| cart["values"][index]["value"].as_str().unwrap());
@@ -86,8 +128,23 @@ async fn check_keyspaces(http: &Gateway) {
     http.send("PUT /v1/keyspaces/mail/keys/ada/2", "v").await.refused(403, "denied");
 }
 
-async fn check_databases(address: &str) {
-    let mut redis = Connection::to(address).await;
+/// The version floor, the default access and a rate limit are still enforced.
+async fn check_settings(folder: &Folder, http: &Gateway) {
+    let written = http.send("PUT /v1/keyspaces/fenced/keys/lease", "v").await.is(204);
+    let version: u64 = written.header("etag").trim_matches('"').parse().unwrap();
+    assert!(version > 4_000_000_000_000_000, "{version}");
+    // A closed keyspace is hidden from clients without a grant.
+    http.send("GET /v1/keyspaces/closed/keys/any", "").await.refused(404, "keyspace-not-found");
+    let limited = http.with_password(Some(&read_line(folder, "limited-password.txt")));
+    until("the client exceeds its rate limit", async || {
+        let response = limited.send("GET /v1/keyspaces/default/keys/plain", "").await;
+        if response.status == 200 { Err(format!("{response:?}")) } else { Ok(response) }
+    })
+    .await
+    .refused(429, "rate-limited");
+}
+
+async fn check_databases(redis: &mut Connection) {
     redis.becomes("GET string", "$text").await;
     for (command, reply) in [
         ("HGETALL hash", "*[$a $1]"),
