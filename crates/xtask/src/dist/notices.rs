@@ -25,6 +25,9 @@ Where a crate offers a choice of licences, all of their texts are reproduced.
 /// How the names of licence files begin, in lower case.
 const PREFIXES: [&str; 6] = ["licence", "license", "unlicense", "copying", "copyright", "notice"];
 
+/// An sdist's notices must cover every platform. This one links all crates that other Linux and macOS targets link.
+const SDIST_TARGET: &str = "x86_64-unknown-linux-gnu";
+
 /// A third-party crate.
 #[derive(Debug)]
 pub(super) struct Crate {
@@ -64,8 +67,14 @@ pub(crate) fn run_for_wheel(root: &Path) -> ExitCode {
 fn write_for_wheel(root: &Path) -> io::Result<()> {
     let package = root.join("bindings/python");
     let host = stdout_of(Command::new("rustc").args(["--print", "host-tuple"]))?;
-    let mut crates = third_party_crates(&package, host.trim())?;
-    retain_linked(&mut crates, &package, host.trim(), &[])?;
+    let mut crates = Vec::new();
+    for target in BTreeSet::from([host.trim(), SDIST_TARGET]) {
+        let mut linked = third_party_crates(&package, target)?;
+        retain_linked(&mut linked, &package, target, &[])?;
+        crates.extend(linked);
+    }
+    crates.sort_by(|a, b| a.id.cmp(&b.id));
+    crates.dedup_by(|a, b| a.id == b.id);
     for entry in with_standard_library(render(root, &crates)?)? {
         let path = package.join(format!("LICENSE-{}", entry.path));
         fs::write(&path, entry.bytes).map_err(named("write", &path))?;
