@@ -8,6 +8,7 @@ mod files;
 mod life;
 mod page;
 mod site;
+mod procedures;
 
 use std::fs;
 use std::path::PathBuf;
