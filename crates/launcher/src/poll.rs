@@ -9,6 +9,7 @@ pub const PATIENCE: Duration = Duration::from_secs(90);
 
 /// The pause between polls is a tenth of the time waited, within these bounds. Many polls start a process, which costs CPU time.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
+/// Reached after 2.5 s.
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// Looks until `look` returns `Ok`.

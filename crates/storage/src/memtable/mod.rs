@@ -4,7 +4,7 @@
 //! into an SSTable. Each memtable belongs to exactly one log segment, which becomes a value file when it is flushed.
 //!
 //! 1. Keys are sharded by their first bits, which keeps trees small and locks rarely contended. Stored keys begin
-//!    with a token, so that shards fill evenly (`docs/decisions/0006`: measured against a skiplist).
+//!    with a token, so that shards fill evenly (`docs/internals/decisions/0006`: measured against a skiplist).
 //! 2. Each key has a *chain* (`chain.rs`): its entries, oldest first, only ever appended to.
 //! 3. A reader at sequence number *s* ignores links newer than *s*, so later writes do not affect it.
 //!
