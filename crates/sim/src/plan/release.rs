@@ -5,6 +5,8 @@ use std::fmt::{self, Display, Formatter};
 use atoll_protocol::wire::Features;
 use serde::{Deserialize, Serialize};
 
+use super::Knobs;
+
 /// A release of Atoll, oldest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -24,6 +26,9 @@ pub enum Release {
     /// `ade2e992`: flow control between datacenters, and health in gossip.
     #[serde(rename = "ade2e992")]
     Fifth,
+    /// `40105c18`: publish and subscribe, change feeds, access policies and read batches.
+    #[serde(rename = "40105c18")]
+    Sixth,
     /// This build.
     #[serde(rename = "current")]
     Current,
@@ -51,8 +56,16 @@ impl Release {
             Self::Third => Features(0xffff),
             Self::Fourth => Features(0x1_ffff),
             Self::Fifth => Features(0x7_ffff),
+            Self::Sixth => Features(0xdff_ffff),
             Self::Current => Features::OWN,
         }
+    }
+}
+
+impl Knobs {
+    /// Whether every node starts with `release` or a later one.
+    pub(crate) fn all_run_at_least(&self, release: Release) -> bool {
+        self.old_nodes.iter().all(|old| old.release >= release)
     }
 }
 
@@ -71,6 +84,7 @@ impl Display for Release {
             Self::Third => "e788ebc1",
             Self::Fourth => "6669a9dd",
             Self::Fifth => "ade2e992",
+            Self::Sixth => "40105c18",
             Self::Current => "the current release",
         })
     }

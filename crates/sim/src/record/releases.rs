@@ -49,7 +49,7 @@ impl Recorder {
     pub(super) fn send_as(&self, release: Release, frame: &mut Frame) {
         if Kind::from_byte(frame.kind) == Some(Kind::Reply) {
             // Of the simulated clients, only the SDK accepts extensions.
-            if frame.request < SDK_REQUEST_IDS && required_by(frame) == Release::Current {
+            if frame.request < SDK_REQUEST_IDS && required_by(frame) > Release::Third {
                 self.report_undecodable("a released client", frame);
             }
         } else if release != Release::Current && is_probe(frame) && required_by(frame) > release {

@@ -14,6 +14,7 @@ use super::visitor::READ_DEADLINE;
 use crate::clients;
 use crate::exec::{ClockSetting, Owner, ProcessId};
 use crate::net::Dial;
+use crate::plan::Release;
 use crate::world::World;
 
 /// How often a node is asked in the end before it counts as silent.
@@ -47,7 +48,7 @@ impl Admin {
             + workload.data.publish_burst
             + workload.data.feeds
             == 0
-            && world.plan().knobs.old_nodes.is_empty();
+            && world.plan().knobs.all_run_at_least(Release::Sixth);
         Some((Self { env, dial, prng, link: None, requests: 0, sees_all }, owner))
     }
 

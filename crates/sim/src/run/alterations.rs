@@ -23,6 +23,7 @@ use super::keyspaces::{creation, wanted};
 use super::passwords::Rotation;
 use super::visitor::PATIENCE;
 use crate::check::keyspaces::Deposit;
+use crate::plan::Release;
 use crate::record::Recorder;
 use crate::world::World;
 
@@ -101,7 +102,7 @@ pub(super) fn alter_keyspaces(world: &World, span: Duration) -> Altered {
         admin,
         recorder: world.recorder.clone(),
         nodes: world.members().len(),
-        sets_comments: world.plan().knobs.old_nodes.is_empty(),
+        sets_comments: world.plan().knobs.all_run_at_least(Release::Sixth),
         kept: define("altered")?,
         erased: define("erased")?,
         limit: Possible::new(LIMITS[0]),

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::rest::{HEALING, HEALING_STEP};
 use super::visitor::new_client;
+use crate::plan::Release;
 use crate::world::World;
 
 /// Large enough to fill a link with few writes, and below the default record limit of 10 KiB.
@@ -65,7 +66,7 @@ pub(super) fn check_drains(world: &mut World, load: &Load) {
     let limit = HEALING + Duration::from_millis(world.plan().safety_ms) * 4;
     let end = world.exec.now().after(limit);
     // Older releases have no flow control.
-    while world.plan().knobs.old_nodes.is_empty()
+    while world.plan().knobs.all_run_at_least(Release::Sixth)
         && !(world.is_connected() && world.hinted() == 0 && world.reported_lag() < DRAINED_LAG)
     {
         if world.exec.now() >= end {

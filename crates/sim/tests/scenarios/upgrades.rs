@@ -6,7 +6,7 @@ use crate::builder::Scenario;
 
 #[test]
 fn a_rolling_upgrade_from_each_release_loses_no_write() {
-    for release in [Release::First, Release::Second, Release::Third] {
+    for release in [Release::First, Release::Second, Release::Third, Release::Sixth] {
         Scenario::nodes(3)
             .old_node(0, release, Some(500))
             .old_node(1, release, Some(2_500))

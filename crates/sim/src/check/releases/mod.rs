@@ -1,7 +1,7 @@
 //! I36: a node is sent only frames that its release can decode, apart from probes.
 //!
 //! The tables here come from the sources of the releases, not from the feature bits that the nodes consult. Anything that they do
-//! not list needs the current release: other frame kinds, later variants and versions, and bytes after the message.
+//! not list needs the current release: other frame kinds, later variants and versions, methods and critical extensions.
 
 #[cfg(test)]
 mod tests;
@@ -11,9 +11,11 @@ use atoll_protocol::codec;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::keyspace::KeyspaceMap;
 use atoll_protocol::token::Grouping;
-use atoll_protocol::topology::Edit;
+use atoll_protocol::topology::{Edit, InternalEdit, SectionEdit};
+use atoll_protocol::wan::BUNDLE_KIND;
 use atoll_protocol::wire::{self, Kind, PeerNotice, PeerReply, PeerRequest, RepairRequest, Reply};
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use crate::plan::Release;
 
@@ -24,28 +26,68 @@ pub(crate) const DECODABLE: &str = "I36 older releases can decode what they are 
 pub(crate) const SDK_REQUEST_IDS: u64 = 1 << 48;
 
 /// The number of variants of an enum in each of [`RELEASES`].
-type Variants = [u32; 3];
+type Variants = [u32; 4];
 
-const RELEASES: [Release; 3] = [Release::First, Release::Second, Release::Third];
-const PEER_REQUESTS: Variants = [12, 28, 33];
-const PEER_REPLIES: Variants = [16, 27, 31];
-const PEER_NOTICES: Variants = [5, 6, 7];
-const PUT_BODIES: Variants = [2, 3, 4];
-const REPAIR_REQUESTS: Variants = [9, 9, 14];
-const REPAIR_REPLIES: Variants = [9, 9, 13];
-const REPAIR_COMMANDS: Variants = [3, 3, 4];
-const EDITS: Variants = [0, 20, 21];
-const INTERNAL_EDITS: Variants = [0, 0, 11];
+const RELEASES: [Release; 4] = [Release::First, Release::Second, Release::Third, Release::Sixth];
+const PEER_REQUESTS: Variants = [12, 28, 33, 34];
+const PEER_REPLIES: Variants = [16, 27, 31, 32];
+const PEER_NOTICES: Variants = [5, 6, 7, 7];
+const PUT_BODIES: Variants = [2, 3, 4, 4];
+const REPAIR_REQUESTS: Variants = [9, 9, 14, 14];
+const REPAIR_REPLIES: Variants = [9, 9, 13, 13];
+const REPAIR_COMMANDS: Variants = [3, 3, 4, 4];
+const EDITS: Variants = [0, 20, 21, 21];
+const INTERNAL_EDITS: Variants = [0, 0, 11, 13];
 
-/// The oldest release that decodes `frame`, which a node has sent.
+/// The methods of [`Release::Sixth`].
+const SIXTH_METHODS: &[&str] = &[
+    "audit.read",
+    "client.limit",
+    "client.policy",
+    "client.traffic",
+    "cluster.identity",
+    "console.token",
+    "fault.rate",
+    "feed.read",
+    "feed.replica",
+    "hints.barrier",
+    "keyspace.alter",
+    "keyspace.create",
+    "keyspace.default_access",
+    "keyspace.settings",
+    "network.link",
+    "network.local_address",
+    "network.settings",
+    "node.build",
+    "node.handover",
+    "pubsub.interest",
+    "pubsub.publish",
+    "repair.sync",
+    "repair.sync_lead",
+    "repair.sync_poll",
+    "repair.sync_probe",
+    "replica.read",
+    "replication.status",
+    "topology.add",
+    "topology.digest",
+];
+
+/// The bit of an extension's tag that forbids a receiver to skip it.
+const CRITICAL: u16 = 1 << 15;
+
+/// The critical extensions of [`Release::Sixth`].
+const EXPECTED_EPOCH: u16 = 4 | CRITICAL;
+const DELTA: u16 = 6 | CRITICAL;
+
+/// The oldest of [`RELEASES`] that decodes `frame`, which a node has sent.
 pub(crate) fn required_by(frame: &Frame) -> Release {
-    let Frame { meta, payload, .. } = frame;
     let required = match Kind::from_byte(frame.kind) {
-        Some(Kind::Reply) => codec::decode(meta).map(|reply| of_client_reply(&reply, payload)),
-        Some(Kind::PeerRequest) => codec::decode(meta).map(|request| of_request(&request, payload)),
-        Some(Kind::PeerReply) => codec::decode(meta).map(|reply| of_reply(&reply, payload)),
-        Some(Kind::PeerNotice) => codec::decode(meta).map(|notice| of_notice(&notice, payload)),
-        _ => return Release::Current,
+        Some(Kind::Reply) => of_frame(frame, of_client_reply),
+        Some(Kind::PeerRequest) => of_frame(frame, of_request),
+        Some(Kind::PeerReply) => of_frame(frame, of_reply),
+        Some(Kind::PeerNotice) => of_frame(frame, of_notice),
+        // The frames in a bundle are checked when they are unpacked.
+        _ => (frame.kind == BUNDLE_KIND).then_some(Release::Sixth),
     };
     required.unwrap_or(Release::Current)
 }
@@ -97,7 +139,7 @@ pub(crate) fn is_probe(frame: &Frame) -> bool {
 
 /// The message of `frame`, for the report of a violation.
 pub(crate) fn describe(frame: &Frame) -> String {
-    fn text<M: serde::de::DeserializeOwned + std::fmt::Debug>(meta: &[u8]) -> Option<String> {
+    fn text<M: DeserializeOwned + std::fmt::Debug>(meta: &[u8]) -> Option<String> {
         let (message, used) = codec::decode_prefix::<M>(meta).ok()?;
         let message = format!("{message:?}");
         Some(format!("{message:.300} with {} bytes of extensions", meta.len() - used))
@@ -110,6 +152,29 @@ pub(crate) fn describe(frame: &Frame) -> String {
         _ => None,
     };
     message.unwrap_or_else(|| format!("a frame of kind {}", frame.kind))
+}
+
+/// The release that a message and its extensions need; `None` if no release decodes them.
+fn of_frame<M: DeserializeOwned>(
+    frame: &Frame,
+    of_message: fn(&M, &[u8]) -> Release,
+) -> Option<Release> {
+    let (message, used) = codec::decode_prefix(&frame.meta).ok()?;
+    let mut extensions = frame.meta.get(used..)?;
+    let mut payload: &[u8] = &frame.payload;
+    let oldest = if extensions.is_empty() { Release::First } else { Release::Sixth };
+    while !extensions.is_empty() {
+        let (tag, rest) = extensions.split_first_chunk()?;
+        let (length, rest) = rest.split_first_chunk()?;
+        extensions = rest.get(u32::from_le_bytes(*length) as usize..)?;
+        match u16::from_le_bytes(*tag) {
+            // The payload is not a record.
+            DELTA => payload = &[],
+            0..CRITICAL | EXPECTED_EPOCH => {}
+            _ => return None,
+        }
+    }
+    Some(oldest.max(of_message(&message, payload)))
 }
 
 fn of_client_reply(reply: &Reply, payload: &[u8]) -> Release {
@@ -126,6 +191,7 @@ fn of_request(request: &PeerRequest, payload: &[u8]) -> Release {
         PeerRequest::Forward { request, .. } | PeerRequest::TracedForward { request, .. } => {
             variant(&request.body, PUT_BODIES)
         }
+        PeerRequest::Call(call) if !SIXTH_METHODS.contains(&&*call.method) => Release::Current,
         PeerRequest::Keyspaces(keyspaces) => of_keyspaces(keyspaces),
         PeerRequest::Tree(request) => variant(request, REPAIR_REQUESTS),
         PeerRequest::Repairs(command) => variant(command, REPAIR_COMMANDS),
@@ -153,10 +219,21 @@ fn of_notice(notice: &PeerNotice, payload: &[u8]) -> Release {
 
 fn of_edits(edits: &[Edit]) -> Release {
     let required = |edit: &Edit| match edit {
+        Edit::Internal(InternalEdit::Section { json }) => of_section_edit(json),
         Edit::Internal(internal) => variant(internal, INTERNAL_EDITS),
         _ => variant(edit, EDITS),
     };
     edits.iter().map(required).fold(Release::First, Release::max)
+}
+
+fn of_section_edit(json: &str) -> Release {
+    use SectionEdit::{DefaultAccess, Link, LocalAddress, RateLimit};
+    match serde_json::from_str(json) {
+        Ok(Link(_) | LocalAddress { .. } | DefaultAccess { .. } | RateLimit { .. }) => {
+            Release::Sixth
+        }
+        _ => Release::Current,
+    }
 }
 
 /// An older release would decode these keyspace ids, but ignore the modes that are packed into them.
@@ -178,6 +255,7 @@ fn of_document(document: &[u8]) -> Release {
     match document.first() {
         Some(1..=4) => Release::Second,
         Some(5..=7) => Release::Third,
+        Some(8) => Release::Sixth,
         _ => Release::Current,
     }
 }

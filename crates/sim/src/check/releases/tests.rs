@@ -18,7 +18,7 @@ fn a_request_needs_the_release_that_added_it() {
         (PeerRequest::FetchTopology, Release::Second),
         (PeerRequest::Reach(NodeIndex(0)), Release::Third),
         (PeerRequest::Summary, Release::Third),
-        (PeerRequest::Call(Call::new(&GetBuild::default())), Release::Current),
+        (PeerRequest::Call(Call::new(&GetBuild::default())), Release::Sixth),
         (PeerRequest::Repairs(RepairCommand::Pause), Release::First),
         (PeerRequest::Repairs(RepairCommand::Restore), Release::Third),
     ] {
@@ -29,8 +29,11 @@ fn a_request_needs_the_release_that_added_it() {
 #[test]
 fn documents_and_records_need_the_release_of_their_version() {
     let documents =
-        [4, 5, 7, 8].map(|version| required_by(&frame(&PeerReply::Topology, &[version])));
-    assert_eq!(documents, [Release::Second, Release::Third, Release::Third, Release::Current]);
+        [4, 5, 7, 8, 9].map(|version| required_by(&frame(&PeerReply::Topology, &[version])));
+    assert_eq!(
+        documents,
+        [Release::Second, Release::Third, Release::Third, Release::Sixth, Release::Current]
+    );
     let records =
         [[1, 1], [1, 2], [2, 0], [3, 0]].map(|head| required_by(&frame(&PeerReply::Record, &head)));
     assert_eq!(records, [Release::First, Release::Third, Release::Third, Release::Current]);
@@ -42,8 +45,25 @@ fn extensions_and_new_frame_kinds_need_the_current_release_and_are_no_probes() {
     assert!(is_probe(&plain));
     let extended =
         Frame { meta: [&plain.meta[..], &[1, 0, 0, 0]].concat().into(), ..plain.clone() };
-    for frame in (6..=u8::MAX).map(|kind| Frame { kind, ..plain.clone() }).chain([extended]) {
+    for frame in (7..=u8::MAX).map(|kind| Frame { kind, ..plain.clone() }).chain([extended]) {
         assert_eq!(required_by(&frame), Release::Current);
         assert!(!is_probe(&frame));
     }
+}
+
+#[test]
+fn the_sixth_release_decodes_bundles_but_no_later_method_or_critical_extension() {
+    let plain = frame(&PeerRequest::Probe, &[]);
+    let bundle = Frame { kind: 6, ..plain.clone() };
+    assert_eq!(required_by(&bundle), Release::Sixth);
+    assert!(!is_probe(&bundle));
+    for (tag, release) in
+        [(99, Release::Sixth), (DELTA, Release::Sixth), (99 | CRITICAL, Release::Current)]
+    {
+        let meta = [&plain.meta[..], &tag.to_le_bytes(), &[0; 4]].concat().into();
+        assert_eq!(required_by(&Frame { meta, ..plain.clone() }), release, "{tag}");
+    }
+    let mut call = Call::new(&GetBuild::default());
+    call.method = "node.later".to_owned();
+    assert_eq!(required_by(&frame(&PeerRequest::Call(call), &[])), Release::Current);
 }

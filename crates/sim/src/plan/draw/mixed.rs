@@ -13,6 +13,9 @@ const OLD_PER_MILLE: u32 = 600;
 /// Share of the old nodes that are upgraded during the faults.
 const UPGRADED_PER_MILLE: u32 = 600;
 
+/// In one seed of this many, all old nodes run the latest release. It is odd, because only even seeds end with a power loss.
+const LATEST_RELEASE_EVERY: u64 = 3;
+
 impl Plan {
     pub(super) fn draw_mixed(&mut self) {
         let mut prng = Prng::stream(self.seed, "plan/mixed");
@@ -21,6 +24,9 @@ impl Plan {
         releases.retain(|release| *release >= self.oldest_release());
         // Otherwise nearly every large cluster would be limited to the features of the oldest release.
         releases.drain(..prng.index(releases.len()));
+        if self.seed % LATEST_RELEASE_EVERY == 1 {
+            releases = vec![Release::Sixth];
+        }
         let may_restart = self.knobs.healers == Healers::All && !self.has_clone();
         let always_old = prng.below(self.shape.nodes().into());
         for node in 0..self.shape.nodes() {

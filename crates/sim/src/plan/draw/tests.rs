@@ -49,7 +49,15 @@ fn mixed_plans_only_add_old_nodes_and_their_restarts() {
     }
     assert_eq!(
         releases,
-        [Release::First, Release::Second, Release::Third, Release::Fourth, Release::Fifth].into()
+        [
+            Release::First,
+            Release::Second,
+            Release::Third,
+            Release::Fourth,
+            Release::Fifth,
+            Release::Sixth
+        ]
+        .into()
     );
 }
 

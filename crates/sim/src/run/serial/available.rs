@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use super::client::{SerialClient, number};
 use super::redis::{Failed, command};
 use crate::check::fields::{Disks, Effect, INVARIANT, Operation, Reach, judge};
+use crate::plan::Release;
 use crate::run::epochs::RETRY_DELAY;
 use crate::run::rest::{HEALING, HEALING_STEP};
 use crate::world::World;
@@ -52,7 +53,7 @@ impl Collections {
             keys: 1 + prng.index(12),
             beats_per_key: 1 + prng.index(3),
             deletes_per_mille: if prng.per_mille(400) { 50 } else { 400 },
-            is_upgraded: world.plan().knobs.old_nodes.is_empty(),
+            is_upgraded: world.plan().knobs.all_run_at_least(Release::Sixth),
             next_field: AtomicU64::new(0),
             histories: Mutex::default(),
         }

@@ -29,6 +29,7 @@ use super::visitor::PATIENCE;
 use crate::check::promise;
 use crate::check::serial::{INVARIANT, OPERATIONS_MAX, judge};
 use crate::plan::DataFeatures;
+use crate::plan::Release;
 use crate::world::World;
 use available::Collections;
 use client::{SerialClient, keyspace};
@@ -76,7 +77,7 @@ pub(super) fn start_serial(world: &mut World) -> Serial {
         let protocol = if number < redis_clients { Protocol::Redis } else { Protocol::Native };
         let workload = workload.clone();
         let has_sdk = (world.plan().seed % 4 + u64::from(number)).is_multiple_of(4)
-            && world.plan().knobs.old_nodes.is_empty();
+            && world.plan().knobs.all_run_at_least(Release::Sixth);
         SerialClient::spawn(world, |mut client| {
             client.sdk = cluster
                 .clone()
