@@ -82,6 +82,11 @@ struct Listener {
 pub trait Dial: Send + Sync + 'static {
     /// A link to the node of this number; pending for ever if it does not answer.
     fn dial(&self, to: ProcessId) -> BoxFuture<'static, Option<Arc<dyn Link>>>;
+
+    /// The timeouts after which a caller must dial again to model QUIC's retransmission of the handshake.
+    fn retransmission_timeouts(&self) -> &'static [Duration] {
+        &[]
+    }
 }
 
 impl Net {

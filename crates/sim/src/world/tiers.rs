@@ -5,6 +5,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use atoll_node::cluster::net::{Link, PeerAddress, Protocol, Transport};
 use atoll_node::runtime::env::{BoxFuture, Env};
@@ -145,6 +146,11 @@ impl Dial for MessageDial {
     fn dial(&self, to: ProcessId) -> BoxFuture<'static, Option<Arc<dyn Link>>> {
         let link = self.net.dial((self.owner, self.identity.clone()), to, Protocol::Client);
         Box::pin(async move { Some(link.await) })
+    }
+
+    /// Without an RTT sample, QUIC's probe timeout is one second, and doubles. The idle timeout precedes the third one.
+    fn retransmission_timeouts(&self) -> &'static [Duration] {
+        const { &[Duration::from_secs(1), Duration::from_secs(2)] }
     }
 }
 

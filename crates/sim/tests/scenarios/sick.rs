@@ -63,8 +63,16 @@ fn a_wrong_clock_expires_nothing() {
         let stepped = || applications().at(2_000, FaultKind::ClockJump { node: 0, by_ms });
         check(stepped());
         // It restarts with that clock, and hears only one peer. Gateway clients return to it.
-        check(stepped().lasting(16_000).at(2_000, stop(0)).during(2_500..16_000, cut(&[2], &[0])));
+        check(stepped().lasting(16_000).at(2_000, stop(0)).during(2_000..16_000, cut(&[2], &[0])));
     }
+}
+
+/// The cut delays the stop until its handover times out. Clients dial while the node is down, and must retransmit to reach it in time.
+#[test]
+fn clients_reconnect_after_a_delayed_restart() {
+    let scenario = applications().at(2_000, stop(0)).during(2_000..11_000, cut(&[2], &[0]));
+    check(scenario.clone());
+    check(scenario.over_quic());
 }
 
 /// The peers still have the connections of the old process.

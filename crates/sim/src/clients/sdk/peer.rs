@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use atoll_node::cluster::net::Link;
 use atoll_node::runtime::env::Env;
 use atoll_protocol::dispatch::{Condition, redial_backoff};
 use atoll_protocol::time::MonoTime;
@@ -65,9 +66,20 @@ impl Peer {
         self.state.lock().connection.clone().filter(|connection| connection.is_usable())
     }
 
+    /// Dials with retransmission, so that a node that starts meanwhile is reached.
+    async fn handshake(&self) -> Option<Arc<dyn Link>> {
+        for timeout in self.dial.retransmission_timeouts() {
+            let end = self.env.mono().after(*timeout);
+            if let Some(link) = self.env.until(end, self.dial.dial(self.process)).await {
+                return link;
+            }
+        }
+        self.dial.dial(self.process).await
+    }
+
     async fn run_dial(self: Arc<Self>) {
         let deadline = self.env.mono().after(CONNECT_DEADLINE);
-        let link = self.env.until(deadline, self.dial.dial(self.process)).await.flatten();
+        let link = self.env.until(deadline, self.handshake()).await.flatten();
         let mut state = self.state.lock();
         *state = match link {
             Some(link) => {
