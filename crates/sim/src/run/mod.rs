@@ -117,6 +117,3 @@ fn refused(error: String) -> Report {
         history: History::default(),
     }
 }
-
-#[cfg(test)]
-mod tests;

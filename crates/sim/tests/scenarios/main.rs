@@ -2,6 +2,7 @@
 //!
 //! - `regressions`: what the simulator found once. Each test names the promise and the fix without which it fails.
 //! - `processes`, `network`, `clocks`, `detection`, `incidents`, `pubsub`, `upgrades`, `wan`: the promises themselves, one trouble at a time; to be read like documentation.
+//! - `clusters`: whole runs with most features in use.
 //! - `requests`: situations on the request path that random plans rarely reach.
 //! - `builder`: how a scenario is written; `trouble`: names for the faults.
 //!
@@ -10,6 +11,7 @@
 
 mod barrier;
 mod clocks;
+mod clusters;
 mod detection;
 mod incidents;
 mod network;

@@ -1,9 +1,9 @@
-//! A quiet cluster, a bad day, and the same day again.
+//! Whole runs with most features in use: without faults, with faults, and repeated to check determinism.
 
-use super::{Trace, run};
-use crate::plan::{
+use atoll_sim::plan::{
     Audit, DcShape, Fault, FaultKind, Healers, Knobs, Mix, Plan, Shape, Tier, Workload,
 };
+use atoll_sim::run::{Trace, run};
 
 /// Enough that the shares below are not an accident.
 const SEEDS_OF_VALUES: u64 = 20;
@@ -63,7 +63,7 @@ fn quiet(seed: u64) -> Plan {
             elastic: 0,
             lost_machines: 0,
             incident: None,
-            data: crate::plan::DataFeatures {
+            data: atoll_sim::plan::DataFeatures {
                 scans: 3,
                 groups: 1,
                 touch_per_mille: 200,
