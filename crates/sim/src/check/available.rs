@@ -59,8 +59,7 @@ pub fn unavailable(history: &History, params: &RunParams) -> Vec<Violation> {
                 .all_owners()
                 .chain(params.founders.iter().copied().filter(|_| id.is_none()))
                 .collect();
-            let has_time = params.deadline >= params.round_trip * ROUND_TRIPS + LOCAL_WORK;
-            (has_time
+            (has_time(params.deadline, params.round_trip)
                 && has_failed(op)
                 && !may_be_late_touch(history, id, op)
                 && could_succeed(history, op, key, &replicas))
@@ -74,6 +73,11 @@ pub fn unavailable(history: &History, params: &RunParams) -> Vec<Violation> {
         Some(Violation { invariant, key: Some(op.key), detail, ops: id.into_iter().collect() })
     };
     all.filter_map(violation).take(super::VIOLATIONS_MAX).collect()
+}
+
+/// Whether a request with this `deadline` has time to go around a failed replica.
+pub(crate) fn has_time(deadline: Duration, round_trip: Duration) -> bool {
+    deadline >= round_trip * ROUND_TRIPS + LOCAL_WORK
 }
 
 fn has_failed(op: &Op) -> bool {

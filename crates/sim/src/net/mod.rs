@@ -33,6 +33,7 @@ use crate::exec::{Exec, Owner, ProcessId};
 
 pub use conditions::{Effect, FaultId, Impairment};
 pub use dial::NodeTransport;
+pub(crate) use shared_link::QUEUE as WAN_QUEUE;
 
 use conditions::{Conditions, Delivery};
 use pair::{EndId, Hearing, Pair};

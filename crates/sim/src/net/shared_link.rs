@@ -15,7 +15,7 @@ use super::pair::EndId;
 use crate::exec::ProcessId;
 
 /// The length of the queue.
-const QUEUE: Duration = Duration::from_millis(100);
+pub(crate) const QUEUE: Duration = Duration::from_millis(100);
 
 /// The payload of a full packet at an MTU of 1,500 bytes.
 const PACKET_BYTES: usize = 1_400;

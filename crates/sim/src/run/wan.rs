@@ -7,8 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::rest::{HEALING, HEALING_STEP};
-use super::visitor::new_client;
-use crate::plan::Release;
+use super::visitor::{READ_DEADLINE, new_client};
+use crate::check::available::has_time;
+use crate::net::WAN_QUEUE;
+use crate::plan::{Plan, Release, WanLinks};
 use crate::world::World;
 
 /// Large enough to fill a link with few writes, and below the default record limit of 10 KiB.
@@ -21,6 +23,9 @@ const DEADLINE: Duration = Duration::from_millis(150);
 /// The lag of a link without a backlog: a round trip, the queue and the bursts of the writers.
 const DRAINED_LAG: Duration = Duration::from_millis(1_500);
 
+/// Clients with larger values can fill the capacity that the load leaves.
+const SMALL_VALUE_BYTES: u32 = 300;
+
 /// Stops the load when it is set.
 pub(super) type Load = Arc<AtomicBool>;
 
@@ -31,7 +36,9 @@ pub(super) fn start_load(world: &World) -> Option<Load> {
     let slow = [(links.slow_ms.start, rate / 6), (links.slow_ms.end, rate)];
     world.net.share_wan(world.members().len());
     world.net.set_wan_rate(Some(rate));
-    world.note_limited_links(Duration::from_millis(world.plan().safety_ms));
+    if let Some(from_ms) = congested_from(world.plan(), &links) {
+        world.note_congested_links(from_ms..world.plan().safety_ms);
+    }
     for (at_ms, rate) in slow.into_iter().filter(|_| !links.slow_ms.is_empty()) {
         let net = world.net.clone();
         world.exec.after(Duration::from_millis(at_ms), None, move || net.set_wan_rate(Some(rate)));
@@ -58,6 +65,18 @@ pub(super) fn start_load(world: &World) -> Option<Load> {
         world.exec.spawn(owner, "wan-load", Box::pin(write));
     }
     Some(stop)
+}
+
+/// When the links stop being fast enough for I32, in milliseconds; `None` if they never do. A backlog may last until the faults end.
+fn congested_from(plan: &Plan, links: &WanLinks) -> Option<u64> {
+    let workload = &plan.workload;
+    let queued_round_trip = Duration::from_millis(plan.shape.rtt_ms) + 2 * WAN_QUEUE;
+    let deadline = Duration::from_millis(workload.deadline_ms).min(READ_DEADLINE);
+    // Older releases have no flow control.
+    let has_room = plan.knobs.all_run_at_least(Release::Sixth)
+        && workload.value_bytes <= SMALL_VALUE_BYTES
+        && has_time(deadline, queued_round_trip);
+    if has_room { links.slow_ms.clone().next() } else { Some(0) }
 }
 
 /// Waits until the backlog has drained, then stops the load and lifts the limit.

@@ -1,10 +1,11 @@
 //! I38: the replication lag that a node reports is never below the age of a write of its own that a datacenter lacks.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use super::World;
-use crate::history::Affected;
+use crate::history::{Affected, Outage};
 use crate::plan::FaultKind;
 
 const INVARIANT: &str = "I38 the reported lag is never too low";
@@ -20,12 +21,15 @@ impl World {
             .unwrap_or_default()
     }
 
-    /// Records that requests between datacenters may exceed the capacity of the links.
-    pub(crate) fn note_limited_links(&self, lasting: Duration) {
+    /// Records an outage of all links between datacenters, in milliseconds from now.
+    pub(crate) fn note_congested_links(&self, ms: Range<u64>) {
+        let [from, to] =
+            [ms.start, ms.end].map(|ms| self.exec.now().after(Duration::from_millis(ms)));
         let members = self.members();
-        for (from, here) in &members {
+        for (a, here) in &members {
             let remote = members.iter().filter(|(_, there)| there > here);
-            remote.for_each(|(to, _)| self.note_outage(Affected::Link(*from, *to), lasting));
+            let outages = remote.map(|(b, _)| Outage { of: Affected::Link(*a, *b), from, to });
+            self.recorder.state().history.outages.extend(outages);
         }
     }
 

@@ -77,7 +77,7 @@ impl World {
         match outages
             .iter_mut()
             .rev()
-            .find(|outage| outage.of == of)
+            .find(|outage| outage.of == of && outage.from <= from)
             .filter(|outage| outage.to.after(SAMPLE_DELAY_MAX) >= from)
         {
             Some(outage) => outage.to = outage.to.max(to),
