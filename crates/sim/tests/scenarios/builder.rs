@@ -13,8 +13,7 @@ use atoll_sim::plan::{
 };
 use atoll_sim::run::{Report, Trace, run};
 
-/// Enough for every scenario to be no luck, few enough for well under two seconds. After even seeds all nodes lose
-/// power once more at the end.
+/// The default seeds. With even seeds, all nodes lose power once more at the end.
 const SEEDS: RangeInclusive<u64> = 1..=8;
 
 /// Length of the time of trouble.
@@ -245,12 +244,16 @@ impl Scenario {
         self
     }
 
-    /// Runs the plan for every seed; every promise must be kept.
+    /// Runs one seed, and leaves its violations to the caller.
+    pub(crate) fn report(&self, seed: u64) -> Report {
+        run(&Plan { seed, ..self.plan.clone() }, Trace::Hash)
+    }
+
+    /// Runs the plan for its first seed, or with `ATOLL_SLOW_TESTS=1` for all. Panics on any violation.
     pub(crate) fn run(self) -> Runs {
         self.plan.check().expect("the scenario can be run");
         let one = |seed| {
-            let plan = Plan { seed, ..self.plan.clone() };
-            let report = run(&plan, Trace::Hash);
+            let report = self.report(seed);
             if let Some(violation) = report.violations.first() {
                 let all = &report.violations;
                 let story = account(&report.history, violation);
@@ -258,7 +261,9 @@ impl Scenario {
             }
             (seed, report)
         };
-        Runs { reports: self.seeds.clone().map(one).collect() }
+        let is_slow_tier = std::env::var_os("ATOLL_SLOW_TESTS").is_some_and(|value| value == "1");
+        let seeds = self.seeds.clone().take(if is_slow_tier { usize::MAX } else { 1 });
+        Runs { reports: seeds.map(one).collect() }
     }
 }
 
