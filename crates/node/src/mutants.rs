@@ -40,7 +40,7 @@ atoll_seeded_bug::mutants! {
 
     /// A node assumes after a crash that its hints are complete (`healing/handoff/checkpoint`).
     /// Circumstance: a crash with writes in transit.
-    LagForgottenAtCrash = "lag-forgotten-at-crash", "Atoll 2026-12", "P7", Tests("scenarios", "wan::"),
+    LagForgottenAtCrash = "lag-forgotten-at-crash", "Atoll 2026-12", "P7", Tests("scenarios", "wan::the_lag_survives"),
         "the reported lag is too low after a crash";
 
     /// A pending comparison does not count as replication lag (`healing/repair/pending`).
@@ -125,7 +125,7 @@ atoll_seeded_bug::mutants! {
 
     /// Purging goes on in partitions that move (`healing/purge`).
     /// Circumstance: a value that a new owner has copied, then deleted and purged before the last comparison.
-    PurgedWhileMoving = "purged-while-moving", "B1 scylla#8970", "P6", Tests("atoll_node", "a_round_agrees_on_nothing_while"),
+    PurgedWhileMoving = "purged-while-moving", "B1 scylla#8970", "P6", Tests("scenarios", "purges::a_new_owner"),
         "what was deleted and purged comes back from a new owner that had copied it before";
 
     /// Records that others own are dropped, and what says that they were seen stays (`control/rebalance/cleanup`).
@@ -339,7 +339,7 @@ atoll_seeded_bug::mutants! {
 
     /// A round goes on without the nodes that are away, or cannot answer (`healing/purge`).
     /// Circumstance: an owner away for longer than `purge_after` while others delete.
-    PurgeWhileAway = "purge-while-away", "B4 CASSANDRA-6117", "P6", Tests("atoll_node", "a_round_agrees_only_if_no_owner"),
+    PurgeWhileAway = "purge-while-away", "B4 CASSANDRA-6117", "P6", Tests("scenarios", "purges::an_isolated_owner"),
         "deletions are purged while an owner is away";
 
     /// A round does not ask whether a node keeps hints (`healing/purge`).

@@ -102,7 +102,7 @@ atoll_seeded_bug::mutants! {
     /// A replica that failed a read is taken for one that has nothing (`protocol/get`).
     /// Circumstance: one replica holds the value, one missed it, one fails or loses its link during the read. At ONE a
     /// single failure is enough.
-    ReadFailureIsNotFound = "read-failure-is-not-found", "D4 riak_cs#170", "P3", Tests("atoll_protocol", "get::tests::scenarios"),
+    ReadFailureIsNotFound = "read-failure-is-not-found", "D4 riak_cs#170", "P3", Tests("scenarios", "requests::a_failed_read"),
         "a replica that fails a read counts as an answer of not found";
 
     /// Once further replicas were asked, all replicas that were asked count as having answered (`protocol/get`).
@@ -277,7 +277,7 @@ atoll_seeded_bug::mutants! {
 
     /// A get backs overdue replicas up only once (`protocol/get`).
     /// Circumstance: several replicas die at once, and are not marked down yet.
-    GetSpeculatesOnce = "get-speculates-once", "Atoll 2026-12", "P11", Tests("atoll_protocol", "get::tests::scenarios"),
+    GetSpeculatesOnce = "get-speculates-once", "Atoll 2026-12", "P11", Tests("scenarios", "requests::a_get_outlasts"),
         "a get reaches its deadline although enough replicas would answer";
 
     /// The answer of a data directory that is gone still counts (`protocol/get`).

@@ -4,7 +4,7 @@
 use atoll_sim::plan::Mix;
 
 use crate::builder::Scenario;
-use crate::trouble::{bit_rot, disk_stall, kill};
+use crate::trouble::{bit_rot, disk_stall, failing_reads, kill};
 
 /// Four nodes that crash in turn. Slow disks keep forwarded writes in flight, and clients wait long enough for a second attempt.
 fn crashes_during_writes() -> Scenario {
@@ -94,6 +94,32 @@ fn a_damaged_record_is_not_reported_as_absent() {
         .at(3_000, bit_rot(0, 100))
         .run()
         .all_had(&["bit flip"]);
+}
+
+/// With `read-failure-is-not-found`, it violates I5b.
+#[test]
+fn a_failed_read_is_not_an_answer() {
+    Scenario::nodes(3)
+        .busy_storage()
+        .levels(&["ALL", "ONE"])
+        .adjusted(|plan| plan.workload.keys = 25)
+        .during(4_000..8_000, failing_reads(0, 1_000))
+        .seeds(1..=4)
+        .run()
+        .all_had(&["disk read error"]);
+}
+
+/// With `get-speculates-once`, it violates I32: a dead replica is backed up by another dead one.
+#[test]
+fn a_get_outlasts_several_replicas_that_die_at_once() {
+    (3..6)
+        .fold(Scenario::dcs(&[3, 3, 3]), |scenario, node| scenario.during(1_000..4_000, kill(node)))
+        .reads_only()
+        .lasting(4_000)
+        .adjusted(|plan| plan.workload.clients = 8)
+        .seeds(1..=4)
+        .run()
+        .all_had(&["kill", "speculative read won"]);
 }
 
 /// Batches are collected per thread, and tests run on any thread.

@@ -1,0 +1,35 @@
+//! Deletions are not purged while an owner is away or a partition moves (I8).
+
+use atoll_sim::plan::Incident;
+
+use crate::builder::Scenario;
+use crate::trouble::cut;
+
+/// With `purge-while-away`, it violates "every owner has seen what is purged".
+#[test]
+fn an_isolated_owner_delays_a_purge() {
+    Scenario::nodes(3)
+        .deletes_and_purges()
+        .lasting(20_000)
+        .during(1_000..20_000, cut(&[0, 1], &[2]))
+        .during(1_000..20_000, cut(&[2], &[0, 1]))
+        .seeds(1..=4)
+        .run()
+        .all_had(&["cut", "deletion purged"]);
+}
+
+/// The new node copies over a slow link. With `purged-while-moving`, it violates "every owner has seen what is purged".
+#[test]
+fn a_new_owner_brings_no_purged_value_back() {
+    Scenario::nodes(3)
+        .deletes_and_purges()
+        .with(Incident::Regrouping)
+        .lasting(30_000)
+        .adjusted(|plan| {
+            let workload = &mut plan.workload;
+            (workload.topology_changes, workload.operations, workload.keys) = (1, 800, 60);
+        })
+        .seeds(1..=4)
+        .run()
+        .all_had(&["key moved to other owners", "deletion purged"]);
+}
