@@ -5,7 +5,7 @@ pub use atoll_seeded_bug::{Finder, Row as Candidate};
 pub(super) use atoll_seeded_bug::reached;
 
 /// The mutants of the protocol, the node, the storage engine and backups.
-fn all() -> Vec<Candidate> {
+pub(super) fn all() -> Vec<Candidate> {
     [
         atoll_protocol::mutants::ROWS,
         atoll_node::mutants::ROWS,

@@ -27,6 +27,7 @@ mod describe;
 mod worker;
 mod job;
 pub mod candidates;
+mod evidence;
 mod agenda;
 
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -69,6 +70,18 @@ pub enum Stop {
     AtTheEnd,
     /// It ends with it.
     AtFirstFailure,
+    /// It ends with the first violation of this invariant.
+    AtViolationOf(&'static str),
+}
+
+impl Stop {
+    fn is_at(self, failure: &Failure) -> bool {
+        match self {
+            Self::AtTheEnd => false,
+            Self::AtFirstFailure => true,
+            Self::AtViolationOf(name) => invariants_of_failure(failure).iter().any(|it| it == name),
+        }
+    }
 }
 
 /// A seed that failed.
@@ -265,11 +278,11 @@ impl Batch {
         let failure = Failure { seed, defect };
         self.summary.add_failure(&failure);
         tell(Event::Failed(&failure));
-        self.failures.push(failure);
-        if stop == Stop::AtFirstFailure {
+        if stop.is_at(&failure) {
             self.agenda.close();
             self.agenda.forget_repeats();
         }
+        self.failures.push(failure);
     }
 
     /// The second run of a seed against its first one.

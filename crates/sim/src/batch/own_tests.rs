@@ -1,13 +1,15 @@
-//! Runs the tests that must fail with a mutant which simulated clusters do not find.
+//! Runs the tests that must fail with a mutant which random plans do not find.
 //!
 //! The test programs are those of `cargo test --workspace`, so nothing is compiled after that command. A mutant counts as found
-//! if one of its tests fails with it and passes without it. The remaining tests are not run.
+//! if one of its tests fails with it and passes without it. The remaining tests are not run. Slow tests are included, with all their seeds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
 use serde::Deserialize;
+
+use super::evidence::expected_invariant;
 
 /// The test programs of the workspace by target name, each with the folder that it runs in.
 #[derive(Debug)]
@@ -58,7 +60,8 @@ impl TestPrograms {
         Ok(Self { programs: programs.collect(), passing: BTreeSet::new() })
     }
 
-    /// The first test of `target` that matches `filter` and fails with `mutant`; `None` if all pass.
+    /// The first test of `target` that matches `filter` and fails with `mutant`; `None` if there is none. If the mutant has an
+    /// expected invariant, the test must report it.
     ///
     /// # Errors
     /// The tests cannot be run, or fail without the mutant.
@@ -77,7 +80,9 @@ impl TestPrograms {
             ));
         }
         for test in tests {
-            if self.run(Some(mutant), target, &["--exact", test])?.status.success() {
+            let output = self.run(Some(mutant), target, &["--exact", test])?;
+            let is_expected = expected_invariant(mutant).is_none_or(|name| reports(&output, name));
+            if output.status.success() || !is_expected {
                 continue;
             }
             let key = (target.to_owned(), test.to_owned());
@@ -104,6 +109,7 @@ impl TestPrograms {
             .ok_or_else(|| format!("there is no test target `{target}`"))?;
         let mut tests = Command::new(program);
         tests.args(arguments).current_dir(folder).env_remove("ATOLL_MUTANT");
+        tests.arg("--include-ignored").env("ATOLL_SLOW_TESTS", "1");
         // A failure with a mutant is no regression to record.
         tests
             .env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1")
@@ -111,4 +117,12 @@ impl TestPrograms {
         tests.envs(mutant.map(|mutant| ("ATOLL_MUTANT", mutant)));
         tests.output().map_err(|error| format!("cannot run `{target}`: {error}"))
     }
+}
+
+/// Whether a failed scenario lists a violation of `invariant`.
+fn reports(output: &Output, invariant: &str) -> bool {
+    let field = format!("invariant: {invariant:?}");
+    [&output.stdout, &output.stderr]
+        .iter()
+        .any(|text| String::from_utf8_lossy(text).contains(&field))
 }

@@ -88,3 +88,37 @@ impl MessageLog {
 pub(crate) fn message_id(payload: &[u8]) -> usize {
     String::from_utf8_lossy(payload).trim_end().parse().expect("a payload is a padded number")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Two messages of one publisher, both owed to one subscriber.
+    fn log(received: &[usize], crossings: u32) -> MessageLog {
+        let (node, dc) = (NodeIndex(0), Name::new("eu").unwrap());
+        let message = || Published { publisher: (node, 0), channel: "c".into(), owed_to: vec![0] };
+        MessageLog {
+            messages: vec![message(), message()],
+            crossings: [((0, dc.clone()), crossings)].into(),
+            subscribers: vec![Subscription {
+                node,
+                dc,
+                channels: vec!["c".into()],
+                received: received.to_vec(),
+            }],
+        }
+    }
+
+    fn assert_reported(invariant: &str, log: &MessageLog) {
+        assert_eq!(Vec::from_iter(log.violations().into_keys()), [invariant]);
+    }
+
+    #[test]
+    fn repeated_reordered_and_lost_messages_are_reported() {
+        assert!(log(&[0, 1], 1).violations().is_empty());
+        assert_reported("I41 a message arrives at most once", &log(&[0, 1, 1], 1));
+        assert_reported("I41 a publisher's messages arrive in order", &log(&[1, 0], 1));
+        assert_reported("I42 a message crosses once, and only to subscribers", &log(&[0, 1], 2));
+        assert_reported("I43 a message arrives when nothing fails", &log(&[0], 1));
+    }
+}

@@ -131,3 +131,24 @@ impl Client {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::run::tests::{KEY, assert_clean, assert_reported, client, plan, started};
+
+    #[test]
+    fn fallbacks_that_must_not_count_are_reported() {
+        let world = started(&plan(1, 1));
+        let client = client(&world);
+        let op = client.invoke(0, KEY, Level::One, OpKind::Get);
+        let reply =
+            |acked| wire::Acknowledged { context: Bytes::new(), siblings: 1, acked, held: 1 };
+        client.on_held(op, Level::One, &reply(0), QuorumKind::Sloppy);
+        assert_clean(&world);
+        client.on_held(op, Level::One, &reply(0), QuorumKind::Strict);
+        assert_reported("I10/P1 strict quorum", &world);
+        client.on_held(op, Level::One, &reply(1), QuorumKind::Sloppy);
+        assert_reported("I10/P1 acknowledgements", &world);
+    }
+}

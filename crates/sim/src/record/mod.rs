@@ -332,3 +332,15 @@ impl Recorder {
         Some(id)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::run::tests::{assert_reported, plan, started};
+
+    #[test]
+    fn two_topologies_of_one_epoch_are_reported() {
+        let world = started(&plan(1, 1));
+        world.recorder.note_topology(&started(&plan(2, 2)).topology);
+        assert_reported("I9 one history of epochs", &world);
+    }
+}

@@ -175,3 +175,19 @@ pub(super) fn replicas(
     }
     replicas
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::run::tests::{KEY, PUT, assert_clean, assert_reported, plan, started, write};
+
+    #[test]
+    fn a_new_owner_without_an_acknowledged_write_is_reported() {
+        let mut world = started(&plan(2, 1));
+        write(&mut world, PUT);
+        world.recorder.check_moved(KEY);
+        assert_clean(&world);
+        world.recorder.state().history.keys[KEY.0].owners[0].0.0 ^= 1;
+        world.recorder.check_moved(KEY);
+        assert_reported("I14/P1 new owners have what was acknowledged", &world);
+    }
+}

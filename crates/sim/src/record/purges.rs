@@ -197,3 +197,53 @@ fn has_seen(record: &Record, purge: &Purge) -> bool {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::run::tests::{
+        DELETE, KEY, PUT, assert_clean, assert_reported, claim_all_as_owners, plan, started, write,
+    };
+    use crate::world::World;
+
+    /// The first owner of the key, and its record.
+    fn stored(world: &World) -> (NodeIndex, Record) {
+        let owner = world.recorder.state().history.keys[KEY.0].owners[0].0;
+        (owner, world.recorder.read(owner, KEY).unwrap().unwrap().unwrap())
+    }
+
+    #[test]
+    fn a_purge_that_an_owner_has_not_seen_is_reported() {
+        let mut world = started(&plan(2, 1));
+        write(&mut world, PUT);
+        write(&mut world, DELETE);
+        let (owner, record) = stored(&world);
+        let mut frontier = PurgeFrontier::at(world.recorder.wall(owner));
+        record.counters().for_each(|(of, counter)| frontier.raise(of, counter));
+        world.recorder.on_sweep(KEY, owner, &frontier);
+        assert_clean(&world);
+        claim_all_as_owners(&world);
+        world.recorder.on_sweep(KEY, owner, &frontier);
+        assert_reported("I8/P6 every owner has seen what is purged", &world);
+    }
+
+    #[test]
+    fn a_new_owner_with_a_purged_value_is_reported() {
+        let mut world = started(&plan(2, 1));
+        write(&mut world, PUT);
+        let (owner, record) = stored(&world);
+        claim_all_as_owners(&world);
+        world.recorder.check_purged_stays_gone(KEY, owner);
+        assert_clean(&world);
+        let purge = Purge {
+            at: MonoTime::ZERO,
+            expired_by: world.recorder.wall(owner),
+            dots: Default::default(),
+            counters: record.counters().collect(),
+            last: None,
+        };
+        world.recorder.note_purges(KEY, &[], vec![purge]);
+        world.recorder.check_purged_stays_gone(KEY, owner);
+        assert_reported("I8/P6 a new owner brings nothing back", &world);
+    }
+}

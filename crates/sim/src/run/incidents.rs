@@ -136,7 +136,7 @@ fn set_factors(world: &World, factor: u8) -> Vec<Change> {
 }
 
 /// The founder gets an empty disk. It must not answer for the cluster until it has rejoined.
-fn empty_founder(world: &mut World) -> bool {
+pub(super) fn empty_founder(world: &mut World) -> bool {
     world.empty_disk(0);
     let Ok(keyspace) = Name::new(DEFAULT_KEYSPACE_NAME) else { return false };
     let get = Request::Get(GetRequest {

@@ -282,3 +282,29 @@ fn add_again(world: &mut World, lost: &[Lost]) {
     let Some(topology) = whole(world) else { return };
     lost.iter().for_each(|lost| world.rejoin(lost.number, &topology));
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::run::tests::{assert_reported, freeze, plan, started};
+
+    #[test]
+    fn a_replacement_that_does_not_finish_is_reported() {
+        let mut plan = plan(2, 2);
+        plan.workload.lost_machines = 1;
+        let mut world = started(&plan);
+        freeze(&world);
+        let losses = lose_machines(&world, &Control::new(1), Duration::ZERO);
+        check_losses(&mut world, &losses, &Changes::default());
+        assert_reported("I18 a lost machine is replaced", &world);
+    }
+
+    #[test]
+    fn a_node_that_is_unaware_of_its_removal_is_reported() {
+        let mut world = started(&plan(1, 1));
+        freeze(&world);
+        let losses = Losses { lost: Mutex::new(vec![prepare(&world, 0).0]), ..Losses::default() };
+        check_losses(&mut world, &losses, &Changes::default());
+        assert_reported("I9 a removed node learns that it was removed", &world);
+    }
+}

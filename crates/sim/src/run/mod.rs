@@ -28,7 +28,7 @@ mod admin;
 mod alterations;
 mod backups;
 mod passwords;
-mod rest;
+pub(crate) mod rest;
 mod steering;
 mod visitor;
 
@@ -117,3 +117,6 @@ fn refused(error: String) -> Report {
         history: History::default(),
     }
 }
+
+#[cfg(test)]
+pub(crate) mod tests;

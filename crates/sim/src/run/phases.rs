@@ -94,7 +94,7 @@ pub(super) fn execute(world: &mut World) {
 }
 
 /// Starts everything; the keys, once some node knows the keyspaces.
-fn warm_up(world: &mut World) -> Option<Vec<KeyId>> {
+pub(super) fn warm_up(world: &mut World) -> Option<Vec<KeyId>> {
     let end = world.exec.now().after(WARM_UP);
     if !world.run_until(end, World::is_connected) {
         return None;

@@ -154,7 +154,7 @@ pub(super) fn check_repair(world: &mut World) {
 const DELIVERY: Duration = Duration::from_secs(15);
 
 /// No hint is left once all nodes were there for a while, and every hint has ended in one way (I11).
-pub(super) fn check_hints(world: &mut World) {
+pub(crate) fn check_hints(world: &mut World) {
     let end = world.exec.now().after(DELIVERY);
     world.run_until(end, |world| world.hinted() == 0);
     let left = world.hinted();

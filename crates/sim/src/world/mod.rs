@@ -383,3 +383,6 @@ impl World {
         *self.injected.entry(kind.to_owned()).or_default() += 1;
     }
 }
+
+#[cfg(test)]
+mod tests;

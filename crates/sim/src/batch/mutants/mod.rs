@@ -1,6 +1,7 @@
 //! Tests the simulator itself: how many seeds until each seeded bug is found?
 //!
-//! 1. Every worker of a hunt is armed with one mutant; the hunt is a batch that stops at its first failure.
+//! 1. Every worker of a hunt is armed with one mutant; the hunt is a batch that stops at its first failure. If the mutant
+//!    has an expected invariant (`evidence`), only a violation of that one counts.
 //! 2. What counts is the lowest failing seed, so that the result does not depend on the number of workers. It is run again
 //!    without the mutant: a seed that fails all the same shows a bug of Atoll's own, and finds no mutant.
 //! 3. The table says for each mutant whether it was found, by which invariant, and how often its line was reached: one
@@ -15,6 +16,7 @@ use crate::plan::{
 };
 
 use super::candidates::{Candidate, reached};
+use super::evidence::expected_invariant;
 use super::{Event, Failure, Options, Repeat, Stop, Summary, Worker, batch, invariants_of_failure};
 
 /// Crash images that the enumerator judges before it looks whether anything was found.
@@ -133,11 +135,13 @@ impl Hunt {
             tier: self.tier,
             needs: needs(candidate.name),
             repeat: Repeat::Nothing,
-            stop: Stop::AtFirstFailure,
+            stop: expected_invariant(candidate.name)
+                .map_or(Stop::AtFirstFailure, Stop::AtViolationOf),
         };
         let (summary, failures) = batch(&options, workers, &elapsed, |_: Event<'_>| ());
-        let mut row = row(candidate, &summary, failures.first());
-        if let Some(failure) = failures.first() {
+        let found = failures.iter().find(|failure| options.stop.is_at(failure));
+        let mut row = row(candidate, &summary, found);
+        if let Some(failure) = found {
             let once = Options { from: failure.seed, seeds: Some(1), time: None, ..options };
             let (_, failures) = batch(&once, unarmed, &elapsed, |_: Event<'_>| ());
             if let Some(own) = failures.first() {

@@ -84,3 +84,9 @@ fn every_kind_of_trouble_that_a_mutant_needs_is_known() {
         assert!((0..50).filter(|seed| has_more(*seed)).count() > 5, "{kind}");
     }
 }
+
+#[test]
+fn a_violation_of_another_invariant_than_the_expected_one_does_not_count() {
+    let row = hunted("audit-not-synced", 12, 2);
+    assert_eq!((row.found, row.seeds), (None, 40));
+}

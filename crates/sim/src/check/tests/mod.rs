@@ -86,6 +86,11 @@ fn incarnations_and_dots_are_bound_once() {
     });
     let broken: Vec<_> = check(&history).into_iter().map(|violation| violation.invariant).collect();
     assert_eq!(broken, [promise::DOT, promise::CLONED]);
+    assert_reported("I7 incarnations are unique", &history);
+}
+
+fn assert_reported(invariant: &str, history: &History) {
+    assert!(check(history).iter().any(|violation| violation.invariant == invariant));
 }
 
 #[test]

@@ -1,0 +1,57 @@
+//! Evidence that every checker can fail.
+//!
+//! Each invariant needs one of these, which `tests.rs` enforces:
+//! - a row in [`WITNESSES`];
+//! - a history in `check/tests/*.txt` that violates it;
+//! - a test that provokes it and passes its name to `assert_reported`.
+
+#[cfg(test)]
+mod tests;
+
+/// Mutants that count as found only if a simulated cluster reports this invariant.
+const WITNESSES: &[(&str, &str)] = &[
+    ("ack-before-fsync", "I1/P1 a restart keeps what was durable"),
+    ("table-not-synced", "I1/P1 a sound disk is refused"),
+    ("repair-never-sends", "I3 repair comes to rest"),
+    ("read-failure-is-not-found", "I5b/P3 reads go forward"),
+    ("siblings-unbounded", "I6/P9 sibling bound"),
+    ("clean-marker-kept", "I7 counters go on where they were"),
+    ("purged-while-moving", "I8/P6 every owner has seen what is purged"),
+    ("purge-while-away", "I8/P6 every owner has seen what is purged"),
+    ("hints-forgotten-in-purge", "I8/P6 no hint is outstanding at a purge"),
+    ("one-observer-marks-down", "I9 several observers mark a node down"),
+    ("pause-unguarded", "I9 who stood still judges no node"),
+    ("operation-ids-restart", "I10/P1 an operation id names one put"),
+    ("held-before-written", "I10/P1 fallback keeps"),
+    ("down-stays", "I11 hints are delivered"),
+    ("leaf-mark-lost", "I12 trees are those of what is stored"),
+    ("failed-mint-not-retried", "I13 failed writes are tried again"),
+    ("keyspace-not-stored", "I13 liveness"),
+    ("hedge-budget-ignored", "I13/P9 speculation keeps its budget"),
+    ("copied-before-seal", "I14/P1 a complete owner has what sealed ones had"),
+    ("leaver-keeps-data", "I16 what others own is dropped"),
+    ("empty-page-is-the-end", "I21/P3 scans find what is there"),
+    ("pass-without-quorum", "I22/P3 items are answers"),
+    ("term-outlives-incarnation", "I23/I25 a serial key has one order, with each write once"),
+    ("lease-renewal-unnoticed", "I24 a lease has one holder"),
+    ("expired-state-omitted", "I26/P3 a feed keeps its copy current"),
+    ("restore-takes-default-ttl", "I27 a backup restores"),
+    ("touch-shortens", "I29/P1 no value expires early"),
+    ("unheard-keyspace-denied", "I32 a keyspace that exists is not denied"),
+    ("get-speculates-once", "I32 a request succeeds if its level can be met"),
+    ("running-node-lost", "I33 a node that answers is not lost"),
+    ("loss-needs-spare", "I33 documented commands restore health"),
+    ("revoke-takes-both", "I34 a password is valid until it is revoked"),
+    ("newest-hash-wins", "I35 a field stays until it is removed, and never returns"),
+    ("cluster-features-assumed", "I36 older releases can decode what they are sent"),
+    ("lag-forgotten-at-crash", "I38 the reported lag is never too low"),
+    ("stalled-disk-unnoticed", "I39 one sick node fails no request"),
+    ("own-clock-breaks-tie", "I40 one wrong clock expires nothing early"),
+    ("audit-not-synced", "I44 an acknowledged change is in the audit log"),
+    ("sync-asks-one-source", "I45 after a sync, the targets have the source's writes"),
+];
+
+/// The invariant that `mutant` must violate; `None` if any failure counts.
+pub(super) fn expected_invariant(mutant: &str) -> Option<&'static str> {
+    WITNESSES.iter().find(|(name, _)| *name == mutant).map(|(_, invariant)| *invariant)
+}
