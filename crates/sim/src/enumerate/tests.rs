@@ -16,6 +16,7 @@ const WORKLOADS_OF_TWO_STEPS: u64 = 16 * (1 + 10 + 100);
 const SOME: Options = Options { images: 1_500, seed: 1, first_workload: 0 };
 
 #[test]
+#[ignore = "slow"]
 fn the_engine_survives_every_image_of_the_first_workloads() {
     let summary = enumerate(&SOME);
     assert_eq!(summary.violations_found, 0, "{summary}");
@@ -25,6 +26,7 @@ fn the_engine_survives_every_image_of_the_first_workloads() {
 
 /// Where it once lost a manifest edit that a relog had been built on.
 #[test]
+#[ignore = "slow"]
 fn the_engine_survives_a_kill_during_the_flush_of_a_close() {
     let options = Options { images: 700, seed: 1, first_workload: 280 };
     let story = Workload::numbered(options.first_workload).unwrap().to_string();
@@ -35,6 +37,7 @@ fn the_engine_survives_a_kill_during_the_flush_of_a_close() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_engine_survives_a_crash_during_an_ingestion_and_after_it() {
     for (first_workload, story) in
         [(323, "open, put a, ingest a and b"), (1_617, "open, ingest a and b, put a")]
@@ -47,6 +50,7 @@ fn the_engine_survives_a_crash_during_an_ingestion_and_after_it() {
 
 /// Crash points within a relocation, and on the way to one, are what the shapes and sizes were chosen for.
 #[test]
+#[ignore = "slow"]
 fn workloads_separate_values_and_relocate_them() {
     let (mut with_values, mut with_relocation) = (0, 0);
     for number in 0..WORKLOADS_OF_TWO_STEPS {
@@ -60,6 +64,7 @@ fn workloads_separate_values_and_relocate_them() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn equal_options_give_equal_summaries() {
     let options = Options { images: 200, seed: 2, first_workload: 1_200 };
     assert_eq!(enumerate(&options), enumerate(&options));

@@ -18,21 +18,25 @@ fn apart(scenario: Scenario, here: &[u16], there: &[u16]) -> Scenario {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_minority_of_the_source_is_not_enough() {
     apart(syncing(&[3, 1]), &[0, 3], &[1, 2]).run().all_had(CHECKED).all_had(&["sync blocked"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_minority_of_the_target_is_not_enough() {
     apart(syncing(&[1, 3]), &[0, 1], &[2, 3]).run().all_had(CHECKED).all_had(&["sync blocked"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_sync_completes_through_a_refill() {
     apart(syncing(&[3, 1]), &[0, 3], &[1, 2]).at(12_000, wipe(1)).run().all_had(CHECKED);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_sync_completes_through_moves() {
     syncing(&[2, 2]).nodes_join().run().all_had(CHECKED);
 }

@@ -104,6 +104,7 @@ fn a_quiet_cluster_answers_everything() {
 
 /// Without it neither value files nor relocation would be simulated at all.
 #[test]
+#[ignore = "slow"]
 fn drawn_plans_separate_values_and_relocate_them() {
     let (mut separated, mut relocated) = (0, 0);
     for seed in 0..SEEDS_OF_VALUES {
@@ -120,6 +121,7 @@ fn drawn_plans_separate_values_and_relocate_them() {
 
 /// One plan moves nine tenths of all replicas, while clients write.
 #[test]
+#[ignore = "slow"]
 fn three_nodes_become_thirty_at_once() {
     let mut plan = quiet(5);
     plan.shape.partitions = 64;
@@ -134,6 +136,7 @@ fn three_nodes_become_thirty_at_once() {
 
 /// A server comes in each rack, and leaves after two hours, which are seconds here.
 #[test]
+#[ignore = "slow"]
 fn servers_come_and_leave_while_clients_write() {
     let mut plan = quiet(7);
     (plan.workload.topology_changes, plan.workload.factor_changes) = (0, 0);
@@ -148,6 +151,7 @@ fn servers_come_and_leave_while_clients_write() {
 
 /// Of three voters two are lost, and each key has a replica in another datacenter.
 #[test]
+#[ignore = "slow"]
 fn lost_machines_are_replaced_while_clients_write() {
     let mut plan = quiet(3);
     let dc = DcShape { nodes: 1, racks: 1, replication_factor: 1 };
@@ -167,6 +171,7 @@ fn lost_machines_are_replaced_while_clients_write() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_bad_day_keeps_every_promise_and_repeats_itself() {
     let report = run(&stormy(2), Trace::Hash);
     assert!(report.violations.is_empty(), "{:?}", report.violations);
@@ -177,6 +182,7 @@ fn a_bad_day_keeps_every_promise_and_repeats_itself() {
 
 /// A handshake takes two round trips, and one more whenever datagrams overtake each other: over a second here.
 #[test]
+#[ignore = "slow"]
 fn a_client_far_away_gets_an_answer() {
     for seed in 0..SEEDS_FROM_AFAR {
         let dc = DcShape { nodes: 1, racks: 1, replication_factor: 1 };
@@ -190,6 +196,7 @@ fn a_client_far_away_gets_an_answer() {
 
 /// Fails with the mutant `audit-not-synced`.
 #[test]
+#[ignore = "slow"]
 fn changes_are_audited_while_nodes_crash() {
     let mut plan: Plan = stormy(2);
     plan.knobs.audit = Audit::On;

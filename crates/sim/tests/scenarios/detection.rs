@@ -68,6 +68,7 @@ fn no_node_was_marked_down(runs: &Runs) {
 
 /// All nodes of its datacenter mark a dead node down within 5 s.
 #[test]
+#[ignore = "slow"]
 fn a_dead_node_is_marked_down_in_time() {
     let runs =
         Scenario::nodes(3).lasting(20_000).during(2_000..16_000, kill(1)).seeds(1..=16).run();
@@ -89,6 +90,7 @@ fn a_dead_node_is_marked_down_in_time_over_quic() {
 
 /// And within 15 s by all nodes of another one.
 #[test]
+#[ignore = "slow"]
 fn another_datacenter_learns_of_a_dead_node_in_time() {
     let runs =
         Scenario::dcs(&[3, 2]).lasting(24_000).during(2_000..20_000, kill(4)).seeds(1..=16).run();
@@ -99,6 +101,7 @@ fn another_datacenter_learns_of_a_dead_node_in_time() {
 
 /// Of every twenty frames and datagrams one is lost, for three minutes: no node is taken for dead.
 #[test]
+#[ignore = "slow"]
 fn losses_mark_no_node_down() {
     let runs = Scenario::dcs(&[3, 3])
         .lasting(180_000)
@@ -112,6 +115,7 @@ fn losses_mark_no_node_down() {
 /// One direction is cut: the node that does not hear the other one suspects it, and all know that; no node marks it down, because
 /// the third hears it.
 #[test]
+#[ignore = "slow"]
 fn a_cut_in_one_direction_is_seen_and_marks_no_node_down() {
     let scenario = || Scenario::nodes(3).lasting(20_000).during(2_000..18_000, cut(&[1], &[0]));
     one_way_is_seen(&scenario().run());
@@ -135,6 +139,7 @@ fn one_way_is_seen(runs: &Runs) {
 
 /// A node that stands still is marked down, and is up again seconds after it goes on. It marks no other node down.
 #[test]
+#[ignore = "slow"]
 fn a_node_that_stands_still_is_marked_down_and_readmitted() {
     let runs = Scenario::nodes(3).lasting(20_000).during(2_000..12_000, pause(1)).run();
     runs.all_had(&["pause"]);

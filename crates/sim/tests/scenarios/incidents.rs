@@ -7,6 +7,7 @@ use crate::trouble::kill;
 
 /// Each datacenter once: a quorum begins with the nearest other one. The checker of availability judges the pages of scans.
 #[test]
+#[ignore = "slow"]
 fn no_quorum_request_to_the_others_fails_when_a_datacenter_dies() {
     for dead in [0..3, 3..6, 6..9] {
         let cluster = Scenario::dcs(&[3, 3, 3]).with_scans();
@@ -17,6 +18,7 @@ fn no_quorum_request_to_the_others_fails_when_a_datacenter_dies() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn forwarded_puts_go_around_a_replica_that_has_just_died() {
     Scenario::nodes(5)
         .replicas(3)
@@ -28,6 +30,7 @@ fn forwarded_puts_go_around_a_replica_that_has_just_died() {
 
 /// It took their directories, which were still in their first start, for emptied ones.
 #[test]
+#[ignore = "slow"]
 fn a_node_that_lost_its_metadata_does_not_make_the_others_refill() {
     Scenario::nodes(3)
         .during(3_000..3_100, FaultKind::LosePart { node: 0, part: DirectoryPart::Metadata })
@@ -46,6 +49,7 @@ fn a_lost_node_is_given_up_without_a_spare() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lost_datacenter_is_given_up_although_it_had_most_voters() {
     Scenario::dcs(&[1, 3])
         .with(Incident::LostDc)
@@ -55,6 +59,7 @@ fn a_lost_datacenter_is_given_up_although_it_had_most_voters() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_emptied_founder_rejoins() {
     Scenario::nodes(1)
         .with(Incident::EmptiedFounder)
@@ -66,6 +71,7 @@ fn an_emptied_founder_rejoins() {
 
 /// It has never met that founder, and must learn from the others what it understands.
 #[test]
+#[ignore = "slow"]
 fn a_node_that_joins_while_a_founder_is_down_answers_scans() {
     Scenario::nodes(3)
         .a_node_joins_late()

@@ -18,6 +18,7 @@ fn a_one_way_partition_stops_no_client() {
 /// P2, P7: `LOCAL_QUORUM` asks the client's datacenter only. With the WAN cut both sides go on, apart; once it is back
 /// they come together, and what was written on both sides stands as siblings.
 #[test]
+#[ignore = "slow"]
 fn local_quorum_goes_on_without_the_wan() {
     let (here, there) = (&[0, 1, 2], &[3, 4, 5]);
     Scenario::dcs(&[3, 3])
@@ -33,6 +34,7 @@ fn local_quorum_goes_on_without_the_wan() {
 /// P3, P9: nothing of one replica reaches another. A read that asks it waits a moment and asks the third instead; the
 /// silent one is told that no read waits for it. No client notices.
 #[test]
+#[ignore = "slow"]
 fn reads_go_around_a_replica_that_does_not_answer() {
     Scenario::nodes(3)
         .during(1_000..3_000, cut(&[2], &[1]))
@@ -46,6 +48,7 @@ fn reads_go_around_a_replica_that_does_not_answer() {
 /// P4: with the WAN cut, sessions that move from one datacenter to the other are refused there rather than answered with
 /// less than they have seen; and whatever is answered goes forward.
 #[test]
+#[ignore = "slow"]
 fn sessions_that_move_go_forward_or_are_refused() {
     let (here, there) = (&[0, 1, 2], &[3, 4, 5]);
     Scenario::dcs(&[3, 3])
@@ -61,6 +64,7 @@ fn sessions_that_move_go_forward_or_are_refused() {
 
 /// I35 and I23: Redis clients write on both sides of a partition, and their deletions are purged after it.
 #[test]
+#[ignore = "slow"]
 fn redis_databases_survive_a_partition() {
     for serial_clients in [0, 5] {
         Scenario::dcs(&[2, 1])

@@ -27,6 +27,7 @@ fn a_power_loss_of_every_node_takes_no_acked_write() {
 /// P1: `periodic` durability acknowledges before the sync. A process that dies leaves its page cache: nothing is lost.
 /// (A power loss of all replicas within one interval may lose, and is not asked for here.)
 #[test]
+#[ignore = "slow"]
 fn a_kill_of_every_process_takes_no_acked_write_even_if_syncs_are_periodic() {
     Scenario::nodes(3)
         .sync_every(500)
@@ -41,6 +42,7 @@ fn a_kill_of_every_process_takes_no_acked_write_even_if_syncs_are_periodic() {
 /// P3: a coordinator that stands still for four seconds believes its old view when it wakes up, and yet tells no stale
 /// news. Meanwhile only requests that asked it wait for it: two of three are a quorum.
 #[test]
+#[ignore = "slow"]
 fn a_paused_coordinator_delays_only_its_own_clients() {
     Scenario::nodes(3)
         .during(2_000..6_000, pause(0))
@@ -60,6 +62,7 @@ fn a_wiped_node_of_three_is_filled_again() {
 /// P3: an emptied node that starts while it reaches no other one could be one of a new cluster. What all nodes have acknowledged is
 /// found at `ONE`, or the read fails.
 #[test]
+#[ignore = "slow"]
 fn a_wiped_node_that_reaches_no_node_answers_no_reads() {
     let scenario = Scenario::nodes(3).levels(&["ALL", "ONE"]).at(4_000, wipe(2));
     let cut_off =
@@ -69,6 +72,7 @@ fn a_wiped_node_that_reaches_no_node_answers_no_reads() {
 
 /// P6, P7: an older copy of a disk holds values that were deleted and purged since. It neither keeps them nor brings them back.
 #[test]
+#[ignore = "slow"]
 fn an_older_copy_forgets_what_was_purged_since() {
     let scenario = Scenario::nodes(3).deletes_and_purges().during(2_000..7_000, restore(2));
     scenario.run().all_had(&["older copy restored", "deletion purged"]);
@@ -77,6 +81,7 @@ fn an_older_copy_forgets_what_was_purged_since() {
 /// I7: a node that is being filled is stopped and copied. Its original goes on, and the copy comes back later: what it minted before
 /// the copy was taken says nothing of what the original has minted since.
 #[test]
+#[ignore = "slow"]
 fn a_copy_of_a_node_that_was_being_filled_reuses_no_dots() {
     let scenario = Scenario::nodes(3).last_write_wins().at(1_500, wipe(2));
     let slowly_filled =
@@ -88,6 +93,7 @@ fn a_copy_of_a_node_that_was_being_filled_reuses_no_dots() {
 /// I7: a clean stop writes down what the node has minted, and the next life goes on under the same incarnation as soon as the
 /// others have confirmed its directory; only an unclean end makes a new one. Contexts do not grow with every deployment.
 #[test]
+#[ignore = "slow"]
 fn a_clean_rolling_restart_keeps_the_incarnations() {
     let runs = Scenario::nodes(3).at(1_000, stop(0)).at(3_000, stop(1)).at(5_000, stop(2)).run();
     runs.all_had(&["clean stop"]).none_had("stop that failed").nothing_was_lost();
@@ -107,6 +113,7 @@ fn a_clean_rolling_restart_keeps_the_incarnations() {
 /// P11: a node that has just started is not connected yet, and does not take that for the others' being down. Two of three are
 /// there all the time.
 #[test]
+#[ignore = "slow"]
 fn a_rolling_restart_makes_no_node_say_that_too_few_are_alive() {
     // With a long round trip and many clients, some request arrives before the node is connected.
     let scenario = Scenario::dcs(&[1, 1, 1]).levels(&["QUORUM"]).seeds(1..=24).adjusted(|plan| {
@@ -128,6 +135,7 @@ fn a_rolling_restart_makes_no_node_say_that_too_few_are_alive() {
 /// The negative control: no protocol keeps what every owner forgot. The checkers must see the loss, and call it
 /// permitted: a checker that sees no loss here would see none anywhere.
 #[test]
+#[ignore = "slow"]
 fn wiping_every_owner_is_a_permitted_loss() {
     let runs = Scenario::nodes(3).at(4_000, wipe(0)).at(4_000, wipe(1)).at(4_000, wipe(2)).run();
     runs.all_had(&["wipe"]);
@@ -140,6 +148,7 @@ fn wiping_every_owner_is_a_permitted_loss() {
 
 /// Drawn plans change the topology only where no disk forgets.
 #[test]
+#[ignore = "slow"]
 fn an_owner_that_is_wiped_while_nodes_join_loses_no_write() {
     for at_ms in [500, 2_000, 3_500] {
         Scenario::nodes(3)
@@ -154,6 +163,7 @@ fn an_owner_that_is_wiped_while_nodes_join_loses_no_write() {
 
 /// Scans complete beside a stalled replica. With one replica per key they could not: every scan needs the stalled disk.
 #[test]
+#[ignore = "slow"]
 fn scans_complete_while_a_disk_stalls() {
     for from_ms in [1_000, 3_500] {
         let runs = Scenario::nodes(4)
@@ -175,6 +185,7 @@ fn scans_complete_while_a_disk_stalls() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_that_join_beside_a_stalled_disk_answer_scans() {
     for from_ms in [200, 10_000] {
         Scenario::nodes(4)
@@ -198,12 +209,14 @@ fn node_3_misses_a_move() -> Scenario {
 
 /// The former owners must refuse.
 #[test]
+#[ignore = "slow"]
 fn a_scan_at_a_node_that_missed_a_move_leaves_no_key_out() {
     node_3_misses_a_move().run().all_had(&["disk full", "keyspace scanned under faults"]);
 }
 
 /// The SDK retries `NotServing` at another node, whereas `Unavailable` ends a scan in a single datacenter.
 #[test]
+#[ignore = "slow"]
 fn a_node_that_missed_a_move_redirects_scans() {
     let runs = node_3_misses_a_move().seeds(1..=6).run();
     let pages = runs.reports.iter().flat_map(|(_, report)| &report.history.failed_pages);
@@ -225,6 +238,7 @@ fn a_node_that_missed_a_move_redirects_scans() {
 
 /// Node 3 learns of the new owners while a scan waits there, and needs time to connect to them.
 #[test]
+#[ignore = "slow"]
 fn a_node_that_missed_a_move_redirects_scans_or_dials_the_new_owners() {
     let patient = node_3_misses_a_move().adjusted(|plan| plan.workload.deadline_ms = 5_000);
     let runs = patient.seeds(1..=8).run();

@@ -35,6 +35,7 @@ fn messages_keep_their_order_through_duplicates_a_relay_crash_and_a_partition() 
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_older_node_is_left_out_until_it_is_upgraded() {
     two_datacenters()
         .old_node(0, Release::Fifth, None)

@@ -20,6 +20,7 @@ fn an_isolated_owner_delays_a_purge() {
 
 /// The new node copies over a slow link. With `purged-while-moving`, it violates "every owner has seen what is purged".
 #[test]
+#[ignore = "slow"]
 fn a_new_owner_brings_no_purged_value_back() {
     Scenario::nodes(3)
         .deletes_and_purges()

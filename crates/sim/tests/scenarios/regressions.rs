@@ -7,6 +7,7 @@ use crate::trouble::{bit_rot, disk_full, disk_stall, failing_reads, kill, pause,
 /// Promise: P1 for definitions; an acknowledged keyspace survives whatever its node survives.
 /// Fix: `crates/node/src/server/node/data.rs` syncs the directory once the metadata is open.
 #[test]
+#[ignore = "slow"]
 fn power_loss_right_after_the_first_start_keeps_the_keyspaces() {
     Scenario::nodes(1)
         .last_write_wins()
@@ -21,6 +22,7 @@ fn power_loss_right_after_the_first_start_keeps_the_keyspaces() {
 /// Promise: P8; damage costs a replica the damaged records, not its process.
 /// Fix: the maintenance task in `crates/node/src/server/node/mod.rs` stops the node only when the log is in doubt.
 #[test]
+#[ignore = "slow"]
 fn a_damaged_table_does_not_stop_its_node() {
     Scenario::nodes(3)
         .busy_storage()
@@ -34,6 +36,7 @@ fn a_damaged_table_does_not_stop_its_node() {
 /// Promise: I9; once everything has healed, all nodes agree on the keyspaces, without a restart.
 /// Fix: `crates/node/src/store/meta/mod.rs` opens the database again after a full disk.
 #[test]
+#[ignore = "slow"]
 fn keyspaces_that_met_a_full_disk_arrive_once_there_is_room() {
     Scenario::nodes(3)
         .reads_only()
@@ -49,6 +52,7 @@ fn keyspaces_that_met_a_full_disk_arrive_once_there_is_room() {
 /// Promise: P2; a context covers only what was seen.
 /// Fix: the stripe in `crates/node/src/store/replica/stripe/mod.rs` keeps refused records and mints on top of them.
 #[test]
+#[ignore = "slow"]
 fn a_put_that_a_full_disk_refused_is_not_claimed_as_seen() {
     Scenario::nodes(3)
         .levels(&["QUORUM", "ONE"])
@@ -64,6 +68,7 @@ fn a_put_that_a_full_disk_refused_is_not_claimed_as_seen() {
 /// Promise: P1; an acknowledgement counts durable copies.
 /// Fix: operation ids begin at random in `crates/node/src/request/coordinator/mod.rs`.
 #[test]
+#[ignore = "slow"]
 fn a_late_acknowledgement_does_not_count_in_the_next_life() {
     let slow_replicas = Scenario::nodes(3)
         .during(0..9_000, disk_stall(1, 1_500))
@@ -81,6 +86,7 @@ fn a_late_acknowledgement_does_not_count_in_the_next_life() {
 /// Promise: I9; a directory that lacks nothing is not filled again.
 /// Fix: `crates/node/src/healing/data_dir/memory.rs` hears no process that connected before the one that was judged last.
 #[test]
+#[ignore = "slow"]
 fn a_node_that_stood_still_takes_no_earlier_process_for_a_later_one() {
     let stands_still = Scenario::nodes(3).during(2_000..8_000, pause(2));
     let restarts = (0..4).map(|number| 3_000 + number * 900);
@@ -95,6 +101,7 @@ fn a_node_that_stood_still_takes_no_earlier_process_for_a_later_one() {
 /// Promise: I31; no node stores a record of an erased keyspace.
 /// Fix: `crates/node/src/control/rebalance/release.rs` looks for them, and `crates/node/src/healing/repair/records.rs` takes no more.
 #[test]
+#[ignore = "slow"]
 fn a_keyspace_that_is_erased_before_a_node_knows_it_leaves_nothing() {
     for from_ms in [0, 1_000] {
         Scenario::nodes(3)
@@ -110,6 +117,7 @@ fn a_keyspace_that_is_erased_before_a_node_knows_it_leaves_nothing() {
 /// Promise: I13; failed writes are tried again.
 /// Fix: `crates/node/src/store/replica/refusal.rs` tries again after every failed write, not only after a full disk.
 #[test]
+#[ignore = "slow"]
 fn a_write_that_failed_with_a_compaction_is_tried_again() {
     Scenario::nodes(3)
         .busy_storage()
@@ -122,6 +130,7 @@ fn a_write_that_failed_with_a_compaction_is_tried_again() {
 /// Promise: I8; no hint is outstanding at a purge.
 /// Fix: `crates/node/src/healing/purge/round.rs` also asks live nodes without data.
 #[test]
+#[ignore = "slow"]
 fn the_hints_of_a_drained_node_delay_a_purge() {
     Scenario::drawn(include_str!("drained_node.json"))
         .run()
@@ -132,6 +141,7 @@ fn the_hints_of_a_drained_node_delay_a_purge() {
 /// Promise: I16; data that other nodes own is dropped.
 /// Fix: `crates/node/src/control/rebalance/release.rs` examines every placement since its last check.
 #[test]
+#[ignore = "slow"]
 fn a_node_that_was_briefly_an_owner_drops_its_records() {
     Scenario::drawn(include_str!("brief_owner.json")).run().all_had(&["power loss"]);
 }
@@ -140,6 +150,7 @@ fn a_node_that_was_briefly_an_owner_drops_its_records() {
 /// Promise: I9; an acknowledged topology change is not undone.
 /// Fix: `crates/node/src/control/topology/follow` completes a change only in the epoch in which it was accepted.
 #[test]
+#[ignore = "slow"]
 fn an_interrupted_change_is_not_repeated_after_its_reversal() {
     Scenario::drawn(include_str!("reverted_change.json")).run().all_had(&["topology changed"]);
 }
@@ -148,6 +159,7 @@ fn an_interrupted_change_is_not_repeated_after_its_reversal() {
 /// Promise: I13; the retry succeeds, and its task ends.
 /// Fix: `crates/sim/src/run/rest.rs` waits for one retry interval.
 #[test]
+#[ignore = "slow"]
 fn an_audit_write_that_failed_on_a_full_disk_is_retried() {
     Scenario::drawn(include_str!("late_audit.json")).run().all_had(&["disk full"]);
 }

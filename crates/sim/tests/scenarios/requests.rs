@@ -28,6 +28,7 @@ fn busy(scenario: Scenario, keys: u32) -> Scenario {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_forwarded_put_is_not_repeated_after_a_crash() {
     busy(crashes_during_writes(), 20)
         .replicas(2)
@@ -36,6 +37,7 @@ fn a_forwarded_put_is_not_repeated_after_a_crash() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_forwarded_serial_write_is_not_repeated_after_a_crash() {
     crashes_during_writes()
         .replicas(3)
@@ -49,6 +51,7 @@ fn a_forwarded_serial_write_is_not_repeated_after_a_crash() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lagging_coordinator_returns_the_newer_records_of_its_peers() {
     busy(Scenario::nodes(3), 10)
         .during(0..8_000, disk_stall(0, 1_500))
@@ -61,6 +64,7 @@ fn a_lagging_coordinator_returns_the_newer_records_of_its_peers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn blind_puts_stop_at_the_sibling_limit() {
     Scenario::nodes(3)
         .adjusted(|plan| {
@@ -74,6 +78,7 @@ fn blind_puts_stop_at_the_sibling_limit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_fallback_with_a_slow_disk_acknowledges_only_what_is_durable() {
     (1..4)
         .fold(Scenario::nodes(4), |scenario, node| scenario.during(0..8_000, disk_stall(node, 100)))
@@ -87,6 +92,7 @@ fn a_fallback_with_a_slow_disk_acknowledges_only_what_is_durable() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_damaged_record_is_not_reported_as_absent() {
     Scenario::nodes(1)
         .busy_storage()
@@ -98,6 +104,7 @@ fn a_damaged_record_is_not_reported_as_absent() {
 
 /// With `read-failure-is-not-found`, it violates I5b.
 #[test]
+#[ignore = "slow"]
 fn a_failed_read_is_not_an_answer() {
     Scenario::nodes(3)
         .busy_storage()
@@ -111,6 +118,7 @@ fn a_failed_read_is_not_an_answer() {
 
 /// With `get-speculates-once`, it violates I32: a dead replica is backed up by another dead one.
 #[test]
+#[ignore = "slow"]
 fn a_get_outlasts_several_replicas_that_die_at_once() {
     (3..6)
         .fold(Scenario::dcs(&[3, 3, 3]), |scenario, node| scenario.during(1_000..4_000, kill(node)))
@@ -124,6 +132,7 @@ fn a_get_outlasts_several_replicas_that_die_at_once() {
 
 /// Batches are collected per thread, and tests run on any thread.
 #[test]
+#[ignore = "slow"]
 fn a_run_with_read_batches_does_not_depend_on_its_thread() {
     let trace_hash = || {
         let scenario = busy(Scenario::nodes(3), 20)

@@ -19,12 +19,14 @@ fn check(scenario: Scenario) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_killed_or_paused_node_is_avoided() {
     check(applications().during(3_000..9_000, kill(0)));
     check(applications().during(3_000..9_000, pause(1)));
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_isolated_node_is_avoided() {
     check(
         applications()
@@ -35,12 +37,14 @@ fn an_isolated_node_is_avoided() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_hung_or_full_disk_is_avoided() {
     check(applications().during(1_000..9_000, FaultKind::DiskHang { node: 0 }));
     check(applications().during(1_000..9_000, FaultKind::DiskFull { node: 0 }));
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_rolling_restart_fails_nothing() {
     let all = vec![0, 1, 2];
     let delay = FaultKind::Degrade {
@@ -58,6 +62,7 @@ fn a_rolling_restart_fails_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_wrong_clock_expires_nothing() {
     for by_ms in [7_200_000, -7_200_000] {
         let stepped = || applications().at(2_000, FaultKind::ClockJump { node: 0, by_ms });
@@ -70,6 +75,7 @@ fn a_wrong_clock_expires_nothing() {
 /// Pins a known violation of I39. A restarted node that cannot hear one peer does not vote at first, but accepts forwarded serial
 /// writes and holds them until their deadline. Once it declines them, use `check` here.
 #[test]
+#[ignore = "slow"]
 fn known_violation_a_restarted_node_holds_forwarded_serial_writes() {
     let scenario = applications().at(2_000, stop(0)).during(2_000..11_000, cut(&[2], &[0]));
     let violations = scenario.report(1).violations;

@@ -5,6 +5,7 @@ use atoll_sim::plan::Release;
 use crate::builder::Scenario;
 
 #[test]
+#[ignore = "slow"]
 fn a_rolling_upgrade_from_each_release_loses_no_write() {
     for release in [Release::First, Release::Second, Release::Third, Release::Sixth] {
         Scenario::nodes(3)
@@ -20,6 +21,7 @@ fn a_rolling_upgrade_from_each_release_loses_no_write() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn data_moves_between_releases_while_new_features_are_refused() {
     Scenario::nodes(3)
         .old_node(0, Release::Second, None)

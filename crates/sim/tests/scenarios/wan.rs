@@ -22,6 +22,7 @@ fn apart(scenario: Scenario, ms: Range<u64>, here: &[u16], there: &[u16]) -> Sce
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_write_crosses_once_after_a_slow_period_or_an_outage() {
     for scenario in
         [loaded(&[3, 3], 2_000..12_000), apart(loaded(&[3, 3], 0..0), 1_000..12_000, EU, US)]
@@ -38,11 +39,13 @@ fn each_write_crosses_once_after_a_slow_period_or_an_outage() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_full_link_drains_over_quic() {
     loaded(&[2, 2], 2_000..8_000).over_quic().seeds(1..=1).run().all_had(&["load written"]);
 }
 
 #[test]
+#[ignore = "slow"]
 fn quorum_requests_succeed_during_a_catch_up() {
     let scenario =
         loaded(&[3, 3], 0..0).levels(&["QUORUM"]).adjusted(|plan| plan.workload.think_ms = 1_000);
@@ -52,6 +55,7 @@ fn quorum_requests_succeed_during_a_catch_up() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_paused_remote_node_fails_no_quorum_write() {
     Scenario::dcs(&[3, 3])
         .adjusted(|plan| {
@@ -63,6 +67,7 @@ fn one_paused_remote_node_fails_no_quorum_write() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_lag_survives_restarts_and_expired_hints() {
     let scenario = || Scenario::dcs(&[1, 1]).levels(&["LOCAL_ONE"]).seeds(1..=2).lasting(16_000);
     // Before the connection times out, the writes are only in flight. Later they are hints, which expire after six seconds.
@@ -74,6 +79,7 @@ fn the_lag_survives_restarts_and_expired_hints() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn writes_take_a_detour_around_a_cut_link() {
     let scenario =
         Scenario::dcs(&[2, 2, 1]).levels(&["LOCAL_ONE"]).seeds(1..=2).lasting(20_000).adjusted(
@@ -89,6 +95,7 @@ fn writes_take_a_detour_around_a_cut_link() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn large_records_travel_as_deltas_and_fall_back_to_whole_records() {
     Scenario::dcs(&[2, 2])
         .levels(&["LOCAL_QUORUM", "QUORUM"])

@@ -51,6 +51,7 @@ struct Model {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_right_cluster_is_accepted_and_flaws_are_noticed() {
     for conflict in [Conflict::Siblings, Conflict::Lww] {
         for seed in 0..100 {

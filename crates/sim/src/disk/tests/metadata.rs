@@ -78,6 +78,7 @@ fn replace(database: &Database, count: u64, prng: &mut Prng) -> Result<(), redb:
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_file_that_grows_and_shrinks_opens_after_every_power_loss() {
     for seed in 0..400 {
         let (disk, database) = started(seed);

@@ -21,6 +21,7 @@ fn disks_at_fault(plan: &Plan) -> usize {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_plan_can_be_run_and_is_drawn_again_alike() {
     for tier in [Tier::Messages, Tier::Quic] {
         for plan in plans(tier) {

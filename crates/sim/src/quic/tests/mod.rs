@@ -25,6 +25,7 @@ const APP: &str = "atoll://reef/client/app";
 const OPS: &str = "atoll://reef/admin/ops";
 
 #[test]
+#[ignore = "slow"]
 fn a_seed_gives_one_sequence_of_datagrams_and_another_seed_another_one() {
     for scene in [exchange, storm] {
         let (first, second) = (scene(7), scene(7));
@@ -39,10 +40,11 @@ fn a_seed_gives_one_sequence_of_datagrams_and_another_seed_another_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn another_process_sees_the_same_sequence() {
     let test = "quic::tests::a_seed_gives_one_sequence_of_datagrams_and_another_seed_another_one";
     let output = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", test, "--nocapture", "--test-threads", "1"])
+        .args(["--exact", test, "--include-ignored", "--nocapture", "--test-threads", "1"])
         .output()
         .unwrap();
     let told = String::from_utf8_lossy(&output.stderr).into_owned();

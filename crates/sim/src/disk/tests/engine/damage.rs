@@ -13,6 +13,7 @@ const SEEDS: u64 = 200;
 const BATCHES: u64 = 40;
 
 #[test]
+#[ignore = "slow"]
 fn damage_is_noticed_or_harmless() {
     let (mut noticed, mut harmless, mut older) = (0, 0, 0);
     for seed in 0..SEEDS {

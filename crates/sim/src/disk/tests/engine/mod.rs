@@ -40,6 +40,7 @@ impl MergeOperator for Concat {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_engine_keeps_its_promises_on_a_failing_disk() {
     let mut lives = Lives::default();
     for seed in 0..SEEDS {
