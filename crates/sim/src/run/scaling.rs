@@ -99,7 +99,7 @@ pub(super) fn check_scaling(world: &mut World, changes: &Changes) {
     world.forget_ended();
 }
 
-fn rules(dc: &Name, per_rack_min: u16) -> Edit {
+pub(super) fn rules(dc: &Name, per_rack_min: u16) -> Edit {
     let rules = Rules { per_rack_min, haste: HASTE, ..Rules::default() };
     Edit::Scale { dc: dc.clone(), edit: ScaleEdit::Rules(rules) }
 }

@@ -131,7 +131,13 @@ fn scaling_down_that_does_not_finish_is_reported() {
     let mut plan = plan(1, 1);
     plan.workload.elastic = 1;
     let mut world = started(&plan);
-    scaling::begin_scaling(&world, &Control::new(1));
+    let (mut admin, owner) = Admin::new(&world).unwrap();
+    let (edit, recorder) =
+        (scaling::rules(&world.topology.dcs()[0].name, 2), world.recorder.clone());
+    let grow = async move {
+        admin.insist(vec![edit], &recorder).await;
+    };
+    world.exec.spawn(owner, "admin", Box::pin(grow));
     let end = world.exec.now().after(Duration::from_secs(20));
     assert!(world.run_until(end, |world| world.topologies()[0].scaling().dcs().next().is_some()));
     freeze(&world);
