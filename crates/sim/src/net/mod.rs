@@ -33,6 +33,7 @@ use crate::exec::{Exec, Owner, ProcessId};
 
 pub use conditions::{Effect, FaultId, Impairment};
 pub use dial::NodeTransport;
+pub(crate) use shared_link::QUEUE as WAN_QUEUE;
 
 use conditions::{Conditions, Delivery};
 use pair::{EndId, Hearing, Pair};
@@ -82,6 +83,11 @@ struct Listener {
 pub trait Dial: Send + Sync + 'static {
     /// A link to the node of this number; pending for ever if it does not answer.
     fn dial(&self, to: ProcessId) -> BoxFuture<'static, Option<Arc<dyn Link>>>;
+
+    /// The timeouts after which a caller must dial again to model QUIC's retransmission of the handshake.
+    fn retransmission_timeouts(&self) -> &'static [Duration] {
+        &[]
+    }
 }
 
 impl Net {

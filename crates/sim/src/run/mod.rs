@@ -28,7 +28,7 @@ mod admin;
 mod alterations;
 mod backups;
 mod passwords;
-mod rest;
+pub(crate) mod rest;
 mod steering;
 mod visitor;
 
@@ -119,4 +119,4 @@ fn refused(error: String) -> Report {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

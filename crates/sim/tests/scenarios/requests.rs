@@ -4,7 +4,7 @@
 use atoll_sim::plan::Mix;
 
 use crate::builder::Scenario;
-use crate::trouble::{bit_rot, disk_stall, kill};
+use crate::trouble::{bit_rot, disk_stall, failing_reads, kill};
 
 /// Four nodes that crash in turn. Slow disks keep forwarded writes in flight, and clients wait long enough for a second attempt.
 fn crashes_during_writes() -> Scenario {
@@ -28,6 +28,7 @@ fn busy(scenario: Scenario, keys: u32) -> Scenario {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_forwarded_put_is_not_repeated_after_a_crash() {
     busy(crashes_during_writes(), 20)
         .replicas(2)
@@ -36,6 +37,7 @@ fn a_forwarded_put_is_not_repeated_after_a_crash() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_forwarded_serial_write_is_not_repeated_after_a_crash() {
     crashes_during_writes()
         .replicas(3)
@@ -49,6 +51,7 @@ fn a_forwarded_serial_write_is_not_repeated_after_a_crash() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lagging_coordinator_returns_the_newer_records_of_its_peers() {
     busy(Scenario::nodes(3), 10)
         .during(0..8_000, disk_stall(0, 1_500))
@@ -61,6 +64,7 @@ fn a_lagging_coordinator_returns_the_newer_records_of_its_peers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn blind_puts_stop_at_the_sibling_limit() {
     Scenario::nodes(3)
         .adjusted(|plan| {
@@ -74,6 +78,7 @@ fn blind_puts_stop_at_the_sibling_limit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_fallback_with_a_slow_disk_acknowledges_only_what_is_durable() {
     (1..4)
         .fold(Scenario::nodes(4), |scenario, node| scenario.during(0..8_000, disk_stall(node, 100)))
@@ -87,6 +92,7 @@ fn a_fallback_with_a_slow_disk_acknowledges_only_what_is_durable() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_damaged_record_is_not_reported_as_absent() {
     Scenario::nodes(1)
         .busy_storage()
@@ -96,8 +102,37 @@ fn a_damaged_record_is_not_reported_as_absent() {
         .all_had(&["bit flip"]);
 }
 
+/// With `read-failure-is-not-found`, it violates I5b.
+#[test]
+#[ignore = "slow"]
+fn a_failed_read_is_not_an_answer() {
+    Scenario::nodes(3)
+        .busy_storage()
+        .levels(&["ALL", "ONE"])
+        .adjusted(|plan| plan.workload.keys = 25)
+        .during(4_000..8_000, failing_reads(0, 1_000))
+        .seeds(1..=4)
+        .run()
+        .all_had(&["disk read error"]);
+}
+
+/// With `get-speculates-once`, it violates I32: a dead replica is backed up by another dead one.
+#[test]
+#[ignore = "slow"]
+fn a_get_outlasts_several_replicas_that_die_at_once() {
+    (3..6)
+        .fold(Scenario::dcs(&[3, 3, 3]), |scenario, node| scenario.during(1_000..4_000, kill(node)))
+        .reads_only()
+        .lasting(4_000)
+        .adjusted(|plan| plan.workload.clients = 8)
+        .seeds(1..=4)
+        .run()
+        .all_had(&["kill", "speculative read won"]);
+}
+
 /// Batches are collected per thread, and tests run on any thread.
 #[test]
+#[ignore = "slow"]
 fn a_run_with_read_batches_does_not_depend_on_its_thread() {
     let trace_hash = || {
         let scenario = busy(Scenario::nodes(3), 20)

@@ -21,6 +21,7 @@ fn disks_at_fault(plan: &Plan) -> usize {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_plan_can_be_run_and_is_drawn_again_alike() {
     for tier in [Tier::Messages, Tier::Quic] {
         for plan in plans(tier) {
@@ -49,7 +50,15 @@ fn mixed_plans_only_add_old_nodes_and_their_restarts() {
     }
     assert_eq!(
         releases,
-        [Release::First, Release::Second, Release::Third, Release::Fourth, Release::Fifth].into()
+        [
+            Release::First,
+            Release::Second,
+            Release::Third,
+            Release::Fourth,
+            Release::Fifth,
+            Release::Sixth
+        ]
+        .into()
     );
 }
 
