@@ -72,19 +72,13 @@ fn a_wrong_clock_expires_nothing() {
     }
 }
 
-/// Pins a known violation of I39. A restarted node that cannot hear one peer does not vote at first, but accepts forwarded serial
-/// writes and holds them until their deadline. Once it declines them, use `check` here.
+/// A restarted node that cannot hear one peer does not vote at first.
 #[test]
 #[ignore = "slow"]
-fn known_violation_a_restarted_node_holds_forwarded_serial_writes() {
+fn a_starting_node_declines_forwarded_serial_writes() {
     let scenario = applications().at(2_000, stop(0)).during(2_000..11_000, cut(&[2], &[0]));
-    let violations = scenario.report(1).violations;
-    assert_eq!(violations.len(), 6, "{violations:#?}");
-    for violation in violations {
-        assert_eq!(violation.invariant, "I39 one sick node fails no request");
-        let expected = "gateway Some(NodeIndex(1)): Some(Unknown { level: Quorum";
-        assert!(violation.detail.contains(expected), "{violation:?}");
-    }
+    check(scenario.clone());
+    check(scenario.over_quic());
 }
 
 /// The peers still have the connections of the old process.

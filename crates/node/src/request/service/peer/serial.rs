@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::redis::encode_replies;
 use atoll_protocol::serial::Vote;
@@ -70,7 +71,13 @@ impl PeerService {
         params: RequestParams,
         planned: Epoch,
     ) -> (PeerReply, Bytes) {
-        self.parts.wait_for_peers(params.deadline).await;
+        // A node that is still starting abstains from votes, so the sender must try another proposer in time.
+        let deps = &self.parts.deps;
+        let now = deps.env.mono();
+        self.parts.wait_for_peers(now.after(params.deadline.since(now) / 4)).await;
+        if deps.replica.standing() == ServingState::Undecided {
+            return reply_of(Err(self.parts.not_serving("it is starting")));
+        }
         self.catch_up_with(from, planned, params.deadline).await;
         let (sender, decided) = oneshot::channel();
         let unknown = Failure::nothing_acked(request.level);
