@@ -8,7 +8,7 @@
 //! 3. Reuse the peers and connections of unchanged nodes.
 //!
 //! Invariants
-//! - The epoch never decreases, and keyspace names are never removed.
+//! - Within one cluster, the epoch never decreases, and keyspace names are never removed.
 //! - `peers[i]` is the node at index `i` of the topology.
 //!
 //! During rebalancing, a request may reach a former replica, which forwards it at the cost of one
@@ -20,13 +20,14 @@ use atoll_protocol::ids::{DcIndex, Epoch, Name, NodeIndex};
 use atoll_protocol::keyspace::{Conflict, Keyspace, KeyspaceMap};
 use atoll_protocol::token::Token;
 use atoll_protocol::topology::{Node, Placement, Topology};
-use atoll_protocol::wire::ClusterView;
+use atoll_protocol::wire::{ClusterClaim, ClusterView};
 
-use crate::link::{Peer, Target};
+use crate::link::{Link, Peer, Target};
 
 /// The cluster at one moment.
 #[derive(Debug)]
 pub(crate) struct Snapshot {
+    claim: Arc<ClusterClaim>,
     topology: Topology,
     keyspaces: KeyspaceMap,
     placement: Placement,
@@ -44,13 +45,22 @@ pub(crate) struct Key<'a> {
 }
 
 impl Snapshot {
-    /// Merges `view` into `previous`. `own` is the local datacenter.
+    /// Merges `view` into `previous`, which must be of the same cluster. `own` is the local datacenter.
     ///
     /// Run this on a blocking thread. Each new (datacenter, replication factor) pair costs about 1
     /// ms with a few nodes and 1,024 partitions, and 1 s with hundreds of nodes and 65,536.
-    pub(crate) fn new(view: ClusterView, previous: Option<&Self>, own: &Name) -> Self {
+    pub(crate) fn new(
+        view: ClusterView,
+        mut claim: Arc<ClusterClaim>,
+        previous: Option<&Self>,
+        own: &Name,
+    ) -> Self {
         let ClusterView { mut topology, mut keyspaces, .. } = view;
         if let Some(known) = previous {
+            let rank = |claim: &ClusterClaim| (claim.id().is_some(), claim.ancestry.epoch);
+            if rank(&known.claim) > rank(&claim) {
+                claim = Arc::clone(&known.claim);
+            }
             let mut earlier = known.keyspaces.clone();
             let is_same_epoch = known.epoch() == topology.epoch();
             if known.topology.epoch() > topology.epoch() {
@@ -74,9 +84,21 @@ impl Snapshot {
         let old = previous.map_or(&[][..], |known| &known.peers);
         let peers = topology.nodes().iter().map(|node| keep_peer(&topology, node, old)).collect();
         let own_dc = topology.dc_by_name(own).map(|(index, _)| index);
-        let snapshot = Self { topology, keyspaces, placement, peers, own_dc };
+        let snapshot = Self { claim, topology, keyspaces, placement, peers, own_dc };
         debug_assert_eq!(snapshot.peers.len(), snapshot.topology.nodes().len());
         snapshot
+    }
+
+    /// Identifies the cluster.
+    pub(crate) fn claim(&self) -> &Arc<ClusterClaim> {
+        &self.claim
+    }
+
+    /// Offers `link` to the peer that it leads to, if there is one.
+    pub(crate) fn adopt(&self, link: &Arc<Link>) {
+        if let Some((_, peer)) = self.peer_by_name(link.node()) {
+            peer.adopt(link);
+        }
     }
 
     /// The topology.

@@ -212,6 +212,7 @@ impl ClientBuilder {
     ///
     /// # Errors
     /// - [`Error::Configuration`] lists the invalid settings.
+    /// - [`Error::Configuration`] also if the seeds belong to different clusters with the same name.
     /// - [`Error::Credentials`] names the file that cannot be used.
     /// - [`Error::Socket`] if the local socket cannot be opened.
     /// - [`Error::Auth`] if either side rejects the other's certificate.
@@ -268,7 +269,7 @@ impl ClientBuilder {
         )]
         let trace_share = (trace_share * u64::MAX as f64) as u64;
         let tried = seeds.clone();
-        let deps = Deps { dialer, seeds, dc, budget_percent, trace_share };
+        let deps = Deps { dialer, seeds, dc, connect_timeout, budget_percent, trace_share };
         let connected = tokio::time::timeout(connect_timeout, Dispatcher::connect(deps)).await;
         let dispatcher = connected.unwrap_or_else(|_| {
             let reason = format!("no connection within {connect_timeout:?}");
@@ -302,7 +303,7 @@ impl ClientBuilder {
             problems.push("seeds: none; name at least one node as host:port".to_owned());
         }
         for seed in self.seeds.iter().filter(|seed| !is_host_and_port(seed)) {
-            problems.push(format!("seeds: `{seed}` is not host:port, such as `10.0.0.1:7411`"));
+            problems.push(format!("seeds: `{seed}` is not host:port, such as `10.0.0.1:7400`"));
         }
         problems.extend(self.request_problems());
         match &self.credentials {

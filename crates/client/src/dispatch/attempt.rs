@@ -45,12 +45,8 @@ pub(super) async fn once(
     epoch: Epoch,
     until: Instant,
 ) -> Result<Answer, Unanswered> {
-    let left = || until.saturating_duration_since(runtime::now());
-    let mut features: Option<Features> = link.features();
-    if features.is_none() && job.depends_on_features() {
-        features = link.wait_for_features(left() / 2).await;
-    }
-    let mut sent: Sent<'_> = send(link, job, features, epoch, left()).map_err(|boxed| *boxed)?;
+    let left = until.saturating_duration_since(runtime::now());
+    let mut sent: Sent<'_> = send(link, job, epoch, left).map_err(|boxed| *boxed)?;
     match tokio::time::timeout_at(until.into(), sent.ticket.reply()).await {
         Ok(Some(frame)) => read(link, job, frame).map_err(|boxed| *boxed),
         Ok(None) => Err(Unanswered::Lost(link.end_reason())),
@@ -62,18 +58,13 @@ pub(super) async fn once(
 pub(super) fn send<'a>(
     link: &'a Link,
     job: &Job,
-    features: Option<Features>,
     epoch: Epoch,
     timeout: Duration,
 ) -> Result<Sent<'a>, Box<Unanswered>> {
-    if job.needs_extensions() {
-        let features: Features = features.ok_or_else(|| {
-            Unanswered::NotSent("the node has not reported its features".to_owned())
-        })?;
-        if !features.has(Feature::Extensions) {
-            let failure = Failure::unsupported("the node's release does not support this request");
-            return Err(Unanswered::Failed { failure, is_impaired: false }.into());
-        }
+    let features: Features = link.features();
+    if job.needs_extensions() && !features.has(Feature::Extensions) {
+        let failure = Failure::unsupported("the node's release does not support this request");
+        return Err(Unanswered::Failed { failure, is_impaired: false }.into());
     }
     let long_poll: Option<SemaphorePermit<'a>> = job
         .limits
@@ -83,7 +74,7 @@ pub(super) fn send<'a>(
         .map_err(Unanswered::NotSent)?;
     let envelope = Envelope { request: 0, epoch, budget: Some(budget_for(timeout, link.rtt())) };
     let frame: Frame = job
-        .to_frame(features.unwrap_or(Features::NONE), envelope)
+        .to_frame(features, envelope)
         .map_err(|error| Unanswered::Hopeless(Error::message(&error)))?;
     Ok(Sent { ticket: link.send(frame).map_err(Unanswered::NotSent)?, _long_poll: long_poll })
 }

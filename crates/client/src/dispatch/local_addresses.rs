@@ -36,11 +36,8 @@ impl Dispatcher {
         }
         let usable = |node| snapshot.peer(node)?.usable_link(runtime::now());
         let Some(link) = seed.or_else(|| topology.node_indices().find_map(usable)) else { return };
-        if !link
-            .wait_for_features(ROUND_TRIP_MAX)
-            .await
-            .is_some_and(|features| features.has(Feature::Wan))
-        {
+        let verdict = tokio::time::timeout(ROUND_TRIP_MAX, link.verify(snapshot.claim())).await;
+        if !matches!(verdict, Ok(Ok(Ok(())))) || !link.features().has(Feature::Wan) {
             return;
         }
         let request = Request::Call(Call::new(&GetNetwork::default()));

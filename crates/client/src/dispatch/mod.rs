@@ -1,7 +1,8 @@
 //! Request dispatch and the state shared by a client's handles.
 //!
 //! `job.rs` describes a request, `run.rs` is the retry loop, `attempt.rs` sends to one node and
-//! `refresh.rs` updates the snapshot. `connect.rs` bootstraps from a seed (`seeds.rs`).
+//! `refresh.rs` updates the snapshot. `connect.rs` bootstraps from a seed (`seeds.rs`), and
+//! `rediscover.rs` returns to the seeds.
 //!
 //! `atoll_protocol::dispatch` makes the routing and retry decisions, from `view.rs`.
 //!
@@ -13,6 +14,7 @@
 //!
 //! Invariants
 //! - Handles share one `Dispatcher`; dropping the last one closes every connection and ends every task.
+//! - A request is sent only to a node of the cluster that its snapshot describes.
 //! - No lock is held across an await, except the gate that lets one refresh run at a time.
 
 use std::sync::Arc;
@@ -35,12 +37,14 @@ use crate::runtime;
 mod connect;
 mod feed;
 mod refresh;
+mod rediscover;
 mod local_addresses;
 mod run;
 mod view;
+mod seeds;
+mod discovery;
 mod attempt;
 mod encode;
-mod seeds;
 mod job;
 
 pub(crate) use connect::Deps;
@@ -65,6 +69,8 @@ pub(crate) struct Dispatcher {
     stale: Arc<Notify>,
     /// Held while the snapshot is replaced.
     gate: Mutex<()>,
+    /// Notified when the client moves to a rebuilt cluster.
+    moved: tokio::sync::watch::Sender<()>,
     is_closed: AtomicBool,
     /// Has one receiver for each lease that is being released.
     pub(crate) releases: tokio::sync::watch::Sender<()>,

@@ -2,7 +2,7 @@
 //!
 //! 1. Every [`REFRESH_INTERVAL`], and whenever a request met a newer epoch, an unknown keyspace or a node that does not
 //!    serve, ask any node for its view of the cluster.
-//! 2. If no node of the topology can be reached, go back to the seeds.
+//! 2. If no node of the topology can be reached, go back to the seeds (`rediscover.rs`).
 //! 3. Join the view into the snapshot and publish it.
 //!
 //! Invariants
@@ -12,17 +12,13 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use atoll_protocol::ids::Epoch;
-use atoll_protocol::topology::Topology;
-use atoll_protocol::wire::{ClusterView, Reply, Request};
+use atoll_protocol::wire::{ClusterClaim, ClusterMismatch, ClusterView, Request};
 use tokio::sync::Notify;
 
-use super::attempt::{self, Unanswered};
-use super::seeds::{self, Choice};
-use super::{Answer, Dispatcher, Job};
+use super::discovery::{claim_of, view_in};
+use super::{Dispatcher, Job};
 use crate::cluster::Snapshot;
 use crate::error::{Error, Operation};
-use crate::link::Link;
 use crate::profile::Profile;
 use crate::runtime;
 
@@ -61,23 +57,10 @@ pub(super) async fn keep_fresh(dispatcher: Weak<Dispatcher>, stale: Arc<Notify>)
 impl Dispatcher {
     /// Fetches a view of the cluster and publishes it.
     pub(crate) async fn refresh(&self) -> Result<ClusterView, Error> {
-        let view = match self.fetch_view().await {
-            Err(Error::Unreachable { .. }) => {
-                let links = seeds::reach(&self.dialer, &self.seeds, Choice::First).await?;
-                let view = first_view(&links, &Profile::new()).await?;
-                self.install(view.clone()).await;
-                let snapshot = self.snapshot();
-                for link in &links {
-                    if let Some((_, peer)) = snapshot.peer_by_name(link.node()) {
-                        peer.adopt(link);
-                    }
-                }
-                return Ok(view);
-            }
-            fetched => fetched?,
-        };
-        self.install(view.clone()).await;
-        Ok(view)
+        match self.refresh_from_snapshot().await {
+            Err(Error::Unreachable { .. }) => Box::pin(self.rediscover()).await,
+            refreshed => refreshed,
+        }
     }
 
     /// Refreshes until a member of the cluster has answered, or nothing newer is learnt. Each removed node that answers drops out
@@ -93,23 +76,39 @@ impl Dispatcher {
         }
     }
 
-    async fn fetch_view(&self) -> Result<ClusterView, Error> {
+    async fn refresh_from_snapshot(&self) -> Result<ClusterView, Error> {
+        let known = self.snapshot();
         let job = Job::control(Request::Cluster, Operation::Read, &Profile::new());
-        view_in(self.run(&job).await?)
+        let view = view_in(self.run(&job).await?)?;
+        let link = known.peer_by_name(&view.answered_by).and_then(|(_, peer)| peer.open_link());
+        // The link was verified, but a cluster without an ID may have got one since.
+        let claim = match link.filter(|_| known.claim().id().is_none()) {
+            Some(link) => claim_of(&link, view.topology.epoch()).await?,
+            None => Arc::clone(known.claim()),
+        };
+        self.install(view.clone(), claim).await?;
+        Ok(view)
     }
 
-    /// Joins `view` into the snapshot. A view of another cluster is ignored: TLS has made sure that there is none.
-    async fn install(&self, view: ClusterView) {
+    /// Joins `view` into the snapshot, unless its `claim` is of another cluster.
+    pub(super) async fn install(
+        &self,
+        view: ClusterView,
+        claim: Arc<ClusterClaim>,
+    ) -> Result<(), Error> {
         let _gate = self.gate.lock().await;
         let known = self.snapshot();
-        if view.topology.cluster() != known.topology().cluster() {
-            return;
-        }
+        let verdict = match view.topology.cluster() == known.topology().cluster() {
+            true => known.claim().check(&claim),
+            false => Err(ClusterMismatch::OtherCluster),
+        };
+        verdict.map_err(|mismatch| Error::unreachable(view.answered_by.as_str(), &mismatch))?;
         let (previous, own) = (Arc::clone(&known), self.own_dc.clone());
-        let join = move || Snapshot::new(view, Some(&previous), &own);
+        let join = move || Snapshot::new(view, claim, Some(&previous), &own);
         let snapshot = runtime::compute(join).await;
         assert!(snapshot.epoch() >= known.epoch(), "a snapshot never goes back");
         self.snapshot.store(Arc::new(snapshot));
+        Ok(())
     }
 }
 
@@ -117,44 +116,4 @@ impl Dispatcher {
 pub(super) fn is_of_removed_node(view: &ClusterView) -> bool {
     let ClusterView { topology, answered_by, .. } = view;
     topology.node_by_name(answered_by).is_none() && topology.was_removed(answered_by).is_some()
-}
-
-/// The view of the first of `links` that has one.
-pub(super) async fn first_view(
-    links: &[Arc<Link>],
-    profile: &Profile,
-) -> Result<ClusterView, Error> {
-    let job = Job::control(Request::Cluster, Operation::Read, profile);
-    let mut last = Error::from_dials(Vec::new(), None);
-    for link in links {
-        let until = job.limits.deadline;
-        last = match attempt::once(link, &job, Epoch(0), until).await {
-            Ok(answer) => return view_in(answer),
-            Err(Unanswered::Hopeless(error)) => error,
-            Err(Unanswered::Failed { failure, .. }) => {
-                let (node, operation) = (link.node().clone(), Operation::Read);
-                Error::Failed { node, operation, failure }
-            }
-            Err(Unanswered::NotSent(reason) | Unanswered::Lost(reason)) => {
-                Error::unreachable(link.node().as_str(), &reason)
-            }
-            Err(Unanswered::TimedOut(_)) => {
-                Error::unreachable(link.node().as_str(), &"no answer in time")
-            }
-        };
-    }
-    Err(last)
-}
-
-/// The view of an answer, with the whole topology if that has come, too.
-fn view_in(answer: Answer) -> Result<ClusterView, Error> {
-    match answer.reply {
-        Reply::Cluster(mut view) => {
-            if let Ok(topology) = Topology::from_document(&answer.payload) {
-                view.topology = topology;
-            }
-            Ok(view)
-        }
-        _ => Err(answer.unexpected()),
-    }
 }

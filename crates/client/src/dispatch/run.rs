@@ -1,7 +1,7 @@
 //! The retry loop: runs a job until it succeeds, fails permanently or times out.
 //!
 //! [`Dispatch`] chooses each node and decides on retries. This module dials, waits and builds the
-//! errors. A failed dial sends nothing, so it is not an attempt.
+//! errors. A failed dial sends nothing, so it is not an attempt. A node of another cluster counts as a failed dial.
 //!
 //! The usual path is a single future, because each nested one copies its arguments and its result.
 //! Rare branches are boxed, because a future is as large as its largest branch.
@@ -15,16 +15,21 @@ use std::time::{Duration, Instant};
 
 use atoll_protocol::dispatch::{Access, AttemptError, Dispatch, NodeHealth, Reach, shows_old_view};
 use atoll_protocol::ids::{Epoch, NodeIndex};
-use atoll_protocol::wire::Features;
+use atoll_protocol::wire::{ClusterMismatch, Request};
+use tokio::sync::watch;
 use tokio::time::timeout_at;
 
 use super::attempt::{self, Unanswered};
+use super::discovery::NO_ANSWER;
 use super::view::View;
 use super::{Aim, Answer, Dispatcher, Job, Limits};
 use crate::cluster::Snapshot;
 use crate::error::{Error, Operation, Outcome};
 use crate::link::{Link, Peer, RequestSlot};
 use crate::runtime;
+
+/// The longest wait for a move to a rebuilt cluster, which takes the refresher's pause and five round trips of up to 300 ms.
+const MOVE_WAIT: Duration = Duration::from_secs(2);
 
 /// The state of a running job.
 struct Run<'a> {
@@ -34,6 +39,8 @@ struct Run<'a> {
     /// Dials that failed in this pass.
     dials: Vec<Error>,
     last: Option<Box<Error>>,
+    /// Set once a node of another cluster has answered.
+    moved: Option<watch::Receiver<()>>,
 }
 
 impl Dispatcher {
@@ -55,8 +62,8 @@ impl Dispatcher {
             };
             let Some(peer) = snapshot.peer(node) else { continue };
             let mut link: Option<Arc<Link>> = peer.usable_link(now);
-            if link.is_none() {
-                link = Box::pin(run.dial(peer)).await;
+            if !link.as_ref().is_some_and(|link| link.is_verified(snapshot.claim())) {
+                link = Box::pin(run.connect(&snapshot, peer)).await;
                 now = runtime::now();
             }
             let Some(link) = &link else { continue };
@@ -76,29 +83,22 @@ impl Dispatcher {
                 }
                 now = runtime::now();
             }
-            let mut timeout: Duration = run.begin_attempt(now);
+            let timeout: Duration = run.begin_attempt(now);
             let until: Instant = now + timeout;
-            let mut features: Option<Features> = link.features();
-            if features.is_none() && job.depends_on_features() {
-                // The request itself needs the other half.
-                features = Box::pin(link.wait_for_features(timeout / 2)).await;
-                timeout = until.saturating_duration_since(runtime::now());
-            }
-            let unanswered: Unanswered =
-                match attempt::send(link, job, features, snapshot.epoch(), timeout) {
-                    Ok(ref mut sent) => match timeout_at(until.into(), sent.ticket.reply()).await {
-                        Ok(Some(frame)) => {
-                            run.compare(&snapshot, frame.epoch);
-                            match attempt::read(link, job, frame) {
-                                Ok(answer) => return Ok(answer),
-                                Err(unanswered) => *unanswered,
-                            }
+            let unanswered: Unanswered = match attempt::send(link, job, snapshot.epoch(), timeout) {
+                Ok(ref mut sent) => match timeout_at(until.into(), sent.ticket.reply()).await {
+                    Ok(Some(frame)) => {
+                        run.compare(&snapshot, frame.epoch);
+                        match attempt::read(link, job, frame) {
+                            Ok(answer) => return Ok(answer),
+                            Err(unanswered) => *unanswered,
                         }
-                        Ok(None) => Unanswered::Lost(link.end_reason()),
-                        Err(_) => Unanswered::TimedOut(link.on_timeout()),
-                    },
-                    Err(unanswered) => *unanswered,
-                };
+                    }
+                    Ok(None) => Unanswered::Lost(link.end_reason()),
+                    Err(_) => Unanswered::TimedOut(link.on_timeout()),
+                },
+                Err(unanswered) => *unanswered,
+            };
             run.prepare_retry(unanswered, &snapshot, link)?;
         }
     }
@@ -108,9 +108,14 @@ impl<'a> Run<'a> {
     fn new(dispatcher: &'a Dispatcher, job: &'a Job) -> Self {
         dispatcher.budget.earn();
         dispatcher.counts.requests.fetch_add(1, Ordering::Relaxed);
-        let Limits { allowed, attempt_timeout, attempts_max, .. } = job.limits;
-        let dispatch = Dispatch::new(job.access(), allowed, attempt_timeout, attempts_max);
-        Self { dispatcher, job, dispatch, dials: Vec::new(), last: None }
+        Self {
+            dispatcher,
+            job,
+            dispatch: dispatch_of(job),
+            dials: Vec::new(),
+            last: None,
+            moved: None,
+        }
     }
 
     fn choose(&mut self, snapshot: &Snapshot, now: Instant) -> Option<NodeIndex> {
@@ -215,28 +220,59 @@ impl<'a> Run<'a> {
         View { snapshot, dialer: &self.dispatcher.dialer, job: self.job, now }
     }
 
-    /// A new link to a chosen node; `None` when there is none in time, which is noted.
-    async fn dial(&mut self, peer: &Arc<Peer>) -> Option<Arc<Link>> {
-        let name = &peer.target().node;
-        let limits = &self.job.limits;
-        let until = match &self.job.aim {
-            Aim::Node(_) => limits.deadline,
-            Aim::Key { .. } | Aim::Anyone => {
-                limits.deadline.min(runtime::now() + limits.dial_timeout)
-            }
+    /// A verified link to a chosen node; `None` when there is none in time, which is noted.
+    async fn connect(&mut self, snapshot: &Snapshot, peer: &Arc<Peer>) -> Option<Arc<Link>> {
+        let connected = self.dial_and_verify(snapshot, peer).await;
+        connected.map_err(|error| self.dials.push(error)).ok()
+    }
+
+    async fn dial_and_verify(
+        &mut self,
+        snapshot: &Snapshot,
+        peer: &Arc<Peer>,
+    ) -> Result<Arc<Link>, Error> {
+        let name = peer.target().node.as_str();
+        let dialed = timeout_at(self.dial_deadline(), peer.link(&self.dispatcher.dialer)).await;
+        let link = dialed
+            .map_err(|_| Error::unreachable(name, &"still connecting when time ran out"))??;
+        let Ok(verdict) = timeout_at(self.dial_deadline(), link.verify(snapshot.claim())).await
+        else {
+            link.on_timeout();
+            return Err(Error::unreachable(name, &NO_ANSWER));
         };
-        let dialed = timeout_at(until.into(), peer.link(&self.dispatcher.dialer)).await;
-        let error = match dialed {
-            Ok(Ok(link)) => return Some(link),
-            Ok(Err(error)) => error,
-            Err(_) => Error::unreachable(name.as_str(), &"still connecting when time ran out"),
-        };
-        self.dials.push(error);
-        None
+        let Err(mismatch) = verdict? else { return Ok(link) };
+        // A refresh must neither trigger nor wait for another one.
+        if mismatch == ClusterMismatch::OtherCluster && self.job.request != Request::Cluster {
+            self.moved.get_or_insert_with(|| self.dispatcher.moved.subscribe());
+            self.dispatcher.stale.notify_one();
+        }
+        let error = Error::unreachable(name, &mismatch);
+        peer.reject(&link, error.clone());
+        Err(error)
+    }
+
+    /// The deadline of one step of connecting.
+    fn dial_deadline(&self) -> tokio::time::Instant {
+        let Limits { deadline, dial_timeout, .. } = self.job.limits;
+        match &self.job.aim {
+            Aim::Node(_) => deadline.into(),
+            Aim::Key { .. } | Aim::Anyone => deadline.min(runtime::now() + dial_timeout).into(),
+        }
     }
 
     /// Every node was asked: ends, or pauses and begins anew.
     async fn next_pass(&mut self) -> Result<(), Error> {
+        // If the cluster was rebuilt, the refresher is about to find out.
+        if let Some(mut moved) = self.moved.take()
+            && self.dispatch.attempts() == 0
+            && tokio::time::timeout(MOVE_WAIT.min(self.job.limits.left() / 2), moved.changed())
+                .await
+                .is_ok()
+        {
+            self.dispatch = dispatch_of(self.job);
+            self.dials.clear();
+            return Ok(());
+        }
         let Some(wanted) =
             self.dispatch.next_pass(self.last.as_deref().and_then(Error::retry_after))
         else {
@@ -289,4 +325,9 @@ impl<'a> Run<'a> {
         });
         Error::from_dials(std::mem::take(&mut self.dials), hint)
     }
+}
+
+fn dispatch_of(job: &Job) -> Dispatch {
+    let Limits { allowed, attempt_timeout, attempts_max, .. } = job.limits;
+    Dispatch::new(job.access(), allowed, attempt_timeout, attempts_max)
 }

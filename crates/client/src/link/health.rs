@@ -44,8 +44,7 @@ impl Link {
     /// Whether the node replies within `timeout`, and is not impaired. An older node's rejection of the probe counts as a reply.
     pub(crate) async fn probe(&self, timeout: Duration) -> bool {
         let mut request = Extended::<&Request>::from(&Request::Features);
-        request.extensions.accepts_extensions =
-            self.features().is_some_and(|features| features.has(Feature::Extensions));
+        request.extensions.accepts_extensions = self.features().has(Feature::Extensions);
         let envelope = Envelope { request: 0, epoch: Epoch(0), budget: None };
         let frame = request.to_frame(Bytes::new(), envelope).expect("the message has ten bytes");
         let Ok(Some(reply)) = tokio::time::timeout(timeout, self.call(frame)).await else {

@@ -25,18 +25,18 @@ use atoll_protocol::identity::Role;
 use atoll_protocol::ids::Name;
 use atoll_protocol::limits::{CONNECTION_REQUEST_BYTES_MAX, CONNECTION_REQUESTS_MAX};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{self, Failure, Features, NOTICE, Reply};
+use atoll_protocol::wire::{self, Failure, NOTICE, Reply};
 use atoll_quic::SendError;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::connection::Connection;
 use crate::runtime;
-use features::NodeFeatures;
+use greeting::Greeting;
 use pending::Pending;
 
 mod dial;
-mod features;
+mod greeting;
 mod health;
 mod peer;
 mod pending;
@@ -95,7 +95,7 @@ pub(crate) struct RequestSlot<'a> {
 #[derive(Debug)]
 struct Shared {
     pending: Pending,
-    features: NodeFeatures,
+    greeting: Greeting,
     /// Why it ended, once it has.
     ended: OnceLock<String>,
     started: Instant,
@@ -114,7 +114,7 @@ impl Link {
         let (dc, node) = (dc.clone(), node.clone());
         let shared = Arc::new(Shared {
             pending: Pending::default(),
-            features: NodeFeatures::default(),
+            greeting: Greeting::default(),
             ended: OnceLock::new(),
             started: runtime::now(),
             was_heard: AtomicBool::new(false),
@@ -122,8 +122,8 @@ impl Link {
             is_stopping: AtomicBool::new(false),
         });
         runtime::spawn(read_replies(connection.clone(), Arc::clone(&shared)));
-        if connection.send(features::request()).is_err() {
-            shared.features.set(None);
+        if connection.send(greeting::request()).is_err() {
+            shared.greeting.finish(None);
         }
         let requests = Semaphore::new(REQUESTS_MAX);
         let bytes = Semaphore::new(REQUEST_BYTES_MAX as usize);
@@ -203,22 +203,6 @@ impl Link {
     /// The datacenter of the node at the other end.
     pub(crate) fn dc(&self) -> &Name {
         &self.dc
-    }
-
-    /// The node's features, once it has reported them.
-    pub(crate) fn features(&self) -> Option<Features> {
-        self.shared.features.get()
-    }
-
-    /// Waits up to `timeout` for the node's features. If the link's own request has failed, it asks again.
-    pub(crate) async fn wait_for_features(&self, timeout: Duration) -> Option<Features> {
-        let features = async {
-            match self.shared.features.wait().await {
-                None => features::read(&self.call(features::request()).await?),
-                known => known,
-            }
-        };
-        tokio::time::timeout(timeout, features).await.ok().flatten()
     }
 
     /// QUIC's estimate of the round trip.
@@ -304,8 +288,8 @@ async fn read_replies(connection: Arc<impl Connection>, shared: Arc<Shared>) {
         if let Err(reason) = connection.receive(&mut frames, BATCH_FRAMES).await {
             break reason;
         }
-        for reply in frames.extract_if(.., |frame| frame.request == features::REQUEST_ID) {
-            shared.features.set(features::read(&reply));
+        for reply in frames.extract_if(.., |frame| frame.request == greeting::REQUEST_ID) {
+            shared.greeting.finish(Some(&reply));
         }
         // That reply does not show that the node serves requests.
         if frames.is_empty() {
@@ -322,5 +306,5 @@ async fn read_replies(connection: Arc<impl Connection>, shared: Arc<Shared>) {
     // Only this task sets it, and before it fails the requests that will read it.
     let _ = shared.ended.set(reason);
     shared.pending.end();
-    shared.features.set(None);
+    shared.greeting.finish(None);
 }

@@ -5,7 +5,7 @@
 //!
 //! ```text
 //!   Idle ── asked for ──► Dialing ── admitted ──► Up ── ended ──► Idle
-//!                            │                      └─ ended, never heard ──► Down
+//!                            │                      └─ ended and never heard, or rejected ──► Down
 //!                            └── failed ──► Down ── backoff over, asked for ──► Dialing
 //! ```
 //!
@@ -81,6 +81,14 @@ impl Peer {
         let connected = matches!(&slot.phase, Phase::Up(known) if !known.is_closed());
         if !connected {
             *slot = Slot { phase: Phase::Up(Arc::clone(link)), failures: 0, last: Last::Fine };
+        }
+    }
+
+    /// Drops `link`, whose node is not part of the cluster, and treats that as a failed dial.
+    pub(crate) fn reject(&self, link: &Arc<Link>, error: Error) {
+        let mut slot = self.slot.lock();
+        if slot.link().is_some_and(|current| Arc::ptr_eq(&current, link)) {
+            slot.fail(runtime::now(), error);
         }
     }
 

@@ -7,16 +7,16 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use atoll_protocol::frame::Frame;
-use atoll_protocol::ids::{Epoch, Incarnation, Name};
+use atoll_protocol::ids::{DirectoryId, Epoch, Incarnation, Name};
 use atoll_protocol::keyspace::{Conflict, Keyspace, KeyspaceMap};
 use atoll_protocol::record::{Cell, CellBody, Record};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::token::Token;
-use atoll_protocol::topology::{Addresses, DcEntry, NodeEntry, Topology, TopologyFile};
+use atoll_protocol::topology::{Addresses, ClusterId, DcEntry, NodeEntry, Topology, TopologyFile};
 use atoll_protocol::version::{Context, Dot, Timestamp};
 use atoll_protocol::wire::{
-    self, Acknowledged, CellMeta, ClusterView, Envelope, Failure, Features, GetRequest, Invalid,
-    PutBody, PutRequest, Reply, Request, Revocations,
+    self, Acknowledged, CellMeta, ClusterClaim, ClusterView, Envelope, Failure, Features,
+    GetRequest, Invalid, PutBody, PutRequest, Reply, Request, Revocations,
 };
 use atoll_quic::{CloseCode, Connection, Credentials, Endpoint, EndpointConfig};
 use bytes::Bytes;
@@ -69,6 +69,9 @@ pub(super) struct Shared {
     pub(super) otherwise: Mutex<Act>,
     /// What the nodes understand; `None` are nodes of the first release, which refuse the question.
     pub(super) features: Mutex<Option<Features>>,
+    /// The nodes whose claim is not that of cluster 1; `None` for a release that sends none.
+    claims: Mutex<BTreeMap<Name, Option<ClusterClaim>>>,
+    connections: Mutex<Vec<(Name, Arc<Connection>)>>,
     /// Every request with the node that got it.
     pub(super) log: watch::Sender<Vec<(Name, Request)>>,
     /// Connections that have ended.
@@ -89,6 +92,14 @@ pub(super) const fn down(dc: &'static str, name: &'static str) -> FakeNode {
 /// An address that fails at once: the resolver refuses a label of 64 letters without asking a server.
 pub(super) fn nowhere(port: usize) -> String {
     format!("{}:{port}", "x".repeat(64))
+}
+
+/// The claim of a founder at `epoch`. Its cluster has got `id` in that epoch, or has none if it is 0.
+pub(super) fn claim(id: u64, epoch: u64) -> ClusterClaim {
+    let mut claim = ClusterClaim::decode(&[], Epoch(epoch), Features::OWN).unwrap();
+    claim.ancestry.id = ClusterId::new(id).map(|id| (id, Epoch(epoch)));
+    (claim.directory, claim.founders) = (Some(DirectoryId(7)), vec![DirectoryId(7)]);
+    claim
 }
 
 impl FakeCluster {
@@ -146,6 +157,19 @@ impl FakeCluster {
         self.builder().connect().await.unwrap()
     }
 
+    /// Changes what `node` says about its cluster.
+    pub(super) fn set_claim(&self, node: &str, claim: Option<ClusterClaim>) {
+        self.shared.claims.lock().insert(Name::new(node).unwrap(), claim);
+    }
+
+    /// Closes the connections of `node`.
+    pub(super) fn disconnect(&self, node: &str) {
+        let connections = self.shared.connections.lock();
+        for (_, connection) in connections.iter().filter(|(name, _)| name.as_str() == node) {
+            connection.close(CloseCode::Done, "restarted");
+        }
+    }
+
     /// Appends acts to the script.
     pub(super) fn script(&self, acts: impl IntoIterator<Item = Act>) {
         self.shared.script.lock().extend(acts);
@@ -180,6 +204,8 @@ impl Shared {
             script: Mutex::default(),
             otherwise: Mutex::new(Act::Serve),
             features: Mutex::new(Some(Features::OWN)),
+            claims: Mutex::default(),
+            connections: Mutex::default(),
             log: watch::Sender::new(Vec::new()),
             ended: watch::Sender::new(0),
             records: Mutex::default(),
@@ -216,9 +242,7 @@ impl Shared {
                 let none = Revocations { lists: String::new(), nodes: Vec::new() };
                 return Ok((Reply::Revocations(none), empty));
             }
-            Request::Features => {
-                return Ok((self.features.lock().map_or(refused, Reply::Features), empty));
-            }
+            Request::Features => return Ok(self.greet(node).unwrap_or((refused, empty))),
             Request::Topology
             | Request::ChangeTopology(_)
             | Request::EditTopology(_)
@@ -261,6 +285,15 @@ impl Shared {
             | Request::TracedPut(..) => {}
         }
         self.follow_script(request, payload)
+    }
+
+    fn greet(&self, node: &Name) -> Option<(Reply, Bytes)> {
+        let features = (*self.features.lock())?;
+        let claim = self.claims.lock().get(node).cloned().unwrap_or_else(|| Some(claim(1, 2)));
+        let features =
+            if claim.is_some() { features } else { features.common(Features(0xdff_ffff)) };
+        let claim = claim.filter(|_| features.has(wire::Feature::Finalization));
+        Some((Reply::Features(features), claim.map(|it| it.encode().unwrap()).unwrap_or_default()))
     }
 
     fn create(&self, wanted: &wire::KeyspaceRequest) {
@@ -362,6 +395,8 @@ async fn accept(endpoint: Endpoint, node: Name, shared: Arc<Shared>) {
 }
 
 async fn serve(connection: Connection, node: Name, shared: Arc<Shared>) {
+    let connection = Arc::new(connection);
+    shared.connections.lock().push((node.clone(), Arc::clone(&connection)));
     while let Some(frame) = connection.recv().await {
         let request = decode(&frame, shared.features.lock().unwrap_or_default());
         shared.log.send_modify(|log| log.push((node.clone(), request.clone())));

@@ -9,6 +9,7 @@ mod dispatch;
 mod extensions;
 mod fake;
 mod feeds;
+mod identity;
 mod pki;
 mod profile;
 mod requests;

@@ -17,6 +17,7 @@
 //! - A `NodeIndex` is interpreted under the epoch in the frame header.
 
 pub mod methods;
+mod claim;
 mod hello;
 mod call;
 mod extensions;
@@ -40,6 +41,7 @@ use crate::limits::META_BYTES_MAX;
 use crate::trace::TraceContext;
 
 pub use call::{Call, Effect, Method, NodeMethod, NodeReply, from_json, to_json};
+pub use claim::{ClusterClaim, ClusterMismatch};
 pub use datagram::{DATAGRAM_HEADER_BYTES, DATAGRAM_VERSION, Datagram, DatagramError, Pool};
 pub use extensions::{ErrorCode, Extended, Extensions, WanGossip};
 pub use hello::{Hello, Incompatible};

@@ -16,7 +16,9 @@ use atoll_protocol::quorum::Level;
 use atoll_protocol::record::PIECE_BYTES_MAX;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::version::Context;
-use atoll_protocol::wire::{self, Acknowledged, Envelope, Extended, Failure, Reply};
+use atoll_protocol::wire::{
+    self, Acknowledged, ClusterClaim, Envelope, Extended, Failure, Feature, Reply,
+};
 use bytes::Bytes;
 
 use super::ServiceParts;
@@ -98,6 +100,21 @@ impl ReplyTo {
 
     pub(super) fn fail(self, failure: Failure) {
         self.send(&Reply::Failed(failure), Bytes::new());
+    }
+
+    /// Sends this node's features, and the claim by which the client recognizes its cluster.
+    pub(super) fn greet(self) {
+        let ServiceParts { deps, directory, .. } = &*self.context.parts;
+        let features = deps.env.features();
+        if !features.has(Feature::Finalization) {
+            return self.send(&Reply::Features(features), Bytes::new());
+        }
+        let reaches = |node| node == deps.cluster.own() || deps.peers.is_connected(node);
+        let claim = ClusterClaim::new(&deps.cluster.view().topology, directory.own().id, reaches);
+        match claim.encode() {
+            Ok(payload) => self.send(&Reply::Features(features), payload),
+            Err(error) => self.fail(Failure::Internal { detail: error.to_string() }),
+        }
     }
 
     /// Sends the result of a get of `key`.
@@ -208,7 +225,10 @@ impl ReplyTo {
         let epoch = self.context.parts.deps.peers.epoch();
         let envelope = Envelope { request: self.request, epoch, budget: None };
         let failed = |failure| wire::to_frame(&Reply::Failed(failure), Bytes::new(), envelope);
-        let kept = if *reply == Reply::Redis { payload.clone() } else { Bytes::new() };
+        let kept = match reply {
+            Reply::Redis | Reply::Features(_) => payload.clone(),
+            _ => Bytes::new(),
+        };
         let mut extended = Extended::<&Reply>::from(substitute.as_ref().unwrap_or(reply));
         let has_payload = !payload.is_empty();
         extended.extensions.version_max = self.version_max.filter(|_| self.accepts_extensions);

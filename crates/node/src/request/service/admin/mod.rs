@@ -1,6 +1,7 @@
 //! Requests of clients that are about the cluster and its keyspaces, not about the values of keys.
 
 mod actions;
+mod action_details;
 mod methods;
 mod clients;
 mod network;
@@ -87,9 +88,7 @@ impl AdminService {
     fn dispatch(self: &Arc<Self>, request: AdminRequest, deadline: MonoTime, to: ReplyTo) {
         match request {
             AdminRequest::Call(call) => self.call(call, deadline, to),
-            AdminRequest::Features => {
-                to.send(&Reply::Features(self.parts.deps.env.features()), Bytes::new())
-            }
+            AdminRequest::Features => to.greet(),
             AdminRequest::Cluster => self.send_cluster(to),
             AdminRequest::Topology(form) => self.send_topology(form, to),
             AdminRequest::Change { change, expected, form } => {
