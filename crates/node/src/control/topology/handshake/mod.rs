@@ -57,7 +57,7 @@ impl Epochs {
         if cannot_decide && epoch > peers.epoch() && self.hello().check(&theirs).is_ok() {
             self.learn_topology(&mut exchange, epoch).await?;
         }
-        if let Err(reason) = self.check_peer(identity.role.name(), &theirs) {
+        if let Err(reason) = self.check_peer(identity, &theirs) {
             env.sleep(REFUSAL_DELAY).await;
             return Err(reason);
         }
@@ -66,6 +66,9 @@ impl Epochs {
             exchange.offer_topology().await;
         }
         let peer = member?;
+        if !theirs.features.has(Feature::Finalization) {
+            self.inner.directory.note_older_release().await;
+        }
         self.note_admitted(peer, identity.role.name(), theirs);
         Ok(AdmittedPeer { peer, frames: exchange.kept })
     }

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use atoll_protocol::identity::Identity;
 use atoll_protocol::ids::{Epoch, Name, NodeIndex};
 use atoll_protocol::topology::{DocumentError, Topology};
 use atoll_protocol::wire::{Feature, Hello, Incompatible};
 
 use crate::cluster::net::LinkClose;
+use crate::cluster::state::admit_peer;
 use crate::control::topology::Epochs;
 use crate::deps::Deps;
 use crate::telemetry::conditions::ConditionKind;
@@ -18,10 +20,16 @@ const SELF_TOO_OLD: &str =
     "this node's release cannot read the cluster's topology, so it serves no clients; upgrade it";
 
 impl Epochs {
-    /// Checks that the peer `name` is compatible, and raises a condition if not.
-    pub(super) fn check_peer(&self, name: &Name, theirs: &Hello) -> Result<(), String> {
+    /// Checks that `peer` is compatible, and raises a condition if not. Its detail starts with `node NAME` or
+    /// `nodes NAME`, by which the cluster report merges the refusals of one peer.
+    pub(super) fn check_peer(&self, peer: &Identity, theirs: &Hello) -> Result<(), String> {
         let Deps { env, cluster, conditions, .. } = &self.inner.deps;
-        let (kind, reason) = match self.hello().check(theirs) {
+        let (name, checked) = (peer.role.name(), self.hello().check(theirs));
+        if checked == Err(Incompatible::PeerTooOld) {
+            // A removed node needs no upgrade, and this reason is its only way to learn that it must stop serving.
+            admit_peer(cluster, peer)?;
+        }
+        let (kind, reason) = match checked {
             Ok(()) => return Ok(()),
             Err(Incompatible::SelfTooOld) => {
                 self.note_unreadable(theirs.ancestry.epoch);
