@@ -1,0 +1,163 @@
+//! A cluster is founded once: a reinstalled founder joins it again, or is refused by its nodes and clients.
+
+use std::fs;
+
+use atoll_client::Level;
+
+use crate::harness::{Cli, Cluster, Process, Seats, replicas_equal, spawn_node, until};
+use crate::topology::{Newcomer, decided, settled, succeeds};
+
+/// The binary with a profile whose only seed is the founder at `index`.
+fn via(cluster: &Cluster, index: usize) -> Cli {
+    let mut profile = cluster.profile();
+    profile.seeds = vec![cluster.members[index].address.to_string()];
+    cluster.cli().with_profile(cluster.write(&format!("via-{index}.toml"), profile.to_toml()))
+}
+
+/// Adds `eu-9`, and returns the binary with a profile that has all nodes as seeds.
+async fn grow(cluster: &Cluster) -> (Newcomer, Process, Cli) {
+    let cli = cluster.cli();
+    decided(&cli).await;
+    cli.ok(&["set", "k", "original", "--level", "ALL"]).await;
+    let newcomer = Newcomer::prepare(cluster, ["eu", "z", "eu-9"]);
+    let (process, address) = (newcomer.start(), newcomer.address.to_string());
+    cli.ok(&["topology", "add", "eu/z/eu-9", &address]).await;
+    settled(&cli).await;
+    (newcomer, process, cluster.cli_with(|profile| profile.seeds.push(address)))
+}
+
+/// Removes all founders, and erases their data directories.
+async fn retire_founders(cluster: &mut Cluster, cli: &Cli) {
+    cli.ok(&["topology", "factor", "default", "eu=1"]).await;
+    for index in 0..cluster.members.len() {
+        cli.ok(&["topology", "remove", &cluster.members[index].id]).await;
+        cluster.node(index).prints(&["this node was removed"]).await;
+        erase(cluster, index).await;
+    }
+}
+
+async fn erase(cluster: &mut Cluster, index: usize) {
+    assert!(cluster.stop(index).await.success());
+    fs::remove_dir_all(cluster.path(&cluster.members[index].id)).unwrap();
+}
+
+/// Starts a founder from its original configuration.
+fn start(cluster: &Cluster, index: usize) -> Process {
+    let id = &cluster.members[index].id;
+    spawn_node(&cluster.config(id), &cluster.log(id), &[])
+}
+
+async fn add_again(cluster: &Cluster, cli: &Cli, index: usize) {
+    let member = &cluster.members[index];
+    let (place, address) =
+        (format!("eu/{}/{}", member.rack, member.id), member.address.to_string());
+    cli.ok(&["topology", "add", &place, &address]).await;
+}
+
+async fn value(cli: &Cli, key: &str) -> String {
+    cli.ok(&["get", key, "--level", "ALL", "-o", "raw"]).await.text().to_owned()
+}
+
+/// Writes with a reinstalled founder as the only seed. The first write that is acknowledged must be in the cluster.
+async fn write_through(cluster: &Cluster, cli: &Cli, index: usize, founder: &Process) {
+    let key = format!("through-{index}");
+    succeeds(&via(cluster, index), &["set", &key, "v", "--level", "ONE"]).await;
+    founder.prints(&["was removed from the cluster, and serves nothing"]).await;
+    assert_eq!(value(cli, &key).await, "v");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_reinstalled_lone_founder_serves_nothing_until_it_is_added_again() {
+    let mut cluster = Cluster::single().await;
+    let (_newcomer, _process, cli) = grow(&cluster).await;
+    retire_founders(&mut cluster, &cli).await;
+    let mut founder = start(&cluster, 0);
+    write_through(&cluster, &cli, 0, &founder).await;
+    succeeds(&cli, &["status", "--check"]).await;
+
+    let supervise = async {
+        let (status, log) = founder.ended().await;
+        assert!(!status.success() && log.contains("start the node again"), "{log}");
+        start(&cluster, 0)
+    };
+    let ((), _founder) = tokio::join!(add_again(&cluster, &cli, 0), supervise);
+    settled(&cli).await;
+    succeeds(&cli, &["status", "--check"]).await;
+    assert_eq!(value(&cli, "k").await, "original");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn founders_reinstalled_together_found_nothing_and_join_after_a_restart() {
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 2)], &[]).await;
+    let (_newcomer, _process, cli) = grow(&cluster).await;
+    retire_founders(&mut cluster, &cli).await;
+    let mut founders = [0, 1].map(|index| start(&cluster, index));
+    for (index, founder) in founders.iter().enumerate() {
+        write_through(&cluster, &cli, index, founder).await;
+    }
+
+    assert!(founders[0].terminate().await.success());
+    founders[0] = start(&cluster, 0);
+    founders[0].prints(&["waiting to join"]).await;
+    add_again(&cluster, &cli, 0).await;
+    settled(&cli).await;
+    cli.ok(&["topology", "factor", "default", "eu=2"]).await;
+    replicas_equal(&cluster.client().await, "k", 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_second_cluster_is_refused_and_keeps_its_data() {
+    let mut cluster = Cluster::single().await;
+    let (newcomer, mut process, cli) = grow(&cluster).await;
+    cli.ok(&["topology", "factor", "default", "eu=2"]).await;
+    let client = cluster.client().await;
+    let keys = client.keyspace("default");
+    assert!(process.terminate().await.success());
+    erase(&mut cluster, 0).await;
+    cluster.restart(0).await;
+    let second = via(&cluster, 0);
+    decided(&second).await;
+    second.ok(&["set", "k", "second"]).await;
+    let error = keys.put("mine", "v").level(Level::One).await.unwrap_err();
+    assert!(error.to_string().contains("eu-0: it belongs to another cluster"), "{error}");
+
+    let _process = newcomer.start();
+    until("the client writes again", async || {
+        keys.put("mine", "v").level(Level::One).await.map_err(|error| error.to_string())
+    })
+    .await;
+    for number in 0..20 {
+        keys.put(format!("mine-{number}"), "v").level(Level::One).await.unwrap();
+    }
+    // The first cluster has lost its voter, so neither seed is authoritative.
+    cli.run(&["get", "k"]).await.expect_words(&["different clusters", "eu-0 has cluster ID"]);
+    let first = cluster.cli_with(|profile| profile.seeds = vec![newcomer.address.to_string()]);
+    until("status names the node", async || {
+        let status = first.run(&["status", "--check"]).await;
+        let is_named = status.to_string().contains("eu-0 and eu-9 belong to different clusters");
+        if is_named && status.code != Some(0) { Ok(()) } else { Err(status.to_string()) }
+    })
+    .await;
+    assert_eq!(first.ok(&["get", "k", "--level", "ONE", "-o", "raw"]).await.text(), "original");
+    assert_eq!(value(&second, "k").await, "second");
+    assert!(!second.ok(&["scan"]).await.text().contains("mine"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_running_client_follows_a_rebuild_from_the_same_files() {
+    let mut cluster = Cluster::single().await;
+    let cli = cluster.cli();
+    decided(&cli).await;
+    let keys = cluster.client().await.keyspace("default");
+    keys.put("k", "old").await.unwrap();
+    erase(&mut cluster, 0).await;
+    cluster.restart(0).await;
+    decided(&cli).await;
+    until("the client has moved", async || keys.put("k", "new").await.map_err(|it| it.to_string()))
+        .await;
+    assert_eq!(value(&cli, "k").await, "new");
+}
