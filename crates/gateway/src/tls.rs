@@ -160,6 +160,7 @@ impl Tls {
             if verifier.as_ref().zip(current.as_ref()).is_none_or(|(a, b)| !Arc::ptr_eq(a, b)) {
                 verifier = current;
                 *self.config.write() = configure(&certificate, verifier.clone(), self.version_min);
+                self.host.report_chain(&certificate.key.cert);
             }
             // A single failure may have fallen between the writes of the two files.
             self.host

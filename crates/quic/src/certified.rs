@@ -61,6 +61,11 @@ pub fn identity_of(certificate: &[u8]) -> Result<Identity, CertifiedError> {
     identity_in(&parse(certificate)?)
 }
 
+/// The name of the CA that issued the last certificate of `chain`; `None` if the chain is empty or malformed.
+pub fn issuer_of(chain: &[impl AsRef<[u8]>]) -> Option<String> {
+    Some(parse(chain.last()?.as_ref()).ok()?.issuer().to_string())
+}
+
 /// The identity and expiry time from a peer's certificate.
 pub(crate) struct Certified {
     pub(crate) identity: Identity,

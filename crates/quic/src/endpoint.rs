@@ -15,7 +15,7 @@
 //! - Dropping the last handle closes the endpoint and all its connections.
 //! - No lock is held across an await, except the queue that [`Endpoint::accept`] takes from.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
@@ -299,6 +299,11 @@ impl Endpoint {
     /// The connected clients whose certificates expire before `end`, each with its earliest expiry time.
     pub fn clients_until(&self, end: WallTime) -> BTreeMap<Identity, WallTime> {
         self.inner.open.clients_until(end)
+    }
+
+    /// The connected clients, by the name of the CA that issued their certificate chain.
+    pub fn clients_by_issuer(&self) -> BTreeMap<String, BTreeSet<Identity>> {
+        self.inner.open.clients_by_issuer()
     }
 
     /// Closes connections whose peers would be refused if they connected at `now`, and tells them why.

@@ -56,7 +56,7 @@ mod tests;
 
 pub use accept::{AcceptError, HANDSHAKE_DEADLINE};
 pub use alpn::Alpn;
-pub use certified::{CertifiedError, identity_of};
+pub use certified::{CertifiedError, identity_of, issuer_of};
 pub use clients::ClientLimits;
 pub use close::{CloseCode, CloseReason, ClosedBy};
 pub use config::{BindError, EndpointConfig, LANES_CLIENT, LANES_NODE, OUTBOX_FRAMES};

@@ -5,7 +5,7 @@
 //!
 //! Invariant: the registry holds one weak pointer per connection. Dead pointers are pruned as new connections are added.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ use rustls::pki_types::UnixTime;
 use rustls::server::danger::ClientCertVerifier;
 
 use crate::alpn::Alpn;
+use crate::certified::issuer_of;
 use crate::close::CloseCode;
 use crate::connection::{Connection, Handle};
 
@@ -83,17 +84,30 @@ impl Open {
 
     /// The connected clients whose certificates expire before `end`, each with its earliest expiry time.
     pub(crate) fn clients_until(&self, end: WallTime) -> BTreeMap<Identity, WallTime> {
-        let known: Vec<Weak<Handle>> = self.connections.lock().all.clone();
-        let open = known.iter().filter_map(Weak::upgrade).map(|handle| Connection { handle });
-        let is_ending = |open: &Connection| {
-            open.alpn() == Alpn::Client && open.not_after() < end && !open.is_closed()
-        };
         let mut earliest: BTreeMap<Identity, WallTime> = BTreeMap::new();
-        for open in open.filter(is_ending) {
+        for open in self.clients().filter(|open| open.not_after() < end) {
             let first: &mut WallTime = earliest.entry(open.identity().clone()).or_insert(end);
             *first = open.not_after().min(*first);
         }
         earliest
+    }
+
+    pub(crate) fn clients_by_issuer(&self) -> BTreeMap<String, BTreeSet<Identity>> {
+        let mut clients: BTreeMap<String, BTreeSet<Identity>> = BTreeMap::new();
+        for open in self.clients() {
+            if let Some(issuer) = issuer_of(&open.peer_chain()) {
+                clients.entry(issuer).or_default().insert(open.identity().clone());
+            }
+        }
+        clients
+    }
+
+    fn clients(&self) -> impl Iterator<Item = Connection> {
+        let known: Vec<Weak<Handle>> = self.connections.lock().all.clone();
+        known
+            .into_iter()
+            .filter_map(|handle| Some(Connection { handle: handle.upgrade()? }))
+            .filter(|open| open.alpn() == Alpn::Client && !open.is_closed())
     }
 
     /// Closes the connections whose peers would be refused at `now`.

@@ -104,7 +104,7 @@ pub struct Credentials {
     roots: Arc<RootCertStore>,
     /// `roots`, plus the roots that are trusted only for nodes.
     node_roots: Arc<RootCertStore>,
-    /// All roots as certificates.
+    /// All roots as certificates, starting with those of `roots`.
     authorities: Arc<Vec<CertificateDer<'static>>>,
     /// The revocation lists loaded with, or added to, these credentials.
     revoked: Revoked,
@@ -205,6 +205,16 @@ impl Credentials {
     /// When the root CA of our certificate expires; `None` if that root is not trusted.
     pub fn issuer_not_after(&self) -> Option<WallTime> {
         self.issuer_not_after
+    }
+
+    /// The name of the CA that issued our certificate chain.
+    pub fn issuer(&self) -> Option<String> {
+        certified::issuer_of(&self.certified.cert)
+    }
+
+    /// The roots of the CA file, without those that are trusted only for nodes.
+    pub fn ca_certificates(&self) -> impl Iterator<Item = &CertificateDer<'static>> {
+        self.authorities.iter().take(self.roots.len())
     }
 
     /// Whether `lists` revoke our certificate or one of its intermediate CAs.

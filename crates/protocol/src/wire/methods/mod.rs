@@ -4,6 +4,7 @@
 //! older nodes accept the calls that do not use it.
 
 mod audit;
+mod certificates;
 mod network;
 mod policy;
 mod traffic;
@@ -25,6 +26,7 @@ use crate::token::Grouping;
 use crate::topology::{KeyspaceSettings, Right};
 
 pub use audit::{AuditFilter, AuditPage, AuditRecord, GetAudit};
+pub use certificates::{GatewayCertificate, GetCertificates, NodeCertificates};
 pub use network::{AddNode, GetNetwork, LimitRate, NetworkLink, NetworkSettings, SetLocalAddress};
 pub use policy::{ClientPolicy, GetPolicy, SetDefaultAccess, SetRateLimit};
 pub use replication::{GetReplication, ReplicationLink};

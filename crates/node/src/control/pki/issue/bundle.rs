@@ -70,9 +70,7 @@ impl PemCertificate {
 
     /// The DNS names and IP addresses that it is valid for.
     pub fn hosts(&self) -> Vec<String> {
-        let parsed: X509Certificate<'_> = self.parsed();
-        let Ok(Some(names)) = parsed.subject_alternative_name() else { return Vec::new() };
-        names.value.general_names.iter().filter_map(host).collect()
+        hosts_of(self.der())
     }
 
     /// Whether its key or signature is Ed25519, which browsers and Java 11 reject.
@@ -94,6 +92,13 @@ impl PemCertificate {
     fn parsed(&self) -> X509Certificate<'_> {
         parse_x509_certificate(self.der()).expect("it was parsed when it was read").1
     }
+}
+
+/// The DNS names and IP addresses in a DER certificate.
+pub(crate) fn hosts_of(der: &[u8]) -> Vec<String> {
+    let Ok((_, parsed)) = parse_x509_certificate(der) else { return Vec::new() };
+    let Ok(Some(names)) = parsed.subject_alternative_name() else { return Vec::new() };
+    names.value.general_names.iter().filter_map(host).collect()
 }
 
 fn host(name: &GeneralName<'_>) -> Option<String> {

@@ -31,8 +31,9 @@
 //!
 //! Source: RFC 5280 §4.2 (extensions), RFC 5480 (elliptic curve keys in X.509).
 
+use std::fs::File;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use atoll_protocol::identity::Identity;
@@ -49,12 +50,14 @@ mod show;
 mod tests;
 
 pub use bundle::PemCertificate;
+pub(crate) use bundle::hosts_of;
 pub use missing::{Present, issue_missing};
 pub use revoke::{Revocation, read_revoked, revoke, write_revoked};
 pub use show::hex;
 pub use show::{CertificateKind, CertificateSummary, show};
 pub use sign::{
     PemPair, cluster_of, create_ca, create_gateway_ca, issue, issue_for_gateway, reissue,
+    reissue_for_gateway,
 };
 
 /// The default lifetime of a CA. It is rotated manually, with both roots trusted for a while.
@@ -227,12 +230,18 @@ impl Validity {
 }
 
 /// The files of `name` in a directory.
-fn paths_of(dir: &std::path::Path, name: &Name) -> IssuedPaths {
+fn paths_of(dir: &Path, name: &Name) -> IssuedPaths {
     // Names have no separators and do not begin with a dot, so they cannot leave the directory.
     IssuedPaths {
         certificate: dir.join(format!("{name}.crt")),
         key: dir.join(format!("{name}.key")),
     }
+}
+
+/// Makes the directory entry of `path` durable.
+fn sync_parent(path: &Path) -> io::Result<()> {
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
 }
 
 /// A wall time as RFC 3339 in UTC, whole seconds.

@@ -21,9 +21,9 @@ use rcgen::{
     date_time_ymd,
 };
 
-use super::CertError;
 use super::show::{read_certificate, revoked_beside};
 use super::sign::{CA_CERTIFICATE, ca_paths, crypto, open_ca, since_1970};
+use super::{CertError, sync_parent};
 
 /// The certificates to revoke.
 #[derive(Clone, Debug, Default)]
@@ -103,7 +103,7 @@ pub fn revoke(
 /// Atomically replaces the revocation file in `dir` with a synced copy of `revoked`, and returns its path.
 ///
 /// # Errors
-/// [`CertError::Io`]; the existing file is unchanged.
+/// [`CertError::Io`]; the file then has either its old or its new content.
 pub fn write_revoked(dir: &Path, revoked: &Revoked) -> Result<PathBuf, CertError> {
     let path = dir.join(REVOKED_FILE);
     let draft = dir.join(format!("{REVOKED_FILE}.{}", std::process::id()));
@@ -112,7 +112,8 @@ pub fn write_revoked(dir: &Path, revoked: &Revoked) -> Result<PathBuf, CertError
     let written = created.and_then(|mut file| {
         file.write_all(revoked.to_pem().as_bytes())?;
         file.sync_all()?;
-        fs::rename(&draft, &path)
+        fs::rename(&draft, &path)?;
+        sync_parent(&path)
     });
     written.map_err(|source| {
         // Best effort: a leftover temporary file is harmless.

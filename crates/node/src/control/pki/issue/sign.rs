@@ -29,6 +29,7 @@ use rustls_pki_types::PrivatePkcs8KeyDer;
 use super::show::{ReadCertificate, read_certificate};
 use super::{
     CertError, IssuedPaths, PemCertificate, Validity, YEAR_10000_MICROS, paths_of, rfc3339,
+    sync_parent,
 };
 
 /// Names of the CA's files.
@@ -157,12 +158,25 @@ pub fn reissue(
     old: &PemCertificate,
     validity: Validity,
 ) -> Result<PemPair, CertError> {
-    if let Some(identity) = &old.summary().identity {
-        return sign_identity(ca_dir, identity, validity);
+    match &old.summary().identity {
+        Some(identity) => sign_identity(ca_dir, identity, validity),
+        None => reissue_for_gateway(ca_dir, old, &old.hosts(), validity),
     }
+}
+
+/// Signs a successor of the gateway certificate `old` that is valid for `hosts`.
+///
+/// # Errors
+/// As [`issue`].
+pub fn reissue_for_gateway(
+    ca_dir: &Path,
+    old: &PemCertificate,
+    hosts: &[String],
+    validity: Validity,
+) -> Result<PemPair, CertError> {
     let cluster: Name = cluster_of(ca_dir)?;
     let name: Option<Name> = old.common_name().and_then(|name| Name::new(&name).ok());
-    sign_gateway(ca_dir, &cluster, name.as_ref().unwrap_or(&cluster), &old.hosts(), validity)
+    sign_gateway(ca_dir, &cluster, name.as_ref().unwrap_or(&cluster), hosts, validity)
 }
 
 fn sign_gateway(
@@ -313,7 +327,10 @@ pub(super) fn since_1970(time: WallTime) -> Duration {
 
 fn write_pair(dir: &Path, paths: IssuedPaths, pair: &PemPair) -> Result<IssuedPaths, CertError> {
     let create = |source| CertError::Io { verb: "create", path: dir.to_path_buf(), source };
+    let is_missing = |dir: &&Path| !dir.as_os_str().is_empty() && !dir.exists();
+    let missing: Vec<&Path> = dir.ancestors().take_while(is_missing).collect();
     DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(create)?;
+    missing.into_iter().try_for_each(sync_parent).map_err(create)?;
     write_new(&paths.key, 0o600, &pair.key)?;
     if let Err(error) = write_new(&paths.certificate, 0o644, &pair.certificate) {
         // A key without its certificate is useless; if it cannot be removed, it does no harm.
@@ -323,11 +340,12 @@ fn write_pair(dir: &Path, paths: IssuedPaths, pair: &PemPair) -> Result<IssuedPa
     Ok(paths)
 }
 
-/// Creates `path`, which must not exist, with `mode`, and makes its text durable.
+/// Creates `path`, which must not exist, with `mode`, and makes its text and its name durable.
 fn write_new(path: &Path, mode: u32, text: &str) -> Result<(), CertError> {
     let created = OpenOptions::new().write(true).create_new(true).mode(mode).open(path);
     let written = created.and_then(|mut file| {
         let written = file.write_all(text.as_bytes()).and_then(|()| file.sync_all());
+        let written = written.and_then(|()| sync_parent(path));
         if written.is_err() {
             let _ = fs::remove_file(path);
         }

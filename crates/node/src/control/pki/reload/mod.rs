@@ -15,6 +15,7 @@
 //!
 //! Invariant: credentials that cannot be used never replace ones that can.
 
+mod report;
 mod revocations;
 
 use std::collections::BTreeMap;
@@ -23,6 +24,7 @@ use std::time::Duration;
 
 use atoll_protocol::identity::Identity;
 use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::wire::methods::GatewayCertificate;
 use atoll_quic::{
     CredentialPaths, Credentials, Ended, Endpoint, Look, PeerVerifier, Revoked, Stamp,
 };
@@ -46,7 +48,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time after which files that were refused are tried again although they have not changed: a certificate may become valid.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
-/// The maximum number of clients with an expiry warning.
+/// The maximum number of clients with an expiry warning, and of those reported per issuer.
 const CLIENTS_MAX: usize = 16;
 
 /// How long a client's expiry warning remains after its last connection closes.
@@ -78,6 +80,7 @@ struct Inner {
     paths: CredentialPaths,
     /// The credentials in use.
     own: Mutex<Credentials>,
+    gateway: Mutex<Option<GatewayCertificate>>,
     gateway_not_after: Mutex<Option<WallTime>>,
     /// The clients with an expiry warning, and when each was last connected.
     clients: Mutex<BTreeMap<Identity, MonoTime>>,
@@ -114,6 +117,7 @@ impl Certificates {
             endpoint,
             paths,
             own,
+            gateway: Mutex::default(),
             gateway_not_after,
             clients,
             reload_requested,

@@ -4,9 +4,9 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::LinkChange;
 use atoll_protocol::wire::methods::{
     AddNode, AlterKeyspace, Build, ClusterIdentity, CreateKeyspace, FinalizeUpgrade, GetAudit,
-    GetBuild, GetClusterIdentity, GetEpochDigest, GetKeyspaceSettings, GetNetwork, GetPolicy,
-    GetReplication, GetTraffic, GetUpgrade, KeyspaceCreated, LimitRate, PollSync, SetDefaultAccess,
-    SetLocalAddress, SetRateLimit, StartSync,
+    GetBuild, GetCertificates, GetClusterIdentity, GetEpochDigest, GetKeyspaceSettings, GetNetwork,
+    GetPolicy, GetReplication, GetTraffic, GetUpgrade, KeyspaceCreated, LimitRate, PollSync,
+    SetDefaultAccess, SetLocalAddress, SetRateLimit, StartSync,
 };
 
 use super::alterations::Alteration;
@@ -37,6 +37,7 @@ pub(super) const METHODS: &[Route] = &[
     Route::on_every_node::<GetAudit>(),
     Route::on_every_node::<GetTraffic>(),
     Route::on_every_node::<GetBuild>(),
+    Route::on_every_node::<GetCertificates>(),
     Route::on_every_node::<GetEpochDigest>(),
     Route::on_every_node::<GetReplication>(),
     Route::on_every_node::<UseToken>(),
@@ -90,6 +91,12 @@ impl Handler for GetClusterIdentity {
 impl NodeHandler for GetBuild {
     async fn handle_locally(&self, reports: &Reports, _deadline: MonoTime) -> Build {
         Build::new(reports.parts.facts.version.clone(), build::commit().map(str::to_owned))
+    }
+}
+
+impl NodeHandler for GetCertificates {
+    async fn handle_locally(&self, reports: &Reports, _deadline: MonoTime) -> Self::Report {
+        reports.parts.certificates.as_ref().map(|own| own.report()).unwrap_or_default()
     }
 }
 
