@@ -16,7 +16,11 @@ use crate::cli::layout::{self, CA, CERTS, RECORD};
 use crate::cli::output::Console;
 
 /// The subdirectory of the CA's directory that keeps replaced certificates, so that they can be revoked.
-pub(super) const REPLACED: &str = "replaced";
+pub(in crate::cli) const REPLACED: &str = "replaced";
+
+/// The subdirectory with the old CA during a rotation. Its own subdirectory [`NEW`] has the new one.
+pub(in crate::cli) const ROTATION: &str = "rotation";
+pub(super) const NEW: &str = "new";
 
 #[derive(Debug, Args)]
 pub(super) struct CaLocation {
@@ -74,6 +78,21 @@ impl Entry {
     }
 }
 
+/// The directory of the incoming CA. It exists only during a rotation.
+pub(super) fn new_ca_dir(ca_dir: &Path) -> PathBuf {
+    ca_dir.join(ROTATION).join(NEW)
+}
+
+/// The cluster's CA, and the outgoing one during a rotation, each with its directory.
+pub(super) fn authorities(ca_dir: &Path) -> Result<Vec<(PathBuf, PemCertificate)>, Error> {
+    read_authorities(&[ca_dir.to_path_buf(), ca_dir.join(ROTATION)])
+}
+
+/// The CAs that finished rotations have replaced, each with its directory.
+pub(super) fn retired(ca_dir: &Path) -> Result<Vec<(PathBuf, PemCertificate)>, Error> {
+    read_authorities(&files::entries(&ca_dir.join(REPLACED))?)
+}
+
 /// The current certificates in `ca_dir` and its cluster directory.
 pub(super) fn current(ca_dir: &Path, console: &mut Console) -> Result<Vec<Entry>, Error> {
     scan(ca_dir, &layout::certificate_dirs(ca_dir)?, console)
@@ -85,7 +104,11 @@ pub(super) fn replaced(ca_dir: &Path, console: &mut Console) -> Result<Vec<Entry
 }
 
 /// Reads all `.crt` files in `dirs`. Further copies of a CA certificate are omitted.
-fn scan(ca_dir: &Path, dirs: &[PathBuf], console: &mut Console) -> Result<Vec<Entry>, Error> {
+pub(super) fn scan(
+    ca_dir: &Path,
+    dirs: &[PathBuf],
+    console: &mut Console,
+) -> Result<Vec<Entry>, Error> {
     let revoked: Revoked = issue::read_revoked(ca_dir)?;
     let mut entries: Vec<Entry> = Vec::new();
     for dir in dirs {
@@ -107,4 +130,11 @@ fn scan(ca_dir: &Path, dirs: &[PathBuf], console: &mut Console) -> Result<Vec<En
     let mut seen: BTreeSet<Vec<u8>> = BTreeSet::new();
     entries.retain(|entry| !entry.is_ca() || seen.insert(entry.certificate.der().to_vec()));
     Ok(entries)
+}
+
+fn read_authorities(dirs: &[PathBuf]) -> Result<Vec<(PathBuf, PemCertificate)>, Error> {
+    dirs.iter()
+        .filter(|dir| dir.join(CA).exists())
+        .map(|dir| Ok((dir.clone(), PemCertificate::read(&dir.join(CA))?)))
+        .collect()
 }

@@ -3,18 +3,21 @@
 //! The work is done by [`atoll_node::control::pki::issue`]; here are its defaults: a CA lives for ten years in `certs/`, a leaf for one year
 //! beside it. Private keys are written with mode 0600. Only `renew` and `rotate-ca` replace files.
 
+mod cluster;
+mod gateway;
 mod inventory;
+mod issued;
 mod list;
+mod readiness;
 mod renew;
 mod revoke;
 mod rotate;
 
-use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use atoll_client::ProfileFile;
 use atoll_node::control::pki::issue::{
-    self, CA_DAYS, CertificateSummary, IssuedPaths, LEAF_DAYS, PemCertificate, Present, Validity,
+    self, CA_DAYS, CertificateSummary, IssuedPaths, LEAF_DAYS, Present, Validity,
 };
 use atoll_node::runtime::env::Env;
 use atoll_node::server::node::load_topology;
@@ -25,9 +28,16 @@ use clap::{Args, Subcommand};
 
 use super::common::ReportArg;
 use super::exit::Error;
-use super::layout::{CA, CERTS, GATEWAY_CA};
+use super::layout::CERTS;
 use super::output::{Console, NOTHING, ReportFormat, escape};
 use inventory::CaLocation;
+
+pub(super) use cluster::members_of;
+pub(super) use gateway::{covers, parse_host, warn_of_ed25519};
+pub(super) use inventory::{REPLACED, ROTATION};
+pub(super) use issued::Issued;
+pub(super) use renew::{archive, replace_files};
+pub(super) use rotate::start_rotation;
 
 /// Make and show certificates
 #[derive(Debug, Args)]
@@ -41,7 +51,7 @@ pub(super) struct CertArgs {
 enum CertCommand {
     /// List the certificates of the CA, nodes, gateways and clients, by expiry date
     List(list::ListArgs),
-    /// Replace certificates and their keys in place; needs no running cluster
+    /// Replace certificates and their keys in place, for the cluster's current nodes and addresses; also works offline
     Renew(renew::RenewArgs),
     /// Create all missing certificates of a cluster: CA, nodes, a client and an admin
     All(AllArgs),
@@ -57,7 +67,7 @@ enum CertCommand {
     Gateway(GatewayArgs),
     /// Create a separate ECDSA CA for gateway certificates, for a cluster whose CA uses Ed25519
     GatewayCa(CaLocation),
-    /// Replace the cluster's CA in three steps, without downtime
+    /// Replace the cluster's CA in three steps, without downtime; each step first checks the nodes
     RotateCa(rotate::RotateArgs),
     /// Show the details of a certificate
     Show(ShowArgs),
@@ -187,7 +197,7 @@ pub(super) async fn cert(args: CertArgs, env: &Env, console: &mut Console) -> Re
             let Leaf { cluster, ca_dir, out, validity } = resolve(leaf, env)?;
             let issued =
                 issue::issue_for_gateway(&ca_dir, &out, &cluster, &name, &hosts, validity)?;
-            warn_of_ed25519(&ca_dir, console)?;
+            gateway::warn_of_rejection(&ca_dir, validity, console)?;
             issued
         }
         CertCommand::GatewayCa(ca) => {
@@ -196,8 +206,12 @@ pub(super) async fn cert(args: CertArgs, env: &Env, console: &mut Console) -> Re
             issued
         }
         CertCommand::List(args) => return list::list(&args, env.wall(), console),
-        CertCommand::Renew(args) => return renew::renew(&args, env.wall(), console),
-        CertCommand::RotateCa(args) => return rotate::rotate(&args, env.wall(), console),
+        CertCommand::Renew(args) => {
+            return Box::pin(renew::renew(&args, env.wall(), console)).await;
+        }
+        CertCommand::RotateCa(args) => {
+            return Box::pin(rotate::rotate(&args, env.wall(), console)).await;
+        }
         CertCommand::Revoke(args) => return revoke::revoke(args, env, console).await,
         CertCommand::Revoked(args) => return revoke::revoked(args, console).await,
         CertCommand::Show(ShowArgs { file, output }) => {
@@ -243,26 +257,6 @@ fn print_paths(issued: &IssuedPaths, console: &mut Console) -> Result<(), Error>
 fn issue(leaf: LeafArgs, role: Role, env: &Env) -> Result<IssuedPaths, Error> {
     let Leaf { cluster, ca_dir, out, validity } = resolve(leaf, env)?;
     Ok(issue::issue(&ca_dir, &out, &Identity { cluster, role }, validity)?)
-}
-
-/// Warns if many clients would reject the gateway certificates that `ca_dir` signs.
-pub(super) fn warn_of_ed25519(ca_dir: &Path, console: &mut Console) -> Result<(), Error> {
-    if !ca_dir.join(GATEWAY_CA).exists() && PemCertificate::read(&ca_dir.join(CA))?.uses_ed25519() {
-        console.talk("warning: browsers and Java 11 reject this CA's Ed25519 signatures; to support them, run `atoll cert gateway-ca`");
-    }
-    Ok(())
-}
-
-pub(super) fn parse_host(text: &str) -> Result<String, &'static str> {
-    let is_label = |label: &str| {
-        !label.is_empty()
-            && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
-    };
-    let is_name = text.strip_prefix("*.").unwrap_or(text).split('.').all(is_label);
-    match is_name || text.parse::<IpAddr>().is_ok() {
-        true => Ok(text.to_owned()),
-        false => Err("expected a DNS name or an IP address, without scheme or port"),
-    }
 }
 
 fn resolve(leaf: LeafArgs, env: &Env) -> Result<Leaf, Error> {

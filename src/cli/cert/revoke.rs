@@ -146,7 +146,7 @@ async fn find_out(reach: &ConnectArgs) -> Result<(Client, Revoked), Error> {
 }
 
 /// Gives `lists` to a node; what is revoked then, and which nodes know it.
-async fn ask(
+pub(super) async fn ask(
     client: &Client,
     lists: String,
 ) -> Result<(Revoked, Vec<atoll_client::RevocationsReport>), Error> {
@@ -161,7 +161,7 @@ fn read(lists: &str) -> Result<Revoked, Error> {
     Revoked::from_pem(lists.as_bytes()).map_err(|problem| unusable(&problem))
 }
 
-fn join(ours: &Revoked, theirs: &Revoked) -> Result<Revoked, Error> {
+pub(super) fn join(ours: &Revoked, theirs: &Revoked) -> Result<Revoked, Error> {
     ours.join(theirs).map_err(|problem| unusable(&problem))
 }
 

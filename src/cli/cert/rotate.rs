@@ -1,10 +1,10 @@
 //! `atoll cert rotate-ca`: replaces the CA in three steps. The operator deploys the files after each.
 //!
 //! ```text
-//! step     ca.crt     signer   certificates
-//! start    old, new   old      unchanged
-//! switch   new, old   new      reissued
-//! finish   new        new      unchanged
+//! step     ca.crt     signer   certificates   every node must first
+//! start    old, new   old      unchanged      trust the old CA
+//! switch   new, old   new      reissued       trust the new CA
+//! finish   new        new      unchanged      use no certificate of the old CA
 //! ```
 //!
 //! Invariants
@@ -19,21 +19,22 @@ use atoll_node::control::pki::issue::{self, PemCertificate, Validity};
 use atoll_protocol::time::WallTime;
 use clap::{Args, ValueEnum};
 
-use super::inventory::{self, CaLocation, Entry, REPLACED};
+use super::cluster::Cluster;
+use super::inventory::{self, CaLocation, Entry, NEW, REPLACED, ROTATION};
+use super::readiness::Requirement;
 use super::renew;
 use crate::cli::exit::Error;
 use crate::cli::files::{self, PRIVATE, PUBLIC};
 use crate::cli::layout::{self, CA, CA_KEY};
 use crate::cli::output::Console;
 
-/// The subdirectory with the old CA. Its own subdirectory [`NEW`] has the new one.
-const ROTATION: &str = "rotation";
-const NEW: &str = "new";
-
 #[derive(Debug, Args)]
 pub(super) struct RotateArgs {
     /// The step to run; deploy the changed files to all nodes and clients before the next one
     step: Step,
+    /// Run the step without contacting the cluster; nodes that have missed a step lose contact with it
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     ca: CaLocation,
 }
@@ -54,41 +55,39 @@ struct Rotation {
     new: PemCertificate,
 }
 
-/// The certificate of the outgoing CA. It exists only during a rotation.
-pub(super) fn old_ca(ca_dir: &Path) -> PathBuf {
-    ca_dir.join(ROTATION).join(CA)
-}
-
-pub(super) fn rotate(args: &RotateArgs, now: WallTime, console: &mut Console) -> Result<(), Error> {
+pub(super) async fn rotate(
+    args: &RotateArgs,
+    now: WallTime,
+    console: &mut Console,
+) -> Result<(), Error> {
     let ca_dir: PathBuf = args.ca.find()?;
     let _lock: File = files::lock(&ca_dir)?;
-    if !old_ca(&ca_dir).exists() {
-        if args.step != Step::Start {
-            return Err(out_of_order("no CA rotation is in progress", "start"));
-        }
-        prepare(&ca_dir, now)?;
-    }
-    let rotation: Rotation = Rotation {
-        old: PemCertificate::read(&old_ca(&ca_dir))?,
-        new: PemCertificate::read(&ca_dir.join(ROTATION).join(NEW).join(CA))?,
-        ca_dir,
+    let rotation =
+        ca_dir.join(ROTATION).join(CA).exists().then(|| Rotation::read(&ca_dir)).transpose()?;
+    let done: Option<Step> = rotation.as_ref().map(Rotation::last_step).transpose()?.flatten();
+    check_order(args.step, done)?;
+    let cluster = match args.force {
+        true => Cluster::offline(&ca_dir)?,
+        false => Cluster::reach(&args.ca, &ca_dir, now, console).await?,
     };
-    let roots: Vec<PemCertificate> = PemCertificate::read_all(&rotation.ca_dir.join(CA))?;
-    // The first root is the one that signs.
-    let position: Option<usize> = roots.iter().position(|root| root.der() == rotation.new.der());
-    let changed: Vec<PathBuf> = match (args.step, position) {
-        (Step::Start, Some(0)) => {
-            return Err(out_of_order("the new CA is already in use", "finish"));
+    let run = async {
+        if args.force {
+            console.talk("warning: the nodes were not checked");
+        } else if done != Some(args.step) {
+            check_nodes(args.step, &ca_dir, rotation.as_ref(), &cluster, console).await?;
         }
-        (Step::Start, _) => rotation.trust(&[&rotation.old, &rotation.new])?,
-        (_, None) => return Err(out_of_order("ca.crt does not have the new CA yet", "start")),
-        (Step::Switch, _) => rotation.switch(now, console)?,
-        (Step::Finish, Some(0)) => rotation.finish(console)?,
-        (Step::Finish, _) => return Err(out_of_order("the old CA is still in use", "switch")),
+        let rotation = rotation.map_or_else(|| prepare(&ca_dir, now), Ok)?;
+        match args.step {
+            Step::Start => rotation.trust(&[&rotation.old, &rotation.new]),
+            Step::Switch => rotation.switch(&cluster, now, console).await,
+            Step::Finish => rotation.finish(&cluster, console),
+        }
     };
-    changed.iter().try_for_each(|path| console.data(path.display().to_string()))?;
+    let result = Box::pin(run).await;
+    cluster.close().await;
+    result?.iter().try_for_each(|path| console.data(path.display().to_string()))?;
     console.flush()?;
-    console.talk(renew::deployment_hint(&rotation.ca_dir));
+    console.talk(renew::deployment_hint(&ca_dir));
     console.talk(match args.step {
         Step::Start => "When all nodes and clients have the new ca.crt, run: atoll cert rotate-ca switch",
         Step::Switch => "When all nodes and clients have their new certificates, run: atoll cert rotate-ca finish",
@@ -97,8 +96,50 @@ pub(super) fn rotate(args: &RotateArgs, now: WallTime, console: &mut Console) ->
     Ok(())
 }
 
+/// Runs the first step without checking the nodes, and returns the directory of the new CA.
+pub(in crate::cli) fn start_rotation(ca_dir: &Path, now: WallTime) -> Result<PathBuf, Error> {
+    let rotation = prepare(ca_dir, now)?;
+    rotation.trust(&[&rotation.old, &rotation.new])?;
+    Ok(inventory::new_ca_dir(ca_dir))
+}
+
+fn check_order(step: Step, done: Option<Step>) -> Result<(), Error> {
+    match (step, done) {
+        (Step::Switch | Step::Finish, None) => {
+            Err(out_of_order("no CA rotation is in progress", "start"))
+        }
+        (Step::Start, Some(Step::Switch)) => {
+            Err(out_of_order("the new CA is already in use", "finish"))
+        }
+        (Step::Finish, Some(Step::Start)) => {
+            Err(out_of_order("the old CA is still in use", "switch"))
+        }
+        _ => Ok(()),
+    }
+}
+
+async fn check_nodes(
+    step: Step,
+    ca_dir: &Path,
+    rotation: Option<&Rotation>,
+    cluster: &Cluster,
+    console: &mut Console,
+) -> Result<(), Error> {
+    let current = PemCertificate::read(&ca_dir.join(CA))?;
+    let requirement = match (step, rotation) {
+        (Step::Switch, Some(Rotation { new, .. })) => Requirement { trusted: new, retiring: None },
+        (Step::Finish, Some(rotation)) => {
+            // Deploying cannot help while the folder itself has old certificates.
+            rotation.check_switched(cluster, console)?;
+            Requirement { trusted: &rotation.new, retiring: Some(&rotation.old) }
+        }
+        _ => Requirement { trusted: &current, retiring: None },
+    };
+    requirement.check(cluster, console).await
+}
+
 /// Saves the current CA and creates its successor. The current key may be lost.
-fn prepare(ca_dir: &Path, now: WallTime) -> Result<(), Error> {
+fn prepare(ca_dir: &Path, now: WallTime) -> Result<Rotation, Error> {
     let key: PathBuf = ca_dir.join(CA_KEY);
     files::create_dir_with(&ca_dir.join(ROTATION), |dir| {
         files::write(&dir.join(CA), PemCertificate::read(&ca_dir.join(CA))?.pem(), PUBLIC)?;
@@ -107,26 +148,56 @@ fn prepare(ca_dir: &Path, now: WallTime) -> Result<(), Error> {
         }
         issue::create_ca(&dir.join(NEW), &issue::cluster_of(ca_dir)?, Validity::of_ca(now))?;
         Ok(())
-    })
+    })?;
+    Rotation::read(ca_dir)
 }
 
 impl Rotation {
-    fn switch(&self, now: WallTime, console: &mut Console) -> Result<Vec<PathBuf>, Error> {
-        let outdated: Vec<Entry> = self.outdated(console)?;
-        let key: String = files::read(&self.ca_dir.join(ROTATION).join(NEW).join(CA_KEY))?;
+    fn read(ca_dir: &Path) -> Result<Self, Error> {
+        Ok(Self {
+            ca_dir: ca_dir.to_path_buf(),
+            old: PemCertificate::read(&ca_dir.join(ROTATION).join(CA))?,
+            new: PemCertificate::read(&inventory::new_ca_dir(ca_dir).join(CA))?,
+        })
+    }
+
+    /// The step that `ca.crt` records. Its first root is the one that signs.
+    fn last_step(&self) -> Result<Option<Step>, Error> {
+        let roots = PemCertificate::read_all(&self.ca_dir.join(CA))?;
+        let position = roots.iter().position(|root| root.der() == self.new.der());
+        Ok(position.map(|position| if position == 0 { Step::Switch } else { Step::Start }))
+    }
+
+    async fn switch(
+        &self,
+        cluster: &Cluster,
+        now: WallTime,
+        console: &mut Console,
+    ) -> Result<Vec<PathBuf>, Error> {
+        let mut entries: Vec<Entry> = inventory::current(&self.ca_dir, console)?;
+        cluster.warn_of_omitted(&self.ca_dir, &entries, console).await;
+        cluster.update_app_profiles(console)?;
+        entries.retain(|entry| self.is_outdated(entry, cluster));
+        let key: String = files::read(&inventory::new_ca_dir(&self.ca_dir).join(CA_KEY))?;
         files::write(&self.ca_dir.join(CA_KEY), key, PRIVATE)?;
         let changed: Vec<PathBuf> = self.trust(&[&self.new, &self.old])?;
-        renew::replace(&self.ca_dir, &outdated, Validity::of_leaf(now), console)?;
+        renew::replace(&self.ca_dir, &entries, cluster, Validity::of_leaf(now), console)?;
         Ok(changed)
     }
 
-    fn finish(&self, console: &mut Console) -> Result<Vec<PathBuf>, Error> {
-        if let Some(entry) = self.outdated(console)?.first() {
-            return Err(out_of_order(
+    fn check_switched(&self, cluster: &Cluster, console: &mut Console) -> Result<(), Error> {
+        let entries: Vec<Entry> = inventory::current(&self.ca_dir, console)?;
+        match entries.iter().find(|entry| self.is_outdated(entry, cluster)) {
+            Some(entry) => Err(out_of_order(
                 &format!("{} is still signed by the old CA", entry.path.display()),
                 "switch",
-            ));
+            )),
+            None => Ok(()),
         }
+    }
+
+    fn finish(&self, cluster: &Cluster, console: &mut Console) -> Result<Vec<PathBuf>, Error> {
+        self.check_switched(cluster, console)?;
         let changed: Vec<PathBuf> = self.trust(&[&self.new])?;
         let archive: PathBuf =
             self.ca_dir.join(REPLACED).join(format!("ca-{}", self.old.summary().serial));
@@ -137,13 +208,12 @@ impl Rotation {
         Ok(changed)
     }
 
-    /// The certificates of the old CA that are not revoked.
-    fn outdated(&self, console: &mut Console) -> Result<Vec<Entry>, Error> {
-        let mut entries: Vec<Entry> = inventory::current(&self.ca_dir, console)?;
-        entries.retain(|entry| {
-            !entry.is_ca() && entry.revoked.is_none() && entry.certificate.is_signed_by(&self.old)
-        });
-        Ok(entries)
+    /// Whether `entry` is a certificate of the old CA that is still needed.
+    fn is_outdated(&self, entry: &Entry, cluster: &Cluster) -> bool {
+        !entry.is_ca()
+            && entry.revoked.is_none()
+            && entry.certificate.is_signed_by(&self.old)
+            && !cluster.is_obsolete(entry)
     }
 
     /// Replaces the two CAs by `roots` in every `ca.crt`, and returns those files.

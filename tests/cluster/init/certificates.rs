@@ -8,6 +8,7 @@ use atoll_protocol::time::WallTime;
 use serde_json::Value;
 
 use super::Desk;
+use super::site::Site;
 use crate::harness::{Load, Process, Seats, connect, is_available, name, until};
 
 /// The rows of `cert list`, by path within the cluster directory.
@@ -46,10 +47,10 @@ async fn renewal_covers_expired_but_not_revoked_or_foreign_certificates() {
     assert_eq!(before["certs/old.crt"]["status"], "expired");
     assert_eq!(before["certs/stolen.crt"]["status"], "revoked");
     assert_eq!(before["eu-1/certs/gateway.crt"]["kind"], "gateway");
-    desk.refused("cert renew --days 9000", "after its CA").await;
+    desk.refused("cert renew --days 9000 --offline", "after its CA").await;
     desk.refused("cert renew shop/certs/foreign.crt", "another CA").await;
-    desk.ok("cert renew --within 30d").await.expect_words(&["renewed 1 certificate\n"]);
-    desk.ok("cert renew").await.expect_words(&["renewed 4 certificates"]);
+    desk.ok("cert renew --within 30d --offline").await.expect_words(&["renewed 1 certificate\n"]);
+    desk.ok("cert renew --offline").await.expect_words(&["renewed 4 certificates"]);
     for (file, row) in list(&desk).await {
         let is_kept: bool =
             ["certs/ca.crt", "certs/stolen.crt", "certs/foreign.crt"].contains(&&*file);
@@ -64,6 +65,86 @@ async fn renewal_covers_expired_but_not_revoked_or_foreign_certificates() {
 }
 
 #[tokio::test]
+async fn gateway_certificates_that_apple_rejects_cause_a_warning() {
+    let desk: Desk = Desk::new(1).await;
+    for (line, warns) in [
+        ("cert renew --offline --days 824", false),
+        ("cert renew --offline --days 825", true),
+        ("cert gateway db.test --days 1825", true),
+        ("cert renew shop/certs/admin.crt --days 1825", false),
+    ] {
+        assert_eq!(desk.ok(line).await.stderr.contains("macOS"), warns, "{line}");
+    }
+}
+
+#[tokio::test]
+async fn a_certificate_of_a_retired_ca_is_renewed_only_by_name_and_in_place() {
+    let desk: Desk = Desk::empty();
+    for line in [
+        "cert ca --cluster shop",
+        "cert client web",
+        "cert client outside --out elsewhere",
+        "cert revoke certs/web.crt --offline",
+    ] {
+        desk.ok(line).await;
+    }
+    for step in ["start", "switch", "finish"] {
+        desk.refused(&format!("cert rotate-ca {step}"), "cannot check the nodes").await;
+        desk.ok(&format!("cert rotate-ca {step} --force")).await;
+    }
+    desk.ok("cert renew").await.expect_words(&["working offline", "renewed 0"]);
+    desk.refused("cert renew elsewhere/outside.crt", "another CA").await;
+    desk.ok("cert renew certs/web.crt").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn renewal_and_rotation_follow_the_running_nodes() {
+    let _seats: Seats = Seats::one().await;
+    let mut site = Site::found().await;
+    site.bash("rm shop/eu-1/certs/gateway.*").await;
+    site.ok("cert gateway former-address.test --out shop/eu-1/certs").await;
+    site.install_all().await;
+    site.grow(&["us/a/us-1"]).await;
+    until("the URL is found to be invalid", async || {
+        let said = site.ok("app create web").await.stderr;
+        if said.contains("eu-1 is not valid for 127.0.0.1") { Ok(()) } else { Err(said) }
+    })
+    .await;
+    site.ok("cert renew --within 1d").await.expect_words(&["renewed 1 certificate\n"]);
+    assert_eq!(list(&site).await["eu-1/certs/gateway.crt"]["names"][1], "127.0.0.1");
+    site.ok("app create worker --sdk").await;
+    let seed = site.addresses["us-1"].to_string();
+    assert!(site.read("shop/apps/worker/client.toml").contains(&seed));
+    site.ok("app create stolen --sdk").await;
+    site.ok("cert revoke shop/apps/stolen/stolen.crt").await;
+
+    // Without an admin certificate, the check uses a temporary one.
+    site.bash("mv shop/certs/admin.key .").await;
+    site.ok("cert rotate-ca start").await;
+    site.bash("mv admin.key shop/certs").await;
+    site.install("shop/eu-1", "eu-1").await;
+    let before = list(&site).await;
+    site.refused("cert rotate-ca switch", "us-1 does not trust").await;
+    assert_eq!(list(&site).await, before);
+    site.ok("topology remove-dc us").await;
+    site.ok("topology show --wait").await;
+    site.kill("us-1");
+    assert!(!site.ok("cert renew").await.expect_words(&["was removed"]).text().contains("us-1"));
+    assert!(!site.read("shop/apps/worker/client.toml").contains(&seed));
+    site.retry("cert rotate-ca switch").await;
+    site.refused("cert rotate-ca finish", "eu-1 still uses a node certificate").await;
+    let removed = site.ok("app remove worker --confirm worker -o json").await.json();
+    assert_eq!(removed["certificates"].as_array().unwrap().len(), 3, "of both CAs");
+    site.install_all().await;
+    site.retry("cert rotate-ca finish").await;
+
+    site.refused("app create stolen --sdk", "atoll app rotate stolen").await;
+    site.ok("app rotate stolen").await;
+    site.ok("set k v -k stolen --deadline 20s --profile shop/apps/stolen/client.toml").await;
+}
+
+#[tokio::test]
 #[ignore = "slow"]
 async fn an_ed25519_ca_gets_an_ecdsa_gateway_chain() {
     if !is_available("openssl genpkey -algorithm ed25519", "the Ed25519 CA") {
@@ -74,7 +155,7 @@ async fn an_ed25519_ca_gets_an_ecdsa_gateway_chain() {
     desk.init(1).await.expect_words(&["atoll cert gateway-ca"]);
     desk.bash("openssl verify -CAfile shop/certs/ca.crt shop/eu-1/certs/gateway.crt").await;
     desk.ok("cert gateway-ca").await;
-    desk.ok("cert renew").await;
+    desk.ok("cert renew --offline").await;
     desk.bash("openssl verify -CAfile shop/certs/ca.crt shop/eu-1/certs/eu-1.crt").await;
     desk.bash(
         "openssl verify -x509_strict -CAfile shop/certs/gateway-ca.crt shop/eu-1/certs/gateway.crt",
@@ -103,7 +184,8 @@ async fn the_ca_is_rotated_under_load() {
         let client: Client = connect(&profile, Role::Client).await;
         let load: Load = Load::start(&client);
         let offsets: Vec<usize> = nodes.iter().map(|node| node.output().len()).collect();
-        desk.ok(&format!("cert rotate-ca {step}")).await;
+        let said: String = desk.ok(&format!("cert rotate-ca {step}")).await.stderr;
+        assert_eq!(said.contains("admin is connected with"), step == "finish", "{said}");
         for (node, offset) in nodes.iter().zip(offsets) {
             until("the node uses the new files", async || {
                 let log: String = node.output().split_off(offset);
