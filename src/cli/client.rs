@@ -40,11 +40,11 @@ enum ClientCommand {
 struct Limit(Option<NonZeroU32>);
 
 #[derive(Default, Serialize)]
-struct Row {
+pub(super) struct Row {
     name: String,
-    grants: BTreeMap<Name, &'static str>,
-    passwords: usize,
-    rate_limit: Option<NonZeroU32>,
+    pub(super) grants: BTreeMap<Name, &'static str>,
+    pub(super) passwords: usize,
+    pub(super) rate_limit: Option<NonZeroU32>,
 }
 
 pub(super) async fn client(args: ClientArgs, console: &mut Console) -> Result<(), Error> {
@@ -114,7 +114,7 @@ async fn list(client: &Client, format: ReportFormat, console: &mut Console) -> R
     console.data(table.render(0))
 }
 
-async fn known(client: &Client) -> Result<BTreeMap<Name, Row>, atoll_client::Error> {
+pub(super) async fn known(client: &Client) -> Result<BTreeMap<Name, Row>, atoll_client::Error> {
     let mut rows: BTreeMap<Name, Row> = BTreeMap::new();
     for report in
         client.keyspace_reports().await?.into_iter().filter(|of| of.dropped_until.is_none())

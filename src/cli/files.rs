@@ -15,6 +15,9 @@ pub(super) const PRIVATE: u32 = 0o600;
 /// The mode of other files.
 pub(super) const PUBLIC: u32 = 0o644;
 
+/// The file that [`lock`] creates.
+pub(super) const LOCK: &str = ".lock";
+
 /// A durable temporary file that will replace its target. Dropping it leaves the target unchanged.
 pub(super) struct Draft {
     file: NamedTempFile,
@@ -110,7 +113,7 @@ pub(super) fn entries(dir: &Path) -> Result<Vec<PathBuf>, Error> {
 
 /// Waits for other commands that change `dir`, and excludes them until the result is dropped.
 pub(super) fn lock(dir: &Path) -> Result<File, Error> {
-    let path: PathBuf = dir.join(".lock");
+    let path: PathBuf = dir.join(LOCK);
     File::create(&path).and_then(|file| file.lock().map(|()| file)).map_err(failed("lock", &path))
 }
 
@@ -123,6 +126,6 @@ pub(super) fn failed(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> Error
     Error::io(format!("{verb} {}", path.display()))
 }
 
-fn sync_parent(path: &Path) -> Result<(), Error> {
+pub(super) fn sync_parent(path: &Path) -> Result<(), Error> {
     File::open(parent(path)).and_then(|dir| dir.sync_all()).map_err(failed("sync", path))
 }
