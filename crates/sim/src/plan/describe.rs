@@ -63,7 +63,9 @@ impl Display for OldNode {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "  n{} runs {}", self.node, self.release)?;
         self.upgrade_ms
-            .map_or(Ok(()), |at_ms| write!(f, " until its first start after {}", seconds(at_ms)))
+            .map_or(Ok(()), |at_ms| write!(f, " until its first start after {}", seconds(at_ms)))?;
+        self.rollback_ms
+            .map_or(Ok(()), |at_ms| write!(f, ", and is rolled back after {}", seconds(at_ms)))
     }
 }
 

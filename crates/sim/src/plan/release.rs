@@ -45,6 +45,9 @@ pub struct OldNode {
     pub release: Release,
     /// When the current release is installed. It takes effect at the node's next start. `None` means after the faults.
     pub upgrade_ms: Option<u64>,
+    /// When `40105c18` is installed after that. The node keeps its data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollback_ms: Option<u64>,
 }
 
 impl Release {
@@ -72,7 +75,7 @@ impl Knobs {
 impl OldNode {
     /// `node` runs `release` until its first start at or after `upgrade_ms`.
     pub fn new(node: u16, release: Release, upgrade_ms: Option<u64>) -> Self {
-        Self { node, release, upgrade_ms }
+        Self { node, release, upgrade_ms, rollback_ms: None }
     }
 }
 

@@ -40,6 +40,7 @@ use crate::disk::SimDisk;
 use crate::exec::{Exec, ProcessId};
 use crate::history::{Key, KeyId, Op, OpId, Outcome, ValueId, Violation};
 
+pub(crate) use releases::REVERSIBLE;
 pub use state::State;
 pub use tap::TapTransport;
 pub use values::{name_of, value_bytes};
@@ -137,6 +138,13 @@ impl Recorder {
     /// Notes a topology that was seen: each epoch has one, which follows from the one before.
     pub fn note_topology(&self, topology: &Topology) {
         let (epoch, seen) = (topology.epoch(), (topology.digest(), topology.parent()));
+        let is_new = !self.state().topologies.contains_key(&epoch);
+        if is_new
+            && let Ok(reduced) =
+                topology.to_client_document().and_then(|bytes| Topology::from_document(&bytes))
+        {
+            self.compare_client_topology(&reduced);
+        }
         let (known, before) = {
             let topologies = &mut self.state.lock().topologies;
             let known = *topologies.entry(epoch).or_insert(seen);
@@ -149,6 +157,23 @@ impl Recorder {
             self.find("I9 one history of epochs", detail);
         }
         self.note_owners(topology, seen.0);
+    }
+
+    /// Notes a topology that a client got. It lacks the cluster version, so its digest differs from that of the nodes.
+    pub(crate) fn note_client_topology(&self, topology: &Topology) {
+        self.compare_client_topology(topology);
+        self.note_owners(topology, topology.digest());
+    }
+
+    fn compare_client_topology(&self, topology: &Topology) {
+        let (epoch, seen) = (topology.epoch(), topology.digest());
+        let known = *self.state().client_topologies.entry(epoch).or_insert(seen);
+        if known != seen && !self.have_all_forgotten(topology) {
+            self.find(
+                "I9 one history of epochs",
+                format!("epoch {epoch}: clients get {seen:x} and {known:x}"),
+            );
+        }
     }
 
     /// Whether each node that holds data has lost it at some time.

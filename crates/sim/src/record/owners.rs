@@ -23,7 +23,12 @@ impl Recorder {
     pub(super) fn note_owners(&self, topology: &Topology, digest: u64) {
         let moved = {
             let state = &mut *self.state();
-            let latest = state.topologies.keys().next_back().copied();
+            let latest = state
+                .topologies
+                .keys()
+                .next_back()
+                .max(state.client_topologies.keys().next_back())
+                .copied();
             // Once servers that came have left again, everything may be where it was in the beginning.
             let mut keys = state.history.keys.iter();
             let has_moved = topology.has_moved() || keys.any(|key| !key.earlier_owners.is_empty());

@@ -13,7 +13,20 @@ use crate::check::releases::{
 };
 use crate::plan::Release;
 
+/// The name of the invariant.
+pub(crate) const REVERSIBLE: &str =
+    "I46 an upgrade can be rolled back until an operator finalizes it";
+
 impl Recorder {
+    /// Checks that `node` may propose or store a finalization: an operator has asked for it, or the cluster is new.
+    pub(crate) fn check_may_finalize(&self, node: NodeIndex) {
+        let founders = std::mem::take(&mut self.state().reversible);
+        // If all founders have lost their data, they found a new cluster.
+        if founders.iter().any(|founder| !self.state().history.has_forgotten(*founder)) {
+            self.find(REVERSIBLE, format!("node {} finalizes without an operator", node.0));
+        }
+    }
+
     /// Checks a frame from a peer that arrives at `node`, which runs `release`.
     pub(super) fn receive_as(&self, node: NodeIndex, release: Release, frame: &mut Frame) {
         if release == Release::First {
@@ -23,6 +36,7 @@ impl Recorder {
         let is_erased = frame.meta.is_empty();
         let is_known = match release {
             Release::Current => true,
+            Release::Fourth | Release::Fifth if required_by(frame) == Release::Current => false,
             Release::Fifth => !is_after_fifth(frame),
             Release::Fourth => !needs_wan(frame) && !is_after_fifth(frame),
             _ => false,

@@ -39,6 +39,10 @@ pub struct State {
     /// Keyspaces whose creation was acknowledged, as the node that did so knew them then.
     pub keyspaces_acked: Vec<Arc<Keyspace>>,
     pub(crate) pubsub: MessageLog,
+    /// The founders of a cluster with older releases, until an operator tries to finalize it.
+    pub(crate) reversible: Vec<NodeIndex>,
+    /// By epoch, the digest of the part of the topology that clients get.
+    pub(super) client_topologies: BTreeMap<Epoch, u64>,
     /// Replicas that acknowledged a put while their record was unreadable. A put that travels as a delta may not have been seen by then,
     /// so they are inspected again when it is answered.
     pub(super) unreadable: BTreeMap<KeyId, Vec<NodeIndex>>,

@@ -8,6 +8,7 @@ use atoll_node::cluster::net::{
     ConnectFailure, Link, LinkClose, PeerAddress, Protocol, SendFailure, Transport,
 };
 use atoll_node::runtime::env::BoxFuture;
+use atoll_protocol::ballot::BallotRequest;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::get::batch;
 use atoll_protocol::identity::Identity;
@@ -24,6 +25,7 @@ use parking_lot::Mutex;
 
 use super::Recorder;
 use super::audited::Commands;
+use crate::check::releases::of_edits;
 use crate::history::KeyId;
 use crate::plan::Release;
 
@@ -175,6 +177,11 @@ impl TapLink {
                     if form == batch::Form::Records {
                         self.recorder.reach("read batch without a local replica");
                     }
+                }
+                Ok(PeerRequest::Ballot(BallotRequest::Accept { accepted, .. }))
+                    if of_edits(&accepted.edits) == Release::Current =>
+                {
+                    self.recorder.check_may_finalize(self.node);
                 }
                 Ok(PeerRequest::Purge(request)) => {
                     self.recorder.on_purge_request(self.node, &request);

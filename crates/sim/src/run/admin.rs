@@ -26,7 +26,7 @@ pub(super) struct Admin {
     pub(super) prng: Prng,
     /// Requests so far.
     pub(super) requests: u64,
-    /// Whether what clients see of a topology is all of it: they are told nothing of scaling, or of changed keyspaces.
+    /// Whether what clients see of a topology is all of it but the cluster version. They are told nothing of scaling, or of changed keyspaces.
     pub(super) sees_all: bool,
     pub(super) dial: Arc<dyn Dial>,
     link: Option<(usize, Arc<dyn Link>)>,

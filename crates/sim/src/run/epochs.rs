@@ -233,7 +233,7 @@ impl Admin {
                 let acked = named.into_iter().map(|node| (node, topology.epoch()));
                 recorder.state().nodes_acked.extend(acked);
                 if self.sees_all {
-                    recorder.note_topology(&topology);
+                    recorder.note_client_topology(&topology);
                 }
                 Ok(topology)
             }

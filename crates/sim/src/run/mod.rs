@@ -11,6 +11,8 @@
 
 mod phases;
 mod new_features;
+mod finalization;
+mod drills;
 mod wan;
 mod pubsub;
 mod feeds;
@@ -44,6 +46,7 @@ use crate::plan::{Incident, Knobs, Plan};
 use crate::world::World;
 
 pub use crate::exec::Trace;
+pub use drills::Drill;
 
 /// What came of a run.
 #[derive(Clone, Debug)]
@@ -66,12 +69,21 @@ pub struct Report {
 
 /// Carries out `plan` to its end.
 pub fn run(plan: &Plan, trace: Trace) -> Report {
+    run_with(plan, trace, phases::execute)
+}
+
+/// Runs `drill` on the cluster of `plan`, instead of its workload and faults.
+pub fn run_drill(plan: &Plan, drill: Drill, trace: Trace) -> Report {
+    run_with(plan, trace, |world| drill.execute(world))
+}
+
+fn run_with(plan: &Plan, trace: Trace, execute: impl FnOnce(&mut World)) -> Report {
     let mut world = match World::new(plan, trace) {
         Ok(world) => world,
         Err(error) => return refused(error),
     };
     let founders = world.members();
-    phases::execute(&mut world);
+    execute(&mut world);
     world.note_incarnations();
     let (history, situations, operations) = {
         let state = world.recorder.state();

@@ -13,6 +13,7 @@ use atoll_protocol::wire::{Call, Reply, Request};
 use bytes::Bytes;
 
 use super::admin::Admin;
+use super::finalization::{finalize, may_finalize_under_faults};
 use super::passwords::Rotation;
 use super::serial::definition;
 use crate::world::World;
@@ -34,6 +35,7 @@ pub(super) fn try_new_features(world: &World, span: Duration) {
     let mut passwords =
         (world.plan().workload.data.keyspace_changes == 0).then(|| Rotation::new(name.clone()));
     let create = Request::CreateSerialKeyspace(definition(name, Conflict::Lww), Grouping::WholeKey);
+    let may_finalize = may_finalize_under_faults(world.plan());
     let env = admin.env.clone();
     let attempts = async move {
         for _ in 0..ATTEMPTS {
@@ -52,6 +54,10 @@ pub(super) fn try_new_features(world: &World, span: Duration) {
                 passwords.step(&mut admin, nodes).await;
             }
         }
+        if may_finalize {
+            finalize(&mut admin, nodes, &recorder).await;
+            recorder.reach("upgrade finalized under faults");
+        }
     };
     let work = async move {
         env.until(env.mono().after(span), attempts).await;
@@ -60,7 +66,7 @@ pub(super) fn try_new_features(world: &World, span: Duration) {
 }
 
 /// A change that needs topology document 8.
-fn set_comment() -> Request {
+pub(super) fn set_comment() -> Request {
     let mut settings = KeyspaceSettings::default();
     settings.comment = Some("upgraded".to_owned());
     let keyspace = Name::new(DEFAULT_KEYSPACE_NAME).expect("it is a name");

@@ -28,6 +28,7 @@ use super::barrier::{Barrier, check_barrier, start_barrier};
 use super::epochs::{Changes, RETRY_DELAY, change_topology, check_topology};
 use super::factors::{change_factors, check_dropped, check_factors};
 use super::feeds::{Feeds, check_feeds, start_feeds};
+use super::finalization::finish_upgrade;
 use super::keyspaces::{Deeds, check_keyspaces, create_keyspaces};
 use super::losses::{Losses, check_losses, lose_machines};
 use super::new_features::try_new_features;
@@ -88,6 +89,7 @@ pub(super) fn execute(world: &mut World) {
         world.recorder.reach("power loss of all nodes at the end");
         liveness(world, (&keys, done), &resting);
     }
+    finish_upgrade(world);
     check_health(world);
     write_finals(world, &keys);
     world.recorder.note_engines();

@@ -91,7 +91,7 @@ impl World {
         }
         let disk = member.disk.copy(disk_prng);
         let process = self.exec.add_process(ClockSetting::default(), prng);
-        let (owner, env) = self.exec.start_process_with(process, member.release.features());
+        let (owner, env) = self.exec.start_process_with(process, member.features());
         let started = self.exec.run_as(owner, || self.start_clone(number, (owner, &env), &disk));
         let life = match started {
             Ok(Ok(node)) => Some((owner, node)),

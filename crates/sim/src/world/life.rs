@@ -21,9 +21,15 @@ const ATTEMPTS_DAMAGED: u32 = 3;
 /// Start attempts on a disk that no fault damaged. More are a finding: its faults may last for a while.
 const ATTEMPTS_SOUND: u32 = 60;
 
+/// Part of the exit message of a reinstalled founder that needs a restart under its new index.
+const ADDED_AGAIN: &str = "added to the cluster again";
+
 impl World {
     /// Starts every node within a second.
     pub fn boot_all(&mut self) {
+        if !self.plan.knobs.old_nodes.is_empty() {
+            self.recorder.state().reversible = self.topology.node_indices().collect();
+        }
         for number in 0..self.nodes.len() {
             self.boot_after(number, Duration::from_millis(50 * number as u64));
         }
@@ -47,10 +53,11 @@ impl World {
             return;
         }
         if member.release != member.installed {
+            let is_upgrade = member.installed > member.release;
             member.release = member.installed;
-            self.recorder.reach("node upgraded");
+            self.recorder.reach(if is_upgrade { "node upgraded" } else { "node rolled back" });
         }
-        let (owner, env) = self.exec.start_process_with(member.process, member.release.features());
+        let (owner, env) = self.exec.start_process_with(member.process, member.features());
         let index = member.own.0;
         self.recorder.state().history.started.entry(index).or_insert(self.exec.now());
         self.note_outage(Affected::Node(index), LOOK);
@@ -180,6 +187,13 @@ impl World {
         // A process that exits leaves its page cache; a machine that stops does not.
         let loss = if is_halted { Loss::PowerLost } else { Loss::ProcessKilled };
         self.kill(number, loss);
+        if death.reason.contains(ADDED_AGAIN)
+            && let Some(newest) =
+                self.topologies().into_iter().max_by_key(|topology| topology.epoch())
+        {
+            self.recorder.reach("founder restarted as a new member");
+            self.renumber(number, &newest);
+        }
         self.boot_after(number, RESTART_AFTER);
     }
 

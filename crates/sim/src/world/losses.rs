@@ -8,6 +8,7 @@ use super::member::Stop;
 use super::{Command, World};
 use crate::disk::Loss;
 use crate::history::{Forgetting, LossKind};
+use crate::plan::Release;
 
 impl World {
     /// Has the machine of a founder lose power and stay away. `how` says whether it may come back.
@@ -58,12 +59,17 @@ impl World {
         self.kill(number, Loss::PowerLost);
         self.replace_disk(number);
         // The cluster may have started to use newer features while the node was lost.
-        self.install_current(number);
+        self.install(number, Release::Current);
+        self.renumber(number, topology);
+        self.on_return(number);
+    }
+
+    /// Gives a node that is down the index that its name has in `topology`.
+    pub(super) fn renumber(&mut self, number: usize, topology: &Arc<Topology>) {
         let Some(member) = self.nodes.get_mut(number) else { return };
         let added = topology.node(member.own.0).and_then(|old| topology.node_by_name(&old.name));
         let Some((index, node)) = added else { return };
         member.own = (index, node.dc);
         self.topology = topology.clone();
-        self.on_return(number);
     }
 }

@@ -2,6 +2,7 @@
 
 use atoll_node::server::node::Node;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
+use atoll_protocol::wire::Features;
 
 use crate::disk::SimDisk;
 use crate::exec::{Owner, ProcessId};
@@ -62,6 +63,8 @@ pub(super) struct Member {
     pub(super) release: Release,
     /// The release of its next process.
     pub(super) installed: Release,
+    /// Features of its release that its next process lacks.
+    pub(super) withheld: Features,
 }
 
 /// A second process with the identity of a node.
@@ -90,7 +93,12 @@ impl Member {
             copy: DiskCopy::None,
             release: Release::Current,
             installed: Release::Current,
+            withheld: Features::NONE,
         }
+    }
+
+    pub(super) fn features(&self) -> Features {
+        Features(self.release.features().0 & !self.withheld.0)
     }
 
     pub(super) fn is_up(&self) -> bool {

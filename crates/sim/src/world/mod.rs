@@ -100,8 +100,8 @@ enum Command {
     Lose { node: usize, how: LossKind },
     /// It comes back.
     Return(usize),
-    /// Install the current release on a node.
-    Install(usize),
+    /// Install a release on a node.
+    Install(usize, Release),
 }
 
 /// The world.
@@ -205,7 +205,14 @@ impl World {
     /// Whether every node runs and is connected to every other one.
     pub fn is_connected(&self) -> bool {
         let others = self.present().count() - 1;
-        self.all_up() && self.present().all(|member| self.peers_of(member) >= others)
+        self.all_up()
+            && self.present().all(|member| self.peers_of(member) >= others)
+            && self.present().all(|member| self.admitted_links(member.process) >= others)
+    }
+
+    /// The peer links of `process` that have passed the handshake.
+    pub(crate) fn admitted_links(&self, process: ProcessId) -> usize {
+        self.exec.tasks_of(process).get("peer-link").copied().unwrap_or(0)
     }
 
     /// The nodes that have a machine.
@@ -232,7 +239,7 @@ impl World {
     fn peers_of(&self, member: &Member) -> usize {
         match self.plan.tier {
             Tier::Messages => self.net.peers_of(member.process),
-            Tier::Quic => self.exec.tasks_of(member.process).get("peer-link").copied().unwrap_or(0),
+            Tier::Quic => self.admitted_links(member.process),
         }
     }
 
@@ -369,7 +376,9 @@ impl World {
             Command::Join(process) => self.on_join(process),
             Command::Retire(process) => self.on_retire(process),
             Command::Lose { node, how } => self.on_lose(node, how),
-            Command::Install(node) => self.install_current(node),
+            // After the faults, an operator may finalize.
+            Command::Install(_, release) if self.is_healing && release < Release::Current => {}
+            Command::Install(node, release) => self.install(node, release),
             Command::Return(node) => self.on_return(node),
         }
     }

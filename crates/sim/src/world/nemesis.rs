@@ -7,7 +7,7 @@ use super::{Command, World};
 use crate::disk::{DiskFaults, Loss, Space};
 use crate::exec::ProcessId;
 use crate::net::{Effect, FaultId, Impairment};
-use crate::plan::{DiskCalls, FaultKind};
+use crate::plan::{DiskCalls, FaultKind, Release};
 
 impl World {
     /// Has every fault of the plan begin at its time from now on.
@@ -58,7 +58,7 @@ impl World {
     /// Power loss of every node at once; they start again by themselves, with the current release.
     pub fn kill_all(&mut self) {
         for number in 0..self.nodes.len() {
-            self.install_current(number);
+            self.install(number, Release::Current);
             self.kill(number, Loss::PowerLost);
             self.boot_after(number, Duration::from_millis(100));
         }

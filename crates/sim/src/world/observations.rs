@@ -23,4 +23,6 @@ pub(super) struct Observations {
     pub(super) woken: BTreeMap<NodeIndex, MonoTime>,
     /// What each node last believed of each other one.
     pub(super) believed: BTreeMap<(NodeIndex, NodeIndex), SuspicionState>,
+    /// Whether a node has had a finalized topology.
+    pub(super) is_finalized: bool,
 }

@@ -15,7 +15,7 @@ use atoll_node::server::config::Durability;
 use atoll_node::server::node::{
     Claim, Data, DataDisks, Node, NodeParts, Pacing, StartError, StartState,
 };
-use atoll_node::store::meta::{Meta, MetaError};
+use atoll_node::store::meta::{FirstStart, Meta, MetaError};
 use atoll_node::telemetry::{TraceSettings, Tracer};
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::wire::{FaultCommand, RepairCommand};
@@ -27,7 +27,7 @@ use super::scripts::BoundedAddition;
 use super::{World, shape};
 use crate::disk::SimDisk;
 use crate::exec::Owner;
-use crate::plan::{Audit, Healers, Knobs};
+use crate::plan::{Audit, Healers, Knobs, Release};
 use crate::record::TapTransport;
 
 /// What background work of a node may write: its units are of a few hundred KiB, so that one pauses for milliseconds.
@@ -55,6 +55,15 @@ impl World {
         let Some(member) = self.nodes.get(number) else { unreachable!("the caller has it") };
         let (own, disk) = (member.own, &member.disk);
         let data = self.open_data(own.0, disk, env)?;
+        let is_first_start = !self.recorder.state().history.incarnations.contains_key(&own.0);
+        let founders = self.plan.shape.nodes();
+        if is_first_start
+            && founders > 1
+            && own.0.0 < founders
+            && member.release == Release::Current
+        {
+            data.meta.store_first_start(FirstStart::NewCluster)?;
+        }
         let (identity, _) = shape::identity_of(&self.topology, own.0).expect("a node of the plan");
         let transport = self.carrier.listen(&self.net, (owner, env), identity);
         let life = data.begin_incarnation(env)?;

@@ -1,6 +1,8 @@
-//! Upgrades. As with a package, installing the current release takes effect when the node next starts.
+//! Upgrades and rollbacks. As with a package, installing a release takes effect when the node next starts.
 
 use std::time::Duration;
+
+use atoll_protocol::wire::Features;
 
 use super::{Command, World};
 use crate::plan::Release;
@@ -9,15 +11,52 @@ impl World {
     /// Schedules the installations of the plan, counting from now.
     pub(super) fn schedule_upgrades(&self) {
         for old in &self.plan.knobs.old_nodes {
-            if let Some(at_ms) = old.upgrade_ms {
-                self.later(Duration::from_millis(at_ms), Command::Install(old.node.into()));
+            for (at_ms, release) in
+                [(old.upgrade_ms, Release::Current), (old.rollback_ms, Release::Sixth)]
+            {
+                let Some(at_ms) = at_ms else { continue };
+                self.later(
+                    Duration::from_millis(at_ms),
+                    Command::Install(old.node.into(), release),
+                );
             }
         }
     }
 
-    pub(super) fn install_current(&mut self, number: usize) {
+    pub(crate) fn install(&mut self, number: usize, release: Release) {
         if let Some(member) = self.nodes.get_mut(number) {
-            member.installed = Release::Current;
+            member.installed = release;
+        }
+    }
+
+    /// Makes a node lack `features` from its next start, as this release will lack those of a later one.
+    pub(crate) fn withhold(&mut self, number: usize, features: Features) {
+        if let Some(member) = self.nodes.get_mut(number) {
+            member.withheld = features;
+        }
+    }
+
+    /// Whether every node runs the current release.
+    pub(crate) fn is_upgraded(&self) -> bool {
+        self.present().all(|member| member.release == Release::Current)
+    }
+
+    /// Checks the first finalized topology of the run (I46).
+    pub(crate) fn check_finalization(&mut self) {
+        if self.observations.is_finalized {
+            return;
+        }
+        let finalized = self.nodes.iter().find_map(|member| {
+            let topology = member.life.as_ref()?.1.topology();
+            topology.cluster_id().map(|_| (member.own.0, topology))
+        });
+        let Some((node, topology)) = finalized else { return };
+        self.observations.is_finalized = true;
+        self.recorder.check_may_finalize(node);
+        let mut members = self.nodes.iter().filter(|member| topology.has(member.own.0));
+        if let Some(old) = members.find(|member| member.release < Release::Current) {
+            let detail = format!("node {} runs {}", old.own.0.0, old.release);
+            self.recorder.find("I46 finalization needs every member upgraded", detail);
         }
     }
 
@@ -25,7 +64,7 @@ impl World {
     pub(crate) fn upgrade_older_than(&mut self, oldest: Release) {
         for number in 0..self.nodes.len() {
             if self.nodes.get(number).is_some_and(|member| member.release < oldest) {
-                self.install_current(number);
+                self.install(number, Release::Current);
                 self.stop(number);
             }
         }

@@ -65,6 +65,7 @@ impl World {
         }
         self.sample_outages(LOOK);
         self.check_lag();
+        self.check_finalization();
         self.watch_verdicts();
     }
 

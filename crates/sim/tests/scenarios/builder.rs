@@ -11,7 +11,7 @@ use atoll_sim::history::{History, Op, OpKind, Outcome};
 use atoll_sim::plan::{
     DcShape, Fault, FaultKind, Incident, Knobs, Mix, OldNode, Plan, Release, Shape, Tier, Workload,
 };
-use atoll_sim::run::{Report, Trace, run};
+use atoll_sim::run::{Drill, Report, Trace, run, run_drill};
 
 /// The default seeds. With even seeds, all nodes lose power once more at the end.
 const SEEDS: RangeInclusive<u64> = 1..=8;
@@ -251,9 +251,21 @@ impl Scenario {
 
     /// Runs the plan for its first seed, or with `ATOLL_SLOW_TESTS=1` for all. Panics on any violation.
     pub(crate) fn run(self) -> Runs {
+        self.run_seeds(|seed| self.report(seed))
+    }
+
+    /// The same for `drill`, which replaces the workload and the faults.
+    pub(crate) fn drill(self, drill: Drill) -> Runs {
+        let runs = self
+            .run_seeds(|seed| run_drill(&Plan { seed, ..self.plan.clone() }, drill, Trace::Hash));
+        runs.all_had(&["drill completed"]);
+        runs
+    }
+
+    fn run_seeds(&self, report: impl Fn(u64) -> Report) -> Runs {
         self.plan.check().expect("the scenario can be run");
         let one = |seed| {
-            let report = self.report(seed);
+            let report = report(seed);
             if let Some(violation) = report.violations.first() {
                 let all = &report.violations;
                 let story = account(&report.history, violation);

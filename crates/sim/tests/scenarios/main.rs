@@ -1,7 +1,7 @@
 //! Scenarios: whole clusters on one bad day each, written by hand, run for a handful of seeds.
 //!
 //! - `regressions`: what the simulator found once. Each test names the promise and the fix without which it fails.
-//! - `processes`, `network`, `clocks`, `detection`, `incidents`, `pubsub`, `purges`, `upgrades`, `wan`: the promises themselves, one trouble at a time; to be read like documentation.
+//! - `processes`, `network`, `clocks`, `detection`, `incidents`, `lifecycle`, `pubsub`, `purges`, `upgrades`, `wan`: the promises themselves, one trouble at a time; to be read like documentation.
 //! - `clusters`: whole runs with most features in use.
 //! - `requests`: situations on the request path that random plans rarely reach.
 //! - `builder`: how a scenario is written; `trouble`: names for the faults.
@@ -14,6 +14,7 @@ mod clocks;
 mod clusters;
 mod detection;
 mod incidents;
+mod lifecycle;
 mod network;
 mod processes;
 mod pubsub;

@@ -1,8 +1,9 @@
 //! Clusters in which nodes run different releases.
 
-use atoll_sim::plan::Release;
+use atoll_sim::plan::{FaultKind, Release};
 
 use crate::builder::Scenario;
+use crate::trouble::kill;
 
 #[test]
 #[ignore = "slow"]
@@ -16,6 +17,7 @@ fn a_rolling_upgrade_from_each_release_loses_no_write() {
             .seeds(1..=2)
             .run()
             .all_had(&["node upgraded", "serial keyspace accepted", "extended setting accepted"])
+            .all_had(&["upgrade finalized"])
             .nothing_was_lost();
     }
 }
@@ -33,4 +35,30 @@ fn data_moves_between_releases_while_new_features_are_refused() {
         .none_had("serial keyspace accepted")
         .none_had("extended setting accepted")
         .nothing_was_lost();
+}
+
+/// The node is upgraded before the cluster's first decision.
+#[test]
+fn a_rolled_back_node_keeps_its_data_and_blocks_finalization() {
+    Scenario::nodes(3)
+        .old_node(2, Release::Sixth, Some(0))
+        .adjusted(|plan| plan.knobs.old_nodes[0].rollback_ms = Some(6_000))
+        .at(6_000, FaultKind::Stop { node: 2 })
+        .seeds(1..=1)
+        .run()
+        .all_had(&["node upgraded", "node rolled back", "finalization refused"])
+        .nothing_was_lost();
+}
+
+/// The only voter restarts before the first decision, and the first release leaves no introduction in its metadata.
+#[test]
+#[ignore = "slow"]
+fn a_cluster_is_not_finalized_while_its_old_founder_is_down() {
+    Scenario::nodes(2)
+        .old_node(1, Release::First, None)
+        .during(0..8_000, kill(1))
+        .at(0, kill(0))
+        .seeds(1..=1)
+        .run()
+        .all_had(&["upgrade finalized"]);
 }

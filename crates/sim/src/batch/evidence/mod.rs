@@ -49,6 +49,17 @@ const WITNESSES: &[(&str, &str)] = &[
     ("own-clock-breaks-tie", "I40 one wrong clock expires nothing early"),
     ("audit-not-synced", "I44 an acknowledged change is in the audit log"),
     ("sync-asks-one-source", "I45 after a sync, the targets have the source's writes"),
+    (
+        "first-decision-finalizes",
+        "I46 an upgrade can be rolled back until an operator finalizes it",
+    ),
+    ("voters-spread-early", "I46 an upgrade can be rolled back until an operator finalizes it"),
+    ("finalized-with-old-member", "I46 finalization needs every member upgraded"),
+    ("removed-founder-not-contacted", "I47 a reinstalled founder founds no second cluster"),
+    ("cluster-id-ignored", "I47 two clusters with one name stay apart"),
+    ("old-peer-admitted", "I48 a release that is too old is refused"),
+    ("unreadable-topology-ignored", "I48 a node that cannot read the topology serves no client"),
+    ("voters-never-spread", "I49 administration survives the loss of one of three datacenters"),
 ];
 
 /// The invariant that `mutant` must violate; `None` if any failure counts.

@@ -13,7 +13,9 @@ use atoll_protocol::keyspace::KeyspaceMap;
 use atoll_protocol::token::Grouping;
 use atoll_protocol::topology::{Edit, InternalEdit, SectionEdit};
 use atoll_protocol::wan::BUNDLE_KIND;
-use atoll_protocol::wire::{self, Kind, PeerNotice, PeerReply, PeerRequest, RepairRequest, Reply};
+use atoll_protocol::wire::{
+    self, Hello, Kind, PeerNotice, PeerReply, PeerRequest, RepairRequest, Reply,
+};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -79,6 +81,12 @@ const CRITICAL: u16 = 1 << 15;
 const EXPECTED_EPOCH: u16 = 4 | CRITICAL;
 const DELTA: u16 = 6 | CRITICAL;
 
+/// The last critical section of a topology document in [`Release::Sixth`].
+const POLICY_SECTION: u16 = 12 | CRITICAL;
+
+/// The size of a topology document's version and checksum.
+const DOCUMENT_HEADER_BYTES: usize = 9;
+
 /// The oldest of [`RELEASES`] that decodes `frame`, which a node has sent.
 pub(crate) fn required_by(frame: &Frame) -> Release {
     let required = match Kind::from_byte(frame.kind) {
@@ -129,12 +137,13 @@ pub(crate) fn method_of(frame: &Frame) -> Option<String> {
 /// Whether `frame` is a request that the protocol sends without negotiation, because the sender handles its rejection.
 pub(crate) fn is_probe(frame: &Frame) -> bool {
     Kind::from_byte(frame.kind) == Some(Kind::PeerRequest)
-        && matches!(
-            codec::decode(&frame.meta),
-            Ok(PeerRequest::Introduce(_)
-                | PeerRequest::Probe
-                | PeerRequest::Tree(RepairRequest::Open { .. }))
-        )
+        && codec::decode(&frame.meta).is_ok_and(|request| match request {
+            PeerRequest::Introduce(_)
+            | PeerRequest::Probe
+            | PeerRequest::Tree(RepairRequest::Open { .. }) => true,
+            PeerRequest::Call(call) => call.method == Hello::METHOD,
+            _ => false,
+        })
 }
 
 /// The message of `frame`, for the report of a violation.
@@ -164,10 +173,7 @@ fn of_frame<M: DeserializeOwned>(
     let mut payload: &[u8] = &frame.payload;
     let oldest = if extensions.is_empty() { Release::First } else { Release::Sixth };
     while !extensions.is_empty() {
-        let (tag, rest) = extensions.split_first_chunk()?;
-        let (length, rest) = rest.split_first_chunk()?;
-        extensions = rest.get(u32::from_le_bytes(*length) as usize..)?;
-        match u16::from_le_bytes(*tag) {
+        match take_field(&mut extensions)? {
             // The payload is not a record.
             DELTA => payload = &[],
             0..CRITICAL | EXPECTED_EPOCH => {}
@@ -175,6 +181,14 @@ fn of_frame<M: DeserializeOwned>(
         }
     }
     Some(oldest.max(of_message(&message, payload)))
+}
+
+/// Removes the first tagged field, and returns its tag.
+fn take_field(fields: &mut &[u8]) -> Option<u16> {
+    let (tag, rest) = fields.split_first_chunk()?;
+    let (length, rest) = rest.split_first_chunk()?;
+    *fields = rest.get(u32::from_le_bytes(*length) as usize..)?;
+    Some(u16::from_le_bytes(*tag))
 }
 
 fn of_client_reply(reply: &Reply, payload: &[u8]) -> Release {
@@ -217,7 +231,8 @@ fn of_notice(notice: &PeerNotice, payload: &[u8]) -> Release {
     variant(notice, PEER_NOTICES).max(of_record(payload))
 }
 
-fn of_edits(edits: &[Edit]) -> Release {
+/// The oldest of [`RELEASES`] that can apply `edits`.
+pub(crate) fn of_edits(edits: &[Edit]) -> Release {
     let required = |edit: &Edit| match edit {
         Edit::Internal(InternalEdit::Section { json }) => of_section_edit(json),
         Edit::Internal(internal) => variant(internal, INTERNAL_EDITS),
@@ -252,10 +267,12 @@ fn of_keyspaces(keyspaces: &KeyspaceMap) -> Release {
 
 /// A topology document starts with its version.
 fn of_document(document: &[u8]) -> Release {
+    let mut sections = document.get(DOCUMENT_HEADER_BYTES..).unwrap_or_default();
+    let mut tags = std::iter::from_fn(|| take_field(&mut sections));
     match document.first() {
         Some(1..=4) => Release::Second,
         Some(5..=7) => Release::Third,
-        Some(8) => Release::Sixth,
+        Some(8) if tags.all(|tag| tag <= POLICY_SECTION) => Release::Sixth,
         _ => Release::Current,
     }
 }

@@ -1,4 +1,5 @@
 use atoll_protocol::ids::{Epoch, NodeIndex};
+use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::wire::methods::GetBuild;
 use atoll_protocol::wire::{self, Call, Envelope, Message, RepairCommand};
 use bytes::Bytes;
@@ -66,4 +67,16 @@ fn the_sixth_release_decodes_bundles_but_no_later_method_or_critical_extension()
     let mut call = Call::new(&GetBuild::default());
     call.method = "node.later".to_owned();
     assert_eq!(required_by(&frame(&PeerRequest::Call(call), &[])), Release::Current);
+}
+
+#[test]
+fn the_hello_is_a_probe_but_finalization_needs_the_current_release() {
+    let hello = Hello::of_older_release(Epoch(1), Release::Current.features());
+    assert!(is_probe(&frame(&hello.to_request(), &[])));
+    let finalize = SectionEdit::Finalize { version: ClusterVersion::V2 };
+    assert_eq!(of_edits(&[finalize.to_edit()]), Release::Current);
+    for (section, release) in [(12, Release::Sixth), (13, Release::Current)] {
+        let document = [&[8; DOCUMENT_HEADER_BYTES][..], &[section, 0x80, 0, 0, 0, 0]].concat();
+        assert_eq!(of_document(&document), release);
+    }
 }

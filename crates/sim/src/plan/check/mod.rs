@@ -166,6 +166,15 @@ impl Check {
             } else if knobs.old_nodes.iter().take(index).any(|other| other.node == old.node) {
                 self.refuse(field, format!("node {} is listed twice", old.node));
             }
+            if old
+                .rollback_ms
+                .is_some_and(|at_ms| old.upgrade_ms.is_none_or(|upgrade| at_ms <= upgrade))
+            {
+                self.refuse(
+                    format!("knobs.old_nodes[{index}].rollback_ms"),
+                    "it needs an earlier `upgrade_ms`",
+                );
+            }
         }
         let entries = |found: usize| format!("{found} entries for {nodes} nodes");
         if knobs.skew_ms.len() != usize::from(nodes) {

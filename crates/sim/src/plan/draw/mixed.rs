@@ -13,6 +13,9 @@ const OLD_PER_MILLE: u32 = 600;
 /// Share of the old nodes that are upgraded during the faults.
 const UPGRADED_PER_MILLE: u32 = 600;
 
+/// Share of the upgraded nodes that are rolled back.
+const ROLLED_BACK_PER_MILLE: u32 = 400;
+
 /// In one seed of this many, all old nodes run the latest release. It is odd, because only even seeds end with a power loss.
 const LATEST_RELEASE_EVERY: u64 = 3;
 
@@ -36,11 +39,35 @@ impl Plan {
             let Some(&release) = prng.pick(&releases) else { return };
             let is_upgraded = may_restart && prng.per_mille(UPGRADED_PER_MILLE);
             let upgrade_ms = is_upgraded.then(|| prng.below(self.safety_ms));
-            self.knobs.old_nodes.push(OldNode { node, release, upgrade_ms });
+            self.knobs.old_nodes.push(OldNode::new(node, release, upgrade_ms));
             let restart = |at_ms| Fault { at_ms, for_ms: 0, kind: FaultKind::Stop { node } };
             self.faults.extend(upgrade_ms.map(restart));
         }
+        self.draw_rollbacks();
         self.faults.sort_by_key(|fault| fault.at_ms);
+    }
+
+    fn draw_rollbacks(&mut self) {
+        let losses = self.faults.iter().filter(|fault| fault.kind.loses_data());
+        let emptied: Vec<u16> = losses.flat_map(|fault| fault.kind.nodes()).collect();
+        // They would found a new cluster, which finalizes itself.
+        if (0..self.shape.nodes()).all(|node| emptied.contains(&node)) {
+            return;
+        }
+        let mut prng = Prng::stream(self.seed, "plan/rollbacks");
+        for old in &mut self.knobs.old_nodes {
+            if let Some(upgrade_ms) = old.upgrade_ms
+                && prng.per_mille(ROLLED_BACK_PER_MILLE)
+            {
+                let at_ms = self.safety_ms - prng.below(self.safety_ms - upgrade_ms);
+                old.rollback_ms = Some(at_ms);
+                self.faults.push(Fault {
+                    at_ms,
+                    for_ms: 0,
+                    kind: FaultKind::Stop { node: old.node },
+                });
+            }
+        }
     }
 
     /// The oldest release that supports the workload and tolerates the faults.

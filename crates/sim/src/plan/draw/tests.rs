@@ -40,11 +40,14 @@ fn mixed_plans_only_add_old_nodes_and_their_restarts() {
         assert!(!mixed.knobs.old_nodes.is_empty());
         for old in std::mem::take(&mut mixed.knobs.old_nodes) {
             releases.insert(old.release);
-            let Some(at_ms) = old.upgrade_ms else { continue };
-            let stop = FaultKind::Stop { node: old.node };
-            let restart =
-                mixed.faults.iter().rposition(|fault| fault.at_ms == at_ms && fault.kind == stop);
-            mixed.faults.remove(restart.unwrap());
+            for at_ms in old.upgrade_ms.into_iter().chain(old.rollback_ms) {
+                let stop = FaultKind::Stop { node: old.node };
+                let restart = mixed
+                    .faults
+                    .iter()
+                    .rposition(|fault| fault.at_ms == at_ms && fault.kind == stop);
+                mixed.faults.remove(restart.unwrap());
+            }
         }
         assert_eq!(mixed, plain);
     }

@@ -1,0 +1,48 @@
+//! Drills: scripted events in a cluster's life. They leave a cluster that the checks of an ordinary run do not expect.
+//!
+//! A function that returns `None` has recorded a finding, and ends the drill.
+
+mod founders;
+mod releases;
+mod steps;
+mod voters;
+
+use super::phases::warm_up;
+use crate::world::World;
+
+/// A scripted event. Each needs one datacenter with the stated number of founders.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Drill {
+    /// The only founder is replaced, reinstalled from its first configuration, and added again.
+    ReinstalledFounder,
+    /// The only founder of a grown cluster is emptied while it is isolated, and founds a second cluster.
+    SecondCluster,
+    /// One of three nodes is emptied, and starts with `40105c18` in a finalized cluster.
+    OldRelease,
+    /// One of three nodes returns without a feature that the topology has started to need.
+    UnreadableTopology,
+    /// Two nodes grow to three datacenters, and the first datacenter is lost. Old nodes are upgraded in between.
+    FirstDatacenterLost,
+}
+
+impl Drill {
+    pub(super) fn execute(self, world: &mut World) {
+        world.boot_all();
+        if warm_up(world).is_none() {
+            return world.recorder.find("liveness", "the cluster did not come up".to_owned());
+        }
+        // The cluster takes its first decision.
+        steps::pause(world);
+        let script = match self {
+            Self::ReinstalledFounder => founders::reinstall,
+            Self::SecondCluster => founders::found_second_cluster,
+            Self::OldRelease => releases::start_old_release,
+            Self::UnreadableTopology => releases::start_without_feature,
+            Self::FirstDatacenterLost => voters::lose_first_datacenter,
+        };
+        if script(world).is_some() {
+            world.recorder.reach("drill completed");
+        }
+    }
+}

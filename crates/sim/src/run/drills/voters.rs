@@ -1,0 +1,33 @@
+//! I49: a finalized cluster of three datacenters can be administered without its first one.
+
+use super::steps::{FOUNDER, accepts, grow, newest, pause, require, switch_off};
+use crate::exec::ProcessId;
+use crate::plan::Release;
+use crate::record::REVERSIBLE;
+use crate::run::finalization::finish_upgrade;
+use crate::run::new_features::set_comment;
+use crate::world::World;
+
+const SPREAD: &str = "I49 administration survives the loss of one of three datacenters";
+
+pub(super) fn lose_first_datacenter(world: &mut World) -> Option<()> {
+    grow(world, "second", "dc1")?;
+    let before = newest(world);
+    let third = grow(world, "third", "dc2")?;
+    if !world.is_upgraded() {
+        // Simulated old nodes run the current rules, so the digests of their topologies would not differ.
+        require(
+            world,
+            REVERSIBLE,
+            "a fourth node changes the voters, unlike in 40105c18",
+            |world| newest(world).voters() == before.voters(),
+        )?;
+        world.upgrade_older_than(Release::Current);
+        pause(world);
+        finish_upgrade(world);
+    }
+    switch_off(world, FOUNDER);
+    switch_off(world, ProcessId(1));
+    let detail = format!("a change fails with the voters {:?}", newest(world).voters());
+    require(world, SPREAD, &detail, |world| accepts(world, third, set_comment()))
+}
