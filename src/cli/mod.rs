@@ -24,6 +24,7 @@ mod cert;
 mod client;
 mod common;
 mod config;
+mod confirm;
 mod console;
 mod context;
 mod data;
@@ -45,6 +46,7 @@ mod log;
 mod log_targets;
 mod manual;
 mod reference;
+mod members;
 mod meter;
 mod node;
 mod output;
@@ -56,10 +58,12 @@ mod tombstones;
 mod ring;
 mod scale;
 mod sim;
+mod source;
 mod status;
 mod storage;
 mod top;
 mod topology;
+mod upgrade;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -152,6 +156,7 @@ fn execute(command: Command, console: &mut Console) -> Result<(), Error> {
             Command::Top(args) => top::top(args, console).await,
             Command::Ring(args) => ring::ring(args, console).await,
             Command::Topology(args) => topology::topology(args, console).await,
+            Command::Upgrade(args) => upgrade::upgrade(args, console).await,
             Command::Explain(args) => explain::explain(args, console).await,
             Command::Keyspace(args) => keyspace::keyspace(args, console).await,
             Command::Password(args) => password::password(args, console).await,
@@ -159,7 +164,7 @@ fn execute(command: Command, console: &mut Console) -> Result<(), Error> {
             Command::Hints(args) => hints::hints(args, console).await,
             Command::Repair(args) => repair::repair(args, console).await,
             Command::Tombstones(args) => tombstones::tombstones(args, console).await,
-            Command::Init(args) => init::init(&args, RealEnv::create().wall(), console),
+            Command::Init(args) => Box::pin(init::init(&args, &RealEnv::create(), console)).await,
             Command::Install(args) => install::install(&args, &RealEnv::create(), console),
             Command::App(args) => Box::pin(app::app(args, RealEnv::create().wall(), console)).await,
             Command::Node(args) => node::node(args).await,

@@ -15,7 +15,10 @@ pub(super) const GROUPS: [(&str, &[&str]); 8] = [
     ("Set-up commands", &["init", "install", "node", "config", "cert"]),
     ("Keyspace and access commands", &["app", "keyspace", "redis", "password", "client", "audit"]),
     ("Monitoring commands", &["status", "top", "console", "ring", "explain"]),
-    ("Maintenance commands", &["topology", "scale", "repair", "hints", "tombstones", "storage"]),
+    (
+        "Maintenance commands",
+        &["topology", "upgrade", "scale", "repair", "hints", "tombstones", "storage"],
+    ),
     ("Help commands", &["completions", "man", "help"]),
 ];
 

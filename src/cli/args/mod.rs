@@ -15,7 +15,7 @@ use clap::{ColorChoice, CommandFactory, Parser, Subcommand};
 use super::{
     app, audit, backup, cert, client, config, console, data, demo, dev, explain, fault, hints,
     init, install, keyspace, load, manual, node, password, redis, repair, ring, scale, sim, status,
-    storage, tombstones, top, topology,
+    storage, tombstones, top, topology, upgrade,
 };
 
 /// Help wraps at this column, also in wider terminals.
@@ -87,6 +87,8 @@ pub(super) enum Command {
     Ring(ring::RingArgs),
     /// Show and change the cluster topology
     Topology(topology::TopologyArgs),
+    /// Show the progress of an upgrade, or finalize it
+    Upgrade(upgrade::UpgradeArgs),
     /// Show and configure autoscaling of datacenters
     Scale(scale::ScaleArgs),
     /// Show the versions of one key at every replica
@@ -111,13 +113,14 @@ pub(super) enum Command {
     Tombstones(tombstones::TombstonesArgs),
     /// Create a cluster's certificates, node configurations and operator profile
     ///
-    /// Writes one folder per node, and prints the commands that start the cluster. Run it again to add nodes: it overwrites nothing.
+    /// Writes one folder per node, and prints the commands that start the cluster. Run it again to add nodes, or with --adopt to
+    /// rebuild the directory of a running cluster.
     Init(init::InitArgs),
     /// Install a node's folder from `atoll init` for the package's systemd service
     ///
     /// Run it as root on the node's machine, and again to install renewed certificates. It does not start or restart the node.
     Install(install::InstallArgs),
-    /// Give an application its keyspace, credentials and URLs
+    /// Create, list and remove applications, and rotate their credentials
     App(app::AppArgs),
     /// Run one node
     Node(node::NodeArgs),

@@ -1,6 +1,5 @@
 //! `atoll keyspace drop|restore|erase`, and the list of those that were dropped.
 
-use std::io::{self, BufRead, IsTerminal};
 use std::time::Duration;
 
 use atoll_client::{Change, KeyspaceEdit, KeyspaceReport};
@@ -11,6 +10,7 @@ use clap::Args;
 use super::change::{edit_of, send};
 use super::{ListArgs, close_and_print, report_json};
 use crate::cli::common::{ConnectArgs, ReachArgs};
+use crate::cli::confirm::confirmed;
 use crate::cli::context::connect_as_admin_if_possible;
 use crate::cli::exit::Error;
 use crate::cli::output::{Align, Columns, Console, ReportFormat, wall_moment};
@@ -94,33 +94,6 @@ pub(super) async fn erase(args: EraseArgs, console: &mut Console) -> Result<(), 
     client.close().await;
     console.talk(format!("the dropped keyspace `{name}` is erased; the nodes delete its data"));
     Ok(())
-}
-
-/// Checks that the name was given twice.
-fn confirmed(
-    (name, confirm): (&Name, Option<Name>),
-    warning: &str,
-    console: &mut Console,
-) -> Result<(), Error> {
-    let typed = match confirm {
-        Some(confirm) => confirm.to_string(),
-        None if io::stdin().is_terminal() => {
-            console.talk(format!("{warning}. To go on, type its name:"));
-            let mut line = String::new();
-            io::stdin().lock().read_line(&mut line).map_err(Error::io("read the name"))?;
-            line.trim().to_owned()
-        }
-        None => {
-            return Err(Error::usage(warning, format!("add --confirm {name}")));
-        }
-    };
-    match typed == name.as_str() {
-        true => Ok(()),
-        false => {
-            let what = format!("`{typed}` is not `{name}`");
-            Err(Error::usage(what, "nothing was changed; write the name twice"))
-        }
-    }
 }
 
 /// `atoll keyspace restore`.

@@ -1,0 +1,261 @@
+//! `atoll upgrade status|finalize`: the cluster version, and the nodes that keep it from being raised.
+//!
+//! During an upgrade only some nodes know the new version, so both commands first search for one of them.
+
+use std::collections::BTreeMap;
+
+use atoll_client::{Client, Name, Role};
+use atoll_protocol::topology::ClusterVersion;
+use atoll_protocol::wire::methods::{Build, FinalizeUpgrade, GetBuild, GetUpgrade, UpgradeStatus};
+use atoll_protocol::wire::{NodeReport, NodeState};
+use clap::{Args, Subcommand};
+use futures_util::{StreamExt, stream};
+use serde::Serialize;
+
+use super::common::ReachArgs;
+use super::confirm::confirmed;
+use super::context::connect;
+use super::exit::Error;
+use super::output::{Align, Columns, Console, NOTHING, ReportFormat};
+
+/// The nodes that are asked at once, so that a few unreachable ones do not delay the search.
+const REQUESTS_IN_FLIGHT: usize = 8;
+
+#[derive(Debug, Args)]
+pub(super) struct UpgradeArgs {
+    #[command(subcommand)]
+    command: UpgradeCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum UpgradeCommand {
+    /// Show the cluster version, the release of each node, and the next step
+    Status(ReachArgs),
+    /// Enable the formats and features of the new release; no node can be rolled back afterwards
+    ///
+    /// Every member must be running the new release. Asks for the cluster name, and needs the profile's admin certificate.
+    Finalize {
+        /// Give the cluster name to skip the confirmation prompt
+        #[arg(long, value_name = "CLUSTER")]
+        confirm: Option<Name>,
+        #[command(flatten)]
+        reach: ReachArgs,
+    },
+}
+
+/// The answers of the nodes.
+struct Survey {
+    cluster: Name,
+    members: Vec<NodeReport>,
+    builds: BTreeMap<Name, Build>,
+    /// The node with the newest release among those that know of cluster versions, and its answer.
+    newest: Option<(Name, UpgradeStatus)>,
+    /// The nodes that answered that they do not know of cluster versions.
+    older: Vec<Name>,
+}
+
+#[derive(Serialize)]
+struct Report<'a> {
+    cluster: &'a Name,
+    cluster_id: Option<&'a str>,
+    state: State,
+    version: Option<ClusterVersion>,
+    latest: ClusterVersion,
+    blockers: Vec<&'a str>,
+    nodes: Vec<Row<'a>>,
+}
+
+#[derive(Clone, Copy, Serialize)]
+#[serde(rename_all = "kebab-case")]
+enum State {
+    Founding,
+    Blocked,
+    Ready,
+    Finalized,
+}
+
+#[derive(Serialize)]
+struct Row<'a> {
+    node: &'a str,
+    release: Option<&'a str>,
+    commit: Option<&'a str>,
+    supports: Option<ClusterVersion>,
+}
+
+pub(super) async fn upgrade(args: UpgradeArgs, console: &mut Console) -> Result<(), Error> {
+    let (reach, role) = match &args.command {
+        UpgradeCommand::Status(reach) => (reach, Role::Client),
+        UpgradeCommand::Finalize { reach, .. } => (reach, Role::Admin),
+    };
+    let format = reach.output.output;
+    let client = connect(&reach.connect, role).await?;
+    let survey = match args.command {
+        UpgradeCommand::Status(_) => Survey::fetch(&client).await.map_err(Error::read),
+        UpgradeCommand::Finalize { confirm, .. } => finalize(&client, confirm, console).await,
+    };
+    client.close().await;
+    match format {
+        ReportFormat::Json => console.json(&survey?.report()),
+        ReportFormat::Table => console.data(survey?.report().text()),
+    }
+}
+
+async fn finalize(
+    client: &Client,
+    confirm: Option<Name>,
+    console: &mut Console,
+) -> Result<Survey, Error> {
+    let mut survey = Survey::fetch(client).await.map_err(Error::read)?;
+    let Some((node, status)) = &mut survey.newest else {
+        let cause =
+            "the upgrade cannot be finalized: every node that answered runs an older release";
+        return Err(Error::usage(cause, "upgrade all nodes first"));
+    };
+    // A wrong name is an error even if there is nothing to do: the profile is that of another cluster.
+    if !status.is_finalized() || confirm.is_some() {
+        let cluster = &survey.cluster;
+        let warning = format!("once cluster `{cluster}` is finalized, it cannot be rolled back");
+        confirmed((cluster, confirm), &warning, console)?;
+    }
+    if status.is_finalized() {
+        console.talk("the cluster is already finalized; nothing was changed");
+    } else {
+        *status =
+            client.call_node(node, &FinalizeUpgrade::default()).await.map_err(Error::change)?;
+    }
+    Ok(survey)
+}
+
+impl Survey {
+    async fn fetch(client: &Client) -> Result<Self, atoll_client::Error> {
+        let cluster = client.cluster().await?.topology.cluster().clone();
+        let members = client.status().await?;
+        let mut survey =
+            Self { cluster, members, builds: BTreeMap::new(), newest: None, older: Vec::new() };
+        survey.find_newest(client).await?;
+        if let Some(node) = survey.newest.as_ref().map(|(node, _)| node).or(survey.older.first()) {
+            // Commits are optional, and release 0.1.0 cannot report them.
+            let replies = client.call_node(node, &GetBuild::default()).await.unwrap_or_default();
+            let builds = replies.into_iter().filter_map(|of| Some((of.node, of.result.ok()?)));
+            survey.builds = builds.collect();
+        }
+        Ok(survey)
+    }
+
+    /// Asks the members until one is as new as this program. That includes those reported as down: the report may be from an old
+    /// node that all others refuse.
+    async fn find_newest(&mut self, client: &Client) -> Result<(), atoll_client::Error> {
+        let mut members = Vec::from_iter(&self.members);
+        members.sort_by_key(|member| (release(member).is_none(), member.dc != *client.dc()));
+        let calls = members.into_iter().map(|member| async move {
+            (member.node.clone(), client.call_node(&member.node, &GetUpgrade::default()).await)
+        });
+        let mut answers = stream::iter(calls).buffer_unordered(REQUESTS_IN_FLIGHT);
+        let (mut latest, mut failure) = (ClusterVersion::V1, None);
+        while latest < ClusterVersion::LATEST
+            && let Some((node, answer)) = answers.next().await
+        {
+            match answer {
+                Ok(status) if status.latest > latest => {
+                    latest = status.latest;
+                    self.newest = Some((node, status));
+                }
+                Ok(_) => {}
+                Err(error) if error.is_not_understood() => self.older.push(node),
+                Err(error) => failure = Some(error),
+            }
+        }
+        failure.filter(|_| self.newest.is_none() && self.older.is_empty()).map_or(Ok(()), Err)
+    }
+
+    fn report(&self) -> Report<'_> {
+        let Some((_, status)) = &self.newest else { return self.report_of_older_nodes() };
+        let blockers = Vec::from_iter(status.blockers().map(|member| member.node.as_str()));
+        let state = match (status.is_finalized(), status.is_founding, blockers.is_empty()) {
+            (true, _, _) => State::Finalized,
+            (false, true, _) => State::Founding,
+            (false, false, true) => State::Ready,
+            (false, false, false) => State::Blocked,
+        };
+        Report {
+            cluster: &self.cluster,
+            cluster_id: status.cluster_id.as_deref(),
+            state,
+            version: Some(status.version),
+            latest: status.latest,
+            blockers,
+            nodes: status.nodes.iter().map(|of| self.row(&of.node, of.supports)).collect(),
+        }
+    }
+
+    fn report_of_older_nodes(&self) -> Report<'_> {
+        let names = self.members.iter().map(|member| &member.node);
+        let supports = |node| self.older.contains(node).then_some(ClusterVersion::V1);
+        // Otherwise, the missing nodes may have been finalized and refuse the ones that answered.
+        let are_all_up = self.members.iter().all(|member| release(member).is_some());
+        Report {
+            cluster: &self.cluster,
+            cluster_id: None,
+            state: State::Blocked,
+            version: are_all_up.then_some(ClusterVersion::V1),
+            latest: ClusterVersion::LATEST,
+            blockers: names.clone().map(Name::as_str).collect(),
+            nodes: names.map(|node| self.row(node, supports(node))).collect(),
+        }
+    }
+
+    fn row<'a>(&'a self, node: &'a Name, supports: Option<ClusterVersion>) -> Row<'a> {
+        let build = self.builds.get(node);
+        let reported = || release(self.members.iter().find(|member| member.node == *node)?);
+        Row {
+            node: node.as_str(),
+            release: build.map(|build| build.version.as_str()).or_else(reported),
+            commit: build.and_then(|build| build.commit.as_deref()),
+            supports,
+        }
+    }
+}
+
+impl Report<'_> {
+    fn text(&self) -> String {
+        let Self { cluster, latest, .. } = self;
+        let id = self.cluster_id.map(|id| format!(" (ID {id})")).unwrap_or_default();
+        let version = self.version.map_or("unknown".to_owned(), |version| version.to_string());
+        let mut table = Columns::new(
+            &["NODE", "RELEASE", "COMMIT", "SUPPORTS"].map(|title| (title, Align::Left)),
+        );
+        for Row { node, release, commit, supports } in &self.nodes {
+            table.row([
+                (*node).to_owned(),
+                release.unwrap_or(NOTHING).to_owned(),
+                format!("{:.8}", commit.unwrap_or(NOTHING)),
+                supports.map_or("not connected".to_owned(), |version| format!("version {version}")),
+            ]);
+        }
+        let next = match self.state {
+            State::Founding => {
+                "the cluster is new, and finalizes itself once all voters run".to_owned()
+            }
+            State::Blocked => format!(
+                "before finalizing version {latest}, upgrade, start or remove: {}",
+                self.blockers.join(", ")
+            ),
+            State::Ready => format!(
+                "all nodes support version {latest}; once you no longer need a rollback, run `atoll upgrade finalize`"
+            ),
+            State::Finalized => format!("finalized: releases without version {latest} are refused"),
+        };
+        format!(
+            "cluster {cluster}{id}: version {version}\n\n{}\n\n{next}",
+            table.render(0).trim_end()
+        )
+    }
+}
+
+/// The release of a member that is up.
+fn release(member: &NodeReport) -> Option<&str> {
+    match &member.state {
+        NodeState::Up(status) => Some(&status.version),
+        NodeState::Down { .. } => None,
+    }
+}

@@ -1,0 +1,78 @@
+//! `atoll upgrade`, on the data directory of a release. `cargo xtask upgrade-test` covers clusters with older nodes.
+
+use std::fs::File;
+
+use atoll_node::store::meta::Meta;
+use atoll_protocol::topology::Edit;
+use flate2::read::GzDecoder;
+use serde_json::{Value, json};
+
+use crate::harness::{
+    CLUSTER, Cli, Folder, Process, ROOT, Seats, Start, free_address, name, spawn_node, started,
+    until,
+};
+
+const FINALIZE: [&str; 6] = ["upgrade", "finalize", "--confirm", CLUSTER, "-o", "json"];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upgrade_is_finalized_only_when_confirmed_and_all_members_run() {
+    let _seat = Seats::one().await;
+    let folder = released_folder();
+    let mut node = start(&folder).await;
+    let cli = folder.cli();
+    let pending = status(&cli).await;
+    assert_eq!(pending["state"], "ready", "{pending}");
+    assert_eq!((&pending["version"], &pending["cluster_id"]), (&json!(1), &Value::Null));
+    assert_eq!(pending["nodes"][0]["release"], env!("CARGO_PKG_VERSION"));
+    assert!(cli.ok(&["upgrade", "status"]).await.text().contains("run `atoll upgrade finalize`"));
+
+    cli.run(&FINALIZE[..2]).await.expect_code(2).expect_words(&["rolled back", "--confirm reef"]);
+    let mistyped = ["upgrade", "finalize", "--confirm", "other"];
+    cli.run(&mistyped).await.expect_code(2).expect_words(&["nothing was changed"]);
+    let application = folder.cli_with(|profile| profile.admin = None);
+    application.run(&FINALIZE).await.expect_code(7);
+
+    let address = free_address().to_string();
+    cli.ok(&["topology", "add", "eu/r1/absent", &address, "--capacity", "0"]).await;
+    cli.run(&FINALIZE).await.expect_code(2).expect_words(&["absent is not connected"]);
+    assert_eq!(status(&cli).await["blockers"], json!(["absent"]));
+    cli.ok(&["topology", "remove", "absent"]).await;
+    assert_eq!(status(&application).await, pending);
+
+    let finalized = cli.ok(&FINALIZE).await.json();
+    assert_eq!(finalized["state"], "finalized", "{finalized}");
+    assert_eq!(finalized["version"], pending["latest"]);
+    assert!(finalized["cluster_id"].is_string(), "{finalized}");
+    node.kill();
+    let _node = start(&folder).await;
+    assert_eq!(cli.ok(&FINALIZE).await.expect_words(&["already finalized"]).json(), finalized);
+    cli.run(&mistyped).await.expect_code(2);
+    assert_eq!(cli.ok(&["get", "plain", "-o", "raw"]).await.text(), "new");
+}
+
+/// A node with the released data. Its stored address is replaced, because clients connect to it.
+fn released_folder() -> Folder {
+    let folder = Folder::create(&[("eu", 1)]);
+    let archive = File::open(format!("{ROOT}/tests/fixtures/data-40105c18/data.tar.gz")).unwrap();
+    tar::Archive::new(GzDecoder::new(archive)).unpack(folder.path("")).unwrap();
+    let meta = Meta::open(&folder.path("eu-0/meta.redb")).unwrap();
+    let edit = Edit::Move { node: name("eu-0"), address: folder.members[0].address.to_string() };
+    meta.store_topology(&meta.topology().unwrap().unwrap().after(&[edit]).unwrap()).unwrap();
+    folder
+}
+
+async fn start(folder: &Folder) -> Process {
+    let mut node = spawn_node(&folder.config("eu-0"), &folder.log("eu-0"), &[]);
+    let start = started(&mut node).await;
+    assert!(matches!(start, Start::Serving), "{start:?}");
+    until("the cluster is healthy", async || {
+        let check = folder.cli().run(&["status", "--check"]).await;
+        (check.code == Some(0)).then_some(()).ok_or_else(|| check.to_string())
+    })
+    .await;
+    node
+}
+
+async fn status(cli: &Cli) -> Value {
+    cli.ok(&["upgrade", "status", "-o", "json"]).await.json()
+}
