@@ -31,7 +31,7 @@ type Result<T, E = Box<dyn std::error::Error>> = std::result::Result<T, E>;
 enum Command {
     /// Compare the public interfaces with the baselines of all releases
     Compat(check::Args),
-    /// Upgrade a cluster of the last release node by node, under load
+    /// Upgrade a cluster of the last release under load, roll it back, upgrade it again and finalize it
     UpgradeTest(upgrade::Args),
 }
 

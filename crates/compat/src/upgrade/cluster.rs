@@ -104,12 +104,22 @@ impl Nodes {
         let line = format!("atoll node --watch-stdin --config n{node}.toml");
         let mut command = cluster.programs(build).command(&cluster.home, &line);
         let log = cluster.home.join(format!("n{node}.log"));
+        let sign = if node < FOUNDERS || log.exists() { " serving" } else { "waiting to join" };
         let mut process = Process::spawn(command.stdin(Stdio::piped()), &log)?;
-        let sign = if node < FOUNDERS { " serving" } else { "waiting to join" };
         if let Start::Ended { status, output } = process.started(sign).await {
             return Err(format!("n{node} ({build:?}) ended with {status}:\n{output}").into());
         }
         self.0.insert(node, process);
+        Ok(())
+    }
+
+    /// Kills `node` with SIGKILL.
+    pub(super) fn kill(&mut self, node: usize) -> Result<()> {
+        let mut process = self.0.remove(&node).ok_or("the node is not running")?;
+        process.kill();
+        if process.output().contains("panicked") {
+            return Err(format!("n{node} has panicked:\n{}", process.output()).into());
+        }
         Ok(())
     }
 

@@ -1,14 +1,15 @@
-//! `cargo xtask upgrade-test`: a rolling upgrade of real nodes from the last release, under load.
+//! `cargo xtask upgrade-test`: an upgrade of real nodes from the last release, its rollback and its finalization, under load.
 //!
-//! 1. Three old nodes start. The workloads and the old `loadgen` run until the end.
-//! 2. One node is upgraded. A new node joins and receives data from both builds.
-//! 3. A second node is upgraded. The joined node is drained, and sends its data to both builds.
-//! 4. The last node is upgraded. Both builds then use a backup repository with a change log.
+//! 1. Three old nodes start. The workloads and the old `loadgen` run until the end, and no data directory is emptied.
+//! 2. The nodes are upgraded one at a time, and a fourth one joins. Both builds use a backup repository with a change log.
+//! 3. All four are rolled back, and then upgraded again. The topology changes whenever the builds are mixed.
+//! 4. Finalization is refused until the last node is upgraded. Afterwards, the old build is refused.
 //!
 //! Every acknowledged write is verified after each step. If the test fails, its directory is kept.
 
 mod backups;
 mod commands;
+mod finalization;
 mod loadgen;
 mod writer;
 mod workloads;
@@ -80,25 +81,70 @@ impl Upgrade<'_> {
         let cluster = self.cluster;
         join_all(self.writers.iter().map(Writer::progress)).await;
         commands::check(cluster, "old").await?;
+        finalization::check_blocked(cluster, &["n0", "n1", "n2"]).await?;
         self.verify("all nodes are old").await?;
-        self.upgrade(0).await?;
+        self.upgrade().await?;
+        self.roll_back().await?;
+        self.upgrade_again().await?;
+        finalization::finalize(cluster).await?;
+        self.verify("the upgrade is finalized").await?;
+        commands::check(cluster, "finalized").await?;
+        finalization::check_old_node_is_refused(cluster, &mut self.nodes, 2).await?;
+        self.restart(2, Build::New).await
+    }
+
+    /// The joining node receives data from both builds, and sends it back to both.
+    async fn upgrade(&mut self) -> Result<()> {
+        let cluster = self.cluster;
+        self.restart(0, Build::New).await?;
+        commands::check(cluster, "n0").await?;
         self.nodes.start(cluster, FOUNDERS, Build::New).await?;
         let add = format!("topology add eu/r{FOUNDERS}/n{FOUNDERS} {}", cluster.address(FOUNDERS));
         self.move_data(Build::New, &add).await?;
-        self.upgrade(1).await?;
+        self.restart(1, Build::New).await?;
+        commands::check(cluster, "n1").await?;
         self.move_data(Build::Old, &format!("topology drain n{FOUNDERS}")).await?;
-        self.upgrade(2).await?;
-        self.verify("all nodes are new").await?;
-        backups::check(cluster).await
+        self.restart(2, Build::New).await?;
+        commands::check(cluster, "n2").await?;
+        backups::check(cluster).await?;
+        finalization::check_ready(cluster).await
     }
 
-    async fn upgrade(&mut self, node: usize) -> Result<()> {
+    /// The old build also gets the log of a crashed node, and a directory that the new build has created.
+    async fn roll_back(&mut self) -> Result<()> {
+        let cluster = self.cluster;
+        self.nodes.kill(0)?;
+        self.restart(0, Build::Old).await?;
+        // Its peers have seen it with the new build.
+        finalization::check_blocked(cluster, &["n0"]).await?;
+        self.move_data(Build::New, &format!("topology weigh n{FOUNDERS} 1")).await?;
+        self.restart(1, Build::Old).await?;
+        cluster.atoll(Build::New, "password create rollback").await?;
+        cluster.atoll(Build::New, "client limit rollback 100").await?;
+        self.restart(FOUNDERS, Build::Old).await?;
+        self.restart(2, Build::Old).await?;
+        commands::check(cluster, "rolled-back").await
+    }
+
+    async fn upgrade_again(&mut self) -> Result<()> {
+        let cluster = self.cluster;
+        self.restart(2, Build::New).await?;
+        cluster.atoll(Build::Old, "password revoke rollback").await?;
+        self.restart(1, Build::New).await?;
+        self.move_data(Build::New, "topology factor default eu=4").await?;
+        self.restart(0, Build::New).await?;
+        // All voters are new, and only the node that joined is old.
+        finalization::check_blocked(cluster, &[&format!("n{FOUNDERS}")]).await?;
+        self.restart(FOUNDERS, Build::New).await?;
+        finalization::check_ready(cluster).await
+    }
+
+    async fn restart(&mut self, node: usize, build: Build) -> Result<()> {
         self.nodes.stop(node).await?;
-        // The node misses writes, so its new build receives hints.
+        // The node misses writes, so it receives hints.
         join_all(self.writers.iter().map(Writer::progress)).await;
-        self.nodes.start(self.cluster, node, Build::New).await?;
-        self.verify(&format!("n{node} is upgraded")).await?;
-        commands::check(self.cluster, &format!("n{node}")).await
+        self.nodes.start(self.cluster, node, build).await?;
+        self.verify(&format!("n{node} is restarted ({build:?})")).await
     }
 
     async fn move_data(&self, build: Build, command: &str) -> Result<()> {

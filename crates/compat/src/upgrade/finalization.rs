@@ -1,0 +1,78 @@
+//! Checks `atoll upgrade` at each stage, and that a finalized cluster refuses the old build.
+
+use std::fs;
+
+use atoll_launcher::until;
+use serde_json::{Value, json};
+
+use super::cluster::{Build, Cluster, Nodes};
+use crate::Result;
+
+const FINALIZE: &str = "atoll upgrade finalize --confirm upgrade";
+
+const EXIT_USAGE: i32 = 2;
+const EXIT_DEGRADED: i32 = 8;
+
+/// Finalization must be refused because of the `old` nodes.
+pub(super) async fn check_blocked(cluster: &Cluster, old: &[&str]) -> Result<()> {
+    let refused = cluster.programs(Build::New).run(&cluster.home, FINALIZE).await?;
+    if refused.code != EXIT_USAGE || !refused.stderr.contains("runs an older release") {
+        return Err(format!("finalization is not refused because of {old:?}: {refused:?}").into());
+    }
+    check_status(cluster, "blocked", old).await
+}
+
+/// The cluster must wait for the operator, although all nodes are new.
+pub(super) async fn check_ready(cluster: &Cluster) -> Result<()> {
+    check_status(cluster, "ready", &[]).await
+}
+
+pub(super) async fn finalize(cluster: &Cluster) -> Result<()> {
+    cluster.programs(Build::New).stdout(&cluster.home, FINALIZE).await?;
+    check_status(cluster, "finalized", &[]).await
+}
+
+/// Tries the old build on the data of `node`, and then on a blank disk. Leaves the node stopped, with its data.
+pub(super) async fn check_old_node_is_refused(
+    cluster: &Cluster,
+    nodes: &mut Nodes,
+    node: usize,
+) -> Result<()> {
+    nodes.stop(node).await?;
+    match nodes.start(cluster, node, Build::Old).await {
+        Ok(()) => return Err("the old build starts on a finalized data directory".into()),
+        Err(error) if error.to_string().contains("topology") => {}
+        Err(error) => return Err(error),
+    }
+    let data = cluster.home.join(format!("n{node}"));
+    fs::rename(&data, data.with_extension("kept"))?;
+    nodes.start(cluster, node, Build::Old).await?;
+    let problem = format!("node n{node} runs a release that is too old");
+    until("status names the old node", async || {
+        let programs = cluster.programs(Build::New);
+        match programs.run(&cluster.home, "atoll status --check").await {
+            Ok(status) if status.code == EXIT_DEGRADED && status.stderr.contains(&problem) => {
+                Ok(())
+            }
+            other => Err(format!("{other:?}")),
+        }
+    })
+    .await;
+    check_status(cluster, "finalized", &[]).await?;
+    nodes.stop(node).await?;
+    fs::rename(&data, data.with_extension("refused"))?;
+    fs::rename(data.with_extension("kept"), data)?;
+    eprintln!("verified: the old build is refused");
+    Ok(())
+}
+
+async fn check_status(cluster: &Cluster, state: &str, blockers: &[&str]) -> Result<()> {
+    let status = cluster.atoll(Build::New, "upgrade status -o json").await?;
+    let status: Value = serde_json::from_str(&status)?;
+    if status.get("state") != Some(&json!(state))
+        || status.get("blockers") != Some(&json!(blockers))
+    {
+        return Err(format!("expected `{state}` with the blockers {blockers:?}: {status}").into());
+    }
+    Ok(())
+}
