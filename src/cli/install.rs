@@ -4,6 +4,7 @@
 //! - The folder is validated, and all files are staged, before the first one is replaced.
 //! - The configuration is written last, because its existence lets systemd start the node.
 //! - Neither a CA's key nor another node's files are installed.
+//! - After a joining folder is installed, the node cannot found a cluster, even if it keeps its configuration.
 
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
@@ -43,7 +44,7 @@ pub(super) struct InstallArgs {
     data_dir: Option<PathBuf>,
 }
 
-/// Locates `node.data_dir`, so that it can be replaced without losing comments.
+/// Locates settings, so that they can be replaced without losing comments.
 #[derive(Deserialize)]
 struct Located {
     node: LocatedNode,
@@ -52,6 +53,8 @@ struct Located {
 #[derive(Deserialize)]
 struct LocatedNode {
     data_dir: Spanned<PathBuf>,
+    topology: Spanned<PathBuf>,
+    join: Option<Spanned<bool>>,
 }
 
 /// `atoll install`.
@@ -85,24 +88,62 @@ pub(super) fn install(args: &InstallArgs, env: &Env, console: &mut Console) -> R
     }
     let text: String = relocate(args, &config.node, installed.as_ref(), console)?;
     let mut drafts: Vec<Draft> = stage(args, &config, &owner)?;
-    let differs: bool = installed.is_some() && files::read(&target)? != text;
-    if installed.is_none() || (differs && args.replace_config) {
-        drafts.push(Draft::owned(&target, text.as_bytes(), PUBLIC, Some(&owner))?);
+    let current: Option<String> = installed.is_some().then(|| files::read(&target)).transpose()?;
+    let next: String = match &current {
+        Some(kept) if !args.replace_config && config.node.join => with_join(kept, &target)?,
+        Some(kept) if !args.replace_config => kept.clone(),
+        _ => text.clone(),
+    };
+    if current.as_ref() != Some(&next) {
+        drafts.push(Draft::owned(&target, next.as_bytes(), PUBLIC, Some(&owner))?);
     }
+    let compared: &str = current.as_deref().filter(|_| args.replace_config).unwrap_or(&next);
+    let differs: bool = compared != text;
     drafts.into_iter().try_for_each(Draft::commit)?;
     // Reports further files that the configuration needs, but that were not in `certs`.
-    ConfigFile::load(&target).map_err(Error::Config)?;
-    let next: &str = match installed {
+    let used: PathBuf = Config::load(&target).map_err(Error::Config)?.certificate;
+    if fs::read(&used).ok() != fs::read(&config.node.certificate).ok() {
+        console.talk(format!("warning: the node uses {}, which was not replaced", used.display()));
+    }
+    let advice: &str = match installed {
         None => "Start it with: systemctl start atoll",
         Some(_) if !differs => "A running node reloads its certificates within seconds.",
         Some(_) if args.replace_config => "Apply the configuration with: systemctl restart atoll",
         Some(_) => "The installed atoll.toml differs and was kept; --replace-config replaces it.",
     };
     console.data(format!(
-        "Installed node {} in {}. {next}",
+        "Installed node {} in {}. {advice}",
         config.node.node,
         args.config_dir.display()
     ))
+}
+
+/// The configuration `text` of the file `path`, with `join = true`.
+pub(super) fn with_join(text: &str, path: &Path) -> Result<String, Error> {
+    let edit = || {
+        let LocatedNode { topology, join, .. } = toml::from_str::<Located>(text).ok()?.node;
+        let mut text: String = text.to_owned();
+        if let Some(join) = join {
+            text.replace_range(join.span(), "true");
+        } else {
+            let rest: &str = text.get(topology.span().end..)?;
+            let line_end = topology.span().end + rest.find(['\r', '\n']).unwrap_or(rest.len());
+            text.insert_str(line_end, "\njoin = true");
+        }
+        toml::from_str::<Located>(&text).ok()?.node.join.map(|_| text)
+    };
+    edit().ok_or_else(|| {
+        Error::usage(
+            format!("cannot set node.join in {}", path.display()),
+            "set it to true by hand, and repeat the command",
+        )
+    })
+}
+
+/// Whether a file of a node's folder may be readable by everyone.
+pub(super) fn is_public(path: &Path, text: &str) -> bool {
+    path.extension().is_some_and(|found| ["crt", "crl", "toml"].iter().any(|known| found == *known))
+        && !text.contains("PRIVATE KEY")
 }
 
 fn check_same_node(installed: &Config, new: &Config, target: &Path) -> Result<(), Error> {
@@ -213,9 +254,9 @@ fn stage(args: &InstallArgs, config: &ConfigFile, owner: &Metadata) -> Result<Ve
             ));
         }
         let text: String = files::read(source)?;
-        let mode: u32 = match source.extension().and_then(|extension| extension.to_str()) {
-            Some("crt" | "crl" | "toml") if !text.contains("PRIVATE KEY") => PUBLIC,
-            _ if owner.uid() == 0 => GROUP_READABLE,
+        let mode: u32 = match owner.uid() {
+            _ if is_public(source, &text) => PUBLIC,
+            0 => GROUP_READABLE,
             _ => PRIVATE,
         };
         drafts.push(Draft::owned(

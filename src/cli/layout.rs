@@ -2,9 +2,11 @@
 //!
 //! ```text
 //! init.toml      the options and the topology of the first run
+//! members.toml   the members when the cluster was last reached (`source.rs`)
 //! client.toml    the operator's profile
 //! certs/         the CA, and the operator's certificates
 //! NODE/          atoll.toml, topology.toml, certs/
+//! removed-nodes/ the earlier folders of nodes that have returned
 //! apps/NAME/     an application's credentials
 //! ```
 //!
@@ -18,9 +20,11 @@ use super::exit::Error;
 use super::files;
 
 pub(super) const RECORD: &str = "init.toml";
+pub(super) const MEMBERS: &str = "members.toml";
 pub(super) const PROFILE: &str = "client.toml";
 pub(super) const CERTS: &str = "certs";
 pub(super) const APPS: &str = "apps";
+pub(super) const REMOVED: &str = "removed-nodes";
 pub(super) const CONFIG: &str = "atoll.toml";
 pub(super) const TOPOLOGY: &str = "topology.toml";
 pub(super) const CA: &str = "ca.crt";

@@ -1,21 +1,25 @@
 //! `atoll init`: writes a cluster directory (`layout.rs`), or adds nodes to one.
 //!
 //! Invariants
-//! - No file is overwritten, and input is validated before the first one is created.
+//! - No key or configuration is overwritten, and input is validated before the first one is created.
 //! - A node's folder is complete or absent, so an interrupted run can be repeated.
-//! - Only the nodes of the first run bootstrap the cluster, all from the same topology. Later ones join it.
+//! - Only the nodes of the first run bootstrap the cluster, all from the same topology. Later and returning ones join it.
 
+mod adopt;
+mod import;
 mod next;
 mod node;
 mod options;
+mod plan;
 mod topology;
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
+use atoll_admin::plan::syntax::parse_address;
 use atoll_client::{AdminFiles, ProfileFile};
 use atoll_node::control::pki::issue::{self, Validity};
-use atoll_node::server::config::ConfigFile;
+use atoll_node::runtime::env::Env;
 use atoll_protocol::identity::Role;
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::WallTime;
@@ -26,11 +30,14 @@ use serde::{Deserialize, Serialize};
 use super::cert::warn_of_ed25519;
 use super::exit::Error;
 use super::files;
-use super::layout::{self, CA, CERTS, CONFIG, PROFILE, RECORD, TOPOLOGY};
+use super::layout::{self, CA, CERTS, PROFILE, RECORD};
+use super::members::Members;
 use super::output::Console;
+use super::source;
 use node::NewNode;
-use options::{NodeOptions, Ports};
-use topology::{Member, Source, TopologyArgs};
+use options::NodeOptions;
+use plan::Plan;
+use topology::{Source, TopologyArgs};
 
 #[derive(Debug, Args)]
 pub(super) struct InitArgs {
@@ -41,35 +48,39 @@ pub(super) struct InitArgs {
     out: PathBuf,
     #[command(flatten)]
     options: NodeOptions,
+    /// Use the saved topology instead of asking the running cluster
+    #[arg(long)]
+    offline: bool,
+    /// Build the directory of a running cluster from what remains: copies of the nodes' /etc/atoll, a directory with ca.key, or a profile
+    #[arg(long, value_name = "PATH", num_args = 1.., conflicts_with_all = ["topology", "node", "cluster", "partitions", "offline"])]
+    adopt: Vec<PathBuf>,
+    /// Address of a running node, with --adopt [default: those in the given files]
+    #[arg(long, value_name = "HOST[:PORT]", value_parser = parse_address, conflicts_with_all = ["topology", "node"])]
+    seed: Vec<String>,
 }
 
 /// `init.toml`: what the first run was given.
 #[derive(Serialize, Deserialize)]
 struct Record {
     topology: String,
+    /// Whether the cluster was already running, so that `topology` did not found it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    adopted: bool,
     options: NodeOptions,
 }
 
-/// A node folder from an earlier run.
-struct Existing {
-    config: ConfigFile,
-    source: Source,
-}
-
 /// `atoll init`.
-pub(super) fn init(args: &InitArgs, now: WallTime, console: &mut Console) -> Result<(), Error> {
-    let out: &Path = &args.out;
+pub(super) async fn init(args: &InitArgs, env: &Env, console: &mut Console) -> Result<(), Error> {
+    let (out, now): (&Path, WallTime) = (&args.out, env.wall());
+    if !args.adopt.is_empty() {
+        return Box::pin(adopt::adopt(args, now, console)).await;
+    }
     let record: Option<Record> = read_record(out)?;
     let first: Option<Source> = record
         .as_ref()
         .map(|record| Source::parse(record.topology.clone(), &out.join(RECORD)))
         .transpose()?;
-    let existing: Vec<Existing> = read_nodes(out)?;
-    let latest: Option<&Source> = first
-        .iter()
-        .chain(existing.iter().map(|node| &node.source))
-        .max_by_key(|source| source.members.len());
-    let wanted: Source = args.topology.read(latest)?.closed_by_default()?;
+    let wanted: Source = args.topology.read(first.as_ref())?.closed_by_default()?;
     let first: &Source = first.as_ref().unwrap_or(&wanted);
     check_same_cluster(out, &first.topology, &wanted.topology)?;
     let options: NodeOptions =
@@ -79,33 +90,63 @@ pub(super) fn init(args: &InitArgs, now: WallTime, console: &mut Console) -> Res
             "warning: the changed options apply only to new nodes; edit atoll.toml of the others",
         );
     }
-    let nodes: Vec<NewNode<'_>> = plan(first, &wanted, &existing, &options, console)?;
-    nodes.iter().try_for_each(|node| node.check_folder(out))?;
-    for warning in wanted.topology.warnings() {
-        console.talk(format!("warning: {warning}"));
+    let cluster: Members = if args.offline || !out.join(PROFILE).exists() {
+        source::saved(out)?
+    } else {
+        source::current(out, console).await?.into_members().await
+    };
+    let is_first_run: bool = record.is_none();
+    let record: Record = record.unwrap_or_else(|| Record {
+        topology: first.text.clone(),
+        adopted: false,
+        options: options.clone(),
+    });
+    let plan: Plan = Plan::new(out, &record, &cluster, &wanted, &args.topology.node, console)?;
+    let nodes: Vec<NewNode<'_>> = plan.nodes(out, &options)?;
+    if is_first_run || args.topology.node.is_empty() {
+        for warning in wanted.topology.warnings() {
+            console.talk(format!("warning: {warning}"));
+        }
     }
 
     let ca_dir: PathBuf = out.join(CERTS);
     files::create_dir(&ca_dir)?;
     let _lock: File = files::lock(&ca_dir)?;
-    if !existing.is_empty() || ca_dir.join(CA).exists() {
+    if !cluster.nodes.is_empty() || ca_dir.join(CA).exists() {
         check_ca(&ca_dir, first.topology.cluster())?;
     }
-    let text: String =
-        toml::to_string(&Record { topology: first.text.clone(), options: options.clone() })
-            .expect("strings and numbers are valid TOML");
-    files::write_if_missing(
-        &out.join(RECORD),
-        format!("# The input of the first `atoll init`. Do not edit.\n{text}"),
-    )?;
+    write_record(out, &record)?;
     if !out.join(PROFILE).exists() {
-        write_profile(out, first, now)?;
+        let name: &Name = first.topology.cluster();
+        issue::issue_missing(&ca_dir, name, vec![admin()], (now, Validity::of_leaf(now)))?;
+        let seeds = Vec::from_iter(first.members.iter().map(|member| member.address.clone()));
+        let profile: ProfileFile = operator_profile(name, cluster.merge_seeds(&seeds));
+        files::write_if_missing(&out.join(PROFILE), profile.to_toml())?;
     }
-    nodes.iter().try_for_each(|node| node.write(out, &options, now))?;
+    for node in &nodes {
+        let name: &Name = &node.member.name;
+        let returns: bool = cluster.removed.contains(name);
+        if returns && let Some(path) = node.archive(out)? {
+            console.talk(format!("moved the earlier folder of {name} to {}", path.display()));
+        }
+        node.write(out, &options, now)?;
+        if returns {
+            source::edit(out, |saved| saved.removed.retain(|other| other != name))?;
+            console.talk(format!("note: {name} was removed, and needs an empty data directory"));
+        }
+    }
     if !options.gateways.is_empty() {
         warn_of_ed25519(&ca_dir, console)?;
     }
-    console.data(next::steps(out, &nodes, latest, &options))
+    console.data(next::steps(out, &nodes, (!is_first_run).then_some(&cluster), &options))
+}
+
+fn write_record(out: &Path, record: &Record) -> Result<(), Error> {
+    let text: String = toml::to_string(record).expect("strings and numbers are valid TOML");
+    files::write_if_missing(
+        &out.join(RECORD),
+        format!("# The input of the first `atoll init`. Do not edit.\n{text}"),
+    )
 }
 
 fn read_record(out: &Path) -> Result<Option<Record>, Error> {
@@ -122,18 +163,10 @@ fn read_record(out: &Path) -> Result<Option<Record>, Error> {
     if out.join(PROFILE).exists() || !layout::node_dirs(out)?.is_empty() {
         return Err(Error::usage(
             format!("{} has a cluster's files, but no {RECORD} from `atoll init`", out.display()),
-            "choose another --out for a new cluster; to extend this one, use `atoll cert node` and `atoll config new`",
+            "choose another --out for a new cluster; to manage this one, run `atoll init --out NEW --adopt` with its profile and node folders",
         ));
     }
     Ok(None)
-}
-
-fn read_nodes(out: &Path) -> Result<Vec<Existing>, Error> {
-    let read = |dir: &PathBuf| {
-        let config: ConfigFile = ConfigFile::load(&dir.join(CONFIG)).map_err(Error::Config)?;
-        Ok(Existing { config, source: Source::load(&dir.join(TOPOLOGY))? })
-    };
-    layout::node_dirs(out)?.iter().map(read).collect()
 }
 
 fn check_same_cluster(out: &Path, first: &Topology, wanted: &Topology) -> Result<(), Error> {
@@ -166,53 +199,16 @@ fn check_ca(ca_dir: &Path, cluster: &Name) -> Result<(), Error> {
     ))
 }
 
-/// The nodes of `wanted` that have no folder yet.
-fn plan<'a>(
-    first: &'a Source,
-    wanted: &'a Source,
-    existing: &[Existing],
-    options: &NodeOptions,
-    console: &mut Console,
-) -> Result<Vec<NewNode<'a>>, Error> {
-    let mut ports: Ports = Ports::default();
-    let mut known: Vec<&Member> = Vec::new();
-    for Existing { config, source } in existing {
-        if let Some(member) = source.members.iter().find(|member| member.name == config.node.node) {
-            ports.reserve(member.local_host(), config);
-            known.push(member);
-        }
-    }
-    let mut nodes: Vec<NewNode<'a>> = Vec::new();
-    for member in &wanted.members {
-        match known.iter().find(|known| known.name == member.name) {
-            Some(known) if *known == member => {}
-            Some(_) => console.talk(format!(
-                "warning: {} differs from its existing folder, which is kept; change a running cluster with `atoll topology`",
-                member.name
-            )),
-            None => {
-                let joins: bool = !first.members.contains(member);
-                nodes.push(NewNode {
-                    member,
-                    source: if joins { wanted } else { first },
-                    joins,
-                    ports: ports.assign(member.local_host(), options)?,
-                });
-            }
-        }
-    }
-    Ok(nodes)
+fn admin() -> Role {
+    Role::Admin { name: Name::new("admin").expect("a valid name") }
 }
 
-/// Writes the operator's profile, and creates the CA. Keyspaces are closed, so data requests use the admin certificate too.
-fn write_profile(out: &Path, source: &Source, now: WallTime) -> Result<(), Error> {
-    let roles: Vec<Role> = vec![Role::Admin { name: Name::new("admin").expect("a valid name") }];
-    let cluster: &Name = source.topology.cluster();
-    issue::issue_missing(&out.join(CERTS), cluster, roles, (now, Validity::of_leaf(now)))?;
+/// Keyspaces are closed, so data requests use the admin certificate too.
+fn operator_profile(cluster: &Name, seeds: Vec<String>) -> ProfileFile {
     let file = |name: &str| Path::new(CERTS).join(name);
-    let profile: ProfileFile = ProfileFile {
+    ProfileFile {
         cluster: cluster.clone(),
-        seeds: source.members.iter().map(|member| member.address.clone()).collect(),
+        seeds,
         dc: None,
         ca: file(CA),
         certificate: file("admin.crt"),
@@ -220,6 +216,5 @@ fn write_profile(out: &Path, source: &Source, now: WallTime) -> Result<(), Error
         admin: Some(AdminFiles { certificate: file("admin.crt"), key: file("admin.key") }),
         level: None,
         deadline: None,
-    };
-    files::write_if_missing(&out.join(PROFILE), profile.to_toml())
+    }
 }

@@ -8,22 +8,21 @@ use atoll_protocol::ids::Name;
 
 use super::node::NewNode;
 use super::options::NodeOptions;
-use super::topology::{DEFAULT_CAPACITY, Member, Source};
 use crate::cli::layout::{CONFIG, PROFILE};
+use crate::cli::members::{DEFAULT_CAPACITY, Member, Members};
 use crate::cli::output::counted;
 use crate::dev::quoted;
 
-/// `latest` is the topology before this run.
+/// `cluster` is `None` in the first run.
 pub(super) fn steps(
     out: &Path,
     nodes: &[NewNode<'_>],
-    latest: Option<&Source>,
+    cluster: Option<&Members>,
     options: &NodeOptions,
 ) -> String {
     if nodes.is_empty() {
         return format!("All nodes already have a folder in {}.", out.display());
     }
-    let profile: PathBuf = std::path::absolute(out).unwrap_or_else(|_| out.into()).join(PROFILE);
     let mut lines: Vec<String> = vec![
         format!(
             "Created {} in {}. Back up this directory and keep it private: it has the CA's key.",
@@ -34,22 +33,28 @@ pub(super) fn steps(
         "\nStart the nodes:".to_owned(),
     ];
     lines.extend(nodes.iter().map(|node| start(out, node)));
-    lines
-        .push(format!("\nThen, on this machine:\n  export ATOLL_PROFILE={}", shell_path(&profile)));
-    let is_new = |dc: &&Name| latest.is_some_and(|source| source.topology.dc_by_name(dc).is_none());
-    let dcs: BTreeSet<&Name> = nodes.iter().map(|node| &node.member.dc).filter(is_new).collect();
+    lines.push(format!("\nThen, on this machine:\n{}", export_profile(out)));
+    let is_member = |node: &Member| cluster.is_some_and(|all| all.get(&node.name).is_some());
+    let added = nodes.iter().filter(|node| node.joins && !is_member(node.member));
+    let is_new = |dc: &&Name| cluster.is_some_and(|cluster| !cluster.dcs.contains(dc));
+    let dcs: BTreeSet<&Name> = added.clone().map(|node| &node.member.dc).filter(is_new).collect();
     lines.extend(dcs.iter().map(|dc| format!("  atoll topology add-dc {dc}")));
-    lines.extend(nodes.iter().filter(|node| node.joins).map(|node| add(node.member)));
+    lines.extend(added.map(|node| add(node.member)));
     lines.push("  until atoll status --check; do sleep 1; done".to_owned());
     if !dcs.is_empty() {
         lines.push("\nA new datacenter has no replicas until you run `atoll topology factor` for each keyspace.".to_owned());
     }
-    if latest.is_none() {
+    if cluster.is_none() {
         let has_redis: bool =
             options.gateways.iter().any(|gateway| gateway.protocol != GatewayProtocol::Http);
         lines.push(format!("  atoll app create myapp{}", if has_redis { " --redis" } else { "" }));
     }
     lines.join("\n")
+}
+
+pub(super) fn export_profile(out: &Path) -> String {
+    let profile: PathBuf = std::path::absolute(out).unwrap_or_else(|_| out.into()).join(PROFILE);
+    format!("  export ATOLL_PROFILE={}", shell_path(&profile))
 }
 
 fn ports(nodes: &[NewNode<'_>]) -> String {

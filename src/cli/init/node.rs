@@ -5,30 +5,34 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use atoll_node::control::pki::issue::{self, Validity};
-use atoll_node::server::config::{RawConfig, installed};
+use atoll_node::server::config::{Config, RawConfig, installed};
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::WallTime;
 
 use super::options::{Gateway, NodeOptions, NodePorts};
-use super::topology::{Member, Source};
+use super::topology::Source;
 use crate::cli::cert::parse_host;
 use crate::cli::exit::Error;
 use crate::cli::files::{self, PUBLIC};
-use crate::cli::layout::{self, APPS, CA, CERTS, CONFIG, PROFILE, RECORD, TOPOLOGY};
+use crate::cli::layout::{
+    self, APPS, CA, CERTS, CONFIG, MEMBERS, PROFILE, RECORD, REMOVED, TOPOLOGY,
+};
+use crate::cli::members::Member;
 
 const GATEWAY: &str = "gateway";
 
 /// Names whose folder or certificate would collide with another file.
-const RESERVED: [&str; 8] = [APPS, CERTS, PROFILE, RECORD, GATEWAY, "ca", "gateway-ca", "node-ca"];
+const RESERVED: [&str; 10] =
+    [APPS, CERTS, MEMBERS, PROFILE, RECORD, REMOVED, GATEWAY, "ca", "gateway-ca", "node-ca"];
 
 /// Every gateway certificate is valid for tunnels, and for proxies that verify one DNS name for all their upstream servers.
-const SHARED_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "atoll-gateway"];
+pub(super) const SHARED_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "atoll-gateway"];
 
 /// Leaves 1 KiB of nginx's default buffer for the other response headers.
 const SESSION_BYTES_MAX: usize = 3_000;
 
-/// A node that has no folder yet.
+/// A node that needs a folder.
 pub(super) struct NewNode<'a> {
     pub(super) member: &'a Member,
     pub(super) source: &'a Source,
@@ -42,12 +46,16 @@ impl NewNode<'_> {
     }
 
     pub(super) fn check_folder(&self, out: &Path) -> Result<(), Error> {
-        let name: &str = self.member.name.as_str();
+        let name: &Name = &self.member.name;
         let folder: PathBuf = self.folder(out);
-        if RESERVED.iter().any(|reserved| reserved.eq_ignore_ascii_case(name)) {
+        check_name(name)?;
+        if let Some(old) = Config::load(&folder.join(CONFIG)).ok().filter(|old| old.node == *name) {
+            if !old.data_dir.starts_with(&folder) || files::entries(&old.data_dir)?.is_empty() {
+                return Ok(());
+            }
             return Err(Error::usage(
-                format!("the name `{name}` is reserved for other files of the cluster"),
-                "rename the node",
+                format!("the removed node {name} still has data in {}", old.data_dir.display()),
+                "stop the node, move that directory away, and repeat the command",
             ));
         }
         if folder.is_file() || !files::entries(&folder)?.is_empty() {
@@ -57,6 +65,21 @@ impl NewNode<'_> {
             ));
         }
         Ok(())
+    }
+
+    /// Moves the earlier folder of a returning node aside, and returns its new path.
+    pub(super) fn archive(&self, out: &Path) -> Result<Option<PathBuf>, Error> {
+        let folder: PathBuf = self.folder(out);
+        if !folder.join(CONFIG).exists() {
+            return Ok(None);
+        }
+        let target: PathBuf = (1..u64::MAX)
+            .map(|number| out.join(REMOVED).join(format!("{}.{number}", self.member.name)))
+            .find(|path| !path.exists())
+            .expect("some number is unused");
+        files::create_dir(&out.join(REMOVED))?;
+        std::fs::rename(&folder, &target).map_err(files::failed("move", &folder))?;
+        Ok(Some(target))
     }
 
     pub(super) fn write(
@@ -163,4 +186,14 @@ session_bytes_max = {SESSION_BYTES_MAX}
         }
         text
     }
+}
+
+pub(super) fn check_name(name: &Name) -> Result<(), Error> {
+    if RESERVED.iter().any(|reserved| reserved.eq_ignore_ascii_case(name.as_str())) {
+        return Err(Error::usage(
+            format!("the name `{name}` is reserved for other files of the cluster"),
+            "rename the node",
+        ));
+    }
+    Ok(())
 }

@@ -25,7 +25,7 @@ pub(super) struct NodeOptions {
     pub(super) gateway_hosts: Vec<String>,
     /// Serve metrics and health checks to the network on this port, without authentication [default: a free loopback port]
     #[arg(long, value_name = "PORT")]
-    admin_port: Option<u16>,
+    pub(super) admin_port: Option<u16>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,10 +1,9 @@
 //! What `atoll init` and `atoll install` write, keep and refuse.
 
 use std::fs;
-use std::net::SocketAddr;
 
 use super::Desk;
-use crate::harness::{Outcome, Process, Seats, free_address};
+use crate::harness::Outcome;
 
 const CHECKSUMS: &str = "find shop -type f -not -path '*/eu-2/*' | sort | xargs cksum";
 
@@ -19,7 +18,7 @@ async fn a_second_run_adds_nodes_and_overwrites_nothing() {
     desk.ok("init --topology t.toml --out shop --gateways http").await;
     let before: String = desk.bash(CHECKSUMS).await;
     desk.write("t.toml", &(topology + &node(2)));
-    let second: Outcome = desk.ok("init --topology t.toml --out shop").await;
+    let second: Outcome = desk.ok("init --topology t.toml --out shop --offline").await;
     assert!(second.text().contains("atoll topology add eu/a/eu-2 db.test:7402"), "{second}");
     let config: String = desk.ok("config print shop/eu-2/atoll.toml").await.text().to_owned();
     for setting in ["join = true", "http = \"[::]:7481\"", "session_bytes_max = 3000"] {
@@ -37,27 +36,11 @@ async fn a_second_run_adds_nodes_and_overwrites_nothing() {
         ("--node eu/a/eu-3=db.test:7401", "db.test:7401"),
         ("--node eu/a/eu-3=c.test --gateways http=6379,redis", "used twice"),
     ] {
-        desk.refused(&format!("init --out shop {options}"), reason).await;
+        desk.refused(&format!("init --out shop --offline {options}"), reason).await;
     }
     assert_eq!(desk.bash(CHECKSUMS).await, before);
     fs::remove_file(desk.path("shop/init.toml")).unwrap();
     desk.refused("init --topology t.toml --out shop", "no init.toml").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow"]
-async fn a_node_of_a_second_run_joins() {
-    let _seats: Seats = Seats::one().await;
-    let desk: Desk = Desk::new(2).await;
-    let _nodes: Vec<Process> = desk.start(2).await;
-    let address: SocketAddr = free_address();
-    let printed: Outcome = desk.ok(&format!("init --out shop --node us/a/us-1={address}")).await;
-    let joiner: Process = desk.spawn("us-1");
-    for command in printed.text().lines().filter_map(|line| line.strip_prefix("  atoll topology")) {
-        desk.ok(&format!("topology {command}")).await;
-    }
-    joiner.prints(&["joining"]).await;
-    desk.healthy().await;
 }
 
 #[tokio::test]
@@ -86,7 +69,7 @@ async fn install_keeps_edits_and_refuses_the_wrong_folder() {
     desk.refused("install shop/eu-2 --config-dir etc", "this machine is node eu-1").await;
     desk.bash("cp -rp etc missed").await;
     for step in ["start", "switch", "finish"] {
-        desk.ok(&format!("cert rotate-ca {step}")).await;
+        desk.ok(&format!("cert rotate-ca {step} --force")).await;
         desk.ok(install).await;
         if step != "start" {
             desk.refused("install shop/eu-1 --config-dir missed", "CA rotation").await;

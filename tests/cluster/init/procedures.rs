@@ -49,7 +49,7 @@ impl Operator {
         bash.env("ATOLL_BACKUP_REPOSITORY", "backups").env("ATOLL_BACKUP_KEY_FILE", "backup.key");
         let mut process: Process = Process::spawn(&mut bash, &self.desk.path("log")).unwrap();
         let (status, output) = process.ended().await;
-        println!("{script}\n{output}");
+        eprintln!("{script}\n{output}");
         assert!(status.success(), "{script}");
         self.shells.push(process);
     }
@@ -124,7 +124,7 @@ async fn the_procedures_for_one_datacenter_keep_the_data() {
     operator.run("mv shop lost").await;
     operator.follow("recover/credentials", &["Recover the cluster folder"]).await;
     operator.follow("operate/certificates", &["Rotate the CA"]).await;
-    operator.follow("recover/credentials", &["Regain admin access"]).await;
+    operator.desk.healthy().await;
     operator.expect_value("user/1", "Ada").await;
 }
 

@@ -1,0 +1,270 @@
+//! The members of a cluster, as its cluster directory saves them, and the seeds that profiles get from them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use atoll_client::{Client, Error as ClientError};
+use atoll_protocol::ids::{Name, NodeIndex};
+use atoll_protocol::topology::Topology;
+use atoll_protocol::wire::Method;
+use atoll_protocol::wire::methods::{GetNetwork, GetUpgrade};
+use serde::{Deserialize, Serialize};
+use toml::{Spanned, Table, Value};
+
+use super::exit::Error;
+use super::files::{self, PUBLIC};
+
+/// The capacity of an ordinary node, in hundredths.
+pub(super) const DEFAULT_CAPACITY: u32 = 100;
+
+/// One for each of the usual three racks. A client dials all its seeds at once.
+const SEEDS_PER_DC: usize = 3;
+
+/// A node of a topology.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Member {
+    pub(super) name: Name,
+    pub(super) dc: Name,
+    pub(super) rack: Name,
+    pub(super) address: String,
+    pub(super) local_address: Option<String>,
+    /// In hundredths.
+    pub(super) capacity: u32,
+}
+
+/// The membership of a cluster at one epoch.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Members {
+    /// `None` until the cluster is finalized.
+    pub(super) cluster_id: Option<String>,
+    /// `None` if the cluster has never been reached.
+    pub(super) epoch: Option<u64>,
+    pub(super) dcs: Vec<Name>,
+    /// Nodes that have left, and that `atoll init` has not prepared to return. Their folders are obsolete.
+    pub(super) removed: BTreeSet<Name>,
+    /// Addresses that members no longer have.
+    pub(super) former_addresses: BTreeSet<String>,
+    pub(super) nodes: Vec<Member>,
+}
+
+/// Locates a profile's seeds, so that they can be replaced without losing comments.
+#[derive(Deserialize)]
+struct Located {
+    seeds: Spanned<Vec<String>>,
+}
+
+impl Member {
+    pub(super) fn all(topology: &Topology) -> Vec<Self> {
+        topology.node_indices().filter_map(|index| Self::of(topology, index)).collect()
+    }
+
+    pub(super) fn of(topology: &Topology, index: NodeIndex) -> Option<Self> {
+        let node = topology.node(index)?;
+        Some(Self {
+            name: node.name.clone(),
+            dc: topology.dc(node.dc)?.name.clone(),
+            rack: node.rack.clone(),
+            address: node.address.clone()?,
+            local_address: topology.local_address(index).map(str::to_owned),
+            capacity: node.capacity,
+        })
+    }
+
+    pub(super) fn host(&self) -> &str {
+        host_of(&self.address)
+    }
+
+    /// The host within its datacenter.
+    pub(super) fn local_host(&self) -> &str {
+        host_of(self.local_address.as_ref().unwrap_or(&self.address))
+    }
+}
+
+impl Members {
+    /// The nodes of a cluster that has not been reached.
+    pub(super) fn planned(nodes: Vec<Member>) -> Self {
+        let dcs = BTreeSet::from_iter(nodes.iter().map(|node| node.dc.clone()));
+        Self { dcs: Vec::from_iter(dcs), nodes, ..Self::default() }
+    }
+
+    /// Asks the cluster. `saved` contributes the history that the cluster does not keep; pass the default if there is none.
+    pub(super) async fn fetch(client: &Client, saved: &Self) -> Result<Self, ClientError> {
+        let topology = client.topology().await?;
+        let upgrade = call_if_supported::<GetUpgrade>(client).await?;
+        let mut members = saved.updated(&topology, upgrade.and_then(|status| status.cluster_id));
+        if let Some(mut network) = call_if_supported::<GetNetwork>(client).await? {
+            for node in &mut members.nodes {
+                node.local_address = network.local_addresses.remove(&node.name);
+            }
+        }
+        Ok(members)
+    }
+
+    pub(super) fn get(&self, name: &Name) -> Option<&Member> {
+        self.nodes.iter().find(|node| node.name == *name)
+    }
+
+    /// The seeds of a new profile.
+    pub(super) fn seeds(&self) -> Vec<String> {
+        self.merge_seeds(&[])
+    }
+
+    /// The address of `node` to add to `seeds`. A client uses local addresses only while its seeds have no main address in its
+    /// datacenter, and that must not change. `None` if an alias makes it unclear where the client is.
+    pub(super) fn seed_for(&self, node: &Member, seeds: &[String]) -> Option<String> {
+        let mut peers = self.nodes.iter().filter(|peer| peer.dc == node.dc);
+        if node.local_address.is_none() || peers.clone().any(|peer| seeds.contains(&peer.address)) {
+            return Some(node.address.clone());
+        }
+        if peers.any(|peer| peer.local_address.as_ref().is_some_and(|at| seeds.contains(at))) {
+            return node.local_address.clone();
+        }
+        let is_known = |seed: &String| {
+            let has = |at: &Member| at.address == *seed || at.local_address.as_ref() == Some(seed);
+            self.former_addresses.contains(seed) || self.nodes.iter().any(has)
+        };
+        seeds.iter().all(is_known).then(|| node.address.clone())
+    }
+
+    /// Up to [`SEEDS_PER_DC`] nodes in each datacenter. Prefers nodes with data, then different racks, then older nodes.
+    fn seed_nodes(&self) -> Vec<&Member> {
+        let in_dc = |dc: &Name| {
+            let mut racks: BTreeMap<(bool, &Name), usize> = BTreeMap::new();
+            let mut ranked = Vec::new();
+            for node in self.nodes.iter().filter(|node| node.dc == *dc) {
+                let is_empty = node.capacity == 0;
+                let in_rack = racks.entry((is_empty, &node.rack)).or_default();
+                *in_rack += 1;
+                ranked.push(((is_empty, *in_rack), node));
+            }
+            ranked.sort_by_key(|(rank, _)| *rank);
+            ranked.into_iter().take(SEEDS_PER_DC).map(|(_, node)| node)
+        };
+        self.dcs.iter().flat_map(in_dc).collect()
+    }
+
+    /// `seeds` without former addresses, and with the [current seeds](Self::seeds). Others, such as DNS aliases, are kept.
+    pub(super) fn merge_seeds(&self, seeds: &[String]) -> Vec<String> {
+        let mut seen = self.former_addresses.clone();
+        let added = self.seed_nodes().into_iter().filter_map(|node| self.seed_for(node, seeds));
+        seeds.iter().cloned().chain(added).filter(|seed| seen.insert(seed.clone())).collect()
+    }
+
+    /// Applies [`Self::merge_seeds`] to a profile, and keeps the rest of its text. Returns whether it changed.
+    pub(super) fn update_profile(&self, path: &Path) -> Result<bool, Error> {
+        let mut text = files::read(path)?;
+        let Located { seeds } = toml::from_str(&text).map_err(|error| {
+            Error::usage(format!("{}: {error}", path.display()), "correct the profile")
+        })?;
+        let merged = self.merge_seeds(seeds.get_ref());
+        if merged == *seeds.get_ref() {
+            return Ok(false);
+        }
+        text.replace_range(seeds.span(), &Value::from(merged).to_string());
+        files::write(path, text, PUBLIC).map(|()| true)
+    }
+
+    fn updated(&self, topology: &Topology, cluster_id: Option<String>) -> Self {
+        let epoch = Some(topology.epoch().0);
+        let continues = match self.cluster_id {
+            Some(_) => self.cluster_id == cluster_id,
+            None => self.epoch.is_some() && self.epoch <= epoch,
+        };
+        let mut next = if continues { self.clone() } else { Self::default() };
+        // The topology eventually forgets removed nodes.
+        next.removed.extend(next.nodes.iter().map(|node| node.name.clone()));
+        next.former_addresses.extend(self.nodes.iter().map(|node| node.address.clone()));
+        for node in topology.nodes() {
+            if topology.was_removed(&node.name).map(|removal| removal.0) > next.epoch {
+                next.removed.insert(node.name.clone());
+            }
+            next.former_addresses.extend(node.address.clone());
+        }
+        next.nodes = Member::all(topology);
+        for node in &next.nodes {
+            next.removed.remove(&node.name);
+            next.former_addresses.remove(&node.address);
+        }
+        let dcs = topology.dcs().iter().map(|dc| dc.name.clone()).collect();
+        Self { cluster_id, epoch, dcs, ..next }
+    }
+}
+
+/// A topology file with `nodes`, and the other settings of the topology file `base`.
+pub(super) fn topology_file(mut base: Table, nodes: &[Member]) -> String {
+    let entry = |key: &str, value: &str| (key.to_owned(), Value::from(value));
+    let node = |node: &Member| {
+        let mut table = Table::from_iter([
+            entry("id", node.name.as_str()),
+            entry("dc", node.dc.as_str()),
+            entry("rack", node.rack.as_str()),
+            entry("address", &node.address),
+        ]);
+        table.extend(node.local_address.iter().map(|local| entry("local_address", local)));
+        // A file cannot have a capacity of 0.
+        if ![0, DEFAULT_CAPACITY].contains(&node.capacity) {
+            let share = f64::from(node.capacity) / f64::from(DEFAULT_CAPACITY);
+            table.insert("capacity".to_owned(), share.into());
+        }
+        table
+    };
+    let dc = |name: &Name| {
+        let size = nodes.iter().filter(|node| node.dc == *name).count();
+        let fits = |dc: &&Value| {
+            let factor = dc.get("replication_factor").and_then(Value::as_integer);
+            dc.get("name").and_then(Value::as_str) == Some(name.as_str())
+                && factor <= i64::try_from(size).ok()
+        };
+        let kept = base.get("dc").and_then(Value::as_array).and_then(|dcs| dcs.iter().find(fits));
+        kept.cloned().unwrap_or_else(|| Table::from_iter([entry("name", name.as_str())]).into())
+    };
+    let names = BTreeSet::from_iter(nodes.iter().map(|node| &node.dc));
+    let dcs = Vec::from_iter(names.into_iter().map(dc));
+    // Emulated links may name datacenters that are gone.
+    base.remove("link");
+    base.insert("dc".to_owned(), dcs.into());
+    base.insert("node".to_owned(), Vec::from_iter(nodes.iter().map(node)).into());
+    base.to_string()
+}
+
+/// Sends a report request; `None` if the node's release does not have it.
+pub(super) async fn call_if_supported<M: Method + Default>(
+    client: &Client,
+) -> Result<Option<M::Reply>, ClientError> {
+    match client.call(&M::default()).await {
+        Err(error) if error.is_not_understood() => Ok(None),
+        reply => reply.map(Some),
+    }
+}
+
+fn host_of(address: &str) -> &str {
+    address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']', '.'])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn seeds_cover_datacenters_and_racks_and_keep_aliases() {
+        let places = [("eu", "a"), ("eu", "a"), ("eu", "b"), ("eu", "c"), ("us", "a")];
+        let node = |(number, (dc, rack))| Member {
+            name: Name::new(&format!("n{number}")).unwrap(),
+            dc: Name::new(dc).unwrap(),
+            rack: Name::new(rack).unwrap(),
+            address: format!("n{number}:1"),
+            local_address: None,
+            capacity: DEFAULT_CAPACITY,
+        };
+        let mut members = Members::planned(places.into_iter().enumerate().map(node).collect());
+        members.former_addresses.insert("gone:1".to_owned());
+        let seeds = members.merge_seeds(&["gone:1", "alias:1", "n0:1"].map(str::to_owned));
+        assert_eq!(seeds, ["alias:1", "n0:1", "n2:1", "n3:1", "n4:1"]);
+
+        for node in &mut members.nodes {
+            node.local_address = Some(format!("lan-{}", node.address));
+        }
+        let seeds = members.merge_seeds(&["lan-n0:1".to_owned()]);
+        assert_eq!(seeds, ["lan-n0:1", "lan-n2:1", "lan-n3:1", "n4:1"]);
+    }
+}

@@ -1,0 +1,226 @@
+//! The current topology of a cluster directory: the running cluster's, or else the saved copy.
+//!
+//! [`current`] connects by itself, [`refresh`] uses the caller's client, and [`saved`] contacts nothing.
+//!
+//! Invariants
+//! - The saved copy never goes back to an earlier epoch of the same cluster ID.
+//! - A cluster with another ID replaces the saved copy only if the saved cluster no longer answers.
+//! - The lock is that of the cluster directory, so callers may hold the lock of `certs`.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+use atoll_client::{Client, ProfileFile, Role, find_profile};
+use atoll_node::server::config::RawNode;
+use atoll_node::server::node::load_topology;
+use atoll_protocol::ids::Name;
+use serde::Deserialize;
+
+use super::common::ConnectArgs;
+use super::exit::{Error, message};
+use super::files::{self, PUBLIC};
+use super::layout::{self, CONFIG, MEMBERS, PROFILE, TOPOLOGY};
+use super::members::{Member, Members, topology_file};
+use super::output::Console;
+
+/// Ten intercontinental round trips. A longer deadline in the profile takes precedence.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(super) struct Current {
+    pub(super) members: Members,
+    /// The admin's connection, which the caller closes; `None` when working offline.
+    pub(super) client: Option<Client>,
+}
+
+#[derive(Deserialize)]
+struct NodeSection {
+    node: RawNode,
+}
+
+impl Current {
+    /// Closes the connection.
+    pub(super) async fn into_members(self) -> Members {
+        if let Some(client) = self.client {
+            client.close().await;
+        }
+        self.members
+    }
+}
+
+/// Asks the cluster of the cluster directory `dir`, and updates the saved copy and the seeds of the operator's profile. If the
+/// cluster cannot be reached, prints a notice and returns the saved copy.
+pub(super) async fn current(dir: &Path, console: &mut Console) -> Result<Current, Error> {
+    let saved = saved(dir)?;
+    let ask = async {
+        let mut profile = ProfileFile::load(&dir.join(PROFILE))?;
+        // A node with a folder may have joined since the copy was saved.
+        let mut nodes = folder_members(dir)?;
+        nodes.retain(|node| !saved.removed.contains(&node.name) && saved.get(&node.name).is_none());
+        let all = saved.nodes.iter().chain(&nodes);
+        let more = Vec::from_iter(all.filter_map(|node| saved.seed_for(node, &profile.seeds)));
+        profile.seeds.extend(more);
+        reach(&profile, &saved).await
+    };
+    match Box::pin(ask).await {
+        Ok((client, live)) => {
+            let members = Box::pin(accept(dir, saved, live, console)).await?;
+            Ok(Current { members, client: Some(client) })
+        }
+        Err(error) => {
+            console.talk(format!(
+                "note: working offline with the topology saved in {}, which may be outdated: {}",
+                dir.display(),
+                cause(&error)
+            ));
+            Ok(Current { members: saved, client: None })
+        }
+    }
+}
+
+/// Like [`current`], for a command that is already connected.
+pub(super) async fn refresh(
+    dir: &Path,
+    client: &Client,
+    console: &mut Console,
+) -> Result<Members, Error> {
+    let saved = saved(dir)?;
+    let live = Box::pin(Members::fetch(client, &saved)).await.map_err(Error::read)?;
+    Box::pin(accept(dir, saved, live, console)).await
+}
+
+/// Refreshes the profile's cluster directory, if it has one. The topology has already changed, so a failure is only a warning.
+pub(super) async fn follow_change(args: &ConnectArgs, client: &Client, console: &mut Console) {
+    let profile = find_profile(args.profile.as_deref()).and_then(|path| ProfileFile::load(&path));
+    if let Some(dir) = profile.ok().and_then(|file| layout::cluster_dir(files::parent(&file.ca)))
+        && let Err(error) = refresh(&dir, client, console).await
+    {
+        console.talk(format!("warning: {} was not updated: {}", dir.display(), cause(&error)));
+    }
+}
+
+/// The saved copy. Until the cluster has been reached, the nodes are those that have a folder.
+pub(super) fn saved(dir: &Path) -> Result<Members, Error> {
+    let path = dir.join(MEMBERS);
+    if !path.exists() {
+        return Ok(Members::planned(folder_members(dir)?));
+    }
+    toml::from_str(&files::read(&path)?).map_err(|error| {
+        Error::usage(
+            format!("{}: {error}", path.display()),
+            "delete the file, and repeat the command while the cluster is running",
+        )
+    })
+}
+
+/// Changes the saved copy, and returns the result.
+pub(super) fn edit(dir: &Path, change: impl FnOnce(&mut Members)) -> Result<Members, Error> {
+    let _lock = files::lock(dir)?;
+    let mut members = saved(dir)?;
+    change(&mut members);
+    let text = toml::to_string(&members).expect("strings and numbers are valid TOML");
+    let text = format!("# The cluster's members when it was last reached. Do not edit.\n{text}");
+    files::write(&dir.join(MEMBERS), text, PUBLIC)?;
+    Ok(members)
+}
+
+/// The node that a node folder was written for; `None` if its files are unreadable.
+pub(super) fn folder_member(folder: &Path) -> Option<Member> {
+    let node = node_section(folder)?;
+    let topology = load_topology(&folder.join(node.topology)).ok()?;
+    Member::of(&topology, topology.node_by_name(&Name::new(&node.id).ok()?)?.0)
+}
+
+/// The first line of an error's message.
+pub(super) fn cause(error: &Error) -> String {
+    message(error).trim_start_matches("error: ").lines().next().unwrap_or_default().to_owned()
+}
+
+fn node_section(folder: &Path) -> Option<RawNode> {
+    Some(toml::from_str::<NodeSection>(&files::read(&folder.join(CONFIG)).ok()?).ok()?.node)
+}
+
+fn folder_members(dir: &Path) -> Result<Vec<Member>, Error> {
+    Ok(layout::node_dirs(dir)?.iter().filter_map(|folder| folder_member(folder)).collect())
+}
+
+async fn reach(profile: &ProfileFile, saved: &Members) -> Result<(Client, Members), Error> {
+    let client = Client::from_profile(profile, Role::Admin)?
+        .seeds(BTreeSet::from_iter(&profile.seeds))
+        .connect_timeout(profile.deadline.unwrap_or_default().max(CONNECT_TIMEOUT))
+        .connect()
+        .await
+        .map_err(Error::read)?;
+    let members = Members::fetch(&client, saved).await.map_err(Error::read)?;
+    Ok((client, members))
+}
+
+/// Saves `live`. A directory that cannot be written causes only a warning.
+async fn accept(
+    dir: &Path,
+    saved: Members,
+    live: Members,
+    console: &mut Console,
+) -> Result<Members, Error> {
+    if saved.cluster_id.is_some() && saved.cluster_id != live.cluster_id {
+        check_replaced(dir, &saved, &live).await?;
+        console.talk(format!(
+            "warning: the cluster's ID has changed; {} now describes the rebuilt cluster",
+            dir.display()
+        ));
+    }
+    let advance = |saved: &mut Members| {
+        let is_same = saved.cluster_id.is_some() && saved.cluster_id == live.cluster_id;
+        if !is_same || saved.epoch < live.epoch {
+            saved.clone_from(&live);
+        }
+    };
+    let members = if saved == live { Ok(saved) } else { edit(dir, advance) };
+    match members.and_then(|members| update_seeds(dir, &members, console).map(|()| members)) {
+        Ok(members) => Ok(members),
+        Err(error) => {
+            console.talk(format!("warning: the topology was not saved: {}", cause(&error)));
+            Ok(live)
+        }
+    }
+}
+
+/// Updates the operator's profile, and the topology files through which members with an empty disk join again.
+fn update_seeds(dir: &Path, members: &Members, console: &mut Console) -> Result<(), Error> {
+    let profile = dir.join(PROFILE);
+    if members.update_profile(&profile)? {
+        console.talk(format!("updated the seeds in {}", profile.display()));
+    }
+    let is_member = |id: &str| members.nodes.iter().any(|node| node.name.as_str() == id);
+    let is_gone = |node: &Member| members.former_addresses.contains(&node.address);
+    for folder in layout::node_dirs(dir)? {
+        let path = folder.join(TOPOLOGY);
+        if node_section(&folder).is_some_and(|node| node.join && is_member(&node.id))
+            && load_topology(&path).is_ok_and(|file| Member::all(&file).iter().any(is_gone))
+            && let Ok(base) = files::read(&path)?.parse()
+        {
+            files::write(&path, topology_file(base, &members.nodes), PUBLIC)?;
+        }
+    }
+    Ok(())
+}
+
+/// Fails if the `saved` cluster still runs beside the `live` one.
+async fn check_replaced(dir: &Path, saved: &Members, live: &Members) -> Result<(), Error> {
+    let mut profile = ProfileFile::load(&dir.join(PROFILE))?;
+    profile.seeds = saved.nodes.iter().map(|node| node.address.clone()).collect();
+    profile.seeds.retain(|seed| live.nodes.iter().all(|node| node.address != *seed));
+    let Ok((client, other)) = Box::pin(reach(&profile, saved)).await else { return Ok(()) };
+    client.close().await;
+    if other.cluster_id != saved.cluster_id {
+        return Ok(());
+    }
+    Err(Error::usage(
+        format!(
+            "a second cluster named `{}` answers at {}",
+            profile.cluster,
+            live.seeds().join(", ")
+        ),
+        "stop its nodes; `atoll init --node` gives a removed node a joining configuration",
+    ))
+}
