@@ -19,8 +19,8 @@ use crate::cli::output::Console;
 pub(super) struct FactorArgs {
     /// Keyspace name
     keyspace: Name,
-    /// Replication factor per datacenter, such as eu=3; 0 means no replicas. Unlisted datacenters are unchanged
-    #[arg(value_name = "DC=N", required = true, value_parser = parse_replicas)]
+    /// Replication factor per datacenter, such as eu=3,us=2; 0 means no replicas. Unlisted datacenters are unchanged
+    #[arg(value_name = "DC=N,…", required = true, value_delimiter = ',', value_parser = parse_replicas)]
     factors: Vec<(Name, u8)>,
     #[command(flatten)]
     reach: ReachArgs,

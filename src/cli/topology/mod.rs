@@ -5,7 +5,7 @@
 
 use atoll_admin::operator;
 use atoll_admin::plan::refuse_full_disks;
-use atoll_admin::plan::syntax::{Place, parse_capacity, parse_place};
+use atoll_admin::plan::syntax::{Place, parse_address, parse_capacity, parse_place};
 use atoll_client::{Change, NewNode, Removal, Role, TopologyEdit};
 use atoll_protocol::ids::{Epoch, Name};
 use clap::{ArgAction, Args, Subcommand};
@@ -16,6 +16,7 @@ use super::exit::Error;
 use super::flags::flag;
 use super::meter::Meter;
 use super::output::Console;
+use super::source;
 
 mod datacenter;
 mod factor;
@@ -107,11 +108,11 @@ struct AddArgs {
     /// Datacenter (must exist), rack and name of the node, as in its certificate
     #[arg(value_name = "DC/RACK/NODE", value_parser = parse_place)]
     place: Place,
-    /// Address at which other nodes reach the new node
-    #[arg(value_name = "HOST:PORT")]
+    /// Address at which other nodes reach the new node; the port defaults to 7400
+    #[arg(value_name = "HOST[:PORT]", value_parser = parse_address)]
     address: String,
     /// Address at which nodes of the same datacenter reach it, if that differs
-    #[arg(long, value_name = "HOST:PORT")]
+    #[arg(long, value_name = "HOST[:PORT]", value_parser = parse_address)]
     local_address: Option<String>,
     /// Weight: share of the data relative to a standard node. With 0, the node only coordinates requests
     #[arg(long, value_name = "SHARE", value_parser = parse_capacity, default_value = "1")]
@@ -200,8 +201,8 @@ struct ReplaceArgs {
     /// Datacenter, rack and name of the new node, as in its certificate
     #[arg(value_name = "DC/RACK/NODE", value_parser = parse_place)]
     place: Place,
-    /// Address at which other nodes reach the new node
-    #[arg(value_name = "HOST:PORT")]
+    /// Address at which other nodes reach the new node; the port defaults to 7400
+    #[arg(value_name = "HOST[:PORT]", value_parser = parse_address)]
     address: String,
     #[command(flatten)]
     removal: RemovalArgs,
@@ -226,8 +227,8 @@ struct RevertArgs {
 struct AddressArgs {
     /// Node name
     node: Name,
-    /// New address
-    #[arg(value_name = "HOST:PORT")]
+    /// New address; the port defaults to 7400
+    #[arg(value_name = "HOST[:PORT]", value_parser = parse_address)]
     address: String,
     #[command(flatten)]
     reach: ReachArgs,
@@ -307,6 +308,7 @@ pub(super) async fn topology(args: TopologyArgs, console: &mut Console) -> Resul
         meter.say(&format!("add its nodes with `atoll topology add {dc}/RACK/NODE HOST:PORT`"));
     }
     drop(meter);
+    source::follow_change(&reach.connect, &client, console).await;
     show::print(client, &topology, actions, reach.output.output, console).await
 }
 

@@ -1,7 +1,13 @@
 //! Parsers for the values of topology changes. Flags and JSON requests use the same syntax.
 
+use std::net::{IpAddr, SocketAddr};
+
 use atoll_client::Name;
 use atoll_protocol::topology::CAPACITY_MAX;
+use atoll_protocol::units::is_host_and_port;
+
+/// The port of an address that has none.
+const DEFAULT_PORT: u16 = 7400;
 
 /// A node and its location.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,11 +41,25 @@ pub fn parse_capacity(text: &str) -> Result<u32, String> {
     Ok((share * 100.0).round() as u32)
 }
 
-/// Reads `DC/RACK/NODE=HOST:PORT`.
+/// Reads `HOST[:PORT]`, and adds the default port.
+pub fn parse_address(text: &str) -> Result<String, String> {
+    // A bare port or an incomplete IP address is not a host name.
+    let is_numeric = text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
+    let address = match text.trim_matches(['[', ']']).parse::<IpAddr>() {
+        Ok(ip) => SocketAddr::new(ip, DEFAULT_PORT).to_string(),
+        Err(_) if is_numeric || text.contains(':') => text.to_owned(),
+        Err(_) => format!("{text}:{DEFAULT_PORT}"),
+    };
+    is_host_and_port(&address).then_some(address).ok_or_else(|| {
+        format!("`{text}` is not host:port; write for example 10.0.0.4:7400, or only the host")
+    })
+}
+
+/// Reads `DC/RACK/NODE=HOST[:PORT]`.
 pub fn parse_addition(text: &str) -> Result<(Place, String), String> {
     let wrong = || "write where it stands and its address, such as eu/a/eu-4=10.0.0.4:7400";
     let (place, address) = text.split_once('=').ok_or_else(wrong)?;
-    Ok((parse_place(place)?, address.to_owned()))
+    Ok((parse_place(place)?, parse_address(address)?))
 }
 
 /// Reads `NODE=SHARE`.

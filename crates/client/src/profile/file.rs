@@ -235,7 +235,7 @@ fn check(text: &str) -> Result<ProfileFile, Vec<ProfileProblem>> {
     }
     for seed in &raw.seeds {
         if !is_host_and_port(seed) {
-            let fix = "write `host:port`, such as `10.0.0.1:7411` or `[::1]:7411`";
+            let fix = "write `host:port`, such as `10.0.0.1:7400` or `[::1]:7400`";
             problems.push(ProfileProblem::new("seeds", &format!("`{seed}`"), fix));
         }
     }

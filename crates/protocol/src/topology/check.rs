@@ -222,7 +222,7 @@ impl Check<'_> {
             Some(address) if !is_host_and_port(address) => {
                 let found = format!("`{address}` is not host:port");
                 let fix = "write a host name or IP address and a port from 1 to 65535, \
-                           such as `10.0.0.1:7411` or `[::1]:7411`";
+                           such as `10.0.0.1:7400` or `[::1]:7400`";
                 self.problems.add(path, found, fix);
             }
             None | Some(_) => {}

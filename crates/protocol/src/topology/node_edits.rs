@@ -102,7 +102,7 @@ impl Topology {
     /// Checks that `address` is a valid `host:port` and is not used by any node other than `name`.
     pub(super) fn check_address(&self, name: &Name, address: &str) -> Result<(), Refusal> {
         if !is_host_and_port(address) {
-            let fix = "write a host name or IP address and a port, such as `10.0.0.4:7411`";
+            let fix = "write a host name or IP address and a port, such as `10.0.0.4:7400`";
             return Err(Refusal::new(format!("`{address}` is not host:port"), fix));
         }
         let mut others = self.present().map(|(_, node)| node).filter(|node| node.name != *name);

@@ -207,7 +207,7 @@ fn problems_of_an_entry() {
 
 #[test]
 fn problems_of_addresses() {
-    let fix = "fix: write a host name or IP address and a port from 1 to 65535, such as `10.0.0.1:7411` or `[::1]:7411`";
+    let fix = "fix: write a host name or IP address and a port from 1 to 65535, such as `10.0.0.1:7400` or `[::1]:7400`";
     for address in [
         "host",
         "host:",

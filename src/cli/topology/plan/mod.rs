@@ -3,7 +3,7 @@
 mod print;
 
 use atoll_admin::operator;
-use atoll_admin::plan::syntax::{Place, parse_addition, parse_factor, parse_share};
+use atoll_admin::plan::syntax::{Place, parse_addition, parse_factor, parse_replicas, parse_share};
 use atoll_admin::plan::{ChangeSet, Proposal};
 use atoll_client::{Name, Role};
 use clap::{ArgAction, Args};
@@ -14,6 +14,7 @@ use crate::cli::exit::Error;
 use crate::cli::flags::flag;
 use crate::cli::meter::Meter;
 use crate::cli::output::Console;
+use crate::cli::source;
 use print::print;
 
 /// Show what changes would move; with --apply, make them. That needs the profile's admin certificate
@@ -48,7 +49,7 @@ struct EditArgs {
     #[arg(long, value_name = "DC")]
     add_dc: Vec<Name>,
     /// Add a node with this location and address
-    #[arg(long, value_name = "DC/RACK/NODE=HOST:PORT", value_parser = parse_addition)]
+    #[arg(long, value_name = "DC/RACK/NODE=HOST[:PORT]", value_parser = parse_addition)]
     add: Vec<(Place, String)>,
     /// Change a node's weight (its share of the data)
     #[arg(long, value_name = "NODE=SHARE", value_parser = parse_share)]
@@ -57,12 +58,15 @@ struct EditArgs {
     #[arg(long, value_name = "NODE")]
     remove: Vec<Name>,
     /// Change a keyspace's replication factor in a datacenter
-    #[arg(long, value_name = "KEYSPACE:DC=N", value_parser = parse_factor)]
-    factor: Vec<(Name, (Name, u8))>,
+    #[arg(long, value_name = "KEYSPACE:DC=N,…", value_parser = parse_factors)]
+    factor: Vec<Factors>,
     /// Revert node weights to those of this epoch
     #[arg(long, value_name = "EPOCH")]
     revert: Option<u64>,
 }
+
+/// Replication factors, each with its keyspace and datacenter.
+type Factors = Vec<(Name, (Name, u8))>;
 
 /// What a plan is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,7 +86,7 @@ pub(super) async fn plan(
         Purpose::Show => connect_for_reports(&args.reach.connect).await?,
     };
     let EditArgs { add_dc, add, weigh, remove, factor, revert } = args.options;
-    let changes = ChangeSet { add_dc, add, weigh, remove, factor, revert };
+    let changes = ChangeSet { add_dc, add, weigh, remove, factor: factor.concat(), revert };
     if changes == ChangeSet::default() {
         return Err(Error::usage(
             "no change is named",
@@ -98,9 +102,18 @@ pub(super) async fn plan(
             operator::complete(&client, &operator::removal_of(node), &mut |news| meter.tell(news))
                 .await?;
         }
+        drop(meter);
+        source::follow_change(&args.reach.connect, &client, console).await;
     }
     client.close().await;
     Ok(())
+}
+
+fn parse_factors(text: &str) -> Result<Factors, String> {
+    let mut parts = text.split(',');
+    let (keyspace, first) = parse_factor(parts.next().unwrap_or_default())?;
+    let all = std::iter::once(Ok(first)).chain(parts.map(parse_replicas));
+    all.map(|replicas| Ok((keyspace.clone(), replicas?))).collect()
 }
 
 /// Reads what a GiB costs.

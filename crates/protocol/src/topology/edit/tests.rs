@@ -157,7 +157,7 @@ fn what_cannot_be_is_refused_with_a_way_out() {
         (add("n", "nowhere", "h:2"), ["no datacenter `nowhere`", "use one of"]),
         (add("extra", &dc(), "h:2"), ["another node", "its own name"]),
         (add("n", &dc(), "h:1"), ["address of node `extra`", "its own host or port"]),
-        (add("n", &dc(), "h"), ["not host:port", "10.0.0.4:7411"]),
+        (add("n", &dc(), "h"), ["not host:port", "10.0.0.4:7400"]),
         (
             Edit::Weigh { node: holder.clone(), capacity: 0 },
             ["2 nodes for 3 replicas", "add another"],
