@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use atoll_client::{Change, Client, KeyspaceEdit, Right, Role};
 use futures_util::future::join_all;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::grants::{run, shop};
 use crate::harness::{Cli, Cluster, Outcome, ROOT, Seats, connect, name, until};
@@ -67,6 +67,14 @@ async fn actions_and_refusals_name_their_caller_and_no_secret() {
     }
     let password: Value = records(&admin, "--action password --since 1h").await.remove(0);
     assert_eq!(Vec::from_iter(password["details"].as_object().unwrap().keys()), ["id"]);
+    for (command, member, expected) in [
+        ("keyspace create locks --conflict serial", "conflict", "serial"),
+        ("keyspace create mail --rf eu=1", "replication_factor", "eu=1"),
+        ("topology weigh eu-0 1.5", "edits", "weigh eu-0 1.5"),
+    ] {
+        run(&admin, command).await.expect_code(0);
+        assert_eq!(records(&admin, "-n 1").await[0]["details"][member], expected);
+    }
     for command in ["put k v -k carts", "put k v -k carts", "keyspace open carts", "audit"] {
         run(&shop, command).await.expect_code(7);
     }
@@ -97,6 +105,46 @@ async fn the_records_of_all_nodes_are_merged_and_a_missing_node_is_named() {
     .await;
     cluster.stop(1).await;
     run(&cli, "audit").await.expect_code(0).expect_words(&["records of us-0 may be missing"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn records_lost_with_a_disk_or_a_node_are_reported_for_their_period() {
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 1), ("us", 1)], &[]).await;
+    let cli: Cli = cluster.cli();
+    let problems = async |since: &str| {
+        run(&cli, &format!("audit -o json --since {since}")).await.expect_code(0).json()["problems"]
+            .take()
+    };
+    // Waits for the only problem, and returns the end of its period.
+    let loss = async |cause: &str| {
+        until(cause, async || {
+            let found: Value = problems("1h").await;
+            let rest = found[0]["detail"].as_str().and_then(|detail| detail.strip_prefix(cause));
+            let rest = rest.filter(|_| found[0]["node"] == "us-0" && found[1].is_null());
+            rest.and_then(|rest| rest.split(',').next()).map(str::to_owned).ok_or(found.to_string())
+        })
+        .await
+    };
+    run(&cli, "keyspace grant default shop read --dc us").await.expect_code(0);
+    assert_eq!(problems("1h").await, json!([]));
+
+    cluster.stop(1).await;
+    std::fs::remove_dir_all(cluster.path("us-0")).unwrap();
+    cluster.restart(1).await;
+    let replaced: String = loss("its data directory was replaced or restored before ").await;
+    assert_eq!(problems(&replaced).await, json!([]));
+
+    // The second command is what the first one sends when it polls after the removal.
+    for _ in 0..2 {
+        run(&cli, "topology remove-dc us").await.expect_code(0);
+    }
+    assert_eq!(records(&cli, "--action topology.remove_dc --outcome ok").await.len(), 1);
+    let removed: String = loss("it was removed from the cluster before ").await;
+    cluster.stop(0).await;
+    cluster.restart(0).await;
+    assert_eq!(problems(&removed).await, json!([]));
+    assert_eq!(problems(&replaced).await[0]["node"], "us-0");
 }
 
 #[test]

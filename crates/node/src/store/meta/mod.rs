@@ -24,6 +24,7 @@
 //! Every call blocks on disk; the node calls them at start, at stop, when a keyspace is created or the topology changes, and before
 //! deletions are purged.
 
+mod audit_gaps;
 mod directory;
 mod frontiers;
 mod fact;
@@ -55,6 +56,7 @@ use fact::{decode, encode};
 
 use crate::mutants::{Mutant, seeded_bug};
 
+pub(crate) use audit_gaps::AuditGap;
 pub use directory::{KnownNode, OwnDirectory};
 pub use error::MetaError;
 pub(crate) use frontiers::PurgeWait;

@@ -77,10 +77,6 @@ impl Action {
         self
     }
 
-    pub(crate) fn has(&self, name: &str) -> bool {
-        self.details.contains_key(name)
-    }
-
     /// Only its name and object, so that similar refusals are counted together.
     pub(crate) fn without_details(self) -> Self {
         Self { details: BTreeMap::new(), ..self }
@@ -95,9 +91,7 @@ impl Action {
                 Value::Array(items) if items.is_empty() => self,
                 Value::Object(members) if members.is_empty() => self,
                 Value::Object(_) if name == "settings" || name == "node" => self.with_all(value),
-                Value::Null => self.with(name, "none"),
-                Value::String(text) => self.with(name, text),
-                other => self.with(name, other),
+                other => self.with(name, render(other)),
             };
         }
         self.object =
@@ -116,6 +110,32 @@ impl Outcome {
             Self::Unknown(error) => ("unknown", Some(error)),
         };
         (name.to_owned(), error.map(truncated))
+    }
+}
+
+/// Any value as plain text, without secrets.
+pub(crate) fn describe(value: &impl Serialize) -> String {
+    let mut value: Value = serde_json::to_value(value).unwrap_or_default();
+    sanitize(&mut value);
+    render(&value)
+}
+
+/// Writes lists as `a,b`, replication factors as `eu=3`, and structures as `name value, name value`.
+fn render(value: &Value) -> String {
+    match value {
+        Value::Null => "none".to_owned(),
+        Value::String(text) => text.clone(),
+        Value::Array(items) => match items.as_slice() {
+            [Value::String(name), Value::Number(number)] => format!("{name}={number}"),
+            _ => Vec::from_iter(items.iter().map(render)).join(","),
+        },
+        Value::Object(members) => {
+            let members = members
+                .iter()
+                .map(|(name, value)| format!("{} {}", name.to_lowercase(), render(value)));
+            Vec::from_iter(members).join(", ")
+        }
+        Value::Bool(_) | Value::Number(_) => value.to_string(),
     }
 }
 

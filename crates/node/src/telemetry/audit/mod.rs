@@ -22,6 +22,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use atoll_protocol::identity::Role;
 use atoll_protocol::ids::Name;
+use atoll_protocol::time::WallTime;
 use atoll_protocol::wire::methods::{AuditPage, AuditRecord, GetAudit};
 use atoll_protocol::wire::to_json;
 use atoll_storage::Disk;
@@ -32,6 +33,7 @@ use crate::runtime::tasks::Tasks;
 use files::{Stream, Writer};
 use search::Search;
 
+pub(crate) use event::describe;
 pub use event::{Action, Caller, Outcome};
 pub use search::search;
 
@@ -154,10 +156,9 @@ impl AuditLog {
 
     /// Prepares a record, and writes nothing.
     fn entry(&self, caller: &Caller, action: Action) -> Entry {
-        let now: Duration = Duration::from_micros(self.0.env.wall().as_micros()).min(TIME_MAX);
         let sequence: u64 = self.0.sequence.fetch_add(1, Ordering::Relaxed);
         let mut record: Box<AuditRecord> = Box::default();
-        record.time = humantime::format_rfc3339_micros(UNIX_EPOCH + now).to_string();
+        record.time = format_time(self.0.env.wall());
         record.id = format!("{:016x}-{sequence:08x}", self.0.boot);
         record.node = self.0.node.to_string();
         record.caller = caller.role.as_ref().map(|role| role.name().to_string());
@@ -291,6 +292,12 @@ impl State {
             (self.lost > 0).then(|| format!("records lost to disk errors: {}", self.lost));
         unwritten.chain(lost).collect()
     }
+}
+
+/// A time in the form of [`AuditRecord::time`].
+pub(crate) fn format_time(time: WallTime) -> String {
+    let elapsed: Duration = Duration::from_micros(time.as_micros()).min(TIME_MAX);
+    humantime::format_rfc3339_micros(UNIX_EPOCH + elapsed).to_string()
 }
 
 fn line_of(record: &AuditRecord) -> Vec<u8> {

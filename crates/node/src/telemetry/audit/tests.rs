@@ -123,9 +123,7 @@ async fn merged_pages_have_no_gap_and_no_repetition() {
 #[test]
 fn parameters_lose_their_secrets() {
     let params = json!({"name": "k", "api_token": "x", "all": [{"hash": [1], "keyspace": 255}], "ttl": FLUSH_INTERVAL});
-    let expected: Action = Action::new("a")
-        .on("k")
-        .with("all", r#"[{"keyspace":"00000000000000ff"}]"#)
-        .with("ttl", "10s");
+    let expected: Action =
+        Action::new("a").on("k").with("all", "keyspace 00000000000000ff").with("ttl", "10s");
     assert_eq!(Action::new("a").with_all(&params), expected);
 }

@@ -6,15 +6,19 @@
 use std::cmp::Reverse;
 
 use atoll_protocol::change::{self, Change, Removal, RestoreStep};
-use atoll_protocol::ids::{KeyspaceId, Name};
+use atoll_protocol::ids::Name;
 use atoll_protocol::token::Grouping;
 use atoll_protocol::topology::{DatabaseEdit, Edit, KeyspaceEdit, PasswordEdit};
-use atoll_protocol::wire::{Call, Effect, FaultCommand, HintsCommand, RepairCommand};
+use atoll_protocol::wire::methods::CreateKeyspace;
+use atoll_protocol::wire::{Call, Effect, FaultCommand, HintsCommand, Method, RepairCommand};
 use atoll_quic::Revoked;
 use humantime::format_duration;
 use serde_json::{Value, json};
 
 use super::AdminRequest;
+use super::action_details::{
+    describe_edit, describe_fault, describe_keyspace_edit, keyspace_name, weight,
+};
 use crate::cluster::state::View;
 use crate::control::pki::issue::hex;
 use crate::request::service::reports::Report;
@@ -32,7 +36,7 @@ impl AdminRequest {
             Self::ConsoleLink(_) => Action::new("console.link"),
             Self::Fault(FaultCommand::Heal) => Action::new("fault.heal"),
             Self::Fault(FaultCommand::Set { nodes, fault }) => {
-                Action::new("fault.set").on(joined(nodes)).with_all(&json!({"fault": fault}))
+                Action::new("fault.set").on(joined(nodes)).with("fault", describe_fault(*fault))
             }
             // It changes nothing, but it reveals the password hashes.
             Self::Catalog { keyspace: None, .. } => Action::new("backup.catalog"),
@@ -49,16 +53,14 @@ impl AdminRequest {
         })
     }
 
-    /// Whether it repeats a removal that is in progress. The command line does so until the nodes have left.
+    /// Whether it repeats a removal that is in progress or complete. The command line does so until it sees that the nodes have left.
     pub(super) fn is_poll(&self, view: &View) -> bool {
         let Self::Change { change, .. } = self else { return false };
         matches!(change, Change::Remove { .. } | Change::Replace { .. } | Change::RemoveDc { .. })
             && change::plan(change, &view.topology, &view.keyspaces).is_ok_and(|plan| {
-                !plan.departing.is_empty()
-                    && view
-                        .topology
-                        .edited(&plan.edits)
-                        .is_ok_and(|next| next.has_same_nodes(&view.topology))
+                view.topology
+                    .edited(&plan.edits)
+                    .is_ok_and(|next| next.has_same_nodes(&view.topology))
             })
     }
 }
@@ -69,6 +71,17 @@ fn of_call(call: Call) -> Action {
         && let Ok(grouping) = serde_json::from_value::<Grouping>(member.clone())
     {
         *member = (grouping != Grouping::WholeKey).then(|| grouping.to_string()).into();
+    }
+    if let Some(member) = params.get_mut("capacity")
+        && let Ok(hundredths) = serde_json::from_value(member.clone())
+    {
+        *member = weight(hundredths).to_string().into();
+    }
+    if call.method == CreateKeyspace::NAME
+        && let Some(members) = params.as_object_mut()
+        && members.remove("serial") == Some(true.into())
+    {
+        members.insert("conflict".to_owned(), "serial".into());
     }
     Action::new(call.method).with_all(&params)
 }
@@ -100,7 +113,7 @@ fn of_report(report: &Report) -> Option<Action> {
 
 fn of_change(change: &Change, view: &View) -> Action {
     match change {
-        Change::Edits(edits) => of_edits(edits),
+        Change::Edits(edits) => of_edits(edits, view),
         Change::Remove { node, removal } => of_removal("topology.remove", node, *removal),
         Change::Replace { old, new, removal } => {
             of_removal("topology.replace", old, *removal).with_all(new)
@@ -147,8 +160,9 @@ fn of_change(change: &Change, view: &View) -> Action {
     }
 }
 
-fn of_edits(edits: &[Edit]) -> Action {
-    let action: Action = Action::new("topology.edit").with_all(&json!({"edits": edits}));
+fn of_edits(edits: &[Edit], view: &View) -> Action {
+    let described = Vec::from_iter(edits.iter().map(|edit| describe_edit(edit, view)));
+    let action: Action = Action::new("topology.edit").with("edits", described.join("; "));
     let objects = edits.iter().filter_map(|edit| match edit {
         Edit::Add { node, .. }
         | Edit::Remove { node }
@@ -173,13 +187,21 @@ fn of_keyspace_edits(edits: &[KeyspaceEdit]) -> Action {
         [KeyspaceEdit::Drop(_)] => Action::new("keyspace.drop"),
         [KeyspaceEdit::Name(name)] => Action::new("keyspace.restore").with("as", name),
         _ if edits == KeyspaceEdit::closing() => Action::new("keyspace.close"),
-        _ => edits.iter().fold(Action::new("keyspace.alter"), |action, edit| match edit {
-            KeyspaceEdit::Ttl(ttl) => action.with_all(&json!({"ttl": ttl})),
-            KeyspaceEdit::RecordBytesMax(bytes) => action.with("record_bytes_max", bytes),
-            _ if action.has("edits") => action,
-            _ => action.with_all(&json!({"edits": edits})),
-        }),
+        _ => of_alteration(edits),
     }
+}
+
+fn of_alteration(edits: &[KeyspaceEdit]) -> Action {
+    let mut action = Action::new("keyspace.alter");
+    let mut others: Vec<String> = Vec::new();
+    for edit in edits {
+        match edit {
+            KeyspaceEdit::Ttl(ttl) => action = action.with_all(&json!({"ttl": ttl})),
+            KeyspaceEdit::RecordBytesMax(bytes) => action = action.with("record_bytes_max", bytes),
+            other => others.push(describe_keyspace_edit(other)),
+        }
+    }
+    if others.is_empty() { action } else { action.with("edits", others.join("; ")) }
 }
 
 fn of_removal(action: &str, object: &Name, removal: Removal) -> Action {
@@ -189,12 +211,6 @@ fn of_removal(action: &str, object: &Name, removal: Removal) -> Action {
         Removal::LostWithData => "lost-with-data",
     };
     Action::new(action).on(object).with("removal", removal)
-}
-
-fn keyspace_name(view: &View, id: KeyspaceId) -> String {
-    view.in_use
-        .by_id(id)
-        .map_or_else(|| format!("{:016x}", id.0), |keyspace| keyspace.name.to_string())
 }
 
 /// The serial numbers on revocation lists, most recently revoked first.

@@ -12,6 +12,7 @@ use atoll_protocol::wire::{
     Access, Call, Class, Effect, Failure, Method, NodeMethod, NodeReply, PeerReply, PeerRequest,
     Reply, cut_reason, from_json, to_json,
 };
+use futures_util::future::join;
 
 use super::methods::METHODS;
 use super::topology::rejected;
@@ -43,6 +44,15 @@ pub(super) trait NodeHandler: NodeMethod {
         reports: &Reports,
         deadline: MonoTime,
     ) -> impl Future<Output = Self::Report> + Send;
+
+    /// Entries for nodes that are no longer members, which the coordinator adds to the reply.
+    fn removed_nodes(
+        &self,
+        _reports: &Reports,
+        _deadline: MonoTime,
+    ) -> impl Future<Output = Vec<NodeReply<Self::Report>>> + Send {
+        async { Vec::new() }
+    }
 }
 
 /// A decoded call of any method.
@@ -145,10 +155,12 @@ impl<M: NodeHandler> Handler for M {
             PeerReply::Call(json) => from_json(&json).ok(),
             _ => None,
         };
-        let answers = reports.everyone(&request, context.deadline, own, read).await;
+        let answers = reports.everyone(&request, context.deadline, own, read);
+        let (answers, removed) = join(answers, self.removed_nodes(reports, context.deadline)).await;
         Ok(answers
             .into_iter()
             .map(|NodeAnswer { node, dc, told }| NodeReply::new(node, dc, told))
+            .chain(removed)
             .collect())
     }
 }

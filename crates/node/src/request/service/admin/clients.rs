@@ -6,15 +6,17 @@ use atoll_protocol::limits::META_BYTES_MAX;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{SectionEdit, Topology};
-use atoll_protocol::wire::Feature;
 use atoll_protocol::wire::methods::{
     AuditPage, ClientPolicy, GetAudit, GetPolicy, GetTraffic, SetDefaultAccess, SetRateLimit,
     Traffic,
 };
+use atoll_protocol::wire::{Feature, NodeReply};
 
 use super::calls::{Context, Handler, NodeHandler};
 use crate::cluster::state::View;
 use crate::control::topology::ChangeError;
+use crate::request::service::ServiceParts;
+use crate::request::service::audit_gaps::Gaps;
 use crate::request::service::grants::right_to;
 use crate::request::service::reports::Reports;
 
@@ -54,12 +56,30 @@ impl NodeHandler for GetTraffic {
 
 impl NodeHandler for GetAudit {
     async fn handle_locally(&self, reports: &Reports, deadline: MonoTime) -> AuditPage {
-        let read = reports.audit.read(self.clone(), report_bytes_max(reports));
-        reports.parts.deps.env.until(deadline, read).await.unwrap_or_else(|| {
+        let ServiceParts { deps, directory, .. } = &*reports.parts;
+        let read = async {
+            // The peers tell a node that has just started whether its directory is outdated.
+            reports.parts.wait_for_peers(deadline).await;
+            let mut page = reports.audit.read(self.clone(), report_bytes_max(reports)).await;
+            let gaps = Gaps::update(deps, directory).await;
+            page.problems.extend(gaps.of_directory(deps, directory, &self.filter));
+            page
+        };
+        deps.env.until(deadline, read).await.unwrap_or_else(|| {
             let mut page = AuditPage::default();
             page.problems.push("reading the audit files timed out".to_owned());
             page
         })
+    }
+
+    async fn removed_nodes(
+        &self,
+        reports: &Reports,
+        deadline: MonoTime,
+    ) -> Vec<NodeReply<AuditPage>> {
+        let ServiceParts { deps, directory, .. } = &*reports.parts;
+        let gaps = deps.env.until(deadline, Gaps::update(deps, directory)).await;
+        gaps.unwrap_or_default().of_removed_nodes(&deps.cluster.view().topology, &self.filter)
     }
 }
 

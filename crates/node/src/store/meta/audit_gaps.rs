@@ -1,0 +1,37 @@
+//! When this node first noticed each loss of audit records. Older releases ignore the entry.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use atoll_protocol::ids::Epoch;
+use atoll_protocol::time::WallTime;
+use serde::{Deserialize, Serialize};
+
+use super::{Meta, MetaError};
+
+const AUDIT_GAPS: &str = "audit-gaps";
+
+/// An event in which audit files were lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum AuditGap {
+    /// This epoch removed nodes.
+    Removal(Epoch),
+    /// This node's data directory was replaced or rolled back, and then got this generation.
+    Refill(u64),
+}
+
+impl Meta {
+    /// Returns when each of `gaps` was first noticed. Stores `now` for new ones, and forgets those that are not listed.
+    pub(crate) fn date_audit_gaps(
+        &self,
+        gaps: &BTreeSet<AuditGap>,
+        now: WallTime,
+    ) -> Result<BTreeMap<AuditGap, WallTime>, MetaError> {
+        let stored: BTreeMap<AuditGap, WallTime> = self.read(AUDIT_GAPS)?.unwrap_or_default();
+        let dated =
+            BTreeMap::from_iter(gaps.iter().map(|gap| (*gap, *stored.get(gap).unwrap_or(&now))));
+        if dated != stored {
+            self.write(AUDIT_GAPS, &dated)?;
+        }
+        Ok(dated)
+    }
+}
