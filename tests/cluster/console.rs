@@ -502,8 +502,22 @@ async fn status_http_and_console_list_the_same_problems() {
     admin.all_list(&cli, &[paused]).await;
     atoll(&cli, "fault partition sa us").await;
     admin.all_list(&cli, &["degraded link-down sa – us", paused]).await;
+    atoll(&cli, "keyspace create payroll --rf eu=0,sa=0,us=1").await;
+    atoll(&cli, "keyspace grant payroll finance read").await;
+    let password = atoll(&cli, "password create shop").await;
+    let shop = Browser(admin.0.with_password(Some(password.text().trim())));
     admin.post("dev/kill", json!({"target": "us", "confirm": "us"})).await.is(200);
-    admin.all_list(&cli, &["degraded dc-down us", "degraded no-quorum us", paused]).await;
+    let outage =
+        ["degraded dc-down us", "degraded no-quorum us", "degraded keyspace-unavailable payroll"];
+    let at_risk = &format!("notice voters-at-risk {CLUSTER}");
+    admin
+        .all_list(&cli, &[outage, [paused, at_risk, "notice fewer-replicas payroll"]].concat())
+        .await;
+    assert_eq!(admin.get("admin/overview").await["dcs"][0]["levels"][0]["keyspaces"]["failing"], 1);
+    for path in ["status", "admin/overview"] {
+        let reply = shop.get(path).await.to_string();
+        assert!(reply.contains("`default`") && !reply.contains("payroll"), "{reply}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -12,10 +12,24 @@ const VALUE_CHARS_MAX: usize = 60;
 /// Bytes of a value that is no text shown in a table: each takes two characters.
 const VALUE_HEX_BYTES_MAX: usize = 16;
 
+/// The most names in one message.
+const NAMES_MAX: usize = 10;
+
 /// `count` with a noun, such as `1 row` or `2 rows`.
 pub fn counted(count: impl TryInto<u8> + std::fmt::Display + Copy, noun: &str) -> String {
     let plural = if matches!(count.try_into(), Ok(1)) { "" } else { "s" };
     format!("{count} {noun}{plural}")
+}
+
+/// Joins names with commas. Those beyond a limit are only counted.
+pub(crate) fn listed(names: impl IntoIterator<Item = impl ToString>) -> String {
+    let mut names = names.into_iter();
+    let list =
+        Vec::from_iter(names.by_ref().take(NAMES_MAX).map(|name| name.to_string())).join(", ");
+    match names.count() {
+        0 => list,
+        more => format!("{list} and {more} more"),
+    }
 }
 
 /// A value as a table shows it: text up to a length, anything else as the beginning of its bytes.

@@ -3,9 +3,9 @@ use std::time::Duration;
 use atoll_admin::report::Answers;
 use atoll_client::{ClusterView, NodeReport, NodeState, StorageReport, StorageStatus};
 use atoll_protocol::ids::{Epoch, Incarnation, Name};
-use atoll_protocol::keyspace::KeyspaceMap;
-use atoll_protocol::topology::{Addresses, Topology, TopologyFile};
-use atoll_protocol::wire::methods::ReplicationLink;
+use atoll_protocol::keyspace::{Keyspace, KeyspaceMap};
+use atoll_protocol::topology::{Addresses, ClusterVersion, Topology, TopologyFile};
+use atoll_protocol::wire::methods::{ReplicationLink, UpgradeStatus};
 use atoll_protocol::wire::{
     CacheUsageStatus, FilesStatus, NodeStatus, PeerStatus, SpeculationStatus, SuspicionState,
     SuspicionStatus, SyncKind, SyncSpans, SyncStatus, WorkStatus,
@@ -56,7 +56,10 @@ fn up(node: &str, others: &[&str]) -> NodeStatus {
 
 /// The status of a cluster in which the nodes in `down` do not answer.
 fn status(down: &[&str]) -> Status {
-    let view = view();
+    status_of(&view(), down)
+}
+
+fn status_of(view: &ClusterView, down: &[&str]) -> Status {
     let names: Vec<String> =
         view.topology.nodes().iter().map(|node| node.name.to_string()).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
@@ -74,7 +77,7 @@ fn status(down: &[&str]) -> Status {
         },
     };
     let reports: Vec<NodeReport> = view.topology.nodes().iter().map(report).collect();
-    evaluate(Answers { statuses: reports, ..Answers::default() })
+    Status::new(view, &view.topology, Answers { statuses: reports, ..Answers::default() })
 }
 
 fn evaluate(answers: Answers) -> Status {
@@ -117,7 +120,7 @@ fn what_a_node_says_is_wrong_is_a_problem_unless_it_is_a_notice() {
     let line = "eu-2: disk-full for 4m12s: free some space";
     assert_eq!(status.degraded(), [line]);
     let lines = nodes::lines(&status);
-    assert_eq!(lines.len() - lines.iter().position(|(_, it)| it == line).unwrap(), 2);
+    assert_eq!(lines.len() - lines.iter().position(|(_, it)| it == line).unwrap(), 3);
     let document = serde_json::to_value(status.document()).unwrap();
     assert_eq!(document["health"], "degraded");
     assert_eq!(document["conditions"][0]["since_ms"], 252_000);
@@ -146,7 +149,8 @@ fn one_node_down_leaves_the_quorum() {
 fn two_nodes_down_lose_it() {
     let status = status(&["us-2", "us-1"]);
     assert_eq!(status.verdict(), "DEGRADED (2 nodes down, quorum lost in us)");
-    let expected = "256 of 256 partitions have no LOCAL_QUORUM in us for keyspaces with rf 3";
+    let expected =
+        "256 of 256 partitions have no LOCAL_QUORUM in us for keyspace `default` with rf 3";
     assert_eq!(status.degraded().last().unwrap(), expected);
 }
 
@@ -168,7 +172,9 @@ fn the_table_is_grouped_by_datacenter() {
         ["", "DC us   2/3 up   rf 3   LOCAL_QUORUM ok   ALL 0/256 partitions"]
     );
     assert_eq!(texts[12], "  DN  us-2  b     127.0.0.1:1  -             -  100.0%        -      -");
-    assert_eq!(texts[14..], ["", "node us-2 of us is down, silent for 4m12s: timed out"]);
+    let advice = "Losing datacenter eu would leave no majority of the voters, and stop administration. \
+                  Restore us-2 before you stop another voter.";
+    assert_eq!(texts[14..], ["", "node us-2 of us is down, silent for 4m12s: timed out", advice]);
     let bad: Vec<usize> = (0..lines.len()).filter(|line| lines[*line].0 == Mark::Bad).collect();
     assert_eq!(bad, [1, 9, 12, 15]);
 }
@@ -403,7 +409,8 @@ fn an_upper_bound_is_a_notice_unless_writes_are_known_to_wait() {
             bounded.backlog_hints = hints;
             other.lag = Duration::from_secs(other_lag);
         });
-        assert_eq!((status.degraded().len(), status.notices().len()), (degraded, 1 - degraded));
+        // With two datacenters, there is also a notice about the voters.
+        assert_eq!((status.degraded().len(), status.notices().len()), (degraded, 2 - degraded));
         assert_eq!(status.report.replication()[0].catch_up_ms.is_none(), hints > 0);
     }
 }
@@ -436,4 +443,125 @@ fn late_answers_do_not_lose_a_quorum() {
         "DEGRADED (0 nodes down, 3 slow to answer, quorum intact everywhere)"
     );
     assert_eq!(status.degraded().len(), 3);
+}
+
+/// A cluster with the nodes `n0`, `n1`, … in `places`, which are written as `DC/RACK`.
+fn view_of(places: &str) -> ClusterView {
+    let places = Vec::from_iter(places.split(' ').map(|place| place.split_once('/').unwrap()));
+    let mut text = "cluster = 'demo'\npartitions = 16\n".to_owned();
+    for dc in places.chunk_by(|a, b| a.0 == b.0) {
+        text += &format!("[[dc]]\nname = '{}'\nreplication_factor = 1\n", dc[0].0);
+    }
+    for (index, (dc, rack)) in places.iter().enumerate() {
+        text += &format!("[[node]]\nid = 'n{index}'\ndc = '{dc}'\nrack = '{rack}'\n");
+    }
+    let topology = TopologyFile::parse(&text).unwrap().check(Addresses::Optional).unwrap();
+    ClusterView { keyspaces: KeyspaceMap::new(&topology), topology, answered_by: name("n0") }
+}
+
+/// One member of each problem with this code.
+fn listed(status: &Status, code: &str, member: &str) -> Vec<String> {
+    let document = serde_json::to_value(status.document()).unwrap();
+    let problems = document["problem_details"].as_array().unwrap().iter();
+    problems
+        .filter(|of| of["code"] == code)
+        .map(|of| of[member].as_str().unwrap().to_owned())
+        .collect()
+}
+
+#[test]
+fn the_smallest_loss_that_would_stop_administration_is_a_notice() {
+    for (places, down, expected) in [
+        ("eu/a", None, None),
+        ("eu/a eu/b", None, Some("node n0")),
+        ("eu/a eu/a eu/a", None, None),
+        ("eu/a eu/a eu/b", None, Some("rack a of eu")),
+        ("eu/a eu/b eu/c", None, None),
+        ("eu/a eu/b eu/c", Some("n2"), Some("node n0 or node n1")),
+        ("eu/a eu/b us/a", None, Some("datacenter eu")),
+        ("eu/a eu/a us/a", None, Some("datacenter eu")),
+        ("eu/a us/a ap/a", None, None),
+    ] {
+        let status = status_of(&view_of(places), down.as_slice());
+        let details = listed(&status, "voters-at-risk", "detail").concat();
+        let named = details.strip_prefix("Losing ").and_then(|rest| rest.split(" would").next());
+        assert_eq!(named, expected, "{places}");
+        assert_eq!(status.degraded().is_empty(), down.is_none(), "{places}");
+    }
+}
+
+#[test]
+fn a_missing_majority_of_voters_is_degraded_unless_others_hear_them() {
+    let down = ["eu-1", "us-1", "us-2"];
+    assert_eq!(listed(&status(&down), "no-voter-majority", "severity"), ["degraded"]);
+    assert!(status(&down).degraded().last().unwrap().contains("Restore eu-1, us-1, us-2."));
+    assert!(status(&down).verdict().contains("no majority of voters"));
+    let heard = replicating(&down, |[_, link]| link.reachable_elsewhere = [name("us-1")].into());
+    assert!(listed(&heard, "no-voter-majority", "severity").is_empty());
+}
+
+#[test]
+fn keyspaces_with_few_or_unreachable_replicas_are_named() {
+    let mut view = view();
+    for (keyspace, eu, us) in [("carts", 3, 3), ("logs", 0, 3), ("mail", 0, 3), ("orders", 1, 3)] {
+        let mut keyspace =
+            Keyspace { name: name(keyspace), ..Keyspace::default_for(&view.topology) };
+        keyspace.replication_factor = [(name("eu"), eu), (name("us"), us)].into();
+        keyspace.id = keyspace.derive_id();
+        view.keyspaces.insert_new(keyspace).unwrap();
+    }
+    let healthy = status_of(&view, &[]);
+    assert!(healthy.degraded().is_empty());
+    assert_eq!(listed(&healthy, "fewer-replicas", "subject"), ["orders", "logs"]);
+    assert!(healthy.notices().concat().contains("`atoll topology factor orders eu=3`"));
+    assert_eq!(
+        listed(&status_of(&view, &["us-1", "us-2", "us-3"]), "keyspace-unavailable", "detail"),
+        ["Keys of keyspaces `logs`, `mail` have no replica that is reachable from eu."]
+    );
+    let quorums = listed(&status_of(&view, &["eu-1"]), "no-quorum", "detail").concat();
+    assert!(quorums.ends_with("in eu for keyspace `orders`."), "{quorums}");
+}
+
+#[test]
+fn a_pending_finalization_is_a_notice_except_in_a_new_cluster() {
+    let (old, new) = (ClusterVersion::V1, ClusterVersion::LATEST);
+    for (version, supported, is_founding, expected) in [
+        (old, old, false, "Upgrade or start eu-1"),
+        (old, new, false, "When you no longer need to roll back"),
+        (old, new, true, ""),
+        (new, new, false, ""),
+    ] {
+        let mut status = status(&[]);
+        let mut upgrade =
+            UpgradeStatus::new(&view().topology, [(name("eu-1"), Some(supported))].into_iter());
+        (upgrade.version, upgrade.is_founding) = (version, is_founding);
+        status.set_upgrade(upgrade);
+        let remedy = listed(&status, "upgrade-not-finalized", "remedy").concat();
+        assert_eq!(remedy.split(',').next(), Some(expected));
+        assert!(status.degraded().is_empty());
+    }
+}
+
+#[test]
+fn a_peer_that_many_nodes_refuse_is_named_once() {
+    let condition = |code: &str, detail: &str| atoll_client::Condition {
+        code: code.to_owned(),
+        severity: atoll_client::Severity::Degraded,
+        detail: detail.to_owned(),
+        since: Duration::ZERO,
+    };
+    let conditions = ["eu-1", "eu-2"].map(|node| {
+        let reported = vec![
+            condition("release-too-old", "node us-1 runs a release that is too old"),
+            condition("release-too-old", "this node's release cannot read the topology"),
+            condition(
+                "other-cluster",
+                &format!("nodes us-9 and {node} belong to different clusters"),
+            ),
+        ];
+        (name(node), reported)
+    });
+    let status = evaluate(Answers { conditions: conditions.into(), ..status(&["us-1"]).answers });
+    assert_eq!(listed(&status, "release-too-old", "subject"), ["us-1", "eu-1", "eu-2"]);
+    assert_eq!(listed(&status, "other-cluster", "subject"), ["us-9"]);
 }

@@ -25,6 +25,7 @@ pub use changes::{ChangeSet, TopologyChanges};
 use changes::{named, replication};
 pub use estimate::{Plan, PlannedNode};
 pub use proposal::Proposal;
+pub(crate) use rows::target_factors;
 
 /// Refuses a change of weights that would fill the disk of a node.
 pub async fn refuse_full_disks(client: &Client, change: &Change) -> Result<(), Error> {

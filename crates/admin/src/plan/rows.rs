@@ -63,7 +63,7 @@ pub(super) fn rows(topology: &Topology, next: &Topology, view: &ClusterView) -> 
 }
 
 /// The replication factors of `keyspace` once any change in progress is complete.
-pub(super) fn target_factors(keyspace: &KeyspaceDefinition, topology: &Topology) -> Factors {
+pub(crate) fn target_factors(keyspace: &KeyspaceDefinition, topology: &Topology) -> Factors {
     let pending: Factors = keyspace.next_pairs(topology).collect();
     if pending.is_empty() { keyspace.pairs(topology).collect() } else { pending }
 }

@@ -5,7 +5,7 @@
 //! - [`Answers`] have the full status of each node, and name every connection.
 //! - Summaries ([`NodeHealth::from_summary`]) only count connections by datacenter, and are small enough to poll.
 //!
-//! Invariant: sources supply facts. Only `problems.rs` decides what is a problem, and how severe it is.
+//! Invariant: sources supply facts. Only `problems` decides what is a problem, and how severe it is.
 
 mod problems;
 mod answers;
@@ -16,17 +16,18 @@ mod node;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use atoll_client::{Name, Topology};
-use atoll_node::request::service::{Availability, ClusterAvailability};
+use atoll_client::{KeyspaceDefinition, Level, Name, Topology};
+use atoll_node::request::service::{Availability, ClusterAvailability, GroupAvailability};
 use atoll_node::server::node::GatewayHost;
-use atoll_protocol::wire::methods::NetworkSettings;
+use atoll_protocol::identity::Role;
+use atoll_protocol::wire::methods::{NetworkSettings, UpgradeStatus};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 pub use answers::Answers;
 pub(crate) use answers::optional;
 pub use node::{Connections, Liveness, NodeHealth};
-pub(crate) use problems::Cause;
+pub(crate) use problems::{Cause, name_keyspaces};
 pub use problems::{ClusterProblem, ProblemSeverity};
 pub(crate) use reachability::cut_off_nodes;
 pub use replication::DcReplication;
@@ -51,6 +52,10 @@ pub struct ClusterReport {
     pub cut_off: BTreeSet<Name>,
     /// Link settings. A client's topology lacks them, so `atoll status` fetches them separately.
     pub(crate) network: NetworkSettings,
+    /// `None` if the observer's release has no cluster version.
+    pub(crate) upgrade: Option<UpgradeStatus>,
+    /// The keyspaces that problems may name.
+    groups: Vec<GroupAvailability>,
 }
 
 /// The nodes of one datacenter.
@@ -109,6 +114,8 @@ impl ClusterReport {
             serial_availability: BTreeMap::new(),
             cut_off,
             network,
+            upgrade: None,
+            groups: Vec::new(),
         };
         let dcs = report.dcs();
         let mut cuts = BTreeSet::new();
@@ -120,17 +127,51 @@ impl ClusterReport {
         Self {
             availability: availability.levels,
             serial_availability: availability.serial,
+            groups: availability.groups,
             ..report
         }
     }
 
-    /// Builds a report inside a node. `nodes` gets that node's current topology.
+    /// Builds a report inside a node. `nodes` gets that node's current topology. [Redact](Self::redact) it before a caller sees it.
     pub fn at_node(host: &GatewayHost, nodes: impl FnOnce(&Topology) -> Vec<NodeHealth>) -> Self {
         let (topology, own) = host.topology();
         let observer =
             topology.node(own).expect("a node keeps its index even after removal").name.clone();
         let nodes = nodes(&topology);
-        Self::with_serial(topology, observer, nodes, |is_cut| host.availability(is_cut))
+        let upgrade = Some(host.upgrade_status(&topology));
+        Self {
+            upgrade,
+            ..Self::with_serial(topology, observer, nodes, |is_cut| host.availability(is_cut))
+        }
+    }
+
+    /// Removes the names of the keyspaces that `caller` may not see.
+    pub fn redact(&mut self, host: &GatewayHost, caller: &Role) {
+        for node in &mut self.nodes {
+            host.redact_conditions(caller, &mut node.conditions);
+        }
+        for group in &mut self.groups {
+            group.keyspaces.retain(|keyspace| host.may_see(caller, keyspace.id));
+        }
+        self.groups.retain(|group| !group.keyspaces.is_empty());
+    }
+
+    /// The keyspaces in which clients in `dc` can use every key at `level`.
+    pub fn working_keyspaces(&self, level: Level, dc: &Name) -> Vec<&KeyspaceDefinition> {
+        self.keyspaces_where(|group| group.share(level, dc).is_some_and(|share| share >= 1.0))
+    }
+
+    /// The keyspaces that have enough replicas for `level`, but in which it fails for some keys from `dc`.
+    pub fn failing_keyspaces(&self, level: Level, dc: &Name) -> Vec<&KeyspaceDefinition> {
+        self.keyspaces_where(|group| group.share(level, dc).is_some_and(|share| share < 1.0))
+    }
+
+    fn keyspaces_where(
+        &self,
+        matches: impl Fn(&GroupAvailability) -> bool,
+    ) -> Vec<&KeyspaceDefinition> {
+        let groups = self.groups.iter().filter(|group| matches(group));
+        groups.flat_map(|group| &group.keyspaces).map(Arc::as_ref).collect()
     }
 
     /// The datacenters that have nodes, in topology order.

@@ -4,10 +4,10 @@
 
 use std::collections::BTreeSet;
 
-use atoll_client::{Condition, Name, NodeState};
+use atoll_client::{Condition, Level, Name, NodeState};
 
 use super::{DcReplicas, Status};
-use crate::report::{Cause, ClusterProblem, Liveness, NodeHealth};
+use crate::report::{Cause, ClusterProblem, Liveness, NodeHealth, name_keyspaces};
 use crate::text::{counted, span};
 
 /// Connections that are named for a pair of datacenters. The rest are counted.
@@ -51,6 +51,9 @@ impl Status {
         parts.extend(self.describe_availability());
         if self.problems.iter().any(|of| of.is_degraded() && matches!(of.cause, Cause::Lag)) {
             parts.push("replication lags".to_owned());
+        }
+        if self.problems.iter().any(ClusterProblem::stops_administration) {
+            parts.push("no majority of voters".to_owned());
         }
         format!("DEGRADED ({})", parts.join(", "))
     }
@@ -102,13 +105,20 @@ impl Status {
                 } else {
                     ""
                 };
-                let lines = self.dcs.iter().filter(|of| of.dc == *dc).flat_map(describe_quorums);
+                let lines = self
+                    .dcs
+                    .iter()
+                    .filter(|of| of.dc == *dc)
+                    .flat_map(|of| self.describe_quorums(of));
                 lines.map(|line| line + caveat).collect()
             }
             Cause::Condition(node, Condition { code, detail, since, .. }) => {
                 vec![format!("{node}: {code} for {}: {detail}", span(*since))]
             }
             Cause::MovesPaused => vec!["moves are paused until `atoll topology resume`".to_owned()],
+            Cause::NoReplica | Cause::NoVoterMajority | Cause::Advice => {
+                problem.remedy.iter().map(|remedy| format!("{} {remedy}", problem.detail)).collect()
+            }
             Cause::SerialQuorum(_) | Cause::Lag | Cause::OlderRelease => Vec::new(),
         };
         if lines.is_empty() { vec![problem.detail.clone()] } else { lines }
@@ -158,11 +168,15 @@ impl Status {
         let more = cut.len().saturating_sub(LINKS_NAMED_MAX);
         named.chain((more > 0).then(|| format!("{more} more links are cut"))).collect()
     }
-}
 
-fn describe_quorums(replicas: &DcReplicas) -> impl Iterator<Item = String> {
-    let DcReplicas { dc, partitions, without_quorum_by_factor, .. } = replicas;
-    without_quorum_by_factor.iter().map(move |(factor, lost)| {
-        format!("{lost} of {partitions} partitions have no LOCAL_QUORUM in {dc} for keyspaces with rf {factor}")
-    })
+    fn describe_quorums(&self, replicas: &DcReplicas) -> Vec<String> {
+        let DcReplicas { dc, partitions, without_quorum_by_factor, .. } = replicas;
+        let lines = without_quorum_by_factor.iter().map(|(factor, lost)| {
+            let mut failing = self.report.failing_keyspaces(Level::LocalQuorum, dc);
+            failing.retain(|keyspace| keyspace.replication_factor.get(dc) == Some(factor));
+            let keyspaces = name_keyspaces("keyspace", &failing);
+            format!("{lost} of {partitions} partitions have no LOCAL_QUORUM in {dc} for {keyspaces} with rf {factor}")
+        });
+        lines.collect()
+    }
 }

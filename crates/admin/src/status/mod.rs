@@ -10,7 +10,7 @@ use std::time::Duration;
 use atoll_client::{Client, ClusterView, Error, ListenerStatus, Name, NodeState, Topology};
 use atoll_node::request::service::ClusterAvailability;
 use atoll_protocol::ids::NodeIndex;
-use atoll_protocol::wire::methods::GetNetwork;
+use atoll_protocol::wire::methods::{GetNetwork, GetUpgrade, UpgradeStatus};
 use futures_util::future::join_all;
 
 use crate::operator::{PendingFactors, pending_factors};
@@ -43,9 +43,13 @@ impl Status {
         let view = client.cluster().await?;
         // The view may omit nodes without data. The first release has nothing else.
         let topology = client.topology().await.unwrap_or_else(|_| view.topology.clone());
-        let request = GetNetwork::default();
-        let (answers, listeners, network) =
-            tokio::join!(Answers::fetch(client), client.listeners(), client.call(&request));
+        let (get_network, get_upgrade) = (GetNetwork::default(), GetUpgrade::default());
+        let (answers, listeners, network, upgrade) = tokio::join!(
+            Answers::fetch(client),
+            client.listeners(),
+            client.call(&get_network),
+            client.call(&get_upgrade)
+        );
         let answers = answers?;
         let listeners = optional(listeners)?;
         let mut status = Self::new(&view, &topology, answers);
@@ -57,6 +61,11 @@ impl Status {
         match network {
             Ok(network) => status.report.network = network,
             // A cluster with an older node has only the defaults.
+            Err(error) if error.is_not_understood() => {}
+            Err(error) => return Err(error),
+        }
+        match upgrade {
+            Ok(upgrade) => status.set_upgrade(upgrade),
             Err(error) if error.is_not_understood() => {}
             Err(error) => return Err(error),
         }
@@ -97,6 +106,12 @@ impl Status {
             factor_changes: Vec::new(),
             listeners: BTreeMap::new(),
         }
+    }
+
+    /// Adds the cluster version, which a client's topology lacks.
+    pub fn set_upgrade(&mut self, upgrade: UpgradeStatus) {
+        self.report.upgrade = Some(upgrade);
+        self.problems = self.report.problems();
     }
 
     /// Whether `node` has not answered, but is still connected to some other node.

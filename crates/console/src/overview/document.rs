@@ -7,6 +7,7 @@ use atoll_admin::report::{
 };
 use atoll_admin::text::{counted, millis};
 use atoll_client::{Level, Name};
+use atoll_node::request::service::Availability;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -26,7 +27,7 @@ pub(super) struct Overview {
     epoch: u64,
     sampled_at_ms: u64,
     interval_ms: u64,
-    /// `ok`, `degraded`, or `unavailable` if LOCAL_QUORUM or a serial keyspace fails somewhere.
+    /// `ok`, `degraded`, or `unavailable` if ONE, LOCAL_QUORUM or a serial keyspace fails somewhere.
     health: &'static str,
     summary: String,
     problems: Vec<ClusterProblem>,
@@ -63,6 +64,16 @@ struct LevelShare {
     #[schemars(with = "String")]
     level: Level,
     share: Option<f64>,
+    /// Present if the level fails in some keyspaces, but works in others.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    keyspaces: Option<KeyspaceCounts>,
+}
+
+/// Counts the keyspaces that the caller may see.
+#[derive(Serialize, JsonSchema)]
+struct KeyspaceCounts {
+    working: usize,
+    failing: usize,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -84,10 +95,18 @@ struct NodeOverview {
     p99_us: Option<f64>,
 }
 
-pub(super) fn of(sample: &Sample, problems: Vec<ClusterProblem>) -> Overview {
-    let report = &sample.report;
+/// `report` is that of `sample`, redacted for the caller.
+pub(super) fn of(sample: &Sample, report: &ClusterReport) -> Overview {
+    let problems = report.problems();
     let dcs = report.dcs();
-    let (health, summary) = verdict(report, &dcs, &problems);
+    let (mut health, mut summary) = verdict(report, &dcs, &problems);
+    if problems.iter().any(ClusterProblem::is_keyspace_outage) {
+        health = "unavailable";
+        summary.push_str(" Some keyspaces are unavailable.");
+    }
+    if problems.iter().any(ClusterProblem::stops_administration) {
+        summary.push_str(" Administration is unavailable.");
+    }
     let links = dcs.iter().flat_map(|from| {
         dcs.iter().filter(|to| to.name != from.name).map(|to| Link::between(sample, from, to))
     });
@@ -102,7 +121,7 @@ pub(super) fn of(sample: &Sample, problems: Vec<ClusterProblem>) -> Overview {
         problems_omitted: problems.len().saturating_sub(PROBLEMS_MAX),
         problems: problems.into_iter().take(PROBLEMS_MAX).collect(),
         requests: requests(sample, report.nodes.iter()),
-        dcs: dcs.iter().map(|of| dc(sample, of)).collect(),
+        dcs: dcs.iter().map(|of| dc(sample, report, of)).collect(),
         links: links.collect(),
         replication: report.replication(),
         nodes: report.nodes.iter().map(|of| node(sample, of)).collect(),
@@ -185,15 +204,27 @@ fn requests<'a>(sample: &Sample, nodes: impl Iterator<Item = &'a NodeHealth>) ->
     })
 }
 
-fn dc(sample: &Sample, dc: &DcHealth<'_>) -> DcOverview {
-    let levels = sample.report.availability.iter().filter(|of| of.dc == *dc.name);
+fn dc(sample: &Sample, report: &ClusterReport, dc: &DcHealth<'_>) -> DcOverview {
+    let levels = report.availability.iter().filter(|of| of.dc == *dc.name);
     DcOverview {
         dc: dc.name.clone(),
         nodes: dc.nodes.len(),
         up: dc.up,
-        levels: levels.map(|of| LevelShare { level: of.level, share: of.share }).collect(),
-        serial_share: sample.report.serial_availability.get(dc.name).copied(),
+        levels: levels.map(|of| level_share(report, of)).collect(),
+        serial_share: report.serial_availability.get(dc.name).copied(),
         requests: requests(sample, dc.nodes.iter().copied()),
+    }
+}
+
+fn level_share(report: &ClusterReport, of: &Availability) -> LevelShare {
+    let counts = of.share.filter(|share| *share < 1.0).map(|_| KeyspaceCounts {
+        working: report.working_keyspaces(of.level, &of.dc).len(),
+        failing: report.failing_keyspaces(of.level, &of.dc).len(),
+    });
+    LevelShare {
+        level: of.level,
+        share: of.share,
+        keyspaces: counts.filter(|counts| counts.working > 0),
     }
 }
 

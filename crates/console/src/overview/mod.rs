@@ -58,10 +58,8 @@ pub(super) fn routes(host: &GatewayHost) -> Vec<Route> {
 async fn overview(sampler: Arc<Sampler>, call: Call) -> Reply<Overview> {
     let sample = sampler.current(&call.client).await;
     let mut visible = sample.report.clone();
-    for node in &mut visible.nodes {
-        sampler.host.redact_conditions(&call.role, &mut node.conditions);
-    }
-    Ok(document::of(&sample, visible.problems()))
+    visible.redact(&sampler.host, &call.role);
+    Ok(document::of(&sample, &visible))
 }
 
 async fn certificates(sampler: Arc<Sampler>, call: Call) -> Reply<Vec<NodeResult<Certificate>>> {

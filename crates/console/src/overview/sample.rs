@@ -36,7 +36,7 @@ pub(super) struct Sampler {
 
 pub(super) struct Sample {
     pub(super) at: WallTime,
-    /// Its conditions are not redacted.
+    /// It is not redacted.
     pub(super) report: ClusterReport,
     summaries: BTreeMap<Name, Box<NodeSummary>>,
     pub(super) rates: BTreeMap<Name, Rates>,

@@ -71,7 +71,7 @@ fn overview(change: impl Fn(usize, &mut SummaryAnswer)) -> Value {
     let report = ClusterReport::new(topology.into(), name("n0"), nodes, |_| availability);
     let first = Sample::new(WallTime::default(), report.clone(), answers(10), None);
     let sample = Sample::new(WallTime::default(), report, answers(12), Some(&first));
-    json!(document::of(&sample, sample.report.problems()))
+    json!(document::of(&sample, &sample.report))
 }
 
 #[test]

@@ -163,13 +163,19 @@ export interface Rate {
   p99_us: number | null;
 }
 
+export interface Availability {
+  /** The share of partitions, from 0 to 1, that clients can use in the worst keyspace; null if there are too few replicas. */
+  share: number | null;
+  /** Present if the level fails in some keyspaces, but works in others. */
+  keyspaces?: { working: number; failing: number };
+}
+
 export interface Dc {
   dc: string;
   nodes: number;
   /** Nodes that are not `down`. */
   up: number;
-  /** The share of partitions, from 0 to 1, that clients here can use; null if the level needs more replicas than exist. */
-  levels: { level: Level; share: number | null }[];
+  levels: ({ level: Level } & Availability)[];
   serial_share: number | null;
   requests: Requests | null;
 }

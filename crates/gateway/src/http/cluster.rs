@@ -103,9 +103,14 @@ pub(super) async fn keyspace(
     Ok(Reply::json(&found.ok_or(Error::Invalid(Invalid::UnknownKeyspace { name }))?))
 }
 
-pub(super) async fn status(host: &GatewayHost, client: &Client) -> Result<Reply, Problem> {
+pub(super) async fn status(
+    host: &GatewayHost,
+    client: &Client,
+    role: &Role,
+) -> Result<Reply, Problem> {
     let answers = Answers::fetch(client).await?;
-    let report = ClusterReport::at_node(host, |topology| answers.nodes(topology));
+    let mut report = ClusterReport::at_node(host, |topology| answers.nodes(topology));
+    report.redact(host, role);
     let problems = report.problems();
     let node = |node: &NodeHealth| Node {
         name: node.name.to_string(),

@@ -140,7 +140,7 @@ impl Api {
             Operation::Keyspace => {
                 Box::pin(cluster::keyspace(&self.host, client, role, keyspace)).await
             }
-            Operation::Status => Box::pin(cluster::status(&self.host, client)).await,
+            Operation::Status => Box::pin(cluster::status(&self.host, client, role)).await,
         }
     }
 }

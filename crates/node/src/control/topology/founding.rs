@@ -5,6 +5,7 @@
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::topology::{ClusterVersion, Topology};
 use atoll_protocol::wire::Feature;
+use atoll_protocol::wire::methods::UpgradeStatus;
 
 use super::{Epochs, Inner};
 use crate::mutants::{Mutant, seeded_bug};
@@ -30,6 +31,14 @@ impl Epochs {
     pub(super) fn have_voters_greeted(&self, topology: &Topology) -> bool {
         let (own, hellos) = (self.inner.deps.cluster.own(), self.inner.hellos.lock());
         topology.voters().iter().all(|voter| *voter == own || hellos.contains_key(voter))
+    }
+
+    /// The cluster version of `topology`, and the version that each member supports.
+    pub(crate) fn upgrade_status(&self, topology: &Topology) -> UpgradeStatus {
+        let member = |node| Some((topology.node(node)?.name.clone(), self.supported_version(node)));
+        let mut status = UpgradeStatus::new(topology, topology.node_indices().filter_map(member));
+        status.is_founding = self.is_founding(topology);
+        status
     }
 
     /// The newest cluster version that the running process of `node` supports; `None` if it is not connected.

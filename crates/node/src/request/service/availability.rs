@@ -6,9 +6,11 @@
 //! 3. Serial keyspaces need `QUORUM` whatever the level of the request, so they are also reported separately.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
+use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::quorum::{Level, QuorumSpec, Tally, Verdict};
 use atoll_protocol::wire::{ClusterView, Condition};
 
@@ -39,6 +41,18 @@ pub struct ClusterAvailability {
     pub levels: Vec<Availability>,
     /// The share of partitions that have a majority, in the serial keyspace that is worst off. Empty without serial keyspaces.
     pub serial: BTreeMap<Name, f64>,
+    /// By group of keyspaces.
+    pub groups: Vec<GroupAvailability>,
+}
+
+/// The availability of keyspaces that have the same replicas.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct GroupAvailability {
+    /// The keyspaces.
+    pub keyspaces: Vec<Arc<Keyspace>>,
+    /// By consistency level and datacenter.
+    pub levels: Vec<Availability>,
 }
 
 /// The cluster as one node sees it.
@@ -141,6 +155,13 @@ impl ClusterAvailability {
     }
 }
 
+impl GroupAvailability {
+    /// The share of partitions that clients in `dc` can use at `level`; `None` if the level needs more replicas than exist.
+    pub fn share(&self, level: Level, dc: &Name) -> Option<f64> {
+        self.levels.iter().find(|of| of.level == level && of.dc == *dc)?.share
+    }
+}
+
 /// Computes the availability of each level from each datacenter.
 fn availability(
     view: &View,
@@ -148,59 +169,73 @@ fn availability(
     is_cut: &dyn Fn(&Name, &Name) -> bool,
 ) -> ClusterAvailability {
     let mut groups = Vec::new();
-    let mut serial_groups = Vec::new();
-    for (group, keyspace) in view.representatives() {
-        let mut in_use = view.keyspaces_of(group);
-        in_use.retain(|id| view.topology.is_in_use(*id));
-        if in_use.is_empty() {
+    for (group, representative) in view.representatives() {
+        let ids = view.keyspaces_of(group).into_iter();
+        let keyspaces = Vec::from_iter(ids.filter_map(|id| view.in_use.by_id(id).cloned()));
+        if keyspaces.is_empty() {
             continue;
         }
-        let mut patterns = Patterns::new();
-        for partition in view.topology.partitions().iter() {
-            let replicas = view.replicas(keyspace, partition);
-            let mut pattern: Vec<_> = replicas.counts.iter().map(|&all| (all, 0)).collect();
-            for (node, dc) in replicas.complete() {
-                if let Some((_, up)) = pattern.get_mut(usize::from(dc.0)) {
-                    *up += u8::from(is_up(node));
-                }
-            }
-            *patterns.entry(pattern).or_default() += 1;
-        }
-        if in_use.iter().any(|id| id.is_serial()) {
-            serial_groups.push(patterns.clone());
-        }
-        groups.push(patterns);
+        let patterns = count_patterns(view, representative, is_up);
+        let levels = tabulate(view, &LEVELS, |level, index, dc| {
+            share(&without_cut_dcs(view, &patterns, |other| is_cut(dc, other)), level, index)
+        });
+        groups.push(GroupAvailability { keyspaces, levels });
     }
-    let dcs = view.topology.dcs();
-    let seen_from = &|local: &Name, patterns: &Patterns| {
-        let mut seen = Patterns::new();
-        for (pattern, count) in patterns {
-            let reachable = pattern
-                .iter()
-                .zip(dcs)
-                .map(|(&(all, up), dc)| (all, if is_cut(local, &dc.name) { 0 } else { up }));
-            *seen.entry(reachable.collect()).or_default() += count;
-        }
-        seen
-    };
-    let of_level = |level, groups: &[Patterns]| {
-        let dcs = view.topology.dc_indices().zip(view.topology.dcs());
-        let dcs = dcs.filter(|(index, _)| view.topology.nodes_in(*index).next().is_some());
-        dcs.map(|(index, dc)| Availability {
+    let levels = tabulate(view, &LEVELS, |level, _, dc| {
+        groups.iter().filter_map(|group| group.share(level, dc)).min_by(f64::total_cmp)
+    });
+    let serial = tabulate(view, &[Level::Quorum], |level, _, dc| {
+        let serial =
+            groups.iter().filter(|group| group.keyspaces.iter().any(|of| of.id.is_serial()));
+        serial.filter_map(|group| group.share(level, dc)).min_by(f64::total_cmp)
+    });
+    let serial = serial.into_iter().filter_map(|of| Some((of.dc, of.share?))).collect();
+    ClusterAvailability { levels, serial, groups }
+}
+
+/// Evaluates `share` for each of `levels` and each datacenter that has nodes.
+fn tabulate(
+    view: &View,
+    levels: &[Level],
+    share: impl Fn(Level, DcIndex, &Name) -> Option<f64>,
+) -> Vec<Availability> {
+    let mut dcs = Vec::from_iter(view.topology.dc_indices().zip(view.topology.dcs()));
+    dcs.retain(|(index, _)| view.topology.nodes_in(*index).next().is_some());
+    let mut table = Vec::new();
+    for &level in levels {
+        table.extend(dcs.iter().map(|(index, dc)| Availability {
             level,
             dc: dc.name.clone(),
-            share: groups
-                .iter()
-                .filter_map(|patterns| share(&seen_from(&dc.name, patterns), level, index))
-                .min_by(f64::total_cmp),
-        })
-        .collect::<Vec<_>>()
-    };
-    let serial = of_level(Level::Quorum, &serial_groups);
-    ClusterAvailability {
-        levels: LEVELS.into_iter().flat_map(|level| of_level(level, &groups)).collect(),
-        serial: serial.into_iter().filter_map(|of| Some((of.dc, of.share?))).collect(),
+            share: share(level, *index, &dc.name),
+        }));
     }
+    table
+}
+
+fn count_patterns(view: &View, keyspace: &Keyspace, is_up: &dyn Fn(NodeIndex) -> bool) -> Patterns {
+    let mut patterns = Patterns::new();
+    for partition in view.topology.partitions().iter() {
+        let replicas = view.replicas(keyspace, partition);
+        let mut pattern: Vec<_> = replicas.counts.iter().map(|&all| (all, 0)).collect();
+        for (node, dc) in replicas.complete() {
+            if let Some((_, up)) = pattern.get_mut(usize::from(dc.0)) {
+                *up += u8::from(is_up(node));
+            }
+        }
+        *patterns.entry(pattern).or_default() += 1;
+    }
+    patterns
+}
+
+/// Counts the replicas in unreachable datacenters as down.
+fn without_cut_dcs(view: &View, patterns: &Patterns, is_cut: impl Fn(&Name) -> bool) -> Patterns {
+    let mut seen = Patterns::new();
+    for (pattern, count) in patterns {
+        let dcs = pattern.iter().zip(view.topology.dcs());
+        let reachable = dcs.map(|(&(all, up), dc)| (all, if is_cut(&dc.name) { 0 } else { up }));
+        *seen.entry(reachable.collect()).or_default() += count;
+    }
+    seen
 }
 
 /// The share of `patterns` that `level` can serve for clients in `local`.

@@ -30,6 +30,7 @@ mod pubsub;
 mod console_logins;
 mod console_links;
 mod accounts;
+mod audit_gaps;
 mod audited;
 mod grants;
 mod check;
@@ -43,8 +44,9 @@ use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::topology::Right;
+use atoll_protocol::topology::{Right, Topology};
 use atoll_protocol::wire::Condition;
+use atoll_protocol::wire::methods::UpgradeStatus;
 use atoll_storage::Disk;
 use bytes::Bytes;
 
@@ -67,7 +69,9 @@ use reply::ReplyContext;
 use reports::Reports;
 
 pub use atoll_protocol::pubsub::Topic;
-pub use availability::{Availability, ClusterAvailability, NodeOverview, Overview};
+pub use availability::{
+    Availability, ClusterAvailability, GroupAvailability, NodeOverview, Overview,
+};
 pub use client::{NodeStatistics, OpenDatabase, RedisService, Subscriber};
 pub use console_logins::{ConsoleCredential, ConsoleLogin, ConsoleLogins};
 pub use parts::{ProcessFacts, ServiceParts};
@@ -101,6 +105,9 @@ impl Service {
             facts.boot,
             disk,
         );
+        if audit.is_stored() {
+            audit_gaps::start_watching(deps, &parts.directory);
+        }
         let parts = Arc::new(parts);
         let reports = Arc::new(Reports {
             parts: parts.clone(),
@@ -154,6 +161,14 @@ impl Service {
 
     pub(crate) async fn summaries(&self, deadline: MonoTime) -> Vec<(Name, SummaryAnswer)> {
         self.reports.summaries(deadline).await
+    }
+
+    pub(crate) fn upgrade_status(&self, topology: &Topology) -> UpgradeStatus {
+        self.parts.epochs.upgrade_status(topology)
+    }
+
+    pub(crate) fn may_see(&self, caller: &Identity, keyspace: KeyspaceId) -> bool {
+        grants::right_to(&self.parts.deps.cluster.view().topology, keyspace, caller).is_some()
     }
 
     pub(crate) fn may_write(&self, caller: &Identity, keyspace: KeyspaceId) -> bool {

@@ -9,7 +9,7 @@ use atoll_protocol::ids::{Epoch, KeyspaceId, Name, NodeIndex};
 use atoll_protocol::redis::ScriptEngine;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::{PasswordHash, Topology};
-use atoll_protocol::wire::methods::ReplicationLink;
+use atoll_protocol::wire::methods::{ReplicationLink, UpgradeStatus};
 use atoll_protocol::wire::{Condition, Feature, ListenerStatus};
 use atoll_quic::PeerVerifier;
 use rustls_pki_types::CertificateDer;
@@ -110,6 +110,16 @@ impl GatewayHost {
         self.service.redact_conditions(&caller, conditions);
     }
 
+    /// The cluster version of `topology`, and the version that each member supports.
+    pub fn upgrade_status(&self, topology: &Topology) -> UpgradeStatus {
+        self.service.upgrade_status(topology)
+    }
+
+    /// Whether `caller` may know that `keyspace` exists.
+    pub fn may_see(&self, caller: &Role, keyspace: KeyspaceId) -> bool {
+        self.service.may_see(&Identity { cluster: self.cluster(), role: caller.clone() }, keyspace)
+    }
+
     /// Whether `caller` has the right to write to `keyspace`.
     pub fn may_write(&self, caller: &Role, keyspace: KeyspaceId) -> bool {
         self.service
@@ -153,6 +163,13 @@ impl GatewayHost {
     /// Adds a gateway to the metrics and the status.
     pub fn register(&self, protocol: &'static str, listener: ListenerStatus) -> Arc<GatewayMeter> {
         self.service.protocols().register(protocol, listener)
+    }
+
+    /// Records the certificate chain that the gateways present, leaf first.
+    pub fn report_chain(&self, chain: &[CertificateDer<'_>]) {
+        if let Some(certificates) = &self.certificates {
+            certificates.set_gateway_chain(chain);
+        }
     }
 
     /// Updates the conditions of the gateway certificate: its expiry, and why changed files could not be loaded.

@@ -1,4 +1,4 @@
-import type { Dc, Level } from "../../api";
+import type { Availability, Dc, Level } from "../../api";
 import { percent } from "../../format";
 import { Card } from "../../ui/Card";
 import { Badge, toneOfShare } from "../../ui/status";
@@ -18,7 +18,10 @@ const LEVELS: Row[] = [
 
 export function Levels({ dcs }: { dcs: Dc[] }) {
   return (
-    <Card title="Consistency levels" hint="Can clients in each datacenter read and write at this level?">
+    <Card
+      title="Consistency levels"
+      hint="Can clients in each datacenter read and write at this level? LOCAL_QUORUM counts only the keyspaces stored there."
+    >
       <Table
         rows={dcs.some((dc) => dc.serial_share !== null) ? [...LEVELS, SERIAL] : LEVELS}
         id={(row) => row.level}
@@ -33,7 +36,7 @@ export function Levels({ dcs }: { dcs: Dc[] }) {
           },
           ...dcs.map((dc) => ({
             title: dc.dc,
-            cell: (row: Row) => <Share down={dc.up === 0} share={shareOf(dc, row)} />,
+            cell: (row: Row) => <Share down={dc.up === 0} {...availability(dc, row)} />,
           })),
         ]}
       />
@@ -41,13 +44,18 @@ export function Levels({ dcs }: { dcs: Dc[] }) {
   );
 }
 
-function shareOf({ levels, serial_share }: Dc, row: Row) {
-  return row === SERIAL ? serial_share : (levels.find(({ level }) => level === row.level)?.share ?? null);
+function availability({ levels, serial_share }: Dc, row: Row): Availability {
+  if (row === SERIAL) return { share: serial_share };
+  return levels.find(({ level }) => level === row.level) ?? { share: null };
 }
 
-function Share({ share, down }: { share: number | null; down: boolean }) {
+function Share({ share, keyspaces, down }: Availability & { down: boolean }) {
   if (share === null) return <span class="muted">too few replicas</span>;
-  if (share > 0 && share < 1) return <Badge tone="warn">{percent(share)} of keys</Badge>;
-  if (down && share > 0) return <small>via another datacenter</small>;
-  return <Badge tone={toneOfShare(share)}>{share > 0 ? "Yes" : "No"}</Badge>;
+  const { working, failing } = keyspaces ?? { working: 0, failing: 0 };
+  if (failing > 0) return <Badge tone="warn">{`${working} of ${working + failing} keyspaces`}</Badge>;
+  // A failure in a keyspace that the caller cannot see does not affect the caller.
+  const usable = working > 0 ? 1 : share;
+  if (usable > 0 && usable < 1) return <Badge tone="warn">{percent(usable)} of keys</Badge>;
+  if (down && usable > 0) return <small>via another datacenter</small>;
+  return <Badge tone={toneOfShare(usable)}>{usable > 0 ? "Yes" : "No"}</Badge>;
 }

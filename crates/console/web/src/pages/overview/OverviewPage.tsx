@@ -7,15 +7,21 @@ import { Traffic } from "./Traffic";
 
 export function OverviewPage(props: PageProps) {
   const { overview } = props;
+  const healthy = overview.health === "ok";
+  // The charts come first, unless something is wrong.
+  const details = (
+    <>
+      {(overview.problems.length > 0 || overview.moving > 0) && <Problems overview={overview} />}
+      <Levels dcs={overview.dcs} />
+    </>
+  );
   return (
     <>
       <Health overview={overview} />
       <Answers overview={overview} />
-      <div class="halves">
-        <Levels dcs={overview.dcs} />
-        <Problems overview={overview} />
-      </div>
+      {!healthy && details}
       <Traffic {...props} />
+      {healthy && details}
     </>
   );
 }

@@ -39,11 +39,7 @@ impl Handler for FinalizeUpgrade {
 }
 
 fn status(context: &Context, topology: &Topology) -> UpgradeStatus {
-    let epochs = &context.admin.parts.epochs;
-    let member = |node| Some((topology.node(node)?.name.clone(), epochs.supported_version(node)));
-    let mut status = UpgradeStatus::new(topology, topology.node_indices().filter_map(member));
-    status.is_founding = epochs.is_founding(topology);
-    status
+    context.admin.parts.epochs.upgrade_status(topology)
 }
 
 fn check_members(status: &UpgradeStatus) -> Result<(), Rejection> {

@@ -1,5 +1,9 @@
 //! The rules that find the problems of a cluster.
 
+mod administration;
+mod conditions;
+mod keyspaces;
+
 use std::time::Duration;
 
 use atoll_client::{Condition, Level, Name, Severity};
@@ -10,6 +14,7 @@ use serde::Serialize;
 use super::reachability::DETECTION_MAX;
 use super::{ClusterReport, DcHealth, LinkState, Liveness, NodeHealth};
 use crate::text::{counted, millis, span};
+pub(crate) use keyspaces::name_keyspaces;
 
 /// More replication lag is a problem. A burst of writes or the restart of a node stays below it.
 const LAG_MAX: Duration = Duration::from_secs(30);
@@ -25,11 +30,11 @@ pub struct ClusterProblem {
     /// A stable name, such as `node-down` or `disk-full`.
     pub(crate) code: String,
     severity: ProblemSeverity,
-    /// The node, datacenter, link or cluster.
+    /// The node, datacenter, link, keyspace or cluster.
     subject: String,
     pub(crate) detail: String,
     /// Null for a node's condition, whose detail includes the remedy.
-    remedy: Option<String>,
+    pub(crate) remedy: Option<String>,
     /// How long it has lasted, if known.
     since_ms: Option<u64>,
     #[serde(skip)]
@@ -56,10 +61,16 @@ pub(crate) enum Cause {
     Quorum(Name),
     /// This datacenter reaches no majority of a serial keyspace.
     SerialQuorum(Name),
-    /// This node reports a condition.
+    /// This node reports a condition, or its peers report that they refuse it.
     Condition(Name, Condition),
     /// A datacenter is behind another one.
     Lag,
+    /// Some keys have no reachable replica.
+    NoReplica,
+    /// Too few voters are reachable.
+    NoVoterMajority,
+    /// Nothing has failed, but the operator may want to act.
+    Advice,
     MovesPaused,
     OlderRelease,
 }
@@ -81,9 +92,13 @@ impl ClusterReport {
             }
         }
         problems.extend(running.iter().filter_map(|dc| self.lost_serial_quorum(dc.name)));
+        let mut cut_off = Vec::from_iter(dcs.iter().map(|dc| dc.name));
+        cut_off.retain(|dc| self.is_only_cut_off(dc) || problems.iter().any(|of| of.cuts_off(dc)));
+        problems.extend(self.unavailable_keyspaces(&running, &cut_off));
+        problems.extend(self.refused_peers());
         for node in running.iter().flat_map(|dc| &dc.nodes) {
             problems.extend(self.cut_off_node(node).or_else(|| of_node(node)));
-            problems.extend(node.conditions.iter().map(|condition| of_condition(node, condition)));
+            problems.extend(conditions::own_conditions(node));
         }
         for from in &running {
             problems.extend(dcs.iter().filter_map(|to| self.lag(from, to)));
@@ -98,6 +113,9 @@ impl ClusterReport {
             );
             problems.push(problem.remedy("Run `atoll topology resume`.").notice());
         }
+        problems.extend(self.voter_problem(&dcs, &cut_off));
+        problems.extend(self.pending_finalization());
+        problems.extend(self.fewer_replicas());
         problems.sort_by_key(|problem| problem.severity);
         problems
     }
@@ -172,8 +190,11 @@ impl ClusterReport {
         let share = self.serial_availability.get(dc).filter(|share| **share < 1.0)?;
         let total = self.topology.partitions().count();
         let lost = (1.0 - share) * f64::from(total);
+        let mut failing = self.failing_keyspaces(Level::Quorum, dc);
+        failing.retain(|keyspace| keyspace.id.is_serial());
+        let keyspaces = name_keyspaces("serial keyspace", &failing);
         let detail = format!(
-            "{lost:.0} of {total} partitions have no majority reachable from {dc} for at least one serial keyspace."
+            "{lost:.0} of {total} partitions have no majority reachable from {dc} for {keyspaces}."
         );
         let problem =
             ClusterProblem::new("no-serial-quorum", dc, detail, Cause::SerialQuorum(dc.clone()));
@@ -183,8 +204,9 @@ impl ClusterReport {
     fn lost_quorum(&self, Availability { dc, share, .. }: &Availability) -> Option<ClusterProblem> {
         let total = self.topology.partitions().count();
         let lost = (1.0 - share.filter(|share| *share < 1.0)?) * f64::from(total);
+        let keyspaces = name_keyspaces("keyspace", &self.failing_keyspaces(Level::LocalQuorum, dc));
         let detail = format!(
-            "{lost:.0} of {total} partitions have no LOCAL_QUORUM in {dc} for at least one keyspace."
+            "{lost:.0} of {total} partitions have no LOCAL_QUORUM in {dc} for {keyspaces}."
         );
         let problem = ClusterProblem::new("no-quorum", dc, detail, Cause::Quorum(dc.clone()));
         Some(problem.remedy("Restore its nodes, or move its clients to another datacenter."))
@@ -210,6 +232,16 @@ impl ClusterProblem {
     /// The datacenter in which it says that serial keyspaces fail.
     pub fn serial_outage(&self) -> Option<&str> {
         if let Cause::SerialQuorum(dc) = &self.cause { Some(dc.as_str()) } else { None }
+    }
+
+    /// Whether it says that some keys have no reachable replica.
+    pub fn is_keyspace_outage(&self) -> bool {
+        matches!(self.cause, Cause::NoReplica)
+    }
+
+    /// Whether it says that no majority of the voters is reachable.
+    pub fn stops_administration(&self) -> bool {
+        matches!(self.cause, Cause::NoVoterMajority)
     }
 
     fn new(code: &str, subject: &impl ToString, detail: String, cause: Cause) -> Self {
@@ -290,13 +322,4 @@ fn of_node(node: &NodeHealth) -> Option<ClusterProblem> {
         }
         Liveness::Up => return None,
     })
-}
-
-fn of_condition(node: &NodeHealth, condition: &Condition) -> ClusterProblem {
-    let cause = Cause::Condition(node.name.clone(), condition.clone());
-    ClusterProblem {
-        severity: condition.severity.into(),
-        since_ms: Some(millis(condition.since)),
-        ..ClusterProblem::new(&condition.code, &node.name, condition.detail.clone(), cause)
-    }
 }

@@ -1,0 +1,108 @@
+//! Problems of individual keyspaces. Keyspaces with the same problem share one entry, whose subject is the first of them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use atoll_client::{KeyspaceDefinition, Level, Name};
+use atoll_protocol::keyspace::DEFAULT_KEYSPACE_NAME;
+use atoll_protocol::topology::Factors;
+
+use super::{Cause, ClusterProblem};
+use crate::plan::target_factors;
+use crate::report::{ClusterReport, DcHealth};
+use crate::text::listed;
+
+impl ClusterReport {
+    /// Keyspaces in which even `ONE` fails from a running datacenter. The observer cannot judge replicas in `cut_off` ones.
+    pub(super) fn unavailable_keyspaces(
+        &self,
+        running: &[&DcHealth<'_>],
+        cut_off: &[&Name],
+    ) -> Vec<ClusterProblem> {
+        let mut by_origin: BTreeMap<Vec<&Name>, Vec<&KeyspaceDefinition>> = BTreeMap::new();
+        for group in &self.groups {
+            let mut origins = Vec::from_iter(running.iter().map(|dc| dc.name));
+            origins.retain(|dc| group.share(Level::One, dc).is_some_and(|share| share < 1.0));
+            let is_unknown = cut_off.iter().any(|dc| group.share(Level::LocalQuorum, dc).is_some());
+            if !origins.is_empty() && !is_unknown {
+                by_origin
+                    .entry(origins)
+                    .or_default()
+                    .extend(group.keyspaces.iter().map(Arc::as_ref));
+            }
+        }
+        let problems = by_origin.into_iter().filter_map(|(origins, keyspaces)| {
+            let names = name_keyspaces("keyspace", &keyspaces);
+            let detail = format!("Keys of {names} have no replica that is reachable from {}.", listed(origins));
+            let problem = ClusterProblem::new("keyspace-unavailable", first_name(&keyspaces)?, detail, Cause::NoReplica);
+            Some(problem.remedy("Restore the missing nodes or links. Until then, reads of these keys fail at every level."))
+        });
+        problems.collect()
+    }
+
+    /// Keyspaces with fewer replicas than `default`, once the running changes of replication factors are complete.
+    pub(super) fn fewer_replicas(&self) -> Vec<ClusterProblem> {
+        let keyspaces = self.keyspaces_where(|_| true);
+        let Some(default) = keyspaces.iter().find(|of| of.name.as_str() == DEFAULT_KEYSPACE_NAME)
+        else {
+            return Vec::new();
+        };
+        let usual = target_factors(default, &self.topology);
+        let mut by_factors: BTreeMap<Factors, Vec<&KeyspaceDefinition>> = BTreeMap::new();
+        for keyspace in keyspaces {
+            by_factors.entry(target_factors(keyspace, &self.topology)).or_default().push(keyspace);
+        }
+        by_factors.retain(|factors, _| has_fewer(factors, &usual));
+        let problems = by_factors.into_iter().filter_map(|(factors, keyspaces)| {
+            let detail = format!(
+                "The replication factor of {} is `{}`, but `default` has `{}`.",
+                name_keyspaces("keyspace", &keyspaces),
+                self.format_factors(&factors),
+                self.format_factors(&usual)
+            );
+            let first = first_name(&keyspaces)?;
+            let mut raised = usual.clone();
+            raised.retain(|dc, factor| factors.get(dc) < Some(&*factor));
+            let remedy = format!(
+                "Unless that is intended, run `atoll topology factor {} {}`.",
+                if keyspaces.len() == 1 { first.as_str() } else { "KEYSPACE" },
+                self.format_factors(&raised)
+            );
+            Some(
+                ClusterProblem::new("fewer-replicas", first, detail, Cause::Advice)
+                    .remedy(&remedy)
+                    .notice(),
+            )
+        });
+        problems.collect()
+    }
+
+    fn format_factors(&self, factors: &Factors) -> String {
+        let pairs = factors
+            .iter()
+            .filter_map(|(dc, factor)| Some(format!("{}={factor}", self.topology.dc(*dc)?.name)));
+        Vec::from_iter(pairs).join(" ")
+    }
+}
+
+/// `noun` followed by the sorted names. The list is empty if the caller may see none of the affected keyspaces.
+pub(crate) fn name_keyspaces(noun: &str, keyspaces: &[&KeyspaceDefinition]) -> String {
+    let mut names = Vec::from_iter(keyspaces.iter().map(|keyspace| &keyspace.name));
+    names.sort();
+    let list = listed(names.iter().map(|name| format!("`{name}`")));
+    match names.len() {
+        0 => format!("at least one {noun}"),
+        1 => format!("{noun} {list}"),
+        _ => format!("{noun}s {list}"),
+    }
+}
+
+fn first_name<'a>(keyspaces: &[&'a KeyspaceDefinition]) -> Option<&'a Name> {
+    keyspaces.iter().map(|keyspace| &keyspace.name).min()
+}
+
+/// Whether `factors` has fewer replicas in total, or in a datacenter that it uses.
+fn has_fewer(factors: &Factors, usual: &Factors) -> bool {
+    let total = |factors: &Factors| factors.values().copied().map(u32::from).sum::<u32>();
+    total(factors) < total(usual) || factors.iter().any(|(dc, factor)| Some(factor) < usual.get(dc))
+}
