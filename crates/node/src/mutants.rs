@@ -616,21 +616,21 @@ atoll_seeded_bug::mutants! {
 
     /// Finalization does not check the members (`request/service/admin/upgrade`).
     /// Circumstance: a node was rolled back.
-    FinalizedWithOldMember = "finalized-with-old-member", "Atoll design", "P11", Cluster,
+    FinalizedWithOldMember = "finalized-with-old-member", "Atoll design", "P11", Tests("scenarios", "upgrades::a_rolled_back"),
         "a member cannot read the topology";
 
     /// The first decision finalizes every cluster (`control/topology/founding`).
     /// Circumstance: a cluster is upgraded at epoch 1.
-    FirstDecisionFinalizes = "first-decision-finalizes", "Atoll design", "P11", Cluster,
+    FirstDecisionFinalizes = "first-decision-finalizes", "Atoll design", "P11", Tests("scenarios", "upgrades::a_rolled_back"),
         "an upgrade cannot be rolled back";
 
     /// Members do not contact removed founders (`cluster/membership/founders`).
     /// Circumstance: a removed founder is reinstalled.
-    RemovedFounderNotContacted = "removed-founder-not-contacted", "Atoll design", "P1", Cluster,
+    RemovedFounderNotContacted = "removed-founder-not-contacted", "Atoll design", "P1", Tests("scenarios", "lifecycle::a_reinstalled"),
         "a second cluster acknowledges writes";
 
     /// A node serves although it cannot read the topology (`cluster/state/removal`).
     /// Circumstance: its release is too old.
-    UnreadableTopologyIgnored = "unreadable-topology-ignored", "Atoll design", "P11", Cluster,
+    UnreadableTopologyIgnored = "unreadable-topology-ignored", "Atoll design", "P11", Tests("scenarios", "lifecycle::a_node_that_cannot"),
         "a node serves with outdated grants";
 }

@@ -61,10 +61,19 @@ impl Directory {
     /// Whether this node is founding a cluster: this release created its directory, and nothing shows that it had an earlier one.
     pub(crate) fn is_founding(&self) -> bool {
         let deps = &self.inner.deps;
-        self.inner.first_start.is_some()
+        let start = *self.inner.first_start.lock();
+        start.is_some_and(|start| start != FirstStart::WithOlderRelease)
             && deps.peers.latest_epoch() == Epoch(1)
             && deps.replica.standing() != ServingState::Filling
             && self.inner.own.lock().directory.is_original()
+    }
+
+    /// Ends the founding durably. By the first decision, the peer with the older release may be down or emptied.
+    pub(crate) async fn note_older_release(&self) {
+        let start = FirstStart::WithOlderRelease;
+        if self.is_founding() && self.has_stored(move |meta| meta.store_first_start(start)).await {
+            *self.inner.first_start.lock() = Some(start);
+        }
     }
 
     /// Whether the directory has never served as a replica.

@@ -98,7 +98,7 @@ struct Inner {
     started: MonoTime,
     /// Withholds reads regardless of the verdicts (`founding.rs`).
     hold: Mutex<Hold>,
-    first_start: Option<FirstStart>,
+    first_start: Mutex<Option<FirstStart>>,
     own: Mutex<Own>,
     others: Others,
     /// Held while the cluster's features are computed and published, so that an older result never replaces a newer one.
@@ -186,7 +186,7 @@ impl Directory {
             boot,
             started,
             hold,
-            first_start,
+            first_start: Mutex::new(first_start),
             own,
             others,
             publishing: Mutex::new(()),

@@ -31,6 +31,8 @@ pub enum FirstStart {
     FromFile,
     /// The operator has declared that the cluster does not exist yet.
     NewCluster,
+    /// The node has since met a founder with an older release, so only an operator finalizes the cluster.
+    WithOlderRelease,
 }
 
 impl Meta {
