@@ -53,6 +53,14 @@ impl Node {
 }
 
 impl Topology {
+    /// Whether the machine of the removed node `former` may become the `member` of the same name. It must not displace a member
+    /// that runs at another address.
+    #[doc(hidden)]
+    pub fn may_return_as(&self, former: NodeIndex, member: NodeIndex) -> bool {
+        let address = |node| self.node(node).map(|node| &node.address);
+        self.member(member).never_came() || address(former) == address(member)
+    }
+
     /// Whether the node at `index` owns partitions or has a nonzero capacity. Other nodes only coordinate requests.
     pub fn holds_data(&self, index: NodeIndex) -> bool {
         self.node(index).is_some_and(|node| node.capacity > 0) || self.owns(index)

@@ -93,6 +93,7 @@ impl Topology {
         let Some((index, _)) = self.node_by_name(name) else { return Err(self.unknown(name)) };
         self.check_address(name, address)?;
         self.check_local_conflict(name, address, None)?;
+        self.keep_first_address(index, address);
         if let Some(node) = self.nodes.get_mut(usize::from(index.0)) {
             node.address = Some(address.to_owned());
         }

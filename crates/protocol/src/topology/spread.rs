@@ -18,11 +18,9 @@ enum Domain {
 }
 
 impl Topology {
-    /// The same number of voters among the `alive` nodes, if they tolerate more failures than the current ones.
+    /// Voters among the `alive` nodes, if they tolerate more failures than the current ones.
     pub(super) fn better_voters(&self, alive: &[NodeIndex]) -> Option<Vec<NodeIndex>> {
-        let is_enabled =
-            self.cluster_version() >= ClusterVersion::V2 || seeded_bug(Mutant::VotersSpreadEarly);
-        if !is_enabled || seeded_bug(Mutant::VotersNeverSpread) {
+        if !self.spreads_voters() {
             return None;
         }
         let mut candidates = alive.to_vec();
@@ -31,12 +29,26 @@ impl Topology {
                 && self.member(node).directory.is_some()
                 && self.node(node).is_some_and(Node::holds_data)
         });
+        // With 3, 1 and 1 nodes, three voters survive the loss of any datacenter, and five do not.
+        let counts = [self.voters().len().min(3), self.voters().len()];
         // With two datacenters, balancing the racks first can tolerate more. A tie goes to the last order.
         [[Domain::Rack, Domain::Datacenter], [Domain::Datacenter, Domain::Rack]]
             .into_iter()
-            .filter_map(|order| self.balanced_voters(&candidates, order))
+            .flat_map(|order| counts.map(|count| self.balanced_voters(&candidates, order, count)))
+            .flatten()
             .max_by_key(|voters| self.tolerance(voters))
             .filter(|voters| self.tolerance(voters) > self.tolerance(self.voters()))
+    }
+
+    /// Whether `chosen` are more than the current voters, and tolerate the loss of as many datacenters.
+    pub(super) fn improves_by_number(&self, chosen: &[NodeIndex]) -> bool {
+        chosen.len() > self.voters().len()
+            && (!self.spreads_voters() || self.tolerance(chosen) > self.tolerance(self.voters()))
+    }
+
+    fn spreads_voters(&self) -> bool {
+        (self.cluster_version() >= ClusterVersion::V2 || seeded_bug(Mutant::VotersSpreadEarly))
+            && !seeded_bug(Mutant::VotersNeverSpread)
     }
 
     /// Picks each voter from the domains with the fewest voters so far, preferring the current ones.
@@ -44,9 +56,10 @@ impl Topology {
         &self,
         candidates: &[NodeIndex],
         order: [Domain; 2],
+        count: usize,
     ) -> Option<Vec<NodeIndex>> {
         let mut chosen = Vec::new();
-        while chosen.len() < self.voters().len() {
+        while chosen.len() < count {
             let left = candidates.iter().copied().filter(|node| !chosen.contains(node));
             let next = left.min_by_key(|&node| {
                 let votes = order.map(|domain| self.votes_in(domain, node, &chosen));
@@ -58,9 +71,9 @@ impl Topology {
         Some(chosen)
     }
 
-    /// How many datacenters, and how many racks, can fail in the worst case while a majority of `voters` remains.
-    fn tolerance(&self, voters: &[NodeIndex]) -> [usize; 2] {
-        [Domain::Datacenter, Domain::Rack].map(|domain| {
+    /// How many datacenters, nodes and racks can fail in the worst case while a majority of `voters` remains, in order of priority.
+    fn tolerance(&self, voters: &[NodeIndex]) -> [usize; 3] {
+        let [datacenters, racks] = [Domain::Datacenter, Domain::Rack].map(|domain| {
             let mut left = voters.to_vec();
             let remaining = std::iter::from_fn(|| {
                 let worst = *left.iter().max_by_key(|node| self.votes_in(domain, **node, &left))?;
@@ -68,7 +81,8 @@ impl Topology {
                 Some(left.len())
             });
             remaining.take_while(|count| *count > voters.len() / 2).count()
-        })
+        });
+        [datacenters, voters.len() / 2, racks]
     }
 
     /// The number of `voters` in the domain of `node`.

@@ -96,7 +96,7 @@ impl Topology {
     /// Whether choosing among the `alive` nodes would give more voters, or voters that tolerate more failures.
     pub fn lacks_voters(&self, alive: &[NodeIndex]) -> bool {
         self.has_known_voters()
-            && (self.choose_voters_among(alive).len() > self.voters().len()
+            && (self.improves_by_number(&self.choose_voters_among(alive))
                 || self.better_voters(alive).is_some())
     }
 
@@ -122,7 +122,7 @@ impl Topology {
         let stays =
             |voter: &NodeIndex| self.has(*voter) && self.node(*voter).is_some_and(Node::holds_data);
         let are_all_there = self.voters().iter().all(stays);
-        if !chosen.is_empty() && (!are_all_there || chosen.len() > self.voters().len()) {
+        if !chosen.is_empty() && (!are_all_there || self.improves_by_number(&chosen)) {
             self.membership.voters = chosen;
             assert!(self.has_known_voters(), "a majority goes on deciding");
         }

@@ -24,6 +24,21 @@ pub struct Hello {
     pub index: Option<NodeIndex>,
     /// Whether it is founding a cluster, on a data directory that no older release has used.
     pub is_founding: bool,
+    /// Decides which of two clusters with one name stops serving.
+    pub growth: Growth,
+}
+
+/// Whether a cluster has more nodes than its topology file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Growth {
+    /// It has only founders.
+    None,
+    /// Nodes were added. The sender may be all that is left of it.
+    Grown,
+    /// Nodes were added, and the sender reaches a majority of the voters.
+    GrownAndLive,
 }
 
 /// Why two nodes must not work together.
@@ -45,18 +60,33 @@ impl Hello {
     /// The message of a node with `topology` and `features`.
     pub fn new(topology: &Topology, features: Features) -> Self {
         let (ancestry, required) = (topology.ancestry(), Features::required_by(topology));
-        Self { ancestry, features, required, index: None, is_founding: false }
+        let has_grown = topology.node_indices().any(|node| topology.member(node).added.is_some());
+        let growth = if has_grown { Growth::Grown } else { Growth::None };
+        Self { ancestry, features, required, index: None, is_founding: false, growth }
     }
 
     /// Stands for the message of a release that sends none.
     pub fn of_older_release(epoch: Epoch, features: Features) -> Self {
         let ancestry = Ancestry { epoch, id: None };
-        Self { ancestry, features, required: Features::NONE, index: None, is_founding: false }
+        Self {
+            ancestry,
+            features,
+            required: Features::NONE,
+            index: None,
+            is_founding: false,
+            growth: Growth::None,
+        }
     }
 
     /// The request that carries it.
     pub fn to_request(&self) -> PeerRequest {
         PeerRequest::Call(Call { method: Self::METHOD.to_owned(), params: to_json(self) })
+    }
+
+    /// Whether the sender has founded a second cluster beside the running one of `peer`.
+    pub fn yields_to(&self, peer: &Self) -> bool {
+        self.ancestry.conflicts_with(peer.ancestry)
+            && (self.growth, peer.growth) == (Growth::None, Growth::GrownAndLive)
     }
 
     /// Checks that the sender may work with `peer`.

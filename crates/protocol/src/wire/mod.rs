@@ -44,7 +44,7 @@ pub use call::{Call, Effect, Method, NodeMethod, NodeReply, from_json, to_json};
 pub use claim::{ClusterClaim, ClusterMismatch};
 pub use datagram::{DATAGRAM_HEADER_BYTES, DATAGRAM_VERSION, Datagram, DatagramError, Pool};
 pub use extensions::{ErrorCode, Extended, Extensions, WanGossip};
-pub use hello::{Hello, Incompatible};
+pub use hello::{Growth, Hello, Incompatible};
 pub use introduction::{Feature, Features, Introduction};
 // The module is frozen, so this publishes nothing by accident.
 pub use released::*;

@@ -67,7 +67,7 @@ pub(super) fn encode(topology: &Topology) -> Result<BytesMut, CodecError> {
         sections.put(POLICY, topology.policy.encode().as_bytes());
     }
     if let Some(finalization) = &topology.finalization {
-        sections.put(FINALIZATION, &codec::encode(finalization)?);
+        sections.put(FINALIZATION, &codec::encode_payload(finalization)?);
     }
     match HEADER_BYTES + sections.as_bytes().len() {
         ..=PAYLOAD_BYTES_MAX => Ok(sections.as_bytes().into()),

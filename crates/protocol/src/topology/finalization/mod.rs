@@ -10,6 +10,7 @@
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::num::NonZeroU64;
 
@@ -18,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::digest::Canonical;
 use super::{Refusal, Topology};
 use crate::codec::{self, CodecError};
-use crate::ids::Epoch;
+use crate::ids::{Epoch, NodeIndex};
 
 /// The formats and rules that a cluster has agreed to use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -41,11 +42,13 @@ pub struct Ancestry {
 }
 
 /// The section of the topology document.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Finalization {
     version: ClusterVersion,
     id: ClusterId,
     id_since: Epoch,
+    /// The first address of each founder that has changed it.
+    first_addresses: BTreeMap<NodeIndex, String>,
 }
 
 impl ClusterVersion {
@@ -91,10 +94,13 @@ impl Ancestry {
 impl Finalization {
     pub(super) fn describe(&self, canonical: &mut Canonical) {
         canonical.number(self.version.0.into()).number(self.id.0.get()).number(self.id_since.0);
+        for (node, address) in &self.first_addresses {
+            canonical.number(node.0.into()).text(address);
+        }
     }
 
     pub(super) fn decode(section: &[u8]) -> Result<Self, CodecError> {
-        let decoded: Self = codec::decode(section)?;
+        let decoded: Self = codec::decode_payload(section)?;
         check_supported(decoded.version)
             .map_err(|refusal| CodecError::Malformed { detail: refusal.to_string() })?;
         Ok(decoded)
@@ -137,16 +143,34 @@ impl Topology {
         ))
     }
 
+    /// The addresses that founders had before they were first moved in a finalized cluster.
+    #[doc(hidden)]
+    pub fn first_addresses(&self) -> impl Iterator<Item = (&NodeIndex, &String)> {
+        self.finalization.iter().flat_map(|section| &section.first_addresses)
+    }
+
+    /// Called before `node` moves to `new`. A founder can still be reinstalled at the address in its topology file.
+    pub(super) fn keep_first_address(&mut self, node: NodeIndex, new: &str) {
+        let old = self.node(node).and_then(|node| node.address.clone());
+        if let Some(old) = old.filter(|old| old != new && self.member(node).added.is_none())
+            && let Some(section) = &mut self.finalization
+        {
+            section.first_addresses.entry(node).or_insert(old);
+        }
+    }
+
     pub(super) fn finalize(&mut self, version: ClusterVersion) -> Result<(), Refusal> {
         if version <= self.cluster_version() {
             return Ok(());
         }
         check_supported(version)?;
-        let (id, id_since) = match self.ancestry().id {
-            Some(assigned) => assigned,
-            None => (self.derive_id()?, self.epoch),
-        };
-        self.finalization = Some(Finalization { version, id, id_since }.into());
+        if let Some(section) = &mut self.finalization {
+            section.version = version;
+        } else {
+            let (id, id_since, first_addresses) = (self.derive_id()?, self.epoch, BTreeMap::new());
+            self.finalization =
+                Some(Finalization { version, id, id_since, first_addresses }.into());
+        }
         Ok(())
     }
 

@@ -51,7 +51,8 @@ fn an_older_document_is_finalized_to_the_golden_bytes() {
     let older = Topology::from_document(&founded(1, &[]).to_document().unwrap()).unwrap();
     let refusal = older.require_version(ClusterVersion::V2, "this").unwrap_err();
     assert!(refusal.fix.contains("atoll upgrade finalize"));
-    let topology = older.after(&[finalize(2)]).unwrap();
+    let moved = Edit::Move { node: "a".parse().unwrap(), address: "a:2".to_owned() };
+    let topology = older.after(&[finalize(2), moved]).unwrap();
     assert_eq!(topology.require_version(ClusterVersion::V2, "this"), Ok(()));
     let document = topology.to_document().unwrap();
     let hex: String = document.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -115,6 +116,7 @@ fn the_spread_of_voters_does_not_depend_on_the_order_of_changes() {
     for (places, most_in_eu) in [
         ("eu/b eu/c eu/d eu/e us/a us/b ap/a", 2),
         ("eu/b us/a ap/a", 1),
+        ("eu/b eu/c us/a ap/a", 1),
         // Two datacenters tolerate the loss of neither, but five racks tolerate the loss of two.
         ("eu/a eu/a eu/a eu/a us/a us/b us/c us/d", 1),
     ] {
@@ -123,6 +125,7 @@ fn the_spread_of_voters_does_not_depend_on_the_order_of_changes() {
             places.rotate_left(1);
             let topology = grown(founded(1, &[finalize(2)]), &places.join(" "));
             assert_eq!(voters_per_dc(&topology)[0], most_in_eu, "{places:?}");
+            assert!(!topology.lacks_voters(&Vec::from_iter(topology.node_indices())));
         }
     }
 }
