@@ -3,8 +3,11 @@
 use std::fs;
 
 use atoll_client::Level;
+use atoll_node::server::config::Config;
 
-use crate::harness::{Cli, Cluster, Process, Seats, replicas_equal, spawn_node, until};
+use crate::harness::{
+    Cli, Cluster, Process, Seats, free_address, replicas_equal, spawn_node, until,
+};
 use crate::topology::{Newcomer, decided, settled, succeeds};
 
 /// The binary with a profile whose only seed is the founder at `index`.
@@ -160,4 +163,50 @@ async fn a_running_client_follows_a_rebuild_from_the_same_files() {
     until("the client has moved", async || keys.put("k", "new").await.map_err(|it| it.to_string()))
         .await;
     assert_eq!(value(&cli, "k").await, "new");
+}
+
+/// Starts the erased founder, and checks that it logs `reason` and acknowledges nothing.
+async fn founds_nothing(cluster: &Cluster, reason: &str) {
+    let mut founder = start(cluster, 0);
+    founder.prints(&[reason]).await;
+    let write = via(cluster, 0).run(&["set", "k", "lost", "--level", "ONE"]).await;
+    assert_ne!(write.code, Some(0), "{write}");
+    founder.kill();
+    fs::remove_dir_all(cluster.path("eu-0")).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_founder_founds_nothing_at_its_former_address_or_with_a_revoked_certificate() {
+    let mut cluster = Cluster::single().await;
+    let (_newcomer, _process, cli) = grow(&cluster).await;
+    cli.ok(&["topology", "address", "eu-0", &free_address().to_string()]).await;
+    erase(&mut cluster, 0).await;
+    founds_nothing(&cluster, "was removed from the cluster, and serves nothing").await;
+
+    let certificate = Config::load(&cluster.config("eu-0")).unwrap().certificate;
+    let revoked = cli.run(&["cert", "revoke", certificate.to_str().unwrap()]).await;
+    revoked.expect_words(&["1 of 2 nodes refuse it now"]);
+    founds_nothing(&cluster, "has revoked this node's certificate").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_second_cluster_serves_only_exports_once_the_first_one_reaches_it() {
+    let mut cluster = Cluster::single().await;
+    let (newcomer, mut process, cli) = grow(&cluster).await;
+    retire_founders(&mut cluster, &cli).await;
+    // The address is given to another node, which does not start.
+    let address = cluster.members[0].address.to_string();
+    cli.ok(&["topology", "add", "eu/z/eu-8", &address, "--capacity", "0"]).await;
+    assert!(process.terminate().await.success());
+    cluster.restart(0).await;
+    let second = via(&cluster, 0);
+    decided(&second).await;
+    second.ok(&["set", "k", "second"]).await;
+
+    let _process = newcomer.start();
+    cluster.node(0).prints(&["belong to different clusters"]).await;
+    second.run(&["set", "k", "lost"]).await.expect_words(&["has founded a second cluster"]);
+    assert!(second.ok(&["export"]).await.text().contains("second"));
 }

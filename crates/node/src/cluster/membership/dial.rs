@@ -21,7 +21,7 @@ const REDIAL_LONGEST: Duration = Duration::from_secs(1);
 
 /// The connect timeout: four 200 ms round trips, doubled for a busy machine. It is shorter than QUIC's own timeout, so that an
 /// attempt started during a partition does not outlast it by much.
-const DIAL_DEADLINE: Duration = Duration::from_secs(2);
+pub(super) const DIAL_DEADLINE: Duration = Duration::from_secs(2);
 
 /// How long the node with the higher index waits for the other to dial: one handshake within a datacenter. A longer wait would
 /// delay a restarted node, whose peers may be backing off. With longer round trips, two nodes that start together open two

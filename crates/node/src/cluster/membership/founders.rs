@@ -1,17 +1,21 @@
-//! Keeps contacting the addresses of removed founders.
+//! Keeps contacting the addresses of removed founders, and the first addresses of moved ones.
 //!
 //! A founder that is reinstalled from its original configuration knows only the topology file, and would found a second cluster.
 //! The handshake gives it the current topology while it still waits (`healing/data_dir/founding.rs`), and then refuses its link.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::put::Liveness;
 use atoll_protocol::topology::Topology;
 use atoll_protocol::wire::Feature;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 
 use super::Membership;
+use super::dial::DIAL_DEADLINE;
+use crate::cluster::net::{LinkClose, PeerAddress};
+use crate::cluster::state::removal_reason;
 use crate::mutants::{Mutant, seeded_bug};
 
 /// The pause between rounds. With a dial deadline of 2 s, an attempt starts within 3 s of a founder's wait of 5 s.
@@ -21,21 +25,63 @@ impl Membership {
     pub(super) async fn contact_removed_founders(self) {
         let is_enabled = self.env.features().has(Feature::Finalization)
             && !seeded_bug(Mutant::RemovedFounderNotContacted);
+        let mut aliases = BTreeSet::new();
         loop {
             let topology = self.cluster.view().topology.clone();
-            let mut founders = removed_founders(&topology);
-            if founders.is_empty() || !is_enabled || self.cluster.is_removed() {
+            let founders = removed_founders(&topology);
+            let is_idle = founders.is_empty() && topology.first_addresses().next().is_none();
+            if is_idle || !is_enabled || self.cluster.is_removed() {
                 self.cluster.later_epoch(topology.epoch()).await;
                 continue;
             }
-            founders.retain(|&founder| {
-                !self.peers.is_connected(founder) && self.is_responsible(&topology)
-            });
-            let addresses = founders.into_iter().filter_map(|node| self.last_address_of(node));
-            // Every attempt fails: either nothing answers, or the handshake refuses the founder.
-            join_all(addresses.map(async |address| self.connect(&address).await)).await;
+            if self.is_responsible(&topology) {
+                let is_vacant = |to: &PeerAddress| self.is_vacant(&topology, to);
+                let removed = founders.into_iter().filter(|node| !self.peers.is_connected(*node));
+                let removed: Vec<_> = removed
+                    .filter_map(|node| self.last_address_of(node))
+                    .filter(is_vacant)
+                    .collect();
+                let mut moved = self.first_addresses(&topology);
+                moved.retain(|to| is_vacant(to) && !aliases.contains(&to.address));
+                // Each of these fails: either nothing answers, or the handshake refuses the founder.
+                let removed = join_all(removed.iter().map(|to| self.connect(to)));
+                let moved = join_all(moved.into_iter().map(|to| self.dismiss(to)));
+                aliases.extend(join(removed, moved).await.1.into_iter().flatten());
+            }
             self.env.sleep(PAUSE).await;
         }
+    }
+
+    fn first_addresses(&self, topology: &Topology) -> Vec<PeerAddress> {
+        let moved = topology.first_addresses().filter_map(|(node, address)| {
+            Some(PeerAddress { address: address.clone(), ..self.last_address_of(*node)? })
+        });
+        moved.collect()
+    }
+
+    /// Whether no member answers at that address, and the ordinary dialling would not reach the founder there.
+    fn is_vacant(&self, topology: &Topology, founder: &PeerAddress) -> bool {
+        !topology.node_indices().any(|member| {
+            topology.address_from(self.cluster.own_dc(), member) == Some(&founder.address)
+                && (member == self.cluster.own()
+                    || self.peers.is_connected(member)
+                    || topology
+                        .node(member)
+                        .is_some_and(|node| node.name == *founder.identity.role.name()))
+        })
+    }
+
+    /// Takes an empty founder at its first address out of service. With the topology, it would compete with the moved node.
+    /// Returns the address if a node with a later epoch answers, because it is then an alias of the new one.
+    async fn dismiss(&self, founder: PeerAddress) -> Option<String> {
+        let attempt = async {
+            let link = self.transport.connect(founder.clone()).await.ok()?;
+            let epoch = link.recv().await?.epoch;
+            // Only a node at epoch 1 accepts a removal in epoch 2.
+            link.close(LinkClose::Denied(removal_reason(founder.identity.role.name(), Epoch(2))));
+            (epoch > Epoch(1)).then(|| founder.address.clone())
+        };
+        self.env.until(self.env.mono().after(DIAL_DEADLINE), attempt).await?
     }
 
     /// Whether this node contacts them. The voters do, and the first node of each datacenter on each side of a partition.
@@ -47,11 +93,7 @@ impl Membership {
     }
 }
 
-/// The removed founders whose addresses no member uses.
 fn removed_founders(topology: &Topology) -> Vec<NodeIndex> {
-    let address = |node| topology.node(node).map(|node| &node.address);
     let all = (0..).map(NodeIndex).take(topology.nodes().len());
-    all.filter(|&node| !topology.has(node) && topology.member(node).added.is_none())
-        .filter(|&node| topology.node_indices().all(|member| address(member) != address(node)))
-        .collect()
+    all.filter(|&node| !topology.has(node) && topology.member(node).added.is_none()).collect()
 }

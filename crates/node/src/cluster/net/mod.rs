@@ -76,6 +76,10 @@ pub trait Transport: Send + Sync + 'static {
     fn accept(&self) -> BoxFuture<'_, Option<Arc<dyn Link>>>;
     /// Records from now on the connections that fail to authenticate.
     fn audit_refusals(&self, _log: &AuditLog) {}
+    /// Resolves once a caller has refused this node's certificate as revoked. That claim is not authenticated.
+    fn reported_revoked(&self) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::pending())
+    }
     /// Closes every link and stops accepting.
     fn close(&self) -> BoxFuture<'_, ()>;
 }

@@ -14,6 +14,7 @@ use atoll_quic::{
 };
 use bytes::Bytes;
 use rustls_pki_types::CertificateDer;
+use tokio::sync::Notify;
 
 use super::names::Names;
 use super::{
@@ -23,6 +24,9 @@ use super::{
 use crate::runtime::env::BoxFuture;
 use crate::telemetry::audit::{Action, AuditLog, Caller};
 
+/// How `atoll_quic` describes the TLS alert `certificate_revoked`.
+const REVOKED_ALERT: &str = "the peer refused this side: the certificate is revoked";
+
 /// A bound QUIC endpoint as the transport of a node or of an application.
 pub struct QuicTransport {
     endpoint: Endpoint,
@@ -30,6 +34,7 @@ pub struct QuicTransport {
     dials: Alpn,
     names: Names,
     audit: OnceLock<AuditLog>,
+    revoked: Notify,
 }
 
 /// One QUIC connection.
@@ -40,12 +45,24 @@ struct QuicLink {
 impl QuicTransport {
     /// Creates a node's transport, which listens on `endpoint` and dials peers.
     pub fn new(endpoint: Endpoint) -> Self {
-        Self { endpoint, dials: Alpn::Peer, names: Names::default(), audit: OnceLock::new() }
+        Self {
+            endpoint,
+            dials: Alpn::Peer,
+            names: Names::default(),
+            audit: OnceLock::new(),
+            revoked: Notify::new(),
+        }
     }
 
     /// Creates an application's transport, which dials nodes as a client.
     pub fn client(endpoint: Endpoint) -> Self {
-        Self { endpoint, dials: Alpn::Client, names: Names::default(), audit: OnceLock::new() }
+        Self {
+            endpoint,
+            dials: Alpn::Client,
+            names: Names::default(),
+            audit: OnceLock::new(),
+            revoked: Notify::new(),
+        }
     }
 
     async fn dial(&self, to: PeerAddress) -> Result<Arc<dyn Link>, ConnectFailure> {
@@ -77,6 +94,9 @@ impl QuicTransport {
                 }
                 Err(error) => {
                     tracing::warn!(%error, "connection refused");
+                    if error.to_string().contains(REVOKED_ALERT) {
+                        self.revoked.notify_one();
+                    }
                     if let Some(audit) = self.audit.get() {
                         audit_refusal(audit, error);
                     }
@@ -113,6 +133,10 @@ impl Transport for QuicTransport {
 
     fn accept(&self) -> BoxFuture<'_, Option<Arc<dyn Link>>> {
         Box::pin(self.accept_link())
+    }
+
+    fn reported_revoked(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.revoked.notified())
     }
 
     fn audit_refusals(&self, log: &AuditLog) {

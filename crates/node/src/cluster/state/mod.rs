@@ -66,6 +66,8 @@ pub struct Cluster {
     removed_in: AtomicU64,
     /// The latest epoch whose topology this release cannot read; 0 if there is none.
     unreadable: AtomicU64,
+    /// Whether this cluster was founded beside a running one with the same name. Its data can then only be exported.
+    pub(crate) is_duplicate: AtomicBool,
     pub(crate) health: OwnHealth,
 }
 
@@ -98,6 +100,7 @@ impl Cluster {
             seals,
             removed_in: AtomicU64::default(),
             unreadable: AtomicU64::default(),
+            is_duplicate: AtomicBool::default(),
             health: OwnHealth::default(),
         }
     }

@@ -123,7 +123,9 @@ impl Epochs {
         let is_renumbered = renumbers(&current.topology, &topology);
         let named = current.node_name(cluster.own()).and_then(|own| topology.node_by_name(own));
         let is_added_again = named.is_some_and(|(index, _)| index != cluster.own());
-        if is_renumbered || (is_added_again && self.inner.directory.is_unused()) {
+        let may_return = self.inner.directory.is_unused()
+            && named.is_some_and(|(index, _)| topology.may_return_as(cluster.own(), index));
+        if is_renumbered || (is_added_again && may_return) {
             let meta = meta.clone();
             env.blocking(move || meta.store_topology(&topology)).await?;
             env.exit(if is_renumbered { RENUMBERED } else { ADDED_AGAIN });

@@ -2,6 +2,8 @@
 //!
 //! They describe this node alone. Otherwise one lost datacenter would empty every load balancer.
 
+use std::sync::atomic::Ordering;
+
 use atoll_protocol::directory::ServingState;
 
 use super::Service;
@@ -55,6 +57,11 @@ impl Service {
         let removed = deps.cluster.is_removed().then_some("the node was removed from the cluster");
         let too_old =
             deps.cluster.is_release_too_old().then_some("the release is too old for the cluster");
-        [stopping, removed, too_old, starting].into_iter().flatten()
+        let duplicate = deps
+            .cluster
+            .is_duplicate
+            .load(Ordering::Relaxed)
+            .then_some("the node has founded a second cluster");
+        [stopping, removed, too_old, duplicate, starting].into_iter().flatten()
     }
 }

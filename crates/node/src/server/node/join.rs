@@ -10,6 +10,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::topology::Topology;
 use atoll_quic::CredentialPaths;
 use atoll_storage::{Disk, RealDisk};
@@ -48,6 +49,9 @@ pub async fn join<E: Display, F: Future<Output = Result<Topology, E>>>(
     let mut last_logged = String::new();
     let topology = loop {
         let news = match fetch_topology(seeds.clone(), credential_paths(config)).await {
+            Ok(topology) if !config.join && runs_elsewhere(config, &topology) => {
+                format!("node {} runs at another address; stop this one", config.node)
+            }
             Ok(topology) if topology.node_by_name(&config.node).is_some() => break topology,
             Ok(topology) => format!(
                 "the cluster (epoch {}) has no node {node} yet; add it: atoll topology add {}/{}/{node} HOST:PORT",
@@ -83,6 +87,14 @@ pub fn declare_new_cluster(config: &Config) -> Result<(), StartError> {
         return Ok(());
     }
     Ok(open_meta(config)?.store_first_start(FirstStart::NewCluster)?)
+}
+
+/// Whether this founder's name now belongs to a member on another machine.
+fn runs_elsewhere(config: &Config, topology: &Topology) -> bool {
+    let mut nodes = (0..).map(NodeIndex).zip(topology.nodes());
+    let founder = nodes.find(|(_, node)| node.name == config.node);
+    let both = founder.zip(topology.node_by_name(&config.node));
+    both.is_some_and(|((former, _), (member, _))| !topology.may_return_as(former, member))
 }
 
 /// Whether the node is not a member of `stored`, and may join with its data directory.

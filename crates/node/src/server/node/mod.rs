@@ -106,6 +106,9 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often operations in flight are polled while draining. It is short because clients are waiting.
 const DRAIN_POLL: Duration = Duration::from_millis(1);
 
+const REVOKED_FOUNDER: &str = "an existing cluster has revoked this node's certificate, so it founds no cluster. Stop it; \
+                               `atoll init --node` writes a new folder with which it can join";
+
 /// A running node.
 pub struct Node {
     deps: Deps,
@@ -275,7 +278,16 @@ impl Node {
     async fn founded(&self) {
         if self.directory.is_on_hold() {
             tracing::info!(wait = %humantime::format_duration(FOUNDING_WAIT), "the data directory is new: waiting for calls from an existing cluster");
-            self.deps.replica.decided(self.deps.env.mono().after(FOUNDING_WAIT + DRAIN_MAX)).await;
+            let Deps { env, replica, cluster, conditions, .. } = &self.deps;
+            tokio::select! {
+                biased;
+                () = replica.decided(env.mono().after(FOUNDING_WAIT + DRAIN_MAX)) => {}
+                // Members cannot send their topology to such a node.
+                () = self.transport.reported_revoked() => {
+                    cluster.note_foreign(atoll_protocol::ids::Epoch(2));
+                    conditions.raise(ConditionKind::Removed, "", REVOKED_FOUNDER);
+                }
+            }
         }
     }
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 use atoll_protocol::identity::Role;
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::topology::Topology;
-use atoll_protocol::wire::{Feature, Features, Hello};
+use atoll_protocol::wire::{Feature, Features, Growth, Hello};
 
 use super::Epochs;
 use crate::cluster::net::{AdmittedPeer, Link};
@@ -86,6 +86,10 @@ impl Epochs {
         // Keyspace definitions are not part of the topology.
         if view.in_use.iter().any(|keyspace| keyspace.id.is_serial()) {
             hello.required = hello.required.with(Feature::Serial);
+        }
+        let live = view.topology.voters().iter().filter(|voter| self.inner.deps.lives(**voter));
+        if hello.growth == Growth::Grown && live.count() >= view.topology.votes_needed() {
+            hello.growth = Growth::GrownAndLive;
         }
         hello.index = Some(cluster.own());
         hello.is_founding = self.inner.directory.is_founding();

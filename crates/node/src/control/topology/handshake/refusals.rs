@@ -1,5 +1,6 @@
 //! Reports incompatible peers as conditions, and disconnects peers that a new topology has made incompatible.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use atoll_protocol::identity::Identity;
@@ -53,6 +54,9 @@ impl Epochs {
         let mut refused = self.inner.refused.lock();
         refused.insert((kind, name.clone()), env.mono());
         conditions.raise(kind, name.as_str(), &reason);
+        if self.hello().yields_to(theirs) {
+            cluster.is_duplicate.store(true, Ordering::Relaxed);
+        }
         Err(reason)
     }
 
@@ -82,6 +86,9 @@ impl Epochs {
         self.end_refusals(|_, age| age > REPORTED_FOR);
         if !cluster.is_release_too_old() {
             conditions.clear(ConditionKind::ReleaseTooOld, "");
+        }
+        if !conditions.has(ConditionKind::OtherCluster) {
+            cluster.is_duplicate.store(false, Ordering::Relaxed);
         }
         let ours = self.hello();
         for (peer, introduced) in self.inner.directory.known_features() {

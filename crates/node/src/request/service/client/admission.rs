@@ -6,6 +6,8 @@
 //! 4. The node is a member of the cluster, and the caller has the grant.
 //! 5. The caller is within its own rate limit and its share of the node.
 
+use std::sync::atomic::Ordering;
+
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::ids::Name;
@@ -159,6 +161,12 @@ impl ClientService {
         self.check_membership(view, request.class)?;
         let data: Option<(&Name, Right)> = match &request.permission {
             Permission::Grant(keyspace, right) => {
+                let is_scan = *right == Right::Read && request.kind.is_none();
+                if self.parts.deps.cluster.is_duplicate.load(Ordering::Relaxed) && !is_scan {
+                    return Err(self.parts.not_serving(
+                        "it has founded a second cluster with this name; see `atoll status`",
+                    ));
+                }
                 check_grant(view, caller, keyspace, *right)?;
                 (request.class == Class::Data).then_some((keyspace, *right))
             }
