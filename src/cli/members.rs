@@ -173,7 +173,8 @@ impl Members {
         let mut next = if continues { self.clone() } else { Self::default() };
         // The topology eventually forgets removed nodes.
         next.removed.extend(next.nodes.iter().map(|node| node.name.clone()));
-        next.former_addresses.extend(self.nodes.iter().map(|node| node.address.clone()));
+        // The seeds of another cluster are kept: it may only be unreachable.
+        next.former_addresses.extend(next.nodes.iter().map(|node| node.address.clone()));
         for node in topology.nodes() {
             if topology.was_removed(&node.name).map(|removal| removal.0) > next.epoch {
                 next.removed.insert(node.name.clone());
@@ -244,6 +245,21 @@ fn host_of(address: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_cluster_with_another_id_removes_no_seed() {
+        let topology = |address: &str| {
+            let node = format!("{{ id = 'a', dc = 'eu', rack = 'a', address = '{address}' }}");
+            let file = format!("cluster = 'c'\ndc = [{{ name = 'eu' }}]\nnode = [{node}]");
+            atoll_protocol::topology::TopologyFile::read(&file).unwrap()
+        };
+        let saved = Members::default().updated(&topology("old:1"), Some("1".to_owned()));
+        let seeds = |id: &str| {
+            saved.updated(&topology("new:1"), Some(id.to_owned())).merge_seeds(&saved.seeds())
+        };
+        assert_eq!(seeds("1"), ["new:1"]);
+        assert_eq!(seeds("2"), ["old:1", "new:1"]);
+    }
 
     #[test]
     fn seeds_cover_datacenters_and_racks_and_keep_aliases() {
