@@ -13,6 +13,9 @@ use serde_json::Value;
 use crate::process::{cargo, exit_code, optimized};
 use crate::say;
 
+/// The quick tier runs the tests of this target with one seed, so they are repeated here.
+const SCENARIOS: &str = "scenarios";
+
 /// A compiled test target.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Program {
@@ -24,9 +27,16 @@ pub(crate) struct Program {
 
 /// Runs the slow tests whose names contain one of `filters`, or all of them. A failure does not stop the other targets.
 pub(crate) fn run(root: &Path, filters: &[&str]) -> ExitCode {
-    let Some(programs) = build(root) else { return ExitCode::FAILURE };
+    let Some(mut programs) = build(root) else { return ExitCode::FAILURE };
+    assert!(programs.iter().any(|program| program.target == SCENARIOS), "no target {SCENARIOS}");
+    programs.retain(|program| !program.selects_nothing(filters));
+    if programs.is_empty() {
+        say("no slow test matches; `cargo xtask test FILTER` also runs the quick ones");
+        return ExitCode::FAILURE;
+    }
     let failed: Vec<&str> = programs
         .iter()
+        .inspect(|program| say(&format!("==> slow tests of {}", program.target)))
         .filter(|program| exit_code(program.command().args(filters)) != 0)
         .map(|program| program.target.as_str())
         .collect();
@@ -65,12 +75,15 @@ impl Program {
         })
     }
 
+    fn selects_nothing(&self, filters: &[&str]) -> bool {
+        let list = self.command().args(filters).args(["--list", "--format=terse"]).output();
+        list.is_ok_and(|list| list.status.success() && list.stdout.is_empty())
+    }
+
     fn command(&self) -> Command {
-        say(&format!("==> slow tests of {}", self.target));
         let mut command = Command::new(&self.executable);
         command.current_dir(&self.package_dir).env("CARGO_MANIFEST_DIR", &self.package_dir);
-        // The quick tier runs its scenarios with one seed, so they are repeated here.
-        command.arg(if self.target == "scenarios" { "--include-ignored" } else { "--ignored" });
+        command.arg(if self.target == SCENARIOS { "--include-ignored" } else { "--ignored" });
         command.env("ATOLL_SLOW_TESTS", "1");
         command
     }
