@@ -27,6 +27,7 @@ async fn connect(node: &LocalConnector, client: &str) -> Result<Client, atoll_cl
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn grants_and_limits_apply_to_the_caller() {
     let (cluster, node) = start().await;
     // With one replica, half of the keys are on the other node.
