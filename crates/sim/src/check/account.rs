@@ -1,4 +1,4 @@
-//! The story of a broken promise: everything that happened to its key, in order of time, for a person to read.
+//! Formats a violation as a human-readable timeline of the events on its key.
 //!
 //! ```text
 //! I1/P1 no lost acked write: the acked write (…) is missing at n0, n1, and no write had seen it
@@ -34,7 +34,7 @@ struct Letters<'a> {
     names: BTreeMap<Incarnation, String>,
 }
 
-/// What happened to the key of `violation`, or to the operations that it names.
+/// Formats the timeline of the violation's key, or of its operations if it has no key.
 pub fn account(history: &History, violation: &Violation) -> String {
     let mut letters = Letters { history, names: BTreeMap::new() };
     let mut lines = Vec::new();
@@ -148,7 +148,7 @@ fn evidence(history: &History, id: KeyId, letters: &mut Letters<'_>) -> Vec<(Mon
     for ((_, dot), nodes) in history.holders.iter().filter(|((key, _), _)| *key == id) {
         let since = history.held_since.get(&(id, *dot));
         for (node, at) in nodes {
-            // Seen once is told above.
+            // The loop above already lists the first observation.
             if since.and_then(|since| since.get(node)) != Some(at) {
                 lines.push((*at, format!("n{} still holds {}", node.0, letters.dot(*dot))));
             }

@@ -28,7 +28,7 @@ const RECOVERY: Duration = Duration::from_secs(6);
 /// and the same for a write-back.
 const ROUND_TRIPS: u32 = 6;
 
-/// What a deadline must allow besides: the least wait for a silent replica, and disks.
+/// Additional time that a deadline must allow: the minimum wait for a silent replica, and disk I/O.
 const LOCAL_WORK: Duration = Duration::from_millis(300);
 
 /// A node that was just heard is sent a put without a probe. Its last frames arrive up to half a round trip after its death.
@@ -39,9 +39,9 @@ const JUST_HEARD: Duration = Duration::from_millis(200);
 pub struct RunParams {
     /// The shortest deadline of any client.
     pub deadline: Duration,
-    /// Between two datacenters.
+    /// The round-trip time between two datacenters.
     pub round_trip: Duration,
-    /// The founders and their datacenters.
+    /// The initial nodes and their datacenters.
     pub founders: Vec<(NodeIndex, DcIndex)>,
 }
 

@@ -1,7 +1,6 @@
 //! I3/P7: in the end all owners of a key hold byte-identical records, and all can be read.
 //!
-//! Holding nothing is holding the empty record. A history without any final record is of a run that did not reach its
-//! end; its findings say why.
+//! A missing record equals the empty record. A history without final records comes from an aborted run; its findings say why.
 
 use bytes::Bytes;
 
@@ -26,7 +25,7 @@ pub(super) fn diverged(view: &KeyView<'_>) -> Vec<Violation> {
     unreadable.chain(difference(view)).map(blame).collect()
 }
 
-/// Two owners that differ, in words.
+/// Describes two owners whose records differ, if any.
 fn difference(view: &KeyView<'_>) -> Option<String> {
     let mut records = view.final_records().map(|(node, record)| {
         let bytes = record.filter(|record| !record.is_empty()).map(|record| record.encode());

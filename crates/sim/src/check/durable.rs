@@ -4,9 +4,9 @@
 //!   applied carried it in its client's context.
 //! - `lww`: what every owner stores is at least as late as every acknowledged write, by (timestamp, dot).
 //!
-//! An acknowledged write of which every holder forgot is a *permitted loss*: no protocol can keep it. In an `lww` keyspace
-//! a replica that held a later write had it too, even where that one had beaten it before the recorder looked.
-//! What an acknowledged delete does to other writes is looked after in `superseded.rs`.
+//! If every replica that stored an acknowledged write lost its data, the write is a *permitted loss*: no protocol can keep it. In
+//! an `lww` keyspace, a replica that stored a later write counts as storing this one, even if it was overwritten before the
+//! recorder saw it. `superseded.rs` checks the effect of acknowledged deletes on other writes.
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::record::Record;
@@ -20,7 +20,7 @@ use crate::history::{OpId, OpKind, Violation};
 /// What became of an acknowledged write.
 enum WriteState {
     Kept,
-    /// Every holder forgot.
+    /// Every replica that stored it lost its data.
     LostWithPermission,
     /// These owners lack it without a cause.
     Lost(Vec<NodeIndex>),
@@ -45,7 +45,8 @@ pub(super) fn lost_writes(view: &KeyView<'_>) -> Vec<Violation> {
     view.acked_writes().filter_map(blame).collect()
 }
 
-/// Acknowledged `lww` writes that lose against what their own clients had seen: timestamps grow along causality.
+/// Finds acknowledged `lww` writes whose timestamp is not above that of their client's context: timestamps must respect
+/// causality.
 pub(super) fn outdated_writes(view: &KeyView<'_>) -> Vec<Violation> {
     let blame = |write: AckedWrite<'_>| {
         let (seen, own) = (write.op.context()?.timestamp(), write.context.timestamp());
@@ -57,7 +58,7 @@ pub(super) fn outdated_writes(view: &KeyView<'_>) -> Vec<Violation> {
     view.acked_writes().filter_map(blame).collect()
 }
 
-/// Acknowledged writes that are gone because every node that ever held them forgot.
+/// Acknowledged writes that are gone because every node that stored them lost its data.
 pub(super) fn permitted_losses(view: &KeyView<'_>) -> Vec<OpId> {
     let is_lost =
         |write: &AckedWrite<'_>| matches!(state_of(view, write), WriteState::LostWithPermission);
@@ -89,7 +90,7 @@ fn state_of(view: &KeyView<'_>, write: &AckedWrite<'_>) -> WriteState {
         Some(dot) => {
             state_of_version(view, dot, |record| record.cells().any(|(live, _)| live == dot))
         }
-        // A value too short to be unique names no write.
+        // A value too short to be unique does not identify its write.
         None if view.puts_of(value).len() > 1 => WriteState::Kept,
         None if last_dots(write.context).any(|dot| view.is_superseded(dot, END)) => {
             WriteState::Kept
@@ -98,7 +99,7 @@ fn state_of(view: &KeyView<'_>, write: &AckedWrite<'_>) -> WriteState {
     }
 }
 
-/// After everything.
+/// A time later than every event.
 const END: MonoTime = MonoTime::from_nanos(u64::MAX);
 
 fn state_of_version(view: &KeyView<'_>, dot: Dot, holds: impl Fn(&Record) -> bool) -> WriteState {

@@ -1,18 +1,18 @@
-//! I5b/P3: reads are fresh and go forward; I4/P6: a read does not return what an acknowledged delete had seen.
+//! I5b/P3: reads are fresh and monotonic; I4/P6: a read does not return what an acknowledged delete had seen.
 //!
-//! 1. What was *shown*: an acknowledged write shows what its acknowledgement covers; an answered get shows its
-//!    context, if its level writes back before it answers (every level but `ONE` and `LOCAL_ONE`).
-//! 2. Whatever was shown stands, from then on, on replicas that satisfy its level. A get that starts later and is sure
-//!    to meet one of them (`levels.rs`) must cover all of it, and not return what the write's client had seen.
-//! 3. What the get covers of acknowledged puts it must also return, unless a write had seen it or it expires.
+//! 1. A version is *shown* if it is covered by the context of an acknowledged write, or of a get whose level performs read repair
+//!    before replying (every level but `ONE` and `LOCAL_ONE`).
+//! 2. From then on, enough replicas for that level store it. A later get whose quorum must intersect them (`levels.rs`) must
+//!    cover it, and must not return versions that the write superseded.
+//! 3. The get must also return each acknowledged put that it covers, unless the put was superseded or may have expired.
 //!
 //! The copy of a feed consumer at a mark is judged as a get that began with the pass (I26).
 //!
-//! In `lww` keyspaces contexts name only the winner: there the winner's (timestamp, dot) may not go back.
+//! In `lww` keyspaces a context names only the winner, whose (timestamp, dot) must not decrease.
 //!
-//! Replicas that forgot between the beginning of the one and the end of the other are no meeting point, unless the others know
-//! that they forgot (`levels.rs`).
-//! Concurrent gets need not agree (siblings are not linearizable), and levels that may miss each other promise nothing.
+//! A replica that lost data between the start of the first operation and the end of the second does not count towards the
+//! intersection, unless its peers detect the loss (`levels.rs`). Concurrent gets need not agree (siblings are not linearizable),
+//! and levels whose quorums may be disjoint guarantee nothing.
 
 use atoll_protocol::quorum::Level;
 use atoll_protocol::time::MonoTime;
@@ -24,7 +24,7 @@ use super::superseded::promise_of;
 use super::view::{AckedWrite, KeyView, Read, asked, winner};
 use crate::history::{Op, OpId, OpKind, Violation};
 
-/// What a client was told, and on which replicas it stands since.
+/// The versions reported to a client, and the level at which they are stored from then on.
 struct Shown<'a> {
     id: OpId,
     asked: Asked,
@@ -97,7 +97,7 @@ pub(super) fn writes_back(level: Level) -> bool {
     }
 }
 
-/// What would be wrong with `read` if it was sure to meet `shown`: the promise and the words.
+/// The invariant that `read` violates, with a description, assuming that its quorum intersects that of `shown`.
 fn fault(view: &KeyView<'_>, shown: &Shown<'_>, read: &Read<'_>) -> Option<(&'static str, String)> {
     let promise = if shown.write.is_some() { promise::STALE } else { promise::BACKWARD };
     if view.is_lww() {

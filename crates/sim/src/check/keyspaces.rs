@@ -1,9 +1,9 @@
-//! I9/P1, P11: what administrators were told about keyspaces, and what was written to them, holds in the end.
+//! I9/P1, P11: acknowledged keyspace definitions, and the values written to them, survive to the end of the run.
 //!
 //! Called by the phases, which ask the nodes; unlike the other checkers it does not look at one key.
 //!
 //! 1. [`Ledger`] has every creation and every acknowledged value.
-//! 2. [`forgotten`]: a definition that a client saw is still there, and its name went to no later one.
+//! 2. [`forgotten`]: a definition that a client saw still exists, and no later definition took its name.
 //! 3. [`applied_though_refused`]: a definition is not there if every client that asked for it was told that nothing was written.
 //! 4. [`unreachable()`]: every acknowledged value is found, under the name that it was written to or one that derives from it.
 
@@ -13,7 +13,7 @@ use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::keyspace::{Keyspace, KeyspaceMap};
 use bytes::Bytes;
 
-/// What administrators did.
+/// A log of the administrators' operations.
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {
     /// Every attempt to create a keyspace.
@@ -27,7 +27,7 @@ pub struct Ledger {
 pub struct Creation {
     /// The id that follows from the definition.
     pub id: KeyspaceId,
-    /// What is known of it.
+    /// The outcome reported to the client.
     pub outcome: Created,
 }
 
@@ -43,7 +43,7 @@ pub enum Created {
 /// An acknowledged value.
 #[derive(Clone, Debug)]
 pub struct Deposit {
-    /// The keyspace, as it was called then.
+    /// The keyspace's name at the time of the write.
     pub keyspace: Name,
     /// The key; no other deposit has it.
     pub key: Bytes,
@@ -59,7 +59,7 @@ impl Deposit {
     }
 }
 
-/// How a definition that was acknowledged and seen was lost.
+/// Describes the loss of the acknowledged definition `seen`, or returns `None` if it survives in `lasting`.
 pub fn forgotten(seen: &Keyspace, lasting: &KeyspaceMap) -> Option<String> {
     let name = &seen.name;
     let Some(stands) = lasting.by_name(name) else {
@@ -73,7 +73,7 @@ pub fn forgotten(seen: &Keyspace, lasting: &KeyspaceMap) -> Option<String> {
     (!is_there).then(|| format!("a definition of keyspace {name} was acknowledged and is gone"))
 }
 
-/// Definitions that are there although no request may have created them.
+/// Finds definitions that exist although every request to create them was refused.
 pub fn applied_though_refused(creations: &[Creation], lasting: &KeyspaceMap) -> Vec<String> {
     let with = |outcome: Created| -> BTreeSet<KeyspaceId> {
         creations.iter().filter(|one| one.outcome == outcome).map(|one| one.id).collect()

@@ -1,14 +1,13 @@
-//! What a level demands, worked out a second time: by the words of its definition and by counting.
+//! A reference implementation of the consistency levels, by enumerating replica counts.
 //!
 //! Independent of `QuorumSpec`, so that a mistake there is not repeated here. A *count* is how many replicas of each
 //! datacenter take part, by `DcIndex`.
 //!
 //! 1. [`satisfies`] says whether one count is enough.
-//! 2. [`Quorums`] lists the smallest counts that are, once per level and datacenter.
-//! 3. Two levels are *sure to meet* if no smallest count of the first and none of the second can be chosen without a
-//!    replica in common that still remembers: replicas that forgot are taken out of the first, unless the others know it. Such a
-//!    replica catches up with a majority of the others before it answers, and so does not count as one that forgot where every
-//!    such majority has a member of the first.
+//! 2. [`Quorums`] lists the minimal sufficient counts, once per level and datacenter.
+//! 3. Two levels are *sure to meet* if all their minimal quorums intersect in a replica that still has its data. Replicas that
+//!    lost data are removed from the first quorum, with one exception: a replica whose peers detect the loss catches up from a
+//!    majority of them before it answers. It still counts if every such majority includes a member of the first quorum.
 //!
 //! Larger counts only overlap more, so the smallest ones decide.
 
@@ -27,16 +26,16 @@ pub(crate) type Asked = (Level, DcIndex);
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Lost {
     pub(super) count: Count,
-    /// Whether it is one replica, of which the others know it.
+    /// Whether exactly one replica lost data and its peers can detect that, so it catches up before serving reads.
     pub(super) is_caught_up: bool,
 }
 
-/// The levels asked of one key, with what was found out about them.
+/// A cache of the minimal quorums and their intersections, for the levels used on one key.
 #[derive(Debug)]
 pub(super) struct Quorums {
     replicas: Count,
     levels: Vec<(Asked, Vec<Count>)>,
-    /// By the two positions in `levels` and the replicas that forgot.
+    /// Results of `sure_to_meet`, by the two positions in `levels` and the replicas that lost data.
     meetings: BTreeMap<(usize, usize, Lost), bool>,
 }
 
@@ -45,8 +44,7 @@ impl Quorums {
         Self { replicas: replicas.to_vec(), levels: Vec::new(), meetings: BTreeMap::new() }
     }
 
-    /// True if the replicas of `first`, less those that `lost` what they held, have one in common with those that
-    /// takes part in `second`, however both are chosen.
+    /// Whether every quorum of `first`, without the `lost` replicas, intersects every quorum of `second`.
     pub(super) fn sure_to_meet(&mut self, first: Asked, second: Asked, lost: &Lost) -> bool {
         let at = (self.position(first), self.position(second), lost.clone());
         if let Some(&known) = self.meetings.get(&at) {
@@ -65,8 +63,8 @@ impl Quorums {
         is_sure
     }
 
-    /// Whether every majority of the others has one of those that still remember: of all others, or of those in the datacenter
-    /// of the one that forgot.
+    /// Whether every majority of the recovering replica's peers, either cluster-wide or in its datacenter, includes one with the
+    /// data.
     fn catches_up(&self, remembering: &Count, forgot: &Count) -> bool {
         let others = less(&self.replicas, forgot);
         let is_met = |some: u16, of: u16| of > 0 && some + of / 2 + 1 > of;
@@ -113,7 +111,7 @@ pub(crate) fn satisfies(replicas: &[u8], (level, local): Asked, count: &[u8]) ->
         Level::EachQuorum => (0..replicas.len())
             .filter(|&dc| in_dc(replicas, dc) > 0)
             .all(|dc| is_majority(in_dc(count, dc), in_dc(replicas, dc))),
-        // While their number changes, more may take part.
+        // More replicas may take part while the replication factor changes.
         Level::All => total >= all,
         Level::LocalQuorumPlus(others) => home_majority && elsewhere >= usize::from(others),
     }

@@ -1,29 +1,29 @@
-//! The checkers: pure functions from a history to the promises that it breaks.
+//! The checkers: pure functions that find the invariant violations in a history.
 //!
 //! | file | invariants |
 //! |---|---|
 //! | `durable` | I1/P1 no acked write is lost without a cause |
-//! | `superseded` | I6/P2 what a write had seen is gone where the write is; siblings are concurrent; contexts are honest |
-//! | `fresh` | I5b/P3 reads are fresh and go forward; I4/P6 deletes stay deleted |
-//! | `genuine` | I5b, I7, I15/P8, P11 every cell is what some client wrote, once, and was not refused |
-//! | `honest` | I10/P1 acks count durable copies; P11 failures say what they may |
-//! | `session` | I2/P4 sessions go forward |
+//! | `superseded` | I6/P2 a write removes the versions it had seen; siblings are concurrent; contexts are accurate |
+//! | `fresh` | I5b/P3 reads are fresh and monotonic; I4/P6 deletes stay deleted |
+//! | `phantom_values` | I5b, I7, I15/P8, P11 every cell comes from exactly one write that was not refused |
+//! | `reply_claims` | I10/P1 acks count durable copies; P11 errors are accurate |
+//! | `session` | I2/P4 session guarantees hold |
 //! | `keyspaces` | I9/P1 definitions stay, and what they held is reachable; P11 a refused one is not there |
 //! | `available` | I32 a request succeeds if enough replicas for its level serve |
 //! | `applications` | I39 one sick node fails no request; I40 one wrong clock expires nothing |
 //! | `pubsub` | I41 to I43 published messages arrive once and in order, and cross once |
 //! | `converged` | I3/P7 owners end with identical bytes |
 //!
-//! 1. [`check`] looks at each key by itself (`view`), with its own arithmetic of levels (`levels`), and passes on what
-//!    the world found.
-//! 2. [`account`] tells the story of a violated key.
-//! 3. [`permitted_losses`] lists the acked writes that are gone because every holder forgot: they break no promise, and
-//!    a run that provokes them must see them here.
+//! 1. [`check`] examines each key separately (`view`), using independent quorum arithmetic (`levels`), and includes the
+//!    violations found during the run.
+//! 2. [`account`] formats the timeline of a key with a violation.
+//! 3. [`permitted_losses`] lists the acked writes that are gone because every replica that stored them lost its data. They are
+//!    not violations, and a run that provokes them must find them here.
 //!
 //! Invariants
 //! - Nothing but the history is looked at; equal histories give equal violations.
-//! - A checker that lacks the evidence (a dot that the recorder never saw, a record that cannot be read) stays silent, and another
-//!   one complains about the lack where the lack itself breaks a promise.
+//! - A checker that lacks evidence (a dot that the recorder never saw, an unreadable record) reports nothing. If the missing
+//!   evidence is itself a violation, another checker reports it.
 //!
 //! Cost: quadratic in the operations of a key.
 //! Source: Preguiça et al., "Dotted Version Vectors", 2010, for the checks of contexts.
@@ -61,7 +61,7 @@ use view::KeyView;
 
 pub use account::account;
 
-/// Violations of one invariant on one key that are reported: more only repeat the first.
+/// The maximum number of violations reported per invariant and key. Further ones only repeat the first.
 const VIOLATIONS_MAX: usize = 5;
 
 /// A checker of one key.
@@ -85,7 +85,7 @@ const CHECKERS: [Checker; 15] = [
     session::backward_sessions,
 ];
 
-/// Every promise that `history` breaks, the world's own findings first.
+/// Returns the violations in `history`, starting with those found during the run.
 pub fn check(history: &History) -> Vec<Violation> {
     let mut violations = reminted(history);
     for view in views(history) {
@@ -102,7 +102,7 @@ pub fn check(history: &History) -> Vec<Violation> {
     history.findings.iter().cloned().chain(keep_first(violations)).collect()
 }
 
-/// Acknowledged writes that are gone because every node that ever held them forgot.
+/// Acknowledged writes that are gone because every node that stored them lost its data.
 pub fn permitted_losses(history: &History) -> Vec<OpId> {
     views(history).flat_map(|view| durable::permitted_losses(&view)).collect()
 }
@@ -112,7 +112,7 @@ fn views(history: &History) -> impl Iterator<Item = KeyView<'_>> {
     keys.map(|(at, key)| KeyView::new(history, KeyId(at), key))
 }
 
-/// I7: dots that were bound twice, and incarnations that two nodes had.
+/// I7: finds dots used for two different cells, and incarnations shared by two nodes.
 fn reminted(history: &History) -> Vec<Violation> {
     let conflicts = history.dot_conflicts.iter().map(|conflict| Violation {
         invariant: promise::DOT,
@@ -136,7 +136,7 @@ fn reminted(history: &History) -> Vec<Violation> {
     conflicts.chain(clones).collect()
 }
 
-/// Leaves out what only repeats: the same operations once more, and more of one invariant on one key.
+/// Drops duplicate violations, and those beyond `VIOLATIONS_MAX` per invariant and key.
 fn keep_first(mut violations: Vec<Violation>) -> Vec<Violation> {
     let mut kept: BTreeMap<(&str, Option<KeyId>), Vec<Vec<OpId>>> = BTreeMap::new();
     violations.retain(|violation| {

@@ -97,7 +97,7 @@ pub(super) fn unwritten_cells(view: &KeyView<'_>) -> Vec<Violation> {
     violations
 }
 
-/// The promise that content seen at `at` breaks, if no client can have written it by then.
+/// The invariant violated by a cell observed at `at`, if no client can have written it by then.
 fn unwritten(
     view: &KeyView<'_>,
     (dot, value): (Dot, Option<ValueId>),
@@ -115,7 +115,7 @@ fn unwritten(
     })
 }
 
-/// Writes of this content (`None`: deletes) with their beginnings.
+/// The writes of `value` (`None`: deletes) with their start times.
 fn writes_of(view: &KeyView<'_>, value: Option<ValueId>) -> Vec<(OpId, MonoTime)> {
     let is_of = |kind: &OpKind| match kind {
         OpKind::Put { value: own, .. } => Some(*own) == value,

@@ -1,4 +1,4 @@
-//! The names under which broken promises are reported: invariants `I…` and the promises `P…` behind them.
+//! The names under which violations are reported: invariants `I…` and the guarantees `P…` that they support.
 
 pub(super) const LOST: &str = "I1/P1 no lost acked write";
 pub(super) const OUTDATED: &str = "I1/P2 a write beats what its client had seen";

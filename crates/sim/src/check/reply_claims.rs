@@ -1,10 +1,10 @@
-//! I10/P1: an answer counts replicas that were there; P11: a failure says what it may.
+//! I10/P1: the replica counts in replies are accurate; P11: so are errors.
 //!
 //! 1. An acknowledgement counts at least what its level needs, by `levels.rs`, and at most the owners. By then that
 //!    many owners were seen to hold the write durably, and they satisfy the level.
 //! 2. An answered get counts at least what its level needs and at most the owners.
-//! 3. A put that timed out is `Unknown`, never "deadline"; a get is never `Unknown`; the numbers in a failure are a
-//!    shortfall; an internal error is always a defect. (That a refused write is not applied is in `phantom_values.rs`.)
+//! 3. A put that timed out is `Unknown`, never `Deadline`; a get is never `Unknown`; an error reports fewer replicas than needed;
+//!    an internal error is always a bug. (`phantom_values.rs` checks that a refused write is not applied.)
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::keyspace::Conflict;
@@ -49,7 +49,7 @@ fn wrong_holders(view: &KeyView<'_>, write: &AckedWrite<'_>) -> Option<String> {
     let mut holders: Count = vec![0; view.key.counts.len()];
     for (node, dc) in view.key.all_owners() {
         let held = holds(view, write, dot, node);
-        // While one owner follows another, both hold it and count as one. While the number of replicas changes, each counts.
+        // During a move, the old and new owner count as one. During a replication factor change, each owner counts.
         let most = match view.key.earlier_counts.is_empty() {
             true => view.key.counts.get(usize::from(dc.0)).copied().unwrap_or(0),
             false => u8::MAX,
@@ -69,8 +69,8 @@ fn wrong_holders(view: &KeyView<'_>, write: &AckedWrite<'_>) -> Option<String> {
     })
 }
 
-/// Whether a node was seen to hold the write by the time of its acknowledgement; in an `lww` keyspace also by what beat
-/// it: two puts in one batch leave only the winner on disk.
+/// Whether `node` was seen to store the write before its acknowledgement. In an `lww` keyspace a later write also counts, because
+/// two puts in one batch leave only the winner on disk.
 fn holds(view: &KeyView<'_>, write: &AckedWrite<'_>, dot: Dot, node: NodeIndex) -> bool {
     let held = |dot: Dot| {
         let since = view.history.held_since.get(&(view.id, dot));

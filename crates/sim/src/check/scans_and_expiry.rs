@@ -1,6 +1,6 @@
 //! I21 and I29: a value that no write has replaced is found by scans, and lives as long as a client was told.
 //!
-//! Both expect something only of a reader that is sure to meet the replicas on which the value stands (`levels.rs`).
+//! Both apply only to readers whose quorum must intersect the replicas that store the value (`levels.rs`).
 
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::version::Dot;
@@ -84,7 +84,7 @@ fn may_be_replaced(view: &KeyView<'_>, dot: Dot, before: MonoTime) -> bool {
     })
 }
 
-/// Whether a reader that ends at `end` is sure to meet what `earlier` has left.
+/// Whether the quorum of a read that ends at `end` must intersect that of `earlier`.
 fn meets(view: &KeyView<'_>, earlier: &Op, (reader, end): (Asked, MonoTime)) -> bool {
     let lost = view.lost_between(earlier.start, end);
     view.key

@@ -12,7 +12,7 @@ use atoll_protocol::serial::{Action, Change, Outcome, Precondition, Version};
 /// The name in reports.
 pub const INVARIANT: &str = "I23/I25 a serial key has one order, with each write once";
 
-/// Operations of one key at most: one bit each.
+/// The maximum number of operations per key: each takes one bit of a mask.
 pub const OPERATIONS_MAX: usize = 128;
 
 /// What a client was told.
@@ -22,7 +22,7 @@ pub enum Told {
     Read(Option<(Version, i64)>),
     /// The outcome of a write.
     Outcome(Outcome),
-    /// Nothing about a write.
+    /// A write's outcome is unknown.
     Unknown,
 }
 

@@ -1,14 +1,14 @@
-//! I2/P4: a session goes forward, wherever its next request goes.
+//! I2/P4: session guarantees hold, whichever node serves the next request.
 //!
-//! What a session has seen of a key follows from the history: the answers to its earlier requests of that key. A client does
-//! one thing after the other, so that "earlier" has one meaning.
+//! A session's *past* for a key consists of the replies to its earlier requests for that key. Clients are sequential, so these
+//! are totally ordered.
 //!
-//! - An answer to a get has seen all that: read-your-writes and monotonic reads.
-//! - So has a replica that holds an acknowledged write, which stands beside or above what the session saw and never below: monotonic
-//!   writes and writes follow reads. (The acknowledgement itself does not tell: its context covers no siblings.)
-//! - Only a session that has seen something can be told that all replicas are behind it.
-//! - In an `lww` keyspace it goes back to before a write that no replica has any more, once they agree on that: nothing else could
-//!   ever end its refusal.
+//! - A get covers the past: read-your-writes and monotonic reads.
+//! - So does each replica that stores an acknowledged write, which is concurrent with the past or supersedes it: monotonic writes
+//!   and writes follow reads. (The acknowledgement cannot show this, because its context covers no siblings.)
+//! - Only a session with a non-empty past can get `SessionBehind`.
+//! - In an `lww` keyspace, a session may regress once the replicas agree that none has the write it saw. Otherwise it would be
+//!   refused forever.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ use super::promise;
 use super::view::KeyView;
 use crate::history::{Op, OpId, Outcome, Violation};
 
-/// What a session has seen of the key, and the answer that showed it last.
+/// The versions of the key that a session has seen, and its last successful operation.
 type Past = (Context, OpId);
 
 pub(super) fn backward_sessions(view: &KeyView<'_>) -> Vec<Violation> {
@@ -99,7 +99,7 @@ fn later(conflict: Conflict, past: Context, seen: &Context) -> Context {
     }
 }
 
-/// The one write of an `lww` context; `None` is before every write.
+/// The single write in an `lww` context. `None` sorts before every write.
 fn winner(context: &Context) -> Option<(Timestamp, Dot)> {
     let dots = context.entries().map(|(incarnation, counter)| Dot { incarnation, counter });
     dots.max().map(|dot| (context.timestamp(), dot))

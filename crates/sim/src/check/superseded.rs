@@ -1,14 +1,14 @@
-//! I6/P2 and I4/P6: what a write had seen is gone where the write is.
+//! I6/P2 and I4/P6: wherever a write is stored, the versions that it superseded are gone.
 //!
-//! 1. In the end no owner holds what an acknowledged put or delete covered, unless every holder of that write forgot.
-//! 2. Wherever two cells are live together (an owner's record, an answer), neither one's client had seen the other.
-//! 3. A context is honest: a dot that it covers is either visible or was superseded by a write whose client had seen
-//!    it, and what a covered write had seen is not visible. Otherwise the next put with that context would discard
-//!    a sibling that no client read. Of an acknowledgement only its own write is visible: it shows no siblings.
+//! 1. At the end, no owner stores a version covered by an acknowledged put or delete, unless every replica with that write lost
+//!    its data.
+//! 2. If two cells are live in the same record or reply, neither one's client had seen the other.
+//! 3. A context is accurate: each dot that it covers is visible or was superseded, and nothing that a covered write superseded is
+//!    visible. Otherwise the next put with that context would discard a sibling that no client read. An acknowledgement shows no
+//!    siblings, so only its own write counts as visible.
 //!
-//! 2 and 3 hold for every read at every level and for writes of unknown outcome: records travel whole.
-//! 3 is not demanded for dots whose minting node forgot: after damage that it does not notice it may number on above
-//! writes that it no longer knows.
+//! Rules 2 and 3 hold at every read level and for writes of unknown outcome, because records are replicated whole. Rule 3 exempts
+//! dots whose minting node had undetected data loss: it may mint higher counters without knowing its earlier writes.
 //!
 //! All of this is about `siblings` keyspaces: in `lww` ones contexts supersede nothing.
 
@@ -21,20 +21,20 @@ use super::promise;
 use super::view::{AckedWrite, KeyView, Read};
 use crate::history::{OpId, OpKind, ValueId, Violation};
 
-/// Cells that one client or one owner has before it.
+/// The cells in one reply, or in one owner's final record.
 struct Sight {
-    /// The reader, in words.
+    /// A description of the source, for reports.
     whose: String,
     /// The operation of a client; `None` for an owner.
     op: Option<OpId>,
-    /// A reader's wall clock at the latest: deletions and what has expired are hidden from it, and from no other reader.
+    /// For a get, the upper bound of the serving node's wall clock. Only gets hide tombstones and expired values.
     reads_at: Option<WallTime>,
     at: MonoTime,
     context: Context,
     live: Vec<Dot>,
 }
 
-/// What acknowledged writes covered and owners still hold.
+/// Finds versions that an acknowledged write superseded but an owner still stores.
 pub(super) fn kept_by_owners(view: &KeyView<'_>) -> Vec<Violation> {
     if view.is_lww() {
         return Vec::new();
@@ -63,7 +63,7 @@ fn kept_by(
     Some(view.violation(promise_of(write), &ops, detail))
 }
 
-/// The promise that an acknowledged write's covered dots do not come back.
+/// The invariant that is violated if a version superseded by `write` reappears.
 pub(super) fn promise_of(write: &AckedWrite<'_>) -> &'static str {
     match write.op.kind {
         OpKind::Delete { .. } => promise::RESURRECTED,
@@ -71,7 +71,7 @@ pub(super) fn promise_of(write: &AckedWrite<'_>) -> &'static str {
     }
 }
 
-/// Cells that stand together although one's client had seen the other.
+/// Finds siblings that are not concurrent: the writer of one had seen the other.
 pub(super) fn not_concurrent(view: &KeyView<'_>) -> Vec<Violation> {
     let blame = |sight: Sight| {
         let context_of = |dot| view.op(view.writer_of(dot)?)?.context();

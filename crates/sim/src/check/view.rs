@@ -3,8 +3,8 @@
 //!
 //! How the dot of a write is known:
 //!
-//! 1. A put's value names it: wherever the value was seen, the dot stood beside it. (Values too short to be unique
-//!    name nothing.)
+//! 1. A put is identified by its value, which is always observed together with its dot. (Values too short to be unique
+//!    identify nothing.)
 //! 2. An acknowledgement's context ends, for one incarnation of the coordinator, exactly at the new dot. So the dot is one of
 //!    the context's last counters, and not one that the client had seen before; what is known to be another write's is ruled
 //!    out. In an `lww` keyspace the context has that one entry only.
@@ -31,7 +31,7 @@ pub(super) struct KeyView<'a> {
     pub(super) ops: Vec<(OpId, &'a Op)>,
     /// Every pair of dot and content that was seen, tombstones as `None`; sorted.
     pub(super) seen: Vec<(Dot, Option<ValueId>)>,
-    /// The dot of each write whose dot is known, and back.
+    /// The dot of each write, where known. `writers` is the inverse.
     dots: BTreeMap<OpId, Dot>,
     writers: BTreeMap<Dot, OpId>,
     /// When the first write began that may have superseded each dot.
@@ -157,7 +157,7 @@ impl<'a> KeyView<'a> {
         known.or_else(|| self.first_superseder(dot)).is_some_and(|start| start < before)
     }
 
-    /// True if every node that ever held `dot` forgot it when or after it was last seen to hold it.
+    /// Whether every node that ever stored `dot` lost its data at or after the last time it was seen with it.
     pub(super) fn is_permitted_loss(&self, dot: Dot) -> bool {
         let Some(holders) = self.history.holders.get(&(self.id, dot)) else {
             return false;
@@ -168,7 +168,7 @@ impl<'a> KeyView<'a> {
         !holders.is_empty() && holders.iter().all(|(&node, &last)| forgot(node, last))
     }
 
-    /// True if every replica that was seen to hold `dot` before `before` forgot it by then.
+    /// Whether every replica that was seen to store `dot` by `before` had also lost it by then.
     pub(super) fn is_lost_by(&self, dot: Dot, before: MonoTime) -> bool {
         let since = self.history.held_since.get(&(self.id, dot));
         let mut holders = since.into_iter().flatten().filter(|(_, at)| **at <= before).peekable();
@@ -182,7 +182,8 @@ impl<'a> KeyView<'a> {
         holders.peek().is_some() && holders.all(forgot)
     }
 
-    /// `lww`: the same for a write that no replica was seen to hold, because later ones had beaten it by then.
+    /// `lww`: whether `version` was overwritten before any replica was seen with it, and all stored later writes are permitted
+    /// losses.
     pub(super) fn was_beaten_and_lost(&self, version: (Timestamp, Dot)) -> bool {
         let is_held = |dot: Dot| self.history.holders.contains_key(&(self.id, dot));
         let later = |dot: Dot| {
@@ -196,7 +197,7 @@ impl<'a> KeyView<'a> {
             && held.iter().all(|dot| self.is_permitted_loss(*dot))
     }
 
-    /// The same for an acknowledged write whose dot may be unknown: then any dot that could be its own will do.
+    /// Like `is_permitted_loss`, for an acknowledged write. If its dot is unknown, any candidate dot suffices.
     pub(super) fn is_permitted_loss_of(&self, write: &AckedWrite<'_>) -> bool {
         match self.dot_of(write.id) {
             Some(dot) => self.is_permitted_loss(dot),
@@ -204,13 +205,13 @@ impl<'a> KeyView<'a> {
         }
     }
 
-    /// True if all owners forgot `dot` by agreement before `before`: it was deleted, or expired.
+    /// Whether `dot` was purged before `before`, following its deletion or expiry.
     pub(super) fn is_purged(&self, dot: Dot, before: MonoTime) -> bool {
         let cell = self.history.cells.get(&(self.id, dot));
         self.history.is_purged(self.id, (cell.map(|cell| cell.timestamp), dot), before)
     }
 
-    /// `lww`: the same for what a context names.
+    /// `lww`: whether `version` or a later write was purged before `before`.
     pub(super) fn is_beaten_by_purged(&self, version: (Timestamp, Dot), before: MonoTime) -> bool {
         self.history.is_purged(self.id, (Some(version.0), version.1), before)
     }
@@ -227,7 +228,7 @@ impl<'a> KeyView<'a> {
     }
 
     /// The first of `past`'s last dots that some node lacked when it was first seen to hold `write`, before `before`, and that
-    /// was not purged. Records travel whole: the coordinator of the write lacked it, too.
+    /// was not purged. Records are replicated whole, so the coordinator of the write lacked it too.
     pub(super) fn missing_below(
         &self,
         write: Dot,
@@ -245,7 +246,7 @@ impl<'a> KeyView<'a> {
         last_dots(past).find(|&dot| is_missing(dot) && !self.is_purged(dot, before))
     }
 
-    /// Owners of each datacenter that forgot between two instants.
+    /// Counts, per datacenter, the owners that lost data between `from` and `to`.
     pub(super) fn lost_between(&self, from: MonoTime, to: MonoTime) -> Lost {
         let mut count = vec![0; self.key.counts.len()];
         let (mut nodes, mut is_noticed) = (0, true);
@@ -263,8 +264,8 @@ impl<'a> KeyView<'a> {
         Lost { count, is_caught_up: nodes == 1 && is_noticed }
     }
 
-    /// True if the node that minted `dot` forgot unnoticed before `before`: it may then have minted further dots of the same
-    /// incarnation without knowing this one. A node that is not known counts as one that did.
+    /// Whether the node that minted `dot` had undetected data loss before `before`. It may then have minted further dots of the
+    /// same incarnation without knowing this one. If the minting node is unknown, such a loss on any node counts.
     pub(super) fn minter_forgot(&self, dot: Dot, before: MonoTime) -> bool {
         let mut nodes = self.history.incarnations.iter();
         let is_own = |life: &Incarnation| is_of_life(dot.incarnation, *life);
@@ -345,7 +346,7 @@ impl<'a> KeyView<'a> {
             .collect()
     }
 
-    /// Whether `dot` may be what `write` minted, going by what its client had seen and what was seen under it.
+    /// Whether `write` may have minted `dot`, given its client's context and the cell observed under that dot.
     fn may_be_own(&self, write: &AckedWrite<'_>, dot: Dot) -> bool {
         let is_older = write.op.context().is_some_and(|seen| seen.covers(dot));
         if is_older && !self.is_lww() {
@@ -372,7 +373,7 @@ pub(super) fn winner(context: &Context) -> Option<(Timestamp, Dot)> {
     last_dots(context).last().map(|dot| (context.timestamp(), dot))
 }
 
-/// What was asked of the replicas.
+/// The consistency level and local datacenter of `op`.
 pub(super) fn asked(op: &Op) -> Asked {
     (op.level, op.local)
 }

@@ -2,12 +2,12 @@
 //!
 //! 1. Clients append an [`Op`] when they invoke it and complete it when its outcome is known.
 //! 2. The simulator adds what only it can see: cells on the wire and on disks ([`Sighting`]), which node held which
-//!    write when, and which disk forgot when.
+//!    write when, and when disks lost data.
 //! 3. At the end it adds what each owner of each key stores ([`History::finals`]).
 //!
 //! Every value that is ever written to a key is unique there, so that a value names its write ([`ValueId`]).
 //!
-//! Times are the world's, in nanoseconds. What happens within one poll happens at one instant; checkers take it for
+//! Times are global simulated time, in nanoseconds. Events within one poll have the same time, and checkers treat them as
 //! concurrent.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,15 +42,15 @@ pub struct Key {
     pub conflict: Conflict,
     /// The key.
     pub key: Bytes,
-    /// What its contexts are bound to.
+    /// The key's hash, to which its contexts are bound.
     pub token: u64,
     /// Its owners and their datacenters, by the latest topology.
     pub owners: Vec<(NodeIndex, DcIndex)>,
-    /// Those that it had before.
+    /// Its previous owners.
     pub earlier_owners: Vec<(NodeIndex, DcIndex)>,
     /// Replicas per datacenter, by `DcIndex`, by the latest topology.
     pub counts: Vec<u8>,
-    /// Those that it had before, if they were others.
+    /// Previous values of `counts`, if it has changed.
     pub earlier_counts: Vec<Vec<u8>>,
 }
 
@@ -82,24 +82,24 @@ pub struct Op {
     pub kind: OpKind,
     /// How many replicas must take part.
     pub level: Level,
-    /// Whether it belongs to the client's session: all of those do that one client asks in a session.
+    /// Whether it is part of the client's session. Each client has at most one.
     pub in_session: bool,
     /// When the client sent it.
     pub start: MonoTime,
-    /// When its outcome was known; `None` while it is under way.
+    /// When its outcome was known; `None` while it is in flight.
     pub end: Option<MonoTime>,
-    /// What came of it.
+    /// The result.
     pub outcome: Outcome,
 }
 
-/// What a client asks.
+/// The type and arguments of a request.
 #[derive(Clone, Debug)]
 pub enum OpKind {
     /// Read.
     Get,
     /// Write a value.
     Put {
-        /// The value's name.
+        /// The value's ID.
         value: ValueId,
         /// Its length in bytes.
         length: usize,
@@ -115,7 +115,7 @@ pub enum OpKind {
     },
 }
 
-/// What came of an operation.
+/// The result of an operation.
 #[derive(Clone, Debug)]
 pub enum Outcome {
     /// Not known yet.
@@ -138,9 +138,9 @@ pub enum Outcome {
         /// The serving node's wall clock is between these two.
         wall: (WallTime, WallTime),
     },
-    /// The node said why not.
+    /// The node returned an error.
     Failed(Failure),
-    /// No answer came: the connection broke or the client's patience ended.
+    /// No reply: the connection broke or the client timed out.
     NoAnswer,
 }
 
@@ -151,13 +151,13 @@ pub struct ReadCell {
     pub dot: Dot,
     /// Its timestamp.
     pub timestamp: Timestamp,
-    /// The value's name; `None` if its bytes are not what any client wrote under that name.
+    /// The value's ID; `None` if its bytes are corrupt.
     pub value: Option<ValueId>,
     /// When it expires.
     pub expires_at: Option<WallTime>,
 }
 
-/// A scan that has come to its end.
+/// A completed scan.
 #[derive(Clone, Debug)]
 pub struct Scan {
     /// Its level, and the datacenter of all nodes that it asked.
@@ -177,13 +177,13 @@ pub struct Sighting {
     pub timestamp: Timestamp,
     /// Digest of the cell: value or tombstone, and timestamp.
     pub digest: u64,
-    /// The value's name; `None` for a tombstone.
+    /// The value's ID; `None` for a tombstone.
     pub value: Option<ValueId>,
     /// When it was first seen.
     pub first: MonoTime,
 }
 
-/// A second, different cell under a dot that was already bound (I7).
+/// A second, different cell under a dot that was already used (I7).
 #[derive(Clone, Debug)]
 pub struct DotConflict {
     /// The key of the second cell.
@@ -192,35 +192,35 @@ pub struct DotConflict {
     pub dot: Dot,
     /// When.
     pub at: MonoTime,
-    /// Both, in words.
+    /// A description of both cells.
     pub detail: String,
 }
 
-/// A node lost what its disk held: it was wiped, or damaged beyond what it notices by itself.
+/// Data loss on a node: its disk was wiped, or damaged in a way that it cannot detect by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Forgetting {
     /// The node.
     pub node: NodeIndex,
     /// When.
     pub at: MonoTime,
-    /// Whether the cluster can know.
+    /// Whether the cluster can detect the loss.
     pub how: LossKind,
 }
 
-/// Whether the cluster can know that a node lost what its disk held.
+/// How a node lost data, which determines whether the cluster can detect it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LossKind {
-    /// The data directory is another one, or an older copy: the other nodes remember more. The node has to catch up before it
-    /// answers reads.
+    /// The data directory was replaced or rolled back, and peers remember a later state. The node must catch up before serving
+    /// reads.
     Replaced,
-    /// The disk lies, or `periodic` durability lost what was not synced.
+    /// The disk silently lost writes, or `periodic` durability lost unsynced ones.
     Unnoticed,
-    /// The node was declared lost, and may run all the same. Whatever it holds from now on is lost, too.
+    /// The node was declared lost but may still run. Anything that it stores later also counts as lost.
     Abandoned,
 }
 
 impl Forgetting {
-    /// Whether the node forgot what it held at `held`.
+    /// Whether this loss affects data that the node stored at time `held`.
     pub fn takes(&self, held: MonoTime) -> bool {
         held <= self.at || self.how == LossKind::Abandoned
     }
@@ -252,7 +252,7 @@ pub struct History {
     pub feed_copies: BTreeMap<KeyId, Vec<Op>>,
     /// When each node first started.
     pub started: BTreeMap<NodeIndex, MonoTime>,
-    /// When nodes and links were not in order, after the warm-up.
+    /// Node and link outages after the warm-up.
     pub outages: Vec<Outage>,
     /// The gets that stand for items of scans, or for states of feeds.
     pub items: BTreeSet<OpId>,
@@ -262,15 +262,15 @@ pub struct History {
     pub touches: BTreeSet<OpId>,
     /// Every cell that was ever seen.
     pub cells: BTreeMap<(KeyId, Dot), Sighting>,
-    /// Cells whose dot was bound before.
+    /// Cells that reused a dot.
     pub dot_conflicts: Vec<DotConflict>,
-    /// Which node was last seen to hold a cell durably, and when.
+    /// When each node was last seen to store each cell durably.
     pub holders: BTreeMap<(KeyId, Dot), BTreeMap<NodeIndex, MonoTime>>,
-    /// Which node was first seen to hold a cell durably, and when.
+    /// When each node was first seen to store each cell durably.
     pub held_since: BTreeMap<(KeyId, Dot), BTreeMap<NodeIndex, MonoTime>>,
     /// What was purged of each key.
     pub purges: BTreeMap<KeyId, Vec<Purge>>,
-    /// Disks that forgot.
+    /// Data loss events.
     pub forgettings: Vec<Forgetting>,
     /// Incarnations that each node ever had, in order.
     pub incarnations: BTreeMap<NodeIndex, Vec<Incarnation>>,
@@ -278,9 +278,9 @@ pub struct History {
     pub finals: BTreeMap<(KeyId, NodeIndex), Final>,
     /// When a running node's process ended, whatever ended it.
     pub deaths: Vec<(NodeIndex, MonoTime)>,
-    /// Every change of what a node believes of another one, as it was seen four times a second.
+    /// Every change in a node's suspicion of a peer, sampled four times a second.
     pub verdicts: Vec<Verdict>,
-    /// Findings of the world itself: panics, exceeded bounds, nodes that did not come back.
+    /// Violations found during the run: panics, exceeded bounds, nodes that did not restart.
     pub findings: Vec<Violation>,
 }
 
@@ -306,35 +306,35 @@ pub enum Affected {
     Link(NodeIndex, NodeIndex),
 }
 
-/// A node has changed its mind about another one.
+/// A change in one node's failure detector state for a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Verdict {
-    /// The node that says so.
+    /// The observing node.
     pub observer: NodeIndex,
     /// The node that it is about.
     pub node: NodeIndex,
-    /// What; `None` for alive.
+    /// The new state; `None` for alive.
     pub state: Option<SuspicionState>,
     /// When it was seen.
     pub at: MonoTime,
 }
 
-/// What the owners of a key were told to forget, once all of them had seen it.
+/// The versions of a key that its owners were told to purge, once all had seen them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Purge {
     /// When the first of them was told.
     pub at: MonoTime,
     /// Values that had expired by then counted as dead.
     pub expired_by: WallTime,
-    /// The cells that are forgotten.
+    /// The purged cells.
     pub dots: BTreeSet<Dot>,
-    /// Up to where each incarnation is forgotten, if nothing of the key is left.
+    /// The highest purged counter of each incarnation, if the whole record is purged.
     pub counters: BTreeMap<Incarnation, u64>,
-    /// The last write among it.
+    /// The latest purged write.
     pub last: Option<(Timestamp, Dot)>,
 }
 
-/// A broken promise.
+/// An invariant violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// The invariant (`I1` … `I15`) and the promise behind it (`P1` …), such as `I1/P1 no lost acked write`.
@@ -362,8 +362,8 @@ impl History {
 }
 
 impl History {
-    /// Whether a write of `key` was forgotten by agreement before an instant. In an `lww` keyspace it also is if a later one was;
-    /// its timestamp says so, if it is given.
+    /// Whether a write of `key` was purged before `before`. In an `lww` keyspace this requires `timestamp`, and the purge of a
+    /// later write also counts.
     pub fn is_purged(
         &self,
         key: KeyId,

@@ -17,7 +17,7 @@ use crate::plan::Audit;
 
 const INVARIANT: &str = "I44 an acknowledged change is in the audit log";
 
-/// The log promises nothing after a disk fault with one of these in its name.
+/// The check is skipped after a disk fault whose name contains one of these strings.
 const EXCUSES: [&str; 4] = ["error", "disk full", "bit flip", "misdirected"];
 
 /// The changes of keyspaces and passwords on one link.

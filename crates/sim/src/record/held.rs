@@ -1,4 +1,4 @@
-//! What fallbacks say that they keep for others, and whether they do.
+//! Checks that fallbacks store the hints that they acknowledge.
 
 use atoll_node::healing::handoff::HintStore;
 use atoll_node::store::replica::StoredKey;
@@ -9,7 +9,7 @@ use super::Recorder;
 use crate::disk::SimDisk;
 
 impl Recorder {
-    /// A node keeps its hints there now, or does not run any more.
+    /// Registers a node's hint store. `None` means that the node has stopped.
     pub fn set_hints(&self, node: NodeIndex, hints: Option<(HintStore, SimDisk)>) {
         let mut state = self.state();
         let before = match hints {
@@ -31,7 +31,7 @@ impl Recorder {
         self.state().held.asked.insert((fallback, operation), (owner, stored));
     }
 
-    /// `fallback` says that it has: then it does (I10/P1).
+    /// Checks that `fallback` stores the record that it is acknowledging (I10/P1).
     pub(super) fn check_held(&self, fallback: NodeIndex, operation: OperationId) {
         let (asked, store) = {
             let mut state = self.state();

@@ -1,4 +1,4 @@
-//! What a node still holds when it starts again.
+//! Checks that durable writes survive a restart.
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::record::Record;
@@ -34,11 +34,11 @@ impl Recorder {
 }
 
 impl State {
-    /// Cells of a key that a node was seen to hold, and has not forgotten since.
+    /// The cells of `key` that `node` was seen to store since its last data loss.
     fn held_by(&self, node: NodeIndex, key: KeyId) -> Vec<Dot> {
         let owns = |key: &Key| key.owners.iter().any(|(owner, _)| *owner == node);
         if !self.history.keys.get(key.0).is_some_and(owns) {
-            // It may have dropped what others own now.
+            // A former owner may have dropped the key.
             return Vec::new();
         }
         let forgot = self.history.forgettings.iter().filter(|forgot| forgot.node == node);

@@ -1,4 +1,4 @@
-//! What owners are told to purge: by then every one of them has seen all of it (I8).
+//! Records purges, and checks that every owner has seen a version before it is purged (I8).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use super::state::Waiting;
 use crate::history::{KeyId, LossKind, Purge};
 
 impl Recorder {
-    /// `leader` is about to ask an owner something.
+    /// Called before `leader` sends a purge request to an owner.
     pub(super) fn on_purge_request(&self, leader: NodeIndex, request: &PurgeRequest) {
         match request {
             // It only asks whether the topology has changed.
@@ -63,7 +63,7 @@ impl Recorder {
             Some(key) => key.owners.clone(),
             None => return,
         };
-        // An acknowledgement may still be under way, and count what is gone by then.
+        // Record the holders now: an acknowledgement in flight may count copies that are purged before it arrives.
         owners.iter().for_each(|(node, _)| self.inspect(*node, key));
         let held = owners.iter().filter_map(|(node, _)| match self.read(*node, key) {
             Some(Ok(record)) => Some((*node, record)),
@@ -80,10 +80,10 @@ impl Recorder {
         self.reach("deletion purged");
         for (node, record) in &held {
             let was_told = self.state().purges.told.contains(&(*node, key));
-            // It may have forgotten some of it by an earlier order, which this leader has missed.
+            // The owner may have purged part of it in an earlier sweep that this leader missed.
             let left = if was_told { self.not_purged_before(key, whole) } else { whole.clone() };
             let has_seen = record.as_ref().map_or(was_told, |record| has_seen(record, &left));
-            // A disk that forgot is repaired before the next round.
+            // A node that lost data is repaired before the next round.
             let forgot = self.state().history.has_forgotten(*node);
             if !has_seen && !forgot {
                 let detail = format!("n{} has purged what n{} has not seen", leader.0, node.0);
@@ -93,7 +93,8 @@ impl Recorder {
         self.note_purges(key, &owners, forgotten);
     }
 
-    /// `node` counts for `key` from now on. It has no value whose deletion all other owners have forgotten: a get would return that.
+    /// Checks that `node`, a new owner of `key`, has no value whose tombstone all other owners have purged. A get would resurrect
+    /// it.
     pub(super) fn check_purged_stays_gone(&self, key: KeyId, node: NodeIndex) {
         if !self.state().history.purges.contains_key(&key) {
             return;
@@ -117,7 +118,7 @@ impl Recorder {
         }
     }
 
-    /// What of `purge` no earlier order had owners forget.
+    /// Returns `purge` without the counters that earlier purges covered.
     fn not_purged_before(&self, key: KeyId, purge: &Purge) -> Purge {
         let state = self.state();
         let earlier = state.history.purges.get(&key).map(Vec::as_slice).unwrap_or_default();
@@ -170,7 +171,7 @@ impl Recorder {
     }
 }
 
-/// What is forgotten of `record` under `frontier`, by the recorder's own judgement.
+/// The part of `record` that `frontier` purges, computed independently of the node's code.
 fn forgotten_of(record: &Record, frontier: &PurgeFrontier, at: MonoTime) -> Option<Purge> {
     let now = WallTime::from_micros(frontier.timestamp().0);
     let is_due = |(dot, cell): &(Dot, &Cell)| frontier.covers(*dot) && !cell.is_visible(now);
@@ -186,7 +187,7 @@ fn forgotten_of(record: &Record, frontier: &PurgeFrontier, at: MonoTime) -> Opti
     })
 }
 
-/// Whether a replica that holds `record` has seen all that is forgotten.
+/// Whether a replica that stores `record` has seen every version in `purge`.
 fn has_seen(record: &Record, purge: &Purge) -> bool {
     match record.conflict() {
         Conflict::Siblings => {

@@ -1,4 +1,4 @@
-//! What old owners had acknowledged when they were sealed. A new owner that calls itself complete must have all of it (I14).
+//! I14: a new owner that reports completion has every write that the old owners had acknowledged when they were sealed.
 //!
 //! The check looks at one old and one new owner. It therefore holds while other owners are down or have lost their disks.
 
@@ -23,11 +23,11 @@ type Joint = (NodeIndex, Epoch, KeyId);
 pub(super) struct Seals {
     /// The cells that an old owner had acknowledged when it was first asked for a seal.
     held: BTreeMap<Joint, Vec<Dot>>,
-    /// A new owner says many times that it is complete. Only the first time counts.
+    /// A new owner reports completion repeatedly. Only the first report is checked.
     checked: BTreeSet<Joint>,
 }
 
-/// What becomes joint together.
+/// The unit of data that enters the joint phase.
 #[derive(Clone, Copy)]
 enum Change {
     /// A partition gets other owners.
@@ -76,8 +76,8 @@ impl Recorder {
         }
     }
 
-    /// A new owner has what its sources had acknowledged at their seals. One that was never sealed counts with all that it has;
-    /// the old owner of a partition must have been asked for its seal.
+    /// Checks that a new owner has the writes that its sources had acknowledged when sealed, or until now if never sealed. In a
+    /// partition move, a source that received no seal request is also a violation.
     fn check_complete(&self, (node, since, key): Joint, change: Change) {
         let Some(Ok(record)) = self.read(node, key) else { return };
         let (state, now) = (self.state(), self.exec.now());
@@ -166,7 +166,7 @@ impl State {
     }
 }
 
-/// What a message names as joint, with the epoch beside each.
+/// Converts the partitions or keyspaces in a message to `Change`s, each with its joint epoch.
 fn joint<T: Copy>(named: &[(T, Epoch)], change: fn(T) -> Change) -> Vec<(Change, Epoch)> {
     named.iter().map(|(of, since)| (change(*of), *since)).collect()
 }

@@ -1,4 +1,4 @@
-//! Values that name their write and show damage.
+//! Test values that identify their write and make corruption detectable.
 //!
 //! ```text
 //! offset size
