@@ -1,4 +1,4 @@
-//! What a client takes from the answer of a node.
+//! Converts node replies to history entries.
 
 use atoll_protocol::wire::{self, Failure};
 use bytes::Bytes;

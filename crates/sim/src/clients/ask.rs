@@ -12,7 +12,7 @@ use bytes::Bytes;
 use super::Client;
 use crate::exec::ProcessId;
 
-/// What a client waits beyond the time that it gives the node.
+/// How long a client waits beyond the request's deadline.
 const GRACE: Duration = Duration::from_millis(200);
 
 /// Requests of 1 000 for which a client goes to another node than its usual one.

@@ -1,4 +1,4 @@
-//! The clients: each asks one thing after the other, remembers what it has seen, and writes everything down.
+//! Workload clients. Each sends requests sequentially, tracks contexts and records its operations in the history.
 //!
 //! They send each request once, to a random node, so that the history shows exactly what each node did. `sdk` is the client
 //! that routes and retries like an application's.
@@ -51,10 +51,10 @@ pub use scan::start_scanner;
 /// How long a client tries to connect, unless told otherwise.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(1);
 
-/// Requests of 1 000 that a client in a session asks at `ONE`, where nothing but the session promises anything.
+/// The share of session requests sent at `ONE`, where only the session provides guarantees.
 const WEAK_PER_MILLE: u32 = 500;
 
-/// Longest life that a touch asks for, in milliseconds: twice that of a put.
+/// The maximum TTL of a touch, in milliseconds: twice that of a put.
 const TOUCH_MS_MAX: u64 = 6_000;
 
 /// What the clients of one run share.
@@ -65,7 +65,7 @@ pub struct Control {
     running: Arc<AtomicU32>,
 }
 
-/// What a client is made of.
+/// A client's dependencies.
 pub struct ClientDeps {
     /// Clock and random numbers of its machine.
     pub env: Env,
@@ -73,11 +73,11 @@ pub struct ClientDeps {
     pub recorder: Recorder,
     /// The world's clock, for the wall clocks of the nodes.
     pub exec: Exec,
-    /// Connects it.
+    /// Opens connections to nodes.
     pub dial: Arc<dyn Dial>,
     /// The nodes and their datacenters.
     pub nodes: Vec<(NodeIndex, DcIndex)>,
-    /// What it draws its operations from.
+    /// The random source for its operations.
     pub prng: Prng,
 }
 
@@ -92,7 +92,7 @@ pub struct Client {
     nodes: Vec<(NodeIndex, DcIndex)>,
     prng: Prng,
     deadline: Duration,
-    /// Its patience with a node that it is not connected to.
+    /// The connect timeout.
     pub connect_patience: Duration,
     /// Writes of 1 000 that fallbacks may acknowledge.
     pub sloppy_per_mille: u32,
@@ -108,7 +108,7 @@ pub struct Client {
     session: Option<BTreeMap<KeyId, Context>>,
 }
 
-/// What a client knows how to draw.
+/// The parameters from which a client generates operations.
 #[derive(Clone)]
 pub struct Draw {
     /// The workload.
@@ -120,13 +120,13 @@ pub struct Draw {
 }
 
 impl Control {
-    /// So many operations, all clients together.
+    /// Creates a budget of `operations`, shared by all clients.
     pub fn new(operations: u32) -> Self {
         let left = Arc::new(AtomicU32::new(operations));
         Self { left, stopped: Arc::default(), running: Arc::default() }
     }
 
-    /// No client begins anything any more.
+    /// Stops clients from starting further operations.
     pub fn stop(&self) {
         self.stopped.store(true, Ordering::Relaxed);
     }
@@ -143,7 +143,7 @@ impl Control {
     }
 }
 
-/// Has `client` work until nothing is left.
+/// Runs `client` until the operations are used up or it is stopped.
 pub fn start(mut client: Client, control: Control, draw: Draw) {
     control.running.fetch_add(1, Ordering::Relaxed);
     let env = client.env.clone();
@@ -266,7 +266,7 @@ impl Client {
         self.recorder.state().history.touches.extend(ttl.map(|_| op));
         let index = self.nodes.get(node).map_or(NodeIndex(0), |(index, _)| *index);
         let (before, began, start) = (self.recorder.wall(index), self.env.mono(), self.exec.now());
-        // A node with a wrong clock goes by the others while most of them agree, which may be for a moment only.
+        // A node with a wrong clock uses its peers' time while most of them agree, which may be only briefly.
         let right = self.env.wall();
         let corrected = if agree(base(before, began), base(right, began)) { before } else { right };
         let reply = self.ask(node, &request, Bytes::new()).await;
@@ -306,7 +306,7 @@ impl Client {
         context
     }
 
-    /// What a touch answers lives as long as it asked for.
+    /// Checks that no value returned by a touch expires before `until`.
     fn check_extended(&self, cells: &[ReadCell], until: WallTime) {
         for at in cells.iter().filter_map(|cell| cell.expires_at) {
             self.recorder.reach("life extended");
@@ -317,8 +317,8 @@ impl Client {
         }
     }
 
-    /// Whether the key's keyspace may be gone for good: the last get did not find it, and a disk forgot. A definition is
-    /// acknowledged by the one node that took it.
+    /// Whether the key's keyspace may be permanently lost: the last get did not find it, and a disk lost data. A definition is
+    /// acknowledged once a single node stores it.
     pub fn may_be_gone(&self, key: KeyId) -> bool {
         let state = self.recorder.state();
         let last =
@@ -332,7 +332,7 @@ impl Client {
         !state.history.forgettings.is_empty() && last.is_some_and(unknown)
     }
 
-    /// Creates a keyspace; the node that acknowledged it.
+    /// Creates a keyspace and returns the node that acknowledged it.
     pub async fn create_keyspace(
         &mut self,
         name: Name,

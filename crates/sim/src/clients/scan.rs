@@ -1,7 +1,7 @@
 //! How a client scans: in small pages, each from another node.
 //!
-//! Each item is written down as a get in the time of its page, so that all checkers of gets judge it (I22). The keys that a whole scan
-//! did not find are written down, too (I21).
+//! Each item is recorded as a get that spans its page's request, so that all get checkers apply (I22). The keys that a complete
+//! scan missed are also recorded (I21).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -31,7 +31,7 @@ const FAILURES_MAX: u32 = 3;
 /// The keys of the workload that a scan has asked for, and has not found yet.
 type Unseen = BTreeMap<Bytes, KeyId>;
 
-/// Has `client` make the scans of the workload, spread over `span`.
+/// Runs the workload's scans on `client`, spread over `span`.
 pub fn start_scanner(mut client: Client, control: Control, draw: Draw, span: Duration) {
     control.running.fetch_add(1, Ordering::Relaxed);
     let (env, scans) = (client.env.clone(), draw.workload.data.scans);
@@ -49,8 +49,7 @@ pub fn start_scanner(mut client: Client, control: Control, draw: Draw, span: Dur
 }
 
 impl Client {
-    /// The keys of a keyspace at `ALL`, in pages of few, each from another node. Asks until all have come;
-    /// `None` if the keyspace is not known.
+    /// Scans a keyspace at `ALL` in small pages from different nodes, retrying until complete. `None` if the keyspace is unknown.
     pub async fn scan(&mut self, keyspace: &Name) -> Option<Vec<Bytes>> {
         let (mut found, mut cursor) = (Vec::new(), None);
         loop {

@@ -16,7 +16,7 @@ impl Client {
         self.session = Some(BTreeMap::new());
     }
 
-    /// What a request of the key carries.
+    /// The encoded session context to send with a request for `key`.
     pub(super) fn at_least(&self, key: KeyId) -> Option<Bytes> {
         self.session.as_ref()?.get(&key).map(Context::encode)
     }
@@ -34,7 +34,7 @@ impl Client {
         }
     }
 
-    /// Counts that a session was refused rather than answered with less.
+    /// Counts a `SessionBehind` refusal for coverage.
     pub(super) fn note_refusal(&self, outcome: &Outcome) {
         if matches!(outcome, Outcome::Failed(Failure::SessionBehind { .. })) {
             self.recorder.reach("session refused to go back");
@@ -42,7 +42,7 @@ impl Client {
     }
 }
 
-/// The write that an `lww` context is of.
+/// The timestamp and dot of the write in an `lww` context.
 fn newest(context: &Context) -> (Timestamp, Option<Dot>) {
     let dots = context.entries().map(|(incarnation, counter)| Dot { incarnation, counter });
     (context.timestamp(), dots.max())

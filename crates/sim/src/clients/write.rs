@@ -13,7 +13,7 @@ use super::answers::internal;
 use crate::history::{KeyId, OpId, OpKind, Outcome};
 use crate::record::value_bytes;
 
-/// What a put carries, and how the history calls it.
+/// A write's payload, and its representation in the history.
 struct Write {
     kind: OpKind,
     context: Option<Context>,
@@ -74,7 +74,7 @@ impl Client {
                             self.on_held(op, level, &acknowledged, quorum);
                         }
                         match acknowledged.acked {
-                            // Fallbacks alone: of the replicas nothing is promised.
+                            // Only fallbacks acknowledged, so no replica is guaranteed to have it.
                             0 => Outcome::NoAnswer,
                             acked => Outcome::Acked { context, acked },
                         }
@@ -89,7 +89,7 @@ impl Client {
         self.recorder.complete(op, outcome);
     }
 
-    /// Fallbacks count for durability and not for reads: what is promised is what the replicas alone are good for.
+    /// Fallbacks count for durability but not for reads, so only the replicas' acknowledgements determine the read guarantees.
     fn on_held(
         &self,
         op: OpId,

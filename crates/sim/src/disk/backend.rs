@@ -5,7 +5,7 @@
 //! 1. Reads and writes loop over short transfers, as redb's own file backend does.
 //! 2. The whole file can be locked, as redb asks when ranges are not supported; the lock ends with the disk's life.
 //!
-//! Invariant: a database on a crashed disk gets errors; it never reaches the next life's bytes.
+//! Invariant: a database on a crashed disk gets errors; it cannot access the restarted process's data.
 
 use std::error::Error as _;
 use std::io;

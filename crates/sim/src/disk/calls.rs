@@ -1,6 +1,6 @@
 //! The [`Disk`] and [`DiskFile`] of a simulated disk.
 //!
-//! What the storage engine and the redb backend see. Each verb is one call through the gate of `state.rs`.
+//! Used by the storage engine and the redb backend. Each operation is one call to `State::answer`.
 //!
 //! Invariants
 //! - A file stays readable under its open handles after its name is gone.

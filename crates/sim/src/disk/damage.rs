@@ -1,6 +1,6 @@
 //! Damage to what was synced: flipped bits and misdirected writes.
 //!
-//! Both change the platter at once, under open handles too, and nothing but a checksum can tell.
+//! Both change durable data immediately, even in open files. Only a checksum can detect them.
 //!
 //! Invariant: lengths stay as they are for the process: a misdirected append leaves zeroes where it was meant to go.
 
@@ -8,13 +8,13 @@ use super::inode::SECTOR_BYTES;
 use super::names::FileNumber;
 use super::state::State;
 
-/// DataDisks tried before damage is given up: on a disk with anything synced, one of them is.
+/// The number of random locations tried before giving up. Enough to find synced data if the disk has any.
 const ATTEMPTS: usize = 32;
 
-/// Misdirected writes of 1 000 that land where another write began: a well-formed block in a wrong place.
+/// The share of misdirected writes that land at the start of another write, leaving a well-formed block in the wrong place.
 const EARLIER_PLACE_PER_MILLE: u32 = 600;
 
-/// Damages of 1 000 for which every file is equally likely.
+/// The share of corruptions that choose a file uniformly instead of by size.
 const ANY_FILE_PER_MILLE: u32 = 500;
 
 impl State {

@@ -6,11 +6,11 @@
 //! 2. Before a sector is changed for the first time since the last sync, its old bytes go to `dirty`.
 //! 3. A sync forgets `dirty`. A failed sync moves a part of it to `doomed`: clean in the cache, old on the platter.
 //! 4. An image is a copy of `pages` with the old bytes put back where the new ones were lost.
-//! 5. Every change of the length since the last sync is kept, in order: a crash leaves the old length or one of them. What
-//!    a write appends may be there up to any byte; a length that is set is there or not, as journals have it.
+//! 5. Length changes since the last sync are kept in order: a crash leaves the old length or one of them. An append may survive
+//!    up to any byte; `set_len` is atomic, as in a journalling file system.
 //!
 //! Invariants
-//! - Bytes at or behind `len` are zero.
+//! - Bytes at or beyond `len` are zero.
 //! - The last unsynced length ends at `len`.
 //! - `dirty` and `doomed` share no sector.
 
@@ -37,13 +37,13 @@ type Old = Option<Arc<[u8; SECTOR]>>;
 pub(super) enum Length {
     /// As the process left it.
     New,
-    /// As it was last synced, or as far behind that as the surviving sectors and the unsynced lengths allow.
+    /// The synced length, extended as far as the surviving sectors and the unsynced lengths allow.
     Reached,
-    /// Here.
+    /// An explicit length.
     At(u64),
 }
 
-/// Lengths that one change leads to, or may stop at.
+/// The range of file lengths that one change can leave after a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Span {
     pub(super) low: u64,
@@ -123,7 +123,7 @@ impl Inode {
         self.settle_length();
     }
 
-    /// A sync that failed: everything is clean now, and only what `keep` says has reached the platter.
+    /// Simulates a failed sync: all sectors become clean, but only those selected by `keep` are durable.
     pub(super) fn fail_sync(&mut self, mut keep: impl FnMut() -> bool) {
         for (sector, old) in std::mem::take(&mut self.dirty) {
             if !keep() {
@@ -150,7 +150,7 @@ impl Inode {
         changed.map(|(sector, _)| *sector)
     }
 
-    /// Whether a byte range of the file is as on the platter.
+    /// Whether the cached content of `sector` is durable.
     pub(super) fn is_synced(&self, sector: u64) -> bool {
         !self.dirty.contains_key(&sector) && !self.doomed.contains_key(&sector)
     }
@@ -254,7 +254,7 @@ impl Inode {
         }
     }
 
-    /// Sets the length; what lies behind it is zero from now on.
+    /// Sets the length and zeroes everything beyond it.
     fn cut(&mut self, len: u64) {
         let pages = usize::try_from(len.div_ceil(PAGE as u64)).unwrap_or(usize::MAX);
         self.pages.resize(pages, None);

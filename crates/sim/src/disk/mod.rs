@@ -1,4 +1,4 @@
-//! [`SimDisk`]: a disk in memory that loses, tears, damages and refuses what a real one may.
+//! [`SimDisk`]: an in-memory disk that simulates lost and torn writes, corruption and I/O errors.
 //!
 //! The node under simulation opens its storage engine and its redb file on it; the world crashes it and builds the next
 //! process on the image that is left.
@@ -116,7 +116,7 @@ impl SimDisk {
         Self::of(State::new(state.volume.without_orphans(), prng, state.capacity_bytes))
     }
 
-    /// Removes files for good. For the disk of a dead process.
+    /// Permanently removes files. Use it only on the disk of a dead process.
     pub fn lose_files(&self, is_lost: impl Fn(&str) -> bool) {
         self.state.lock().volume.lose(is_lost);
     }
@@ -146,7 +146,7 @@ impl SimDisk {
         self.state.lock().faults = faults;
     }
 
-    /// Calls to the disk within `look` are an observer's: they meet no fault, are not counted, and leave no trace.
+    /// Runs `look` with fault injection, call counting and tracing disabled.
     pub fn observe<T>(&self, look: impl FnOnce() -> T) -> T {
         self.state.lock().watch = Watch::Observer;
         let seen = look();
@@ -159,7 +159,7 @@ impl SimDisk {
         self.state.lock().misdirect_armed = true;
     }
 
-    /// Flips up to `bits` bits of synced data; returns in words where.
+    /// Flips up to `bits` bits of synced data and describes their locations.
     pub fn rot(&self, bits: u32) -> Vec<String> {
         self.state.lock().rot(bits)
     }
@@ -190,12 +190,12 @@ impl SimDisk {
     /// As with a real file, a new name is not durable before its directory is synced.
     ///
     /// # Errors
-    /// What opening the file says.
+    /// If the file cannot be opened.
     pub fn backend(&self, path: &str) -> io::Result<DiskBackend> {
         DiskBackend::open(self, path)
     }
 
-    /// The content as it is now, with what is not synced. Not a call.
+    /// A snapshot of the content, including unsynced changes. Not counted as a call.
     pub(crate) fn volume(&self) -> Volume {
         self.state.lock().volume.clone()
     }

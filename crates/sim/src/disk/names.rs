@@ -1,4 +1,4 @@
-//! [`Names`]: which file each path means, and which changes of that are not durable.
+//! [`Names`]: the map from paths to files, and its unsynced changes.
 //!
 //! Used by `volume.rs` only.
 //!
@@ -26,7 +26,7 @@ pub(super) enum NameChange {
     Create(Arc<str>, FileNumber),
     /// The name is gone.
     Remove(Arc<str>),
-    /// The second name means what the first one did.
+    /// A rename from the first path to the second.
     Rename(Arc<str>, Arc<str>),
 }
 
@@ -77,7 +77,7 @@ impl Names {
         debug_assert!(self.with_pending(|_| true) == self.cached);
     }
 
-    /// The names after a crash in which the pending changes survive that `keep` says.
+    /// The names after a crash that preserves the pending changes selected by `keep`.
     pub(super) fn with_pending(&self, keep: impl Fn(usize) -> bool) -> NameMap {
         let mut names = self.durable.clone();
         for (index, change) in self.pending.iter().enumerate() {
@@ -93,8 +93,7 @@ impl Names {
         Self { cached: names.clone(), durable: names, pending: Vec::new() }
     }
 
-    /// Pairs of pending changes (earlier, later) of which the later one survives only with the earlier one; the later
-    /// ones ascend.
+    /// Pairs of pending changes (earlier, later) in which the later survives only if the earlier does. Sorted by the later one.
     pub(super) fn dependencies(&self) -> Vec<(usize, usize)> {
         let mut pairs = Vec::new();
         for (later, change) in self.pending.iter().enumerate() {
@@ -105,7 +104,7 @@ impl Names {
         pairs
     }
 
-    /// Files that a name means, or may mean after a crash.
+    /// The files that have a name now, or may have one after a crash.
     pub(super) fn files(&self) -> impl Iterator<Item = FileNumber> {
         let created = self.pending.iter().filter_map(|change| match change {
             NameChange::Create(_, file) => Some(*file),
@@ -114,7 +113,7 @@ impl Names {
         self.cached.values().chain(self.durable.values()).copied().chain(created)
     }
 
-    /// A name of `file`, for people.
+    /// A name of `file`, for reports.
     pub(super) fn name_of(&self, file: FileNumber) -> &str {
         let named = self.cached.iter().chain(&self.durable).find(|(_, meant)| **meant == file);
         named.map_or("a file without a name", |(name, _)| name)
@@ -149,7 +148,7 @@ impl NameChange {
         self.touched().iter().any(|name| other.touched().contains(name))
     }
 
-    /// The name whose directory makes this durable.
+    /// The path whose directory must be synced to make this change durable.
     fn place(&self) -> &str {
         match self {
             Self::Create(name, _) | Self::Remove(name) | Self::Rename(_, name) => name,

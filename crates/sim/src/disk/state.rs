@@ -1,9 +1,9 @@
-//! [`State`]: what stands behind the handles of one simulated disk, and the gate that every call passes.
+//! [`State`]: the shared state of a simulated disk, and the common entry point of all calls.
 //!
 //! Locked by `calls.rs` for the time of one call.
 //!
 //! 1. [`State::answer`] refuses if the process is dead, runs the call, counts it and adds it to the trace hash.
-//! 2. The verbs (`read`, `write`, `sync`, …) ask for an injected fault before they do their work.
+//! 2. The operations (`read`, `write`, `sync`, …) check for an injected fault first.
 //!
 //! Invariants
 //! - A refused call changes nothing and is not counted.
@@ -21,21 +21,21 @@ use super::volume::Volume;
 /// Transfers that are made short, in 1 000: enough for every loop to be exercised, rare enough to cost nothing.
 const SHORT_PER_MILLE: u32 = 16;
 
-/// Writes to a disk that is full by surprise that fit in part, in 1 000.
+/// The probability of a partial write under `Space::FullBySurprise`.
 const PART_PER_MILLE: u32 = 400;
 
-/// Writes of which the places are remembered, for writes that miss theirs.
+/// The number of recent write positions kept as targets for misdirected writes.
 const PLACES_MAX: usize = 64;
 
-/// Faults that calls meet at random.
+/// Randomly injected I/O faults.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskFaults {
     /// Reads that fail, in 1 000.
     pub read_per_mille: u32,
     /// Writes and changes of lengths and names that fail, in 1 000; a failed write may have written a part.
     pub write_per_mille: u32,
-    /// File syncs that fail, in 1 000; pages are then clean, and on the platter or not. Every other one says that there is no
-    /// space: space may be promised when bytes are written, and missing when they are stored.
+    /// File syncs that fail, in 1 000. Pages are then clean but may not be durable. Half of the failures report a full disk, as
+    /// can happen with delayed allocation.
     pub sync_per_mille: u32,
     /// Directory syncs that fail, in 1 000.
     pub sync_dir_per_mille: u32,
@@ -49,9 +49,9 @@ pub enum Space {
     /// As much as its capacity says.
     #[default]
     Available,
-    /// None, and it says so.
+    /// Full, and reports no free bytes.
     Full,
-    /// None, but its free bytes do not show it, and a write may fit in part: another process fills it.
+    /// Full, but still reports free bytes, as if another process were filling it. A write may partly succeed.
     FullBySurprise,
 }
 
@@ -74,7 +74,7 @@ pub(super) enum Watch {
     Observer,
 }
 
-/// What is counted, and carried over to the next life.
+/// Counters and the trace hash, which persist across crashes.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ledger {
     pub(super) injected: BTreeMap<&'static str, u64>,
@@ -331,7 +331,7 @@ impl State {
 }
 
 impl Life {
-    /// Dead, one way or the other.
+    /// `Halted`, unless already `Crashed`.
     fn max_dead(self) -> Self {
         if self == Self::Crashed { Self::Crashed } else { Self::Halted }
     }

@@ -17,7 +17,7 @@ use super::unsynced::{Item, Unsynced};
 /// How often each kind is drawn: nothing, everything, one only, all but one, each with a drawn probability.
 const WEIGHTS: [u32; 5] = [3, 2, 2, 2, 6];
 
-/// A file whose length is not synced ends at one that it had in between in this many of 1 000 cases.
+/// The probability that a file with an unsynced length ends at an intermediate length.
 const CUT_PER_MILLE: u32 = 250;
 
 /// Which items survive, and where files end whose length does not.
@@ -68,7 +68,7 @@ impl Survival {
         Self { kept, cuts }
     }
 
-    /// A legal one, with the bias described above.
+    /// Draws a legal survival, with the bias described in the module documentation.
     pub(crate) fn draw(unsynced: &Unsynced, prng: &mut Prng) -> Self {
         let items = unsynced.len();
         let survival = match prng.weighted(&WEIGHTS) {

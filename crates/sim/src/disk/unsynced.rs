@@ -31,7 +31,7 @@ pub(crate) struct Unsynced {
     pub(super) lengths: BTreeMap<FileNumber, Lengths>,
 }
 
-/// The lengths that a crash may choose from, and the file's name for people.
+/// A file's possible lengths after a crash, and its name for reports.
 #[derive(Clone, Debug)]
 pub(super) struct Lengths {
     pub(super) spans: Vec<Span>,
@@ -54,7 +54,7 @@ impl Unsynced {
         !self.lengths.is_empty()
     }
 
-    /// Pairs of items of which the second survives only with the first; the second ones ascend.
+    /// Pairs of items in which the second survives only if the first does. Sorted by the second.
     pub(super) fn dependencies(&self) -> &[(usize, usize)] {
         &self.dependencies
     }

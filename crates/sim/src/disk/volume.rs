@@ -8,7 +8,7 @@
 //!
 //! Invariants
 //! - An image that keeps every item holds what the process last saw; one that keeps none holds what was synced.
-//! - A volume is cloned in the time of its names; pages are shared.
+//! - Cloning takes time proportional to the number of names; pages are shared.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -38,7 +38,7 @@ impl Volume {
         self.next_file
     }
 
-    /// The file for a change, unshared from images.
+    /// Mutable access to a file, which is copied first if an image shares it.
     pub(super) fn file_mut(&mut self, file: FileNumber) -> Option<&mut Inode> {
         self.files.get_mut(&file).map(Arc::make_mut)
     }
@@ -54,7 +54,7 @@ impl Volume {
         self.files.retain(|file, _| named.contains(file) || is_open(*file));
     }
 
-    /// Forgets the files with these names, for good.
+    /// Permanently removes the files selected by `is_lost`.
     pub(super) fn lose(&mut self, is_lost: impl Fn(&str) -> bool) {
         let mut names = self.names.cached().clone();
         names.retain(|name, _| !is_lost(name));

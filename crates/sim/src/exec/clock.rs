@@ -10,7 +10,7 @@ const EPOCH_MICROS: u64 = 1_767_225_600_000_000;
 
 const MILLION: i128 = 1_000_000;
 
-/// How wrong a clock is.
+/// A clock's skew and drift.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClockSetting {
     /// Wall clock against the world's at the start, in milliseconds.

@@ -13,8 +13,7 @@ use super::{Exec, unwind};
 /// Time that a job waits for a thread and its device, in nanoseconds: what an NVMe disk takes for a write and a sync.
 const JOB_NANOS: (u64, u64) = (20_000, 400_000);
 
-/// What a process thinks that it can do at once. All of it runs one after the other; but as many queues are filled as on a
-/// large machine.
+/// The parallelism reported to a process. Execution is sequential, but the node creates several queues, as on a large machine.
 const PARALLELISM: usize = 4;
 
 pub(super) struct SimEnv {
@@ -59,8 +58,8 @@ impl EnvBackend for SimEnv {
         self.exec.spawn(self.owner, name, task);
     }
 
-    /// The job runs inline, after the time that its device takes: no task can see a difference before the end of that time,
-    /// and a crash in between finds it undone, or partly done where the disk stops in the midst of it.
+    /// Runs the job inline after the simulated device latency, so no task sees its effects earlier. A crash before then leaves it
+    /// undone; if the disk halts during the job, it is partly done.
     fn blocking(&self, job: Box<dyn FnOnce() + Send>) {
         let mut state = self.exec.shared.state.lock();
         let now = state.now;

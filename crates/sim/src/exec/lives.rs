@@ -83,14 +83,14 @@ impl Exec {
             dropped.extend(state.tasks.remove(&id));
         }
         drop(state);
-        // Foreign destructors: no lock may be held, and what they panic with concerns no process any more.
+        // Destructors run simulated code, so no lock may be held. Ignore their panics: the process is already dead.
         for task in dropped {
             let _ = unwind::catch(move || drop(task));
         }
         let _ = unwind::catch(move || drop(parked));
     }
 
-    /// Whether this life goes on.
+    /// Whether this instance of the process is still running.
     pub fn is_alive(&self, owner: Owner) -> bool {
         self.shared.state.lock().is_alive(owner)
     }
@@ -117,20 +117,20 @@ impl Exec {
         }
     }
 
-    /// Whether a process stands still.
+    /// Whether a process is paused.
     pub fn is_paused(&self, id: ProcessId) -> bool {
         let state = self.shared.state.lock();
         state.processes.get(id.0).is_some_and(|process| process.is_paused)
     }
 
-    /// Makes every poll of a process so many times slower.
+    /// Slows every poll of a process by `factor`.
     pub fn set_slowness(&self, id: ProcessId, factor: u32) {
         if let Some(process) = self.shared.state.lock().processes.get_mut(id.0) {
             process.slowness = factor;
         }
     }
 
-    /// Makes every call of a process that waits for its disk take up to so much longer.
+    /// Adds a random delay of up to `longest` to each blocking disk call of a process.
     pub fn set_stall(&self, id: ProcessId, longest: Duration) {
         if let Some(process) = self.shared.state.lock().processes.get_mut(id.0) {
             process.stall_nanos = u64::try_from(longest.as_nanos()).unwrap_or(u64::MAX);

@@ -2,8 +2,8 @@
 //!
 //! 1. A task that was woken is ready; [`Exec::step`] polls one ready task, chosen at random, never in order.
 //! 2. When nothing is ready, time jumps to the next event (a timer, a job, a delivery) and that event is carried out.
-//! 3. Every task, timer and job belongs to one life of one process ([`Owner`]). A dead life's are dropped, a paused
-//!    one's wait.
+//! 3. Every task, timer and job belongs to one *life* of a process, from a start to its exit ([`Owner`]). They are dropped when
+//!    the process dies, and deferred while it is paused.
 //!
 //! Invariants
 //! - Nothing here depends on anything but the seed and the order of calls.
@@ -50,7 +50,7 @@ pub struct Exec {
 
 struct Shared {
     state: Mutex<State>,
-    /// Tasks woken since the last step. A lock of its own: wakers are called from everywhere.
+    /// Tasks woken since the last step. Locked separately, because wakers can be called from anywhere.
     woken: Mutex<Vec<u64>>,
     notes: Notes,
 }
@@ -90,7 +90,7 @@ impl Wake for TaskWaker {
     }
 }
 
-/// What a step did.
+/// The work chosen for a step.
 enum Work {
     Poll {
         id: u64,
@@ -102,7 +102,7 @@ enum Work {
         owner: Option<Owner>,
         action: Action,
     },
-    /// Something was put aside; look again.
+    /// The chosen item was deferred; choose again.
     Again,
     Nothing,
 }
@@ -132,7 +132,7 @@ impl Exec {
         MonoTime::from_nanos(self.shared.state.lock().now)
     }
 
-    /// Where events are noted.
+    /// The event trace.
     pub fn notes(&self) -> &Notes {
         &self.shared.notes
     }
@@ -165,7 +165,7 @@ impl Exec {
         state.ready.push(id);
     }
 
-    /// Does one thing; false if there is nothing left to do, ever.
+    /// Polls one task or runs one event. Returns false if neither remains.
     pub fn step(&self) -> bool {
         let work = self.choose();
         if self.shared.notes.is_printed() {
@@ -183,10 +183,10 @@ impl Exec {
         true
     }
 
-    /// Runs `code` in the name of a life.
+    /// Runs `code` on behalf of `owner`.
     ///
     /// # Errors
-    /// Why it exited or panicked.
+    /// The exit reason or panic message, if it does not return.
     pub fn run_as<T>(&self, owner: Owner, code: impl FnOnce() -> T) -> Result<T, String> {
         debug_assert!(self.is_alive(owner), "the dead do nothing");
         unwind::catch(code).map_err(|panic| match panic {
@@ -288,7 +288,7 @@ impl Exec {
         self.settle_locked(&mut self.shared.state.lock(), owner, panic);
     }
 
-    /// Turns an exit or a panic of `owner` into a death that the world will hear of.
+    /// Records an exit or panic of `owner` as a `Death` for the world to collect.
     fn settle_locked(&self, state: &mut State, owner: Option<Owner>, panic: Option<unwind::Panic>) {
         let Some(owner) = owner else {
             if let Some(unwind::Panic::Message(text)) = panic {

@@ -1,4 +1,4 @@
-//! What a process is: its clock, its random numbers, and what waits for it while it stands still.
+//! A simulated process: its clock, its random number generator, and the work deferred while it is paused.
 
 use atoll_prng::Prng;
 
@@ -22,14 +22,14 @@ pub struct Owner {
 pub struct Death {
     /// Which life; `None` if it was the simulator itself.
     pub owner: Option<Owner>,
-    /// Its last words.
+    /// The exit reason or panic message.
     pub reason: String,
 }
 
-/// What is carried out at an instant.
+/// An event's callback.
 pub(super) type Action = Box<dyn FnOnce() + Send>;
 
-/// What happens at an instant, unless its owner has died by then.
+/// A scheduled action, which is dropped if its owner dies first.
 pub(super) struct Event {
     pub(super) owner: Option<Owner>,
     pub(super) action: Action,
@@ -44,9 +44,9 @@ pub(super) struct Process {
     pub(super) is_paused: bool,
     pub(super) slowness: u32,
     pub(super) busy_until: u64,
-    /// Extra time of calls that wait for the disk, at most.
+    /// The maximum extra delay of a blocking disk call.
     pub(super) stall_nanos: u64,
-    /// Until when no such call returns.
+    /// Disk calls hang until this time.
     pub(super) hung_until: u64,
     pub(super) parked_tasks: Vec<u64>,
     pub(super) parked_events: Vec<Event>,

@@ -14,7 +14,7 @@ pub enum Trace {
     Print,
 }
 
-/// Where events are noted.
+/// The event trace.
 pub struct Notes {
     trace: Trace,
     /// The world's time of the event being noted; set by the loop that drives the executor.
@@ -29,7 +29,7 @@ impl Notes {
         Self { trace, now, polls, hash: Mutex::new(Xxh3::new()) }
     }
 
-    /// Notes an event: its kind, up to four numbers, and words that are made only when the trace is printed.
+    /// Records an event's kind and up to four numbers. Calls `words` for a description only if the trace is printed.
     pub fn note(&self, kind: &'static str, numbers: [u64; 4], words: impl FnOnce() -> String) {
         let mut hash = self.hash.lock();
         hash.update(kind.as_bytes());

@@ -7,7 +7,7 @@ use std::sync::Once;
 thread_local! {
     /// Where and why this thread last panicked.
     static LAST: RefCell<Option<String>> = const { RefCell::new(None) };
-    /// Why the process that is running now asked to exit, first of all.
+    /// The first exit reason given by the running process.
     static EXIT: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
@@ -30,7 +30,7 @@ pub(super) fn exit(reason: &str) -> ! {
     resume_unwind(Box::new(ExitMarker))
 }
 
-/// Keeps what a panic says instead of printing it.
+/// Installs a hook that captures panic messages instead of printing them.
 pub(super) fn install_hook() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
@@ -51,7 +51,7 @@ pub(super) fn install_hook() {
     });
 }
 
-/// Runs foreign code; nothing of ours is left in a broken state by its unwinding, because no lock of ours is held.
+/// Runs simulated code and catches its panic or exit. This is unwind-safe because the executor holds no lock.
 pub(super) fn catch<T>(code: impl FnOnce() -> T) -> Result<T, Panic> {
     let outer = LAST.with(|last| last.replace(Some(String::new())));
     let outcome = catch_unwind(AssertUnwindSafe(code));

@@ -190,7 +190,7 @@ pub struct DotConflict {
     pub key: KeyId,
     /// The dot.
     pub dot: Dot,
-    /// When.
+    /// The time of the event.
     pub at: MonoTime,
     /// A description of both cells.
     pub detail: String,
@@ -201,7 +201,7 @@ pub struct DotConflict {
 pub struct Forgetting {
     /// The node.
     pub node: NodeIndex,
-    /// When.
+    /// The time of the event.
     pub at: MonoTime,
     /// Whether the cluster can detect the loss.
     pub how: LossKind,

@@ -1,4 +1,4 @@
-//! The state of the network: distances, and what the nemesis does to which direction.
+//! Network conditions: the latency and injected faults of each direction.
 //!
 //! Every direction between two processes has a base latency (same datacenter, or half a round trip of the WAN) and a
 //! stream of random numbers of its own. Faults stack: a frame suffers all that are in force for its direction.
@@ -13,38 +13,38 @@ use crate::exec::ProcessId;
 /// Latency between two processes of one datacenter, in nanoseconds: from the same rack to a busy network.
 const LOCAL_NANOS: (u64, u64) = (50_000, 500_000);
 
-/// Second copies of 1 000 that may arrive very late, and how late: later than any put takes, and than deletions are purged.
+/// The share of duplicates that may arrive very late, and their maximum delay, which exceeds any put and the purge delay.
 const LATE_PER_MILLE: u32 = 250;
 const LATE_NANOS: u64 = 12_000_000_000;
 
 /// Jitter of a WAN path, in thousandths of its latency.
 const WAN_JITTER_PER_MILLE: u64 = 50;
 
-/// Names a fault while it is in force.
+/// Identifies an active fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FaultId(pub u64);
 
-/// What is done to the directions from any of `from` to any of `to`.
+/// A fault that affects traffic from any of `from` to any of `to`.
 #[derive(Clone, Debug)]
 pub struct Impairment {
     /// Senders.
     pub from: Vec<ProcessId>,
     /// Receivers.
     pub to: Vec<ProcessId>,
-    /// What happens to what is sent.
+    /// The effect on that traffic.
     pub effect: Effect,
 }
 
-/// What happens to what is sent.
+/// The effect of a network fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Nothing arrives.
     Cut,
-    /// It suffers.
+    /// Traffic is dropped, duplicated, delayed or throttled.
     Degrade {
-        /// Of 1 000, so many are lost.
+        /// The loss rate.
         loss_per_mille: u32,
-        /// Of 1 000, so many arrive twice.
+        /// The duplication rate.
         duplicate_per_mille: u32,
         /// Longest extra delay.
         jitter: Duration,
@@ -72,7 +72,7 @@ pub(super) struct Conditions {
     rtt: Duration,
     troubles: BTreeMap<FaultId, Impairment>,
     prng: BTreeMap<(usize, usize), Prng>,
-    /// When a throttled direction has sent what it was given, in nanoseconds.
+    /// When each throttled direction will have drained its queue, in nanoseconds.
     busy_until: BTreeMap<(usize, usize), u64>,
     pub(super) injected: BTreeMap<&'static str, u64>,
 }

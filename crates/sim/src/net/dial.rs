@@ -1,4 +1,4 @@
-//! How a link comes to be: a process listens, another one dials it, and each gets its end.
+//! Connection setup: listening, dialling and accepting.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

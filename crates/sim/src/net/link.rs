@@ -68,7 +68,7 @@ impl Net {
         }
     }
 
-    /// Sends a datagram from one end on its way: nothing keeps it in order, and nothing holds it.
+    /// Sends a datagram from one end. Datagrams are unordered and are not buffered during a cut.
     fn transmit_datagram(&self, end: EndId, datagram: Bytes) {
         let mut state = self.shared.state.lock();
         let Some(pair) = state.pairs.get_mut(&end.pair) else { return };
@@ -99,7 +99,7 @@ impl Net {
         }
     }
 
-    /// Closes one end, and tells the other one if that can be told.
+    /// Closes one end, and notifies the other if it is reachable.
     pub(super) fn close_end(&self, end: EndId, why: &str) {
         let mut state = self.shared.state.lock();
         let Some(pair) = state.pairs.get_mut(&end.pair) else { return };
@@ -187,7 +187,7 @@ impl SimLink {
         Ok(())
     }
 
-    /// Does `act` with this end, if it can still say something.
+    /// Calls `act` on this end if it is still open.
     fn speak(
         &self,
         act: impl FnOnce(&mut End) -> Result<(), SendFailure>,
@@ -203,7 +203,7 @@ impl SimLink {
         act(here)
     }
 
-    /// What `take` finds next at this end; it keeps the waker where there is nothing yet.
+    /// Waits until `take` yields a result. `take` must register the waker when nothing is ready.
     fn receive<T: 'static>(
         &self,
         take: fn(&mut Pair, usize, &Waker) -> Option<Option<T>>,

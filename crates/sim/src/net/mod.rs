@@ -1,13 +1,12 @@
-//! The network of the first tier: connections that carry frames, as the node's own traits describe them.
+//! The message-tier network: implements the node's transport traits by passing frames.
 //!
 //! A link is a pair of ends. What is sent at one end arrives at the other after the latency of its direction
 //! (`conditions.rs`), in no order: all that [`Link`] promises, and no more.
 //! Harsher than QUIC: a frame may be lost or arrive twice while its link lives.
 //!
 //! 1. [`NodeTransport`] sends a greeting; the listener that hears it has the link in its accept queue.
-//! 2. A frame into a cut waits; it is delivered some time after the cut ends, if the link has lived so long.
-//! 3. A link whose other end has not been heard for [`IDLE_TIMEOUT`] closes: the other process is dead, standing
-//!    still, or cut off.
+//! 2. A frame sent during a cut is buffered, and delivered some time after the cut ends if the link is still open.
+//! 3. A link closes after [`IDLE_TIMEOUT`] of silence: the other process is dead, paused or cut off.
 //!
 //! Invariants
 //! - Only frames that a node must be able to take twice are delivered twice: never a client's, never a forwarded put.
@@ -39,13 +38,13 @@ use conditions::{Conditions, Delivery};
 use pair::{EndId, Hearing, Pair};
 use shared_link::SharedLinks;
 
-/// Frames that an outbox holds: the shipped transport's.
+/// The outbox capacity, as in the real transport.
 const OUTBOX_FRAMES: usize = atoll_quic::OUTBOX_FRAMES;
 
-/// Silence after which a link closes: the shipped transport's.
+/// The idle timeout of a link, as in the real transport.
 const IDLE_TIMEOUT: Duration = atoll_quic::IDLE_TIMEOUT;
 
-/// How often a link looks whether the other end is still there: the shipped transport's keep-alive.
+/// The keep-alive interval, as in the real transport.
 const KEEP_ALIVE: Duration = atoll_quic::KEEP_ALIVE;
 
 /// The network. Cheap to clone.
@@ -91,12 +90,12 @@ pub trait Dial: Send + Sync + 'static {
 }
 
 impl Net {
-    /// A network between processes of which the datacenter is known, `rtt` apart.
+    /// Creates a network. `dcs` gives each process's datacenter, and `rtt` the round-trip time between datacenters.
     pub fn new(exec: Exec, seed: u64, dcs: Vec<usize>, rtt: Duration) -> Self {
         Self::with_outbox(exec, seed, dcs, rtt, OUTBOX_FRAMES)
     }
 
-    /// The same with links that have so many frames on their way at most, in each direction: bursts are what exceeds it.
+    /// Like `new`, with at most `outbox_frames` in flight in each direction of a link, so that bursts can exceed the limit.
     pub fn with_outbox(
         exec: Exec,
         seed: u64,
@@ -134,7 +133,7 @@ impl Net {
         self.shared.conditions.lock().set(id, trouble);
     }
 
-    /// Ends a fault; what waited for a cut is on its way again.
+    /// Ends a fault and resends the frames that it blocked.
     pub fn clear(&self, id: FaultId) {
         self.shared.conditions.lock().clear(id);
         self.release();
@@ -161,7 +160,7 @@ impl Net {
         drop((listener, over, dropped));
     }
 
-    /// Other processes of which an open link to this one's listener or from its dialler stands, clients left out.
+    /// The number of nodes that have an open link with `process`, excluding clients.
     pub fn peers_of(&self, process: ProcessId) -> usize {
         let state = self.shared.state.lock();
         let others = state.pairs.values().filter_map(|pair| pair.other_of(process));
@@ -170,18 +169,18 @@ impl Net {
         peers.len()
     }
 
-    /// Whether hardly anything gets through between two processes, one way or the other, or only late.
+    /// Whether either direction between two processes is cut, very lossy or very slow.
     pub fn is_troubled(&self, a: ProcessId, b: ProcessId) -> bool {
         let conditions = self.shared.conditions.lock();
         conditions.is_troubled(a, b) || conditions.is_troubled(b, a)
     }
 
-    /// What the network did to frames, by kind.
+    /// Counts of the injected network faults, by kind.
     pub fn injected(&self) -> BTreeMap<&'static str, u64> {
         self.shared.conditions.lock().injected.clone()
     }
 
-    /// Decides what becomes of a datagram and has `arrive` called each time that it arrives.
+    /// Sends a datagram through the simulated faults and calls `arrive` for each delivered copy.
     pub fn carry(
         &self,
         (from, to): (ProcessId, ProcessId),
@@ -200,7 +199,7 @@ impl Net {
         }
     }
 
-    /// Carries out `then` when a packet has gone this way; never if it does not arrive.
+    /// Sends one packet and calls `then` if and when it arrives.
     fn travel(&self, (from, to): (ProcessId, ProcessId), then: impl FnOnce() + Send + 'static) {
         let now = self.shared.exec.now().as_nanos();
         let delivery = self.shared.conditions.lock().delivery(from, to, 1_200, now);
@@ -243,7 +242,7 @@ impl Net {
         !is_silent
     }
 
-    /// Sends on what waited for cuts that are over.
+    /// Resends the frames buffered during cuts that have ended.
     fn release(&self) {
         let mut freed = Vec::new();
         {

@@ -1,4 +1,4 @@
-//! A link's two ends: what is on its way, what waits, and when each end last heard the other one.
+//! The two ends of a link: frames in flight, receive queues and idle timers.
 
 use std::collections::VecDeque;
 use std::task::Waker;
@@ -17,7 +17,7 @@ pub(super) enum Hearing {
     Silence,
 }
 
-/// Datagrams that wait at one end: the shipped transport's, of the longest ones.
+/// The datagram queue capacity: the number of maximum-size datagrams that the real transport buffers.
 const DATAGRAMS_MAX: usize = atoll_quic::DATAGRAM_BUFFER_BYTES / atoll_quic::DATAGRAM_BYTES_MAX;
 
 /// Names one end of a link.
@@ -55,7 +55,7 @@ pub(super) struct End {
     heard: MonoTime,
     /// Frames sent from here that have not arrived.
     pub(super) flying: usize,
-    /// Wakes the task that waits until fewer are on their way.
+    /// Wakes the task that waits for outbox space.
     pub(super) slot_waker: Option<Waker>,
     /// Frames that wait for a cut to end.
     held: VecDeque<Frame>,
@@ -109,7 +109,7 @@ impl Pair {
         self.ends.iter().all(|end| !end.speaks())
     }
 
-    /// No task can look at it any more.
+    /// Whether both ends have been dropped.
     pub(super) fn is_over(&self) -> bool {
         self.ends.iter().all(|end| end.is_gone)
     }
@@ -140,7 +140,7 @@ impl Pair {
         }
     }
 
-    /// The process is dead; what its ends held is handed out to be dropped.
+    /// Clears the ends of a dead process. Returns their wakers for the caller to drop.
     pub(super) fn vanish(&mut self, process: ProcessId) -> Vec<Waker> {
         let mut wakers = Vec::new();
         for end in self.ends.iter_mut().filter(|end| end.owner.process == process) {
@@ -187,7 +187,7 @@ impl Pair {
         here.datagram_waker.take()
     }
 
-    /// The next datagram at a side, `None` once it is closed; or the waker is kept.
+    /// Returns the next datagram, or `Some(None)` if the side is closed. Otherwise registers `waker` and returns `None`.
     pub(super) fn receive_datagram(&mut self, side: usize, waker: &Waker) -> Option<Option<Bytes>> {
         let (here, _) = self.ends_from(side);
         if let Some(datagram) = here.datagrams.pop_front() {
@@ -212,13 +212,13 @@ impl Pair {
         here.held.push_back(held);
     }
 
-    /// What waited at a side.
+    /// Takes the frames that a side buffered during a cut.
     pub(super) fn take_held(&mut self, side: usize) -> VecDeque<Frame> {
         let (here, _) = self.ends_from(side);
         std::mem::take(&mut here.held)
     }
 
-    /// The next frame at a side, `None` once it is closed; or the waker is kept.
+    /// Returns the next frame, or `Some(None)` if the side is closed. Otherwise registers `waker` and returns `None`.
     pub(super) fn receive(&mut self, side: usize, waker: &Waker) -> Option<Option<Frame>> {
         let (here, _) = self.ends_from(side);
         if let Some(frame) = here.inbox.pop_front() {
@@ -231,7 +231,7 @@ impl Pair {
         None
     }
 
-    /// Why a side is closed; or the waker is kept.
+    /// Returns the close reason, or registers `waker` if the side is still open.
     pub(super) fn closed(&mut self, side: usize, waker: Option<&Waker>) -> Option<String> {
         let (here, _) = self.ends_from(side);
         if here.closed.is_none() && !here.is_gone {

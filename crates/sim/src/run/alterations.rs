@@ -41,7 +41,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Shared with the administrator, if the run has one.
 pub(super) type Altered = Option<Arc<Mutex<Stage>>>;
 
-/// How far the administrator is.
+/// The administrator's progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
     UnderFaults,
@@ -49,10 +49,10 @@ pub(super) enum Stage {
     Checked,
 }
 
-/// What one setting may be in the end.
+/// The permitted final values of one setting.
 struct Possible<T> {
     acknowledged: T,
-    /// A node that stood still may make such a change at any later time.
+    /// Changes with an unknown outcome. A paused node may apply them at any later time.
     unknown: Vec<T>,
 }
 
@@ -91,7 +91,7 @@ struct Alterer {
     holdings: BTreeMap<Bytes, BTreeMap<NodeIndex, bool>>,
 }
 
-/// Has an administrator make the changes of the workload, spread over `span`.
+/// Starts an administrator that makes the workload's keyspace changes, spread over `span`.
 pub(super) fn alter_keyspaces(world: &World, span: Duration) -> Altered {
     let count = Some(world.plan().workload.data.keyspace_changes).filter(|count| *count > 0)?;
     let (admin, owner) = Admin::new(world)?;
@@ -141,7 +141,7 @@ pub(super) fn alter_keyspaces(world: &World, span: Duration) -> Altered {
     Some(stage)
 }
 
-/// Has the administrator look at both keyspaces, once.
+/// Tells the administrator to check both keyspaces, unless it already has.
 pub(super) fn check_altered(world: &mut World, altered: &Altered) {
     let Some(stage) = altered.as_ref().filter(|stage| *stage.lock() == Stage::UnderFaults) else {
         return;
@@ -164,7 +164,7 @@ impl Alterer {
         Some(self.admin.ask(node, request, Bytes::new()).await?.0)
     }
 
-    /// What some node says of the keyspace called `name`: its definition, and whether it is dropped.
+    /// Asks a random node for the definition of keyspace `name`, and whether it is dropped.
     async fn look(&mut self, name: &Name) -> Option<(Keyspace, bool)> {
         let Reply::Keyspaces(reports) = self.ask_any(&Request::Keyspaces).await? else {
             return None;
@@ -266,7 +266,7 @@ impl Alterer {
                         .recorder
                         .find(INVARIANT, format!("n{} still stores {key:?}", node.0));
                 }
-                // The first attempt may have failed, or gone by a clock that is ahead. So each node gets its turn.
+                // The first attempt may have failed or used a clock that is ahead, so try each node in turn.
                 self.drop_for_good_at(attempts % self.nodes).await;
                 attempts += 1;
                 env.sleep(4 * RETRY_DELAY).await;

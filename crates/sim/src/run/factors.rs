@@ -1,10 +1,10 @@
 //! An administrator who changes how many replicas keyspaces have, while clients write and nodes fail.
 //!
-//! 1. [`change_factors`] has one do so under faults, time and again, before earlier changes have ended.
-//! 2. [`check_factors`] looks, once everything has healed, whether the last change ends.
-//! 3. [`check_dropped`] looks whether nodes have dropped what others own now.
+//! 1. [`change_factors`] makes overlapping changes under faults.
+//! 2. [`check_factors`] checks that the last change completes after healing.
+//! 3. [`check_dropped`] checks that nodes have dropped the data that they no longer own.
 //!
-//! What a change must not lose is for the checkers of reads and writes.
+//! The read and write checkers detect data loss.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,10 +25,10 @@ use crate::world::World;
 /// Longest pause before the next change.
 const PAUSE_MS_MAX: u64 = 4_000;
 
-/// Between two looks at what nodes store.
+/// The interval between checks of the stored data.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Has an administrator make `count` changes.
+/// Starts an administrator that makes `count` changes.
 pub(super) fn change_factors(world: &World, control: &Control, count: u32) {
     if count == 0 {
         return;
@@ -78,8 +78,8 @@ pub(super) fn change_factors(world: &World, control: &Control, count: u32) {
     world.exec.spawn(owner, "admin", Box::pin(work));
 }
 
-/// Any number of replicas that the founding nodes can hold, in each datacenter; two at least, because the recorder does not see what
-/// a lone replica purges. One datacenter may have none: it gets its first ones with a later change.
+/// Draws replication factors that fit the initial nodes. They total at least two, because the recorder cannot see the purges of a
+/// lone replica. One datacenter may get none, so that a later change adds its first replicas.
 pub(super) fn other_factors(topology: &Topology, prng: &mut Prng) -> Vec<(Name, u8)> {
     let fewest = if topology.dcs().len() == 1 { 2 } else { 1 };
     let factor = |(dc, name): (_, Name)| {
@@ -98,7 +98,7 @@ pub(super) fn other_factors(topology: &Topology, prng: &mut Prng) -> Vec<(Name, 
     factors
 }
 
-/// All keyspaces have the replicas that they are to have.
+/// Checks that all replication factor changes complete.
 pub(super) fn check_factors(world: &mut World) {
     let is_over = |world: &World| {
         let topologies = world.topologies();

@@ -2,9 +2,9 @@
 //!
 //! Each stays at one node, so that a cut separates them; the plan often begins with one.
 //!
-//! 1. [`create_keyspaces`] has them create, under faults, `extra-0` with different definitions, `extra-1` with equal ones,
-//!    and so on, and put a value into each.
-//! 2. [`check_keyspaces`] asks all nodes in the end, and has `check/keyspaces.rs` judge.
+//! 1. [`create_keyspaces`] starts them. Under faults, they create `extra-0` with different definitions, `extra-1` with equal
+//!    ones, and so on, and put a value into each.
+//! 2. [`check_keyspaces`] queries all nodes at the end and passes the results to `check/keyspaces.rs`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ const DEFINITIONS: [(Conflict, u32); 3] = [
 /// What the administrators of a run did.
 pub(super) type Deeds = Arc<Mutex<Ledger>>;
 
-/// Has administrators create `count` keyspaces each.
+/// Starts administrators that create `count` keyspaces each.
 pub(super) fn create_keyspaces(world: &World, control: &Control, count: u32) -> Deeds {
     let deeds = Deeds::default();
     let nodes = world.members().len();
@@ -63,7 +63,7 @@ pub(super) fn create_keyspaces(world: &World, control: &Control, count: u32) -> 
                 if control.is_over() {
                     return;
                 }
-                // Those with an odd number are defined alike by all.
+                // All administrators use the same definition for odd-numbered keyspaces.
                 let (conflict, record_bytes_max) =
                     if number % 2 == 0 { definition } else { DEFINITIONS[0] };
                 let Ok(name) = Name::new(&format!("extra-{number}")) else { return };
@@ -103,7 +103,7 @@ impl Admin {
         let request = creation(keyspace);
         let reply = self.ask(node, &request, Bytes::new()).await;
         let outcome = match &reply {
-            // The name was taken; or the definition lost it, and is there.
+            // Either the name was taken, or the definition was stored and then lost the name to another.
             Some((Reply::Failed(Failure::Invalid(Invalid::Keyspace { .. })), _)) => Created::Maybe,
             Some((Reply::Failed(failure), _)) if !failure.may_have_applied() => {
                 recorder.reach("keyspace refused");
@@ -159,7 +159,7 @@ impl Admin {
     }
 }
 
-/// What the nodes say in the end.
+/// The keyspaces and values that the nodes report at the end.
 #[derive(Default)]
 struct Said {
     maps: Vec<Option<KeyspaceMap>>,

@@ -1,9 +1,9 @@
-//! Machines that are lost for good, and an administrator who replaces them while clients write and other nodes fail.
+//! Permanently lost machines, and an administrator that replaces them while clients write and other nodes fail.
 //!
-//! 1. [`lose_machines`] has founders lose power and stay away. If too few voters are left, the administrator has others vote by force.
+//! 1. [`lose_machines`] powers off founders (initial nodes). If too few voters remain, the administrator forces a new voter set.
 //! 2. One change adds a new node for each, and declares the old ones lost. They are removed as soon as they own nothing.
 //! 3. A machine may come back with its old disk: while its partitions move, or after its removal. It must learn that it was removed.
-//! 4. [`check_losses`] looks, once everything has healed, whether all that ends. Then the founders' names are added again, with empty
+//! 4. [`check_losses`] checks that the replacement completes after healing. Then the founders' names are added again, with empty
 //!    disks, and the nodes that replaced them leave with all others that were added.
 
 use std::sync::Arc;
@@ -29,17 +29,17 @@ use crate::world::{Newcomer, World};
 /// Longest pause before each step of the administrator, and between two losses.
 const PAUSE_MS_MAX: u64 = 2_000;
 
-/// Between two attempts to remove the lost nodes.
+/// The interval between attempts to remove the lost nodes.
 const REMOVE_EVERY: Duration = Duration::from_secs(1);
 
-/// Something that the world is to do.
+/// A callback that queues a command for the world.
 type Order = Box<dyn Fn() + Send + Sync>;
 
 /// When a lost machine comes back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Return {
     Never,
-    /// Only where no force was needed: lost voters that come back would go on deciding.
+    /// Only if the voter set was not forced: returning voters could otherwise still decide changes.
     WhileMoving,
     AfterRemoval,
 }
@@ -62,7 +62,7 @@ struct Lost {
 pub(super) struct Losses {
     /// Taken when they are added again.
     lost: Mutex<Vec<Lost>>,
-    /// What the administrator waits for; nothing once they are removed.
+    /// A description of what the administrator is waiting for; `None` once the nodes are removed.
     waits_for: Arc<Mutex<Option<String>>>,
 }
 
@@ -76,7 +76,7 @@ struct Replacer {
     waits_for: Arc<Mutex<Option<String>>>,
 }
 
-/// Has the plan's machines get lost within `span`, and an administrator replace them.
+/// Schedules the plan's machine losses within `span`, and starts an administrator that replaces them.
 pub(super) fn lose_machines(world: &World, control: &Control, span: Duration) -> Losses {
     let count = world.plan().workload.lost_machines as usize;
     if count == 0 {
@@ -119,7 +119,7 @@ pub(super) fn lose_machines(world: &World, control: &Control, span: Duration) ->
     Losses { lost: Mutex::new(lost), waits_for }
 }
 
-/// The founder `number`, and what starts its successor.
+/// Returns the description of founder `number`, and a callback that starts its successor.
 fn prepare(world: &World, number: usize) -> (Lost, Order) {
     let founder = world.topology.nodes().get(number).expect("it is a founder");
     let dc = world.topology.dc(founder.dc).expect("it is in a datacenter");
@@ -161,7 +161,7 @@ impl Replacer {
         self.admin.prng.pick(&self.seats).copied().unwrap_or(0)
     }
 
-    /// Asks any node that is left; the topology that has `edits`.
+    /// Submits `edits` to a surviving node and returns the resulting topology.
     async fn change(&mut self, edits: Vec<Edit>) -> Option<Topology> {
         let seat = self.seat();
         self.admin.change(seat, edits, &self.recorder).await.ok()
@@ -171,7 +171,7 @@ impl Replacer {
         self.lost.iter().map(|lost| lost.name.clone()).collect()
     }
 
-    /// Adds the successors and declares the machines lost; whether it has tried force.
+    /// Adds the successors and declares the machines lost. Returns whether it tried to force the voter set.
     async fn declare_lost(&mut self) -> bool {
         let names = self.names();
         let adds = self.lost.iter().map(|lost| lost.add_successor.clone());
@@ -209,8 +209,8 @@ impl Replacer {
         self.recorder.reach("lost machine replaced");
     }
 
-    /// Ends what other administrators have left in the way: a pause, shares of nodes that never came, and a return to the shares
-    /// of before the loss.
+    /// Edits that clear obstacles left by other administrators: paused moves, weights of nodes that never started, and a revert
+    /// to the weights from before the loss.
     fn unblocking(&self, topology: &Topology) -> Vec<Edit> {
         let drain = |index: NodeIndex| {
             let (node, member) = (topology.node(index)?, topology.member(index));
@@ -234,7 +234,7 @@ impl Replacer {
     }
 }
 
-/// The lost machines are replaced, and those that came back know it. Then each founder is there again.
+/// Checks that the lost machines are replaced and that returning ones learn of their removal. Then adds the founders again.
 pub(super) fn check_losses(world: &mut World, losses: &Losses, changes: &Changes) {
     let lost = std::mem::take(&mut *losses.lost.lock());
     if lost.is_empty() {

@@ -1,4 +1,4 @@
-//! What must be true of a cluster once everything has healed: it becomes equal by itself, and comes to rest.
+//! Checks that the cluster converges by itself and becomes idle once all faults have healed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::world::{REPAIR_CYCLE, World};
 /// within 20 s, and then a few cycles of anti-entropy.
 pub(super) const HEALING: Duration = Duration::from_secs(60);
 
-/// Time between two looks at what the owners hold.
+/// The interval between comparisons of the owners' records.
 pub(super) const HEALING_STEP: Duration = Duration::from_millis(500);
 
 /// Once everything is connected, the owners of every key hold the same without a read (I3/P7).
@@ -33,8 +33,7 @@ pub(super) fn heal_without_reads(world: &mut World, keys: &[KeyId]) {
     }
 }
 
-/// Longest time until no node suspects another one, once all are connected: a suspicion that was under way when the last
-/// link came back is contradicted within seconds.
+/// The time allowed for all suspicions to clear after reconnection. One still in flight at that point is refuted within seconds.
 const BELIEF: Duration = Duration::from_secs(20);
 
 /// Once everything is connected, no node suspects another one (I9).
@@ -49,10 +48,10 @@ pub(super) fn check_belief(world: &mut World) {
     }
 }
 
-/// Longest time until gossip that was held up on its way, and told of an old suspicion, is contradicted by the next one.
+/// The time allowed to refute an old suspicion that arrives in delayed gossip.
 const CONTRADICTION: Duration = Duration::from_secs(3);
 
-/// And goes on doing so.
+/// Checks that there are still no lasting suspicions.
 pub(super) fn check_belief_stands(world: &mut World) {
     let end = world.exec.now().after(CONTRADICTION);
     if !world.run_until(end, |world| world.describe_distrust().is_none()) {
@@ -84,7 +83,7 @@ pub(super) fn settle_audit(world: &mut World, healed: MonoTime) {
     world.run_until(healed.after(AUDIT_RETRY), |world| !world.tasks().iter().any(is_pending));
 }
 
-/// Every node rests as it did before the first operation (I13): no task is left over.
+/// Checks for leaked tasks, by comparison with the idle counts from before the first operation (I13).
 pub(super) fn check_rest(world: &World, resting: &[BTreeMap<&'static str, usize>]) {
     for (node, (before, now)) in resting.iter().zip(world.tasks()).enumerate() {
         for (name, count) in now {
@@ -120,11 +119,11 @@ fn moved_in_two_cycles(world: &mut World) -> u64 {
     let before = world.repaired();
     let end = world.exec.now().after(REPAIR_CYCLE * 2);
     world.run_until(end, |_| false);
-    // A node that was restarted meanwhile counts anew; that is another finding.
+    // A restart resets the node's counter. That is reported separately.
     world.repaired().saturating_sub(before)
 }
 
-/// Anti-entropy of replicas that agree moves nothing, and its trees are those of what is stored (I3, I12).
+/// Checks that anti-entropy transfers nothing between equal replicas, and that its Merkle trees match the data (I3, I12).
 pub(super) fn check_repair(world: &mut World) {
     let purged_before = world.purged();
     let mut moved = moved_in_two_cycles(world);
@@ -150,10 +149,10 @@ pub(super) fn check_repair(world: &mut World) {
     }
 }
 
-/// Longest time until what was refused last is tried again: a holder whose target was full for long pauses for ten seconds.
+/// The time allowed to retry a refused hint. Handoff backs off for ten seconds if the target's disk was full for long.
 const DELIVERY: Duration = Duration::from_secs(15);
 
-/// No hint is left once all nodes were there for a while, and every hint has ended in one way (I11).
+/// Checks that no hint remains once all nodes have been up for a while, and that every hint is accounted for (I11).
 pub(crate) fn check_hints(world: &mut World) {
     let end = world.exec.now().after(DELIVERY);
     world.run_until(end, |world| world.hinted() == 0);

@@ -1,9 +1,9 @@
-//! Servers that come by themselves and leave again, while clients write, nodes fail, and the cloud does not always answer.
+//! Autoscaling while clients write, nodes fail and the cloud provider is unreliable.
 //!
-//! 1. [`begin_scaling`] has an administrator want more servers in each rack of the last datacenter, and then fewer.
-//! 2. [`check_scaling`] looks, once everything has healed, whether all of them leave.
+//! 1. [`begin_scaling`] requests more servers in each rack of the last datacenter, and then fewer.
+//! 2. [`check_scaling`] checks that all added servers leave after healing.
 //!
-//! That no machine ends which the cluster needs is for `world/machines.rs`.
+//! `world/machines.rs` checks that no machine is terminated while the cluster needs it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,14 +20,14 @@ use super::visitor::PATIENCE;
 use crate::clients::Control;
 use crate::world::World;
 
-/// Hours are seconds: after two quiet hours servers leave.
+/// The speed-up of the autoscaler's timers, so that the two quiet hours before a scale-in take seconds.
 const HASTE: u32 = 1_000;
 
-/// Longest time until servers come, and then until they may leave.
+/// The maximum delay before the scale-out, and the range of the delay before the scale-in.
 const COME_MS_MAX: u64 = 2_000;
 const LEAVE_MS: (u64, u64) = (1_000, 8_000);
 
-/// Has an administrator want more servers, and then as few as may be.
+/// Starts an administrator that requests more servers, and later the minimum.
 pub(super) fn begin_scaling(world: &World, control: &Control) {
     let elastic = u16::try_from(world.plan().workload.elastic).unwrap_or(1);
     if elastic == 0 {
@@ -51,7 +51,7 @@ pub(super) fn begin_scaling(world: &World, control: &Control) {
     world.exec.spawn(owner, "admin", Box::pin(work));
 }
 
-/// Every server that came by itself leaves by itself.
+/// Checks that the autoscaler removes every server that it added.
 pub(super) fn check_scaling(world: &mut World, changes: &Changes) {
     let agreed = |world: &World| {
         let topologies = world.topologies();
@@ -60,7 +60,7 @@ pub(super) fn check_scaling(world: &mut World, changes: &Changes) {
     if world.plan().workload.elastic == 0 {
         return;
     }
-    // An administrator who was cut off may be heard yet.
+    // A request from a partitioned administrator may still arrive.
     let finished = world.exec.now().after(FINISHING);
     world.run_until(finished, |_| false);
     if !agreed(world) {
@@ -71,7 +71,7 @@ pub(super) fn check_scaling(world: &mut World, changes: &Changes) {
     let done = Arc::new(Mutex::new(false));
     let told = done.clone();
     let resume = Edit::Scale { dc: dc.clone(), edit: ScaleEdit::Resume };
-    // A day takes 86 s here. Without a limit, servers would come again for yesterday's trouble.
+    // A day takes 86 s here. Without a limit, the autoscaler would scale out again for the previous day's load.
     let fewest = Rules { per_rack_min: 1, per_rack_max: 1, haste: HASTE, ..Rules::default() };
     let fewest = Edit::Scale { dc, edit: ScaleEdit::Rules(fewest) };
     let drains = drain_unstarted(world, changes);

@@ -1,6 +1,6 @@
 //! A scan of everything, as soon as all nodes are connected again: replicas still differ then.
 //!
-//! It asks another node for each page, and each page has few items: a cursor is good everywhere.
+//! Pages are small and go to different nodes, which tests that a cursor is valid on any node.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ pub(super) fn check_scans(world: &mut World, keys: &[KeyId]) {
         };
         // Emptied disks may have lost its definition.
         let Some(found) = found else { continue };
-        // Deletions that were under way arrive.
+        // Deletes that were in flight may have arrived during the scan.
         let (still_lasting, any_later) = held(world, keys, name);
         let each: Keys = found.iter().cloned().collect();
         if let Some(missing) = lasting.intersection(&still_lasting).find(|key| !each.contains(*key))
@@ -59,7 +59,7 @@ pub(super) fn check_scans(world: &mut World, keys: &[KeyId]) {
     }
 }
 
-/// The keys of which all owners together have a value: those with one that does not expire, and all of them.
+/// Returns the keys with a non-expiring value in the owners' merged record, and the keys with any value on any owner.
 fn held(world: &World, keys: &[KeyId], keyspace: &str) -> (Keys, Keys) {
     let (mut lasting, mut any) = (Keys::new(), Keys::new());
     for &id in keys {

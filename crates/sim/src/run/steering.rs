@@ -1,7 +1,7 @@
-//! An administrator who pauses moves of data, resumes them, and returns to earlier shares, while others change the topology.
+//! An administrator that pauses, resumes and reverts moves while others change the topology.
 //!
-//! [`steer_moves`] has one do so under faults, [`resume_moves`] ends the last pause once everything has healed. That no write is lost
-//! is for the checkers of reads and writes.
+//! [`steer_moves`] starts it under faults; [`resume_moves`] ends the last pause after healing. The read and write checkers detect
+//! lost writes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ fn is_steered(world: &World) -> bool {
     plan.workload.topology_changes > 0 && plan.seed.is_multiple_of(2)
 }
 
-/// Has an administrator make as many changes as others make.
+/// Starts the administrator, which makes `topology_changes` changes.
 pub(super) fn steer_moves(world: &World, control: &Control) {
     if !is_steered(world) {
         return;
@@ -60,7 +60,7 @@ pub(super) fn steer_moves(world: &World, control: &Control) {
     world.exec.spawn(owner, "admin", Box::pin(work));
 }
 
-/// Has data move again, once no pause can be decided any more.
+/// Resumes moves, after waiting until no pending pause request can still commit.
 pub(super) fn resume_moves(world: &mut World) {
     if !is_steered(world) {
         return;

@@ -1,4 +1,4 @@
-//! Clients that come once, ask, and go: those of the phases themselves, not of the workload.
+//! Short-lived clients that the phases of a run use outside the workload.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::world::World;
 /// Longest time until every node is up again after everything has healed, and until every key was read.
 pub(super) const PATIENCE: Duration = Duration::from_secs(90);
 
-/// Patience of the reads of the liveness phase.
+/// The deadline of reads in the liveness phase.
 pub(super) const READ_DEADLINE: Duration = Duration::from_secs(2);
 
 /// A client on a machine of its own.

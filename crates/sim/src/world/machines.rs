@@ -1,8 +1,8 @@
-//! The machines of servers that come and go with the traffic, and a provider that fails now and then.
+//! A simulated cloud provider for autoscaling, with random failures.
 //!
-//! 1. A node that scales has a machine started. Its node starts once the topology knows it, as with `join = true`.
-//! 2. A machine that is not wanted any more ends at once, whatever its node has. By then its node must have left the cluster.
-//! 3. A call takes a while. It fails before, after, or in the middle of its work, and the node that made it may die meanwhile.
+//! 1. The autoscaler requests a machine. Its node starts once it is in the topology, as with `join = true`.
+//! 2. A machine that is no longer wanted is terminated at once, with its data. Its node must already have left the cluster.
+//! 3. A call takes time and may fail before, during or after its work. The calling node may die meanwhile.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -20,13 +20,13 @@ use crate::disk::Loss;
 use crate::exec::{ClockSetting, Exec, ProcessId};
 use crate::net::Net;
 
-/// Longest time until a machine has started or ended.
+/// The maximum time to start or terminate a machine.
 const STEP_MS_MAX: u64 = 400;
 
-/// Failures of 1 000 steps of a call.
+/// The probability that one step of a provider call fails.
 const FAILURES_PER_MILLE: u32 = 60;
 
-/// Machines that run or start, by the requests for them. Cheap to clone.
+/// Running and starting machines, by request ID. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Machines {
     exec: Exec,
@@ -53,7 +53,7 @@ impl Machines {
         Self { exec, commands, state: Arc::new(Mutex::new(state)) }
     }
 
-    /// Whether `process` had a machine that has ended.
+    /// Whether the machine of `process` was terminated.
     pub(super) fn has_ended(&self, process: ProcessId) -> bool {
         self.state.lock().ended.contains(&process)
     }
@@ -111,14 +111,14 @@ impl Provider for SimProvider {
 }
 
 impl World {
-    /// The machine of `process` has ended, and its disk with it.
+    /// Handles the termination of the machine of `process`, which also destroys its disk.
     pub(super) fn on_retire(&mut self, process: ProcessId) {
         let Some(number) = self.nodes.iter().position(|member| member.process == process) else {
             return self.recorder.reach("machine ended that never joined");
         };
         self.recorder.reach("machine ended");
         let Some(own) = self.nodes.get(number).map(|member| member.own.0) else { return };
-        // Who has it end has a topology without it.
+        // The node that requested the termination must already have a topology without this node.
         if self.topologies().iter().all(|topology| topology.has(own)) {
             let detail = format!("the machine of node {} ends, and the cluster needs it", own.0);
             self.recorder.find("I30 a machine ends after its node has left", detail);

@@ -1,7 +1,6 @@
 //! Nodes that join while the others run, and leave again.
 //!
-//! 1. Their machines are there from the beginning of the safety phase. An administrator adds them to the topology at once, and then
-//!    has them start.
+//! 1. Their machines exist from the start of the safety phase. An administrator adds them to the topology, then starts them.
 //! 2. Each starts with the newest topology that a running node has, as `atoll node` does with `join = true`.
 //! 3. Once everything has healed they are removed from the topology, learn that, and end.
 
@@ -27,7 +26,7 @@ const SLOW_LINK: Duration = Duration::from_millis(600);
 pub struct Newcomer {
     /// The name that the node will have.
     pub name: Name,
-    /// Where it will be.
+    /// The node's address.
     pub address: String,
     /// Its process.
     pub process: ProcessId,
@@ -54,7 +53,7 @@ impl World {
         Newcomer { name, address: Net::address(process), process }
     }
 
-    /// Has `newcomer` start, once it was added to the topology.
+    /// Returns a callback that starts `newcomer`. Call it after adding the node to the topology.
     pub fn join(&self, newcomer: &Newcomer) -> impl Fn() + Send + Sync + use<> {
         let (commands, process) = (self.commands.clone(), newcomer.process);
         move || commands.lock().push_back(Command::Join(process))
@@ -111,12 +110,12 @@ impl World {
         joined.filter(|member| member.is_there()).map(knows).collect()
     }
 
-    /// Forgets the nodes whose machines have ended. Every other one runs.
+    /// Removes the nodes whose machines were terminated. All others are running.
     pub fn forget_ended(&mut self) {
         self.nodes.retain(Member::is_there);
     }
 
-    /// Ends the nodes that have joined.
+    /// Kills and removes the nodes that joined during the run.
     pub fn retire_newcomers(&mut self) {
         let first = usize::from(self.plan.shape.nodes());
         for number in first..self.nodes.len() {

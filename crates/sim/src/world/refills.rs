@@ -1,4 +1,4 @@
-//! Looks whether nodes have filled data directories again that had lost nothing (I9).
+//! Checks that no node refills a data directory that has lost nothing (I9).
 
 use atoll_protocol::ids::NodeIndex;
 
@@ -6,7 +6,7 @@ use super::World;
 use crate::plan::{FaultKind, Incident, Plan};
 
 impl World {
-    /// Looks at every running node, if no fault may have cost one its data or its name.
+    /// Checks every running node, unless a fault may have destroyed data or cloned a node.
     pub fn judge_refills(&self) {
         let Plan { knobs, faults, .. } = &self.plan;
         let may_lose = |kind: &FaultKind| {

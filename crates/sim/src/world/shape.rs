@@ -17,7 +17,7 @@ const CLUSTER: &str = "sim";
 /// The topology of a shape; nodes in the order of their datacenters.
 ///
 /// # Errors
-/// What the topology's own check says.
+/// If the topology fails validation.
 pub(super) fn topology(shape: &Shape) -> Result<Arc<Topology>, String> {
     let mut file = TopologyFile {
         cluster: CLUSTER.to_owned(),

@@ -1,6 +1,6 @@
-//! What the lives of nodes say about their speculative reads: within the budget or not (I13/P9).
+//! Checks that speculative reads stay within their budget (I13/P9).
 //!
-//! A node is asked when its life ends, and all nodes at the end of the run.
+//! A node is checked when its process exits, and at the end of the run.
 
 use atoll_node::request::coordinator::{GETS_PER_READ, IN_ADVANCE};
 use atoll_node::server::node::Node;

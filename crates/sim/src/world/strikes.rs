@@ -50,7 +50,7 @@ impl World {
     }
 }
 
-/// Whether a fault may come twice: it costs no disk what it holds.
+/// Whether a fault may be repeated, which requires that it loses no data.
 fn may_strike(kind: &FaultKind) -> bool {
     matches!(
         kind,

@@ -1,4 +1,4 @@
-//! The two tiers behind one face: how a node listens and how a client dials.
+//! A common interface to the two network tiers, for listening and dialling.
 //!
 //! - Messages: [`Net`] carries frames.
 //! - Quic: [`Net`] decides about datagrams only; quinn and rustls do the rest.
@@ -19,39 +19,39 @@ use crate::net::{Dial, Net};
 use crate::plan::Tier;
 use crate::quic::{Authority, EndpointDeps, UdpNet, Wire, client_transport, node_transport};
 
-/// What carries what.
+/// The network tier in use.
 pub(super) enum Carrier {
     Messages,
     Quic(Box<Quic>),
 }
 
-/// The second tier.
+/// The state of the QUIC tier.
 pub(super) struct Quic {
     udp: UdpNet,
     authority: Authority,
     seed: u64,
 }
 
-/// The network, as a switchboard of datagrams sees it.
+/// Adapts `Net` to the simulated UDP layer.
 struct NetWire {
     net: Net,
 }
 
-/// Connects a client on the first tier.
+/// Connects a client on the message tier.
 struct MessageDial {
     net: Net,
     owner: Owner,
     identity: Identity,
 }
 
-/// Connects a client on the second tier.
+/// Connects a client on the QUIC tier.
 struct QuicDial {
     transport: Arc<dyn Transport>,
     topology: Arc<Topology>,
 }
 
 impl Carrier {
-    /// What carries a plan's traffic.
+    /// Creates the carrier for `tier`.
     pub(super) fn new(
         tier: Tier,
         seed: u64,
@@ -87,7 +87,7 @@ impl Carrier {
         }
     }
 
-    /// What a client dials with.
+    /// Creates a client's dialler.
     pub(super) fn dialler(
         &self,
         (net, topology): (&Net, &Arc<Topology>),
@@ -103,7 +103,7 @@ impl Carrier {
         }
     }
 
-    /// The process is dead: its address is free.
+    /// Releases the address of a dead process.
     pub(super) fn forget(&self, process: ProcessId) {
         if let (Self::Quic(quic), Some(address)) = (self, address_of(process)) {
             quic.udp.unbind(address);

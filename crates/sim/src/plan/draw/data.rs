@@ -9,7 +9,7 @@ use crate::plan::{Healers, Incident, Knobs, Plan};
 /// A client scans while the others write.
 pub const SCANS: &str = "scans";
 
-/// Values expire, and clients extend their lives.
+/// Values expire, and clients extend their TTLs.
 pub const TOUCHES: &str = "touches";
 
 /// A keyspace is altered, dropped and restored, and another one is erased.
@@ -24,7 +24,7 @@ pub const FEEDS: &str = "feeds";
 /// There are many keys, each used a few times, and some share a leaf of a Merkle tree.
 pub const COLD_KEYS: &str = "cold_keys";
 
-/// Runs of 1 000 that have each of them.
+/// The share of runs with each of these features.
 const COLD_KEYS_PER_MILLE: u32 = 150;
 const SCANS_PER_MILLE: u32 = 300;
 const TOUCHES_PER_MILLE: u32 = 200;

@@ -1,7 +1,6 @@
-//! The trouble of a run: every kind with its likelihood, drawn one by one.
+//! Draws the faults of a run, each kind with its own probability.
 //!
-//! A kind is one way in which clusters really suffer; it becomes one plain fault or several (`network.rs`,
-//! `processes.rs`, `storage.rs`).
+//! A kind models a real failure and expands to one or more basic faults (`network.rs`, `processes.rs`, `storage.rs`).
 
 use atoll_prng::Prng;
 
@@ -10,10 +9,10 @@ use crate::plan::{Fault, FaultKind, Plan};
 use super::scene::Scene;
 use super::{Share, network, processes, storage};
 
-/// One way to suffer.
+/// A kind of failure and its generator.
 struct FaultChoice {
     name: &'static str,
-    /// How likely a run takes part in it, in per cent of the usual.
+    /// The probability that a run includes it, as a percentage of the base rate.
     percent: u32,
     /// How often it strikes at most in one run.
     times_max: u64,

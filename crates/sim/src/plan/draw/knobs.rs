@@ -7,7 +7,7 @@ use crate::plan::{Audit, Knobs};
 /// Longest sync interval: longer ones differ only in how much a crash may lose.
 const PERIODIC_MS_MAX: u64 = 200;
 
-/// Ten minutes.
+/// The maximum clock skew: ten minutes.
 const SKEW_MS_MAX: u64 = 600_000;
 
 /// Clocks of machines drift by some tens of parts per million; a bad one by hundreds.
@@ -70,14 +70,15 @@ pub(super) fn draw(prng: &mut Prng, nodes: u16) -> Knobs {
     if drawn.separation_bytes < plain.separation_bytes { narrow(drawn, prng) } else { drawn }
 }
 
-/// Where tables hold hardly anything but pointers, levels that they fill, and several of them in each.
+/// Usually shrinks tables and levels, so that tables of mostly value pointers still fill levels, with several tables in each.
 fn narrow(drawn: Knobs, prng: &mut Prng) -> Knobs {
     let table_bytes = prng.between(128, 1 << 10);
     let level_bytes = prng.between(512, 4 << 10);
     if prng.per_mille(600) { Knobs { table_bytes, level_bytes, ..drawn } } else { drawn }
 }
 
-/// Everything, everything but markers, records with a value of some length, or few: an empty record has some 60 bytes.
+/// Draws the value separation threshold. It separates everything, everything but markers, records with longer values, or few
+/// records. An empty record takes about 60 bytes.
 fn separation_bytes(prng: &mut Prng, plain: u64) -> u64 {
     match prng.weighted(&[3, 2, 3, 2]) {
         0 => 1,

@@ -1,14 +1,14 @@
 //! Draws a plan from a seed: shape, knobs, workload and faults, each from a stream of its own.
 //!
-//! 1. A run is a swarm of its own: it takes part of the kinds of faults only, and of the levels, the knobs and the
-//!    operations. What is left out matters as much as what is in: a plan with everything in it reaches little.
+//! 1. Swarm testing: each run uses a random subset of the fault kinds, levels, knobs and operations. Omissions matter, because a
+//!    plan that enables everything reaches few states.
 //! 2. `shape.rs` draws the cluster, `knobs.rs` its settings, `workload.rs` what clients do.
-//! 3. `faults.rs` draws each kind of trouble that the run takes part in; `scene.rs` says where and when it may strike.
+//! 3. `faults.rs` draws each enabled kind of fault; `scene.rs` limits where and when it may occur.
 //!
 //! Invariants
-//! - Each kind of trouble has a stream of its own (`plan/faults/KIND`): to leave one out does not shift any other.
-//! - Nine runs of ten keep the budget: at most one node's disk forgets or fails, and none forgets where that is not a
-//!   minority of the replicas. The tenth may exceed it.
+//! - Each kind of fault has its own random stream (`plan/faults/KIND`), so omitting one does not change the others.
+//! - Nine runs in ten respect the fault budget: at most one node's disk fails or loses data, and data is lost only on a minority
+//!   of the replicas. The tenth may exceed it.
 //! - Where durability is periodic no node loses power: such a loss is permitted and would prove nothing.
 //!
 //! Source: Groce et al., "Swarm Testing", ISSTA 2012.
@@ -47,7 +47,7 @@ const SLOPPY_PER_MILLE: u32 = 250;
 /// Runs of 1 000 in which hints alone have to make replicas equal: no process ends in them, and no disk fails.
 const HINTS_ALONE_PER_MILLE: u32 = 100;
 
-/// Longest patience of their clients.
+/// The maximum request deadline in hints-only runs.
 const HINTS_ALONE_DEADLINE_MS: u64 = 600;
 
 /// Runs of 1 000 in which deletions are purged while clients go on; and those of them whose clients mostly delete and
@@ -63,29 +63,29 @@ const APART_MS: (u64, u64) = (2_000, 8_000);
 const CLONES_PER_MILLE: u32 = 40;
 const CLONED_MS: (u64, u64) = (1_000, 10_000);
 
-/// A node whose answer takes longer than a second, there and back, cannot be told from one that is gone.
+/// The maximum jitter in runs with a clone. A node with a round trip above one second is indistinguishable from a dead one.
 const CLONED_JITTER_MS_MAX: u64 = 300;
 
-/// Runs of 1 000 in which the topology changes, if no disk forgets.
+/// The share of runs with topology changes, among those without data loss.
 const CHANGES_PER_MILLE: u32 = 500;
 
 /// Of these, plans of 1 000 in which replication factors change, too.
 const FACTOR_CHANGES_PER_MILLE: u32 = 400;
 
-/// Runs of 1 000 in which servers come and go by themselves, if no disk forgets.
+/// The share of runs with autoscaling, among those without data loss.
 const ELASTIC_PER_MILLE: u32 = 250;
 
-/// Runs of 1 000 in which a machine is lost for good, if the topology changes; and those of them that lose two.
+/// The share of runs with topology changes that permanently lose a machine, and the share of those that lose two.
 const LOST_PER_MILLE: u32 = 250;
 const TWO_LOST_PER_MILLE: u32 = 300;
 
-/// Servers come and go by themselves.
+/// The autoscaler adds and removes servers.
 pub const ELASTIC: &str = "elastic";
 
 /// Nodes join and leave.
 pub const MOVES: &str = "moves";
 
-/// Machines are lost for good, and replaced.
+/// Machines are permanently lost and replaced.
 pub const LOST_MACHINES: &str = "lost_machines";
 
 /// Three datacenters of three nodes: a quorum needs another datacenter, and survives the loss of one.
@@ -97,7 +97,7 @@ pub const PURGES: &str = "purges";
 /// Hints alone heal replicas.
 pub const HINTS_ALONE: &str = "hints_alone";
 
-/// How many plans have some kind of trouble.
+/// Whether a feature is drawn with its usual probability or forced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Share {
     Usual,
@@ -105,14 +105,14 @@ enum Share {
 }
 
 impl Share {
-    /// Whether this plan has it; `usual` of 1 000 do. Always draws, so that what follows does not shift.
+    /// Whether this plan has the feature, given its `usual` probability per mille. Always draws, to keep later draws stable.
     fn draws(self, prng: &mut Prng, usual: u32) -> bool {
         let is_usual = prng.per_mille(usual);
         self == Self::All || is_usual
     }
 }
 
-/// How soon, in milliseconds.
+/// The range of the purge delay, in milliseconds.
 const PURGE_AFTER_MS: (u64, u64) = (1_000, 4_000);
 
 impl Plan {
@@ -121,7 +121,7 @@ impl Plan {
         Self::draw_by(seed, tier, |_| Share::Usual)
     }
 
-    /// The plan of `seed` with the kinds of trouble in `needs` for certain ([`kinds`](Self::kinds)).
+    /// The plan of `seed`, forced to include the [`kinds`](Self::kinds) in `needs`.
     pub fn draw_with(seed: u64, tier: Tier, needs: &[&str]) -> Self {
         Self::draw_by(seed, tier, |kind| match needs.contains(&kind) {
             true => Share::All,
@@ -183,7 +183,7 @@ impl Plan {
             plan.faults.retain(|fault| fault.kind.spares_nodes());
             plan.knobs.healers = Healers::Hints;
             plan.knobs.disk_bytes = Knobs::plain(0).disk_bytes;
-            // Misses come soon, and some while an earlier one is being delivered.
+            // Short deadlines create hints early, some while an earlier hint is being delivered.
             plan.workload.deadline_ms = plan.workload.deadline_ms.min(HINTS_ALONE_DEADLINE_MS);
         }
         plan.draw_purges(share(PURGES));
@@ -241,8 +241,8 @@ impl Plan {
         self.faults.splice(0..0, [cut(&ours, &theirs), cut(&theirs, &ours)]);
     }
 
-    /// The first process with a name keeps its connections. Where nodes die, stand still, are cut off or answer too late, the second one is first
-    /// somewhere, and no checker could tell which one is right: nothing of that happens in these runs.
+    /// May add a cloned node. The first process with a name keeps its connections. After a crash, pause, cut or long delay, some
+    /// peers would see the clone first and no checker could tell which is right, so these runs exclude such faults.
     fn draw_clone(&mut self) {
         let mut prng = Prng::stream(self.seed, "plan/clone");
         let nodes = self.shape.nodes();
@@ -263,7 +263,7 @@ impl Plan {
         self.faults.sort_by_key(|fault| fault.at_ms);
     }
 
-    /// Some of the voters have to keep what they said: without a majority of them the topology does not change any more.
+    /// Draws topology changes only without data loss: they need a majority of the voters to remember their votes.
     fn draw_changes(&mut self, share: Share) {
         let mut prng = Prng::stream(self.seed, "plan/epochs");
         if share == Share::All {
@@ -289,7 +289,7 @@ impl Plan {
         }
     }
 
-    /// Each key keeps a replica, and no other disk forgets. Scaling has no part in these runs, and hints alone cannot heal them.
+    /// Draws machine losses that leave each key a replica. Excludes runs with other data loss, autoscaling or hints-only healing.
     fn draw_losses(&mut self, share: Share) {
         let mut prng = Prng::stream(self.seed, "plan/losses");
         let is_drawn = prng.per_mille(LOST_PER_MILLE) && self.workload.topology_changes > 0;

@@ -1,4 +1,4 @@
-//! Trouble of the network. None where there is only one node.
+//! Network faults. A single-node cluster has none.
 
 use atoll_prng::Prng;
 
@@ -6,7 +6,7 @@ use crate::plan::{Fault, FaultKind};
 
 use super::scene::{Scene, skewed};
 
-/// Longest trouble of one link.
+/// The maximum duration of a link fault.
 const LASTS_MS_MAX: u64 = 12_000;
 
 /// 64 kbit/s: a frame of 10 KiB takes more than a second.
@@ -18,7 +18,7 @@ pub(super) fn isolate_one(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     cut_both_ways(scene, prng, vec![node], scene.others(node))
 }
 
-/// One direction is cut: a node hears the others and is not heard, or is heard and does not hear; all the others, or one.
+/// Cuts one direction, inbound or outbound, between a node and one or all of its peers.
 pub(super) fn one_way(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     let Some((node, other)) = scene.pair(prng) else {
         return Vec::new();
@@ -96,7 +96,7 @@ pub(super) fn bad_link(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     }
 }
 
-/// The links of one node carry hardly anything.
+/// Severely throttles the links of one node.
 pub(super) fn clog(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     let node = scene.node(prng);
     let others = scene.others(node);

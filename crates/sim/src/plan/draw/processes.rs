@@ -1,4 +1,4 @@
-//! Trouble of processes, machines and clocks.
+//! Process, machine and clock faults.
 
 use atoll_prng::Prng;
 
@@ -7,10 +7,10 @@ use crate::plan::{Fault, FaultKind};
 use super::knobs::either_sign;
 use super::scene::{Scene, skewed};
 
-/// Kills of 1 000 that take the machine's power with them.
+/// The share of kills that are power failures.
 const POWER_PER_MILLE: u32 = 600;
 
-/// Ten minutes, as far as clocks are ever wrong at all.
+/// The maximum ordinary clock jump: ten minutes.
 const JUMP_MS_MAX: u64 = 600_000;
 
 /// One to thirty days: clocks of machines that were set by hand, or lost their batteries.
@@ -36,7 +36,7 @@ pub(super) fn kill_during_recovery(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fa
     let mut down_ms = skewed(prng, 20, 2_000);
     let mut faults = Vec::from_iter(scene.fault(at_ms, down_ms, FaultKind::Kill { node, power }));
     for _ in 0..prng.between(1, 2) {
-        // Right before the restart, so that the first call already counts, or while it is under way.
+        // Either just before the restart, so that its first disk call counts, or during it.
         at_ms += if prng.per_mille(500) { down_ms - 1 } else { down_ms + prng.between(0, 20) };
         down_ms = skewed(prng, 20, 1_000);
         let kind = FaultKind::KillAtDiskCall { node, calls: calls(prng, 60) };
@@ -45,7 +45,7 @@ pub(super) fn kill_during_recovery(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fa
     faults
 }
 
-/// Clean stops of 1 000 in the midst of which the process dies.
+/// The share of clean shutdowns that are interrupted by a crash.
 const DIES_AS_IT_STOPS_PER_MILLE: u32 = 400;
 
 pub(super) fn stop(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {

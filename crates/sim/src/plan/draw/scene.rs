@@ -1,25 +1,25 @@
-//! Where and when trouble may strike in one run, and how much of it.
+//! Limits on the location, time and number of a run's faults.
 
 use atoll_prng::Prng;
 
 use crate::plan::{Fault, FaultKind, Plan, Tier};
 
-/// How likely a kind of trouble is in a run, of 1 000, by how stormy the run is; and the weight of each.
+/// Fault intensities: the probability per mille of each fault kind, and the weight with which that intensity is drawn.
 const STORMS: [(u32, u32); 5] = [(0, 1), (80, 4), (150, 6), (250, 4), (450, 2)];
 
 /// Runs of 1 000 that may exceed the budget.
 const EXCESS_PER_MILLE: u32 = 100;
 
-/// Replicas of a key from which on one of them is a minority.
+/// The smallest replica count of which one replica is a minority.
 const REPLICAS_MIN: u32 = 3;
 
-/// Where and when trouble may strike.
+/// Where and when faults may occur.
 #[derive(Debug)]
 pub(super) struct Scene<'a> {
     pub(super) plan: &'a Plan,
-    /// How many of 1 000 kinds the run takes part in.
+    /// The base probability that the run includes a fault kind.
     pub(super) kinds_per_mille: u32,
-    /// Nodes whose disks may forget.
+    /// Nodes whose disks may lose data.
     forgetful: Vec<u16>,
     /// Nodes whose disks may fail.
     ailing: Vec<u16>,
@@ -60,7 +60,7 @@ impl<'a> Scene<'a> {
         u16::try_from(prng.below(u64::from(self.nodes()))).unwrap_or(0)
     }
 
-    /// A node whose disk may forget.
+    /// A node whose disk may lose data.
     pub(super) fn forgetful(&self, prng: &mut Prng) -> Option<u16> {
         prng.pick(&self.forgetful).copied()
     }
@@ -91,7 +91,7 @@ impl<'a> Scene<'a> {
         nodes
     }
 
-    /// When trouble begins: at any time but the very end.
+    /// Draws a fault's start time, within the first 90% of the safety phase.
     pub(super) fn begin(&self, prng: &mut Prng) -> u64 {
         prng.between(0, self.plan.safety_ms * 9 / 10)
     }

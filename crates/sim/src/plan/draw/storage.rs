@@ -1,4 +1,4 @@
-//! Trouble of disks. What loses data strikes only where the budget allows it.
+//! Disk faults. Those that lose data occur only within the fault budget.
 
 use atoll_prng::Prng;
 
@@ -24,7 +24,7 @@ pub(super) fn lose_part(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     Vec::from_iter(scene.fault(at_ms, skewed(prng, 50, 5_000), FaultKind::LosePart { node, part }))
 }
 
-/// A copy that is seconds old, as if it were days: in between, the workload writes, deletes and purges.
+/// Restores an old disk snapshot. Seconds stand in for days, because the workload writes, deletes and purges in between.
 pub(super) fn restore(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     let Some(node) = scene.forgetful(prng) else {
         return Vec::new();

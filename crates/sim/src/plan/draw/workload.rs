@@ -1,4 +1,4 @@
-//! What the clients of a run do: few keys, so that they meet; levels that let the checkers expect something.
+//! Draws the workload: few keys, to cause contention, and levels with guarantees that the checkers can verify.
 
 use atoll_prng::Prng;
 use atoll_protocol::ids::DcIndex;
@@ -56,7 +56,7 @@ pub(super) fn draw(prng: &mut Prng, tier: Tier, shape: &Shape, safety_ms: u64) -
         data: DataFeatures::default(),
     };
     let drawn = if prng.per_mille(PILE_UP_PER_MILLE) { pile_up(drawn) } else { drawn };
-    // Drawn last: what was drawn before sessions existed is drawn as it was.
+    // Drawn last, so that it does not affect the other draws of a seed.
     let sessions =
         if prng.per_mille(SESSIONS_PER_MILLE) { small(prng, 1, u64::from(clients)) } else { 0 };
     Workload { sessions, ..drawn }
