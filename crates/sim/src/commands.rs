@@ -20,10 +20,10 @@ use crate::args::{Error, MutantsArgs, RunArgs, ScaleArgs, Verdict, WorkerArgs, s
 /// Seeds of a batch that names neither their number nor a time.
 const SEEDS_DEFAULT: u64 = 100;
 
-/// Failures that are told in full; of more only the seed and the invariant, since one bug fails many seeds.
+/// The number of failures reported in full. Later ones show only seed and invariant, since one bug fails many seeds.
 const TOLD_IN_FULL: usize = 5;
 
-/// Failures that get a file.
+/// The maximum number of failure files.
 const FILES_MAX: usize = 100;
 
 /// Pause between two lines of progress.
@@ -54,7 +54,7 @@ pub(crate) fn run(arguments: &RunArgs, mutant: Option<&str>) -> Result<Verdict, 
     Ok(if summary.failures == 0 { Verdict::Kept } else { Verdict::Violated })
 }
 
-/// Tells of a batch while it runs.
+/// Reports a batch's progress and failures.
 struct Reporter {
     tier: Tier,
     needs: &'static [&'static str],
@@ -104,7 +104,7 @@ impl Reporter {
     }
 }
 
-/// Datacenters that scale with their traffic.
+/// Runs the autoscaling simulation.
 pub(crate) fn scale(arguments: &ScaleArgs) -> Verdict {
     let ScaleArgs { seeds, from, jobs } = *arguments;
     let mut verdict = Verdict::Kept;

@@ -1,7 +1,7 @@
 //! The command line of the simulator: `run`, `replay`, `shrink`, `enumerate`, `mutants`, `scale`.
 //!
-//! Results go to standard output, talk and traces to standard error. Exit codes: 0 all promises kept, 1 a violation or
-//! a run that could not be carried out, 2 a command line or a file that makes no sense.
+//! Results go to standard output, progress and traces to standard error. Exit codes: 0 no violation, 1 a violation or a run that
+//! could not be executed, 2 an invalid command line or file.
 
 #![forbid(unsafe_code)]
 

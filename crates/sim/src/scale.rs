@@ -1,4 +1,4 @@
-//! Many days of a datacenter that scales, each with other traffic, servers and faults.
+//! Simulates the autoscaling of a datacenter with varying traffic, servers and faults.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
@@ -12,29 +12,29 @@ use atoll_prng::Prng;
 use atoll_protocol::scale::Rules;
 use parking_lot::Mutex;
 
-/// What every seed does.
+/// The traffic patterns that each seed runs.
 const COURSES: [&str; 2] = ["a day", "a rise within 30 minutes"];
 
-/// The policy that has to keep all promises.
+/// Atoll's policy, which must meet all guarantees.
 pub const OURS: &str = "these rules";
 
-/// What others do.
+/// The conventional policy, for comparison.
 const RATIO: &str = "a ratio rule";
 
-/// What became of all seeds of one course under one policy.
+/// The totals over all seeds for one traffic pattern and policy.
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
     /// Scenarios.
     pub runs: u64,
     /// Seeds of the scenarios in which requests were too slow at any time.
     pub slow: Vec<u64>,
-    /// How long, together.
+    /// The total time during which requests were too slow.
     pub over: Duration,
-    /// How long they took, together.
+    /// The total duration of the scenarios.
     pub span: Duration,
-    /// Servers by their time, together.
+    /// The total server hours.
     pub node_hours: f64,
-    /// Times that servers came or left, together.
+    /// The total number of scale-outs and scale-ins.
     pub changes: usize,
     /// Broken promises: servers that left too soon, or with data.
     pub broken: Vec<String>,
@@ -51,7 +51,7 @@ pub fn tally(from: u64, seeds: u64, jobs: u16) -> BTreeMap<(&'static str, &'stat
                     if seed >= from + seeds {
                         return;
                     }
-                    // The ratio rule goes back and forth so much that a tenth of the seeds has to be enough.
+                    // The ratio rule oscillates heavily, so only a tenth of the seeds run it.
                     let policies =
                         if seed.is_multiple_of(10) { &[OURS, RATIO][..] } else { &[OURS] };
                     for course in COURSES {
@@ -74,7 +74,7 @@ pub fn tally(from: u64, seeds: u64, jobs: u16) -> BTreeMap<(&'static str, &'stat
     all.into_inner()
 }
 
-/// Ten times the traffic of the calmest moment, for servers of any kind.
+/// Draws a scenario with a random server model and a peak of ten times the minimum traffic.
 fn scenario(seed: u64, course: &str, policy: &str) -> Scenario {
     let mut prng = Prng::stream(seed, "scale");
     let server = ServerModel {

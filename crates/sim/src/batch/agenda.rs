@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use xxhash_rust::xxh3::xxh3_64;
 
-/// One seed of so many runs twice.
+/// One in `SAMPLE` seeds runs twice.
 const SAMPLE: u64 = 50;
 
 /// Seeds that run twice at least, in any batch that has as many.
@@ -34,7 +34,7 @@ pub(super) struct Turn {
     pub(super) avoid: Option<u64>,
 }
 
-/// A first run that came to its end.
+/// A completed first run.
 #[derive(Clone, Copy, Debug)]
 struct First {
     process: u64,
@@ -73,7 +73,7 @@ impl Agenda {
         self.waiting.clear();
     }
 
-    /// What a worker does whose process is `process`.
+    /// The next run for the worker in `process`.
     pub(super) fn next(&mut self, process: u64) -> Option<Turn> {
         let elsewhere = self
             .waiting
@@ -91,7 +91,7 @@ impl Agenda {
         Some(Turn { seed, avoid })
     }
 
-    /// A first run came to its end.
+    /// Records a completed first run.
     pub(super) fn on_first(&mut self, seed: u64, process: u64, trace_hash: u64) {
         self.firsts.insert(seed, First { process, trace_hash });
         let repeats = match self.repeat {
@@ -123,7 +123,7 @@ impl Agenda {
     }
 }
 
-/// A seed's lot: the same on every machine, and without any pattern.
+/// The hash by which seeds are sampled. It is the same on every machine.
 fn lot(seed: u64) -> u64 {
     xxh3_64(&seed.to_le_bytes())
 }

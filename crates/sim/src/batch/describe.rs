@@ -1,4 +1,4 @@
-//! Failures in words: what was run, what was promised, how it was broken, and what to type next.
+//! Formats failure reports: the plan, the violated guarantees, and the commands to reproduce the failure.
 
 use std::path::Path;
 
@@ -29,7 +29,7 @@ const PROMISES: [(&str, &str); 10] = [
     ("P11", "a write error says whether the write was not applied or is unknown"),
 ];
 
-/// The invariants that a verdict violates; a run that did not come to its end violates one of its own.
+/// The invariants that a verdict violates. A run that died or hung gets a pseudo-invariant.
 pub fn invariants(verdict: &Verdict) -> Vec<String> {
     match verdict {
         Ok(outcome) => distinct(&outcome.violations),
@@ -37,7 +37,7 @@ pub fn invariants(verdict: &Verdict) -> Vec<String> {
     }
 }
 
-/// The same of a failure; runs that differ violate determinism.
+/// The invariants that a failure violates. Differing runs of one seed violate determinism.
 pub fn invariants_of_failure(failure: &Failure) -> Vec<String> {
     match &failure.defect {
         Defect::Violated(outcome) => distinct(&outcome.violations),
@@ -81,7 +81,7 @@ pub fn describe_failure(failure: &Failure, plan: &Plan, file: &Path) -> String {
     text + &next_step(failure, file)
 }
 
-/// What to type next.
+/// The commands with which to investigate a failure.
 fn next_step(failure: &Failure, file: &Path) -> String {
     let (seed, file) = (failure.seed, file.display());
     match failure.defect {
@@ -94,7 +94,7 @@ fn next_step(failure: &Failure, file: &Path) -> String {
     }
 }
 
-/// What came of a single run.
+/// Formats the outcome of a single run.
 pub fn describe_outcome(outcome: &Outcome) -> String {
     let operations: u64 = outcome.operations.values().sum();
     let faults: u64 = outcome.faults.values().sum();

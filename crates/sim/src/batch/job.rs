@@ -1,4 +1,4 @@
-//! What travels between a batch and its worker processes: a job, and what came of it.
+//! The messages between a batch and its worker processes: jobs and their results.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
@@ -21,10 +21,10 @@ pub enum Job {
     Seed {
         /// The seed.
         seed: u64,
-        /// What the network is made of.
+        /// The network tier.
         tier: Tier,
     },
-    /// A plan as it stands.
+    /// An explicit plan.
     Plan(Box<Plan>),
 }
 
@@ -38,7 +38,7 @@ impl Job {
     }
 }
 
-/// What came of a run that came to its end.
+/// The result of a completed run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outcome {
     /// Digest of every event.
@@ -51,20 +51,20 @@ pub struct Outcome {
     pub faults: BTreeMap<String, u64>,
     /// Named situations.
     pub situations: BTreeMap<String, u64>,
-    /// RunFailure promises.
+    /// Invariant violations.
     pub violations: Vec<ViolationText>,
     /// How often the line of the armed mutant was reached.
     pub mutant_reached: u64,
 }
 
-/// A broken promise in words.
+/// A violation as text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ViolationText {
-    /// Which one.
+    /// The invariant's name.
     pub invariant: String,
     /// What happened.
     pub detail: String,
-    /// How it came about, event by event.
+    /// The timeline of events that led to it.
     pub account: String,
 }
 
@@ -74,21 +74,21 @@ impl Display for ViolationText {
     }
 }
 
-/// A run that did not come to its end.
+/// A run that did not complete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RunFailure {
     /// Its process died.
     Died {
-        /// Of what: its exit code or signal.
+        /// Its exit code or signal.
         how: String,
-        /// The last that it wrote to standard error.
+        /// The tail of its standard error.
         said: String,
     },
-    /// It took longer than it may, and was killed.
+    /// It exceeded the time limit and was killed.
     Hung {
-        /// What it may take.
+        /// The time limit.
         limit: Duration,
-        /// The last that it wrote to standard error.
+        /// The tail of its standard error.
         said: String,
     },
 }
@@ -104,7 +104,7 @@ impl Display for RunFailure {
     }
 }
 
-/// What came of a job.
+/// The result of a job.
 pub type Verdict = Result<Outcome, RunFailure>;
 
 /// Carries out `job` in this process.

@@ -9,10 +9,10 @@
 //! ```
 //!
 //! 1. `agenda.rs` hands out the seeds in order, and some of them a second time, always to another process.
-//! 2. `worker.rs` carries a job out in a process of its own: a panic, an abort or a run without end costs that process
-//!    and names its seed.
-//! 3. [`batch`] counts what comes back (`summary.rs`) and tells of each failure at once (`describe.rs`).
-//! 4. `mutants.rs` is the same with a bug armed in every worker: how many seeds until it is found?
+//! 2. `worker.rs` runs jobs in a separate process, so a panic, abort or hang kills only that process and is attributed to its
+//!    seed.
+//! 3. [`batch`] aggregates the results (`summary.rs`) and reports each failure immediately (`describe.rs`).
+//! 4. `mutants/` runs batches with a seeded bug enabled in every worker, and counts the seeds needed to find it.
 //!
 //! Invariants
 //! - Every seed that was handed out is accounted for: clean, violated, died or hung.
@@ -49,13 +49,13 @@ pub use worker::{Launch, Process, Worker};
 pub struct Options {
     /// The first seed.
     pub from: u64,
-    /// How many; `None` is until the time is over.
+    /// The number of seeds; `None` runs until the time limit.
     pub seeds: Option<u64>,
     /// No seed is begun after this; `None` is until all seeds are done.
     pub time: Option<Duration>,
-    /// What the network is made of.
+    /// The network tier.
     pub tier: Tier,
-    /// Kinds of trouble that every plan has ([`Plan::draw_with`]).
+    /// The faults and features that every plan must include ([`Plan::draw_with`]).
     pub needs: &'static [&'static str],
     /// Which seeds run twice.
     pub repeat: Repeat,
@@ -66,11 +66,11 @@ pub struct Options {
 /// Whether a batch goes on after a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
-    /// It does.
+    /// Continue after failures.
     AtTheEnd,
-    /// It ends with it.
+    /// Stop at the first failure.
     AtFirstFailure,
-    /// It ends with the first violation of this invariant.
+    /// Stop at the first violation of this invariant.
     AtViolationOf(&'static str),
 }
 
@@ -89,16 +89,16 @@ impl Stop {
 pub struct Failure {
     /// The seed.
     pub seed: u64,
-    /// How.
+    /// How it failed.
     pub defect: Defect,
 }
 
 /// How a seed failed.
 #[derive(Clone, Debug)]
 pub enum Defect {
-    /// It broke promises.
+    /// It violated invariants.
     Violated(Outcome),
-    /// It did not come to its end.
+    /// It died or hung.
     RunFailure(RunFailure),
     /// It ran twice and differed.
     Unequal {
@@ -124,7 +124,7 @@ impl Failure {
     }
 }
 
-/// What a batch tells while it runs.
+/// An event reported by a running batch.
 #[derive(Debug)]
 pub enum Event<'a> {
     /// A seed failed.
@@ -133,7 +133,7 @@ pub enum Event<'a> {
     Progress(&'a Summary),
 }
 
-/// What came of a turn.
+/// The result of one run.
 #[derive(Debug)]
 struct Done {
     worker: usize,
@@ -155,7 +155,7 @@ pub fn batch<W: Worker + Send>(
     let mut state = Batch::new(options, workers.len());
     let elapsed = &elapsed;
     std::thread::scope(|scope| {
-        // Each worker has at most one job and one verdict under way.
+        // Each worker has at most one job and one verdict in flight.
         let (results, inbox) = sync_channel(workers.len().max(1));
         let mut queues = Vec::new();
         for (index, worker) in workers.into_iter().enumerate() {
@@ -185,7 +185,7 @@ pub fn batch<W: Worker + Send>(
     (state.summary, state.failures)
 }
 
-/// What the thread of one worker has.
+/// The state of one worker's thread.
 struct WorkerThread<W> {
     index: usize,
     tier: Tier,
@@ -220,7 +220,7 @@ fn serve_turns<W: Worker>(
     }
 }
 
-/// The batch as it stands.
+/// The state of a running batch.
 #[derive(Debug)]
 struct Batch {
     agenda: Agenda,

@@ -1,4 +1,4 @@
-//! What a good batch reaches: every kind of fault, and rare branches with a name, counted where they happen.
+//! Coverage targets of a batch: every kind of fault, and named rare branches ("situations").
 //!
 //! A name is listed here when the code that counts it is written; the summary lists those that no seed reached.
 

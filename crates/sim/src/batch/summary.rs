@@ -1,4 +1,4 @@
-//! Counts of a batch, and the paragraph at its end.
+//! A batch's counters and final report.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -82,7 +82,7 @@ impl Summary {
         if busy > 0.0 { self.simulated.as_secs_f64() / busy } else { 0.0 }
     }
 
-    /// The paragraph.
+    /// Formats the final report.
     pub fn text(&self) -> String {
         let faults_missing = missing(KNOWN_FAULTS, &self.faults);
         let situations_missing = missing(KNOWN, &self.situations);

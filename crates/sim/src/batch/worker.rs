@@ -1,7 +1,7 @@
-//! Workers: processes of this very program that carry out one job after the other.
+//! Workers: child processes of the same executable that run jobs sequentially.
 //!
-//! A job goes in as one line of JSON, its outcome comes out as one. Whatever else happens is a verdict as well: the
-//! process ends, or takes longer than it may and is killed by its id. The next job then gets a new process.
+//! A job and its outcome are one line of JSON each. If the process exits, or exceeds the time limit and is killed, that is the
+//! job's verdict and the next job gets a new process.
 
 use std::collections::VecDeque;
 use std::ffi::OsString;
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use super::{Job, RunFailure, Verdict};
 
-/// What is kept of a worker's standard error: a panic with its backtrace.
+/// The bytes kept from the end of a worker's standard error: enough for a panic with its backtrace.
 const SAID_BYTES_MAX: usize = 8 * 1_024;
 
 /// Carries out jobs, each in some process.
@@ -37,7 +37,7 @@ pub struct Launch {
     pub program: PathBuf,
     /// Its arguments.
     pub arguments: Vec<OsString>,
-    /// What one job may take.
+    /// The time limit of one job.
     pub limit: Duration,
 }
 
@@ -142,10 +142,10 @@ impl Drop for Process {
 }
 
 impl Live {
-    /// Ends the process, by its id, and returns how it ended and the last that it said.
+    /// Kills the process, and returns its exit status and the tail of its standard error.
     fn end(&mut self) -> (String, String) {
         drop(self.jobs.take());
-        // A process that has ended already is what was wanted.
+        // Ignore the error if the process has already exited.
         let _ = self.child.kill();
         let how = self.child.wait().map_or_else(|error| error.to_string(), |s| s.to_string());
         let said = self.said.take().and_then(|said| said.join().ok()).unwrap_or_default();
@@ -153,7 +153,7 @@ impl Live {
     }
 }
 
-/// Hands on line by line until the process closes its output.
+/// Forwards lines until the process closes its output.
 fn forward(stdout: ChildStdout, answers: &SyncSender<String>) {
     for line in BufReader::new(stdout).lines().map_while(Result::ok) {
         if answers.send(line).is_err() {

@@ -1,8 +1,8 @@
-//! [`Explorer`]: from a workload to the judged images of all its crash points.
+//! [`Explorer`]: builds and checks the disk images at every crash point of a workload.
 //!
 //! 1. Record the workload; take its crash points in order.
 //! 2. At each: the images of a power loss, and the one of a killed process, whose unsynced bytes are still unsynced.
-//! 3. Judge those that were not judged before with an expectation that accepts the same.
+//! 3. Check each image, unless it was already checked against an equivalent expectation.
 //! 4. Crash the recovery of some of them, chosen at random, at each of its calls.
 //!
 //! Invariants
@@ -36,7 +36,7 @@ pub(super) struct Explorer<'a> {
     summary: Summary,
 }
 
-/// The workload in hand.
+/// The current workload.
 #[derive(Clone, Copy)]
 struct Case<'a> {
     number: u64,
@@ -44,7 +44,7 @@ struct Case<'a> {
     model: &'a Model,
 }
 
-/// Where an image comes from, for the account of a violation.
+/// The origin of an image, for violation reports.
 #[derive(Clone, Copy)]
 struct Origin<'a> {
     case: Case<'a>,
@@ -189,7 +189,7 @@ impl<'a> Explorer<'a> {
         let unsynced = image.unsynced();
         let mut hashes = image.hash().to_le_bytes().to_vec();
         if unsynced.len() > 0 {
-            // A killed process leaves bytes that its successor reads, and that a power loss may still take.
+            // After a kill, unsynced bytes are readable but can still be lost, so the durable content is hashed too.
             let platter = image.image(&unsynced, &Survival::nothing(unsynced.len()));
             hashes.extend(platter.hash().to_le_bytes());
         }

@@ -19,7 +19,7 @@ pub(super) struct Depth {
     pub(super) items_exhaustive_max: usize,
     /// Images of a crash point with more items.
     pub(super) samples: usize,
-    /// Subsets with lengths in between.
+    /// The number of subsets with intermediate file lengths.
     pub(super) cuts: usize,
 }
 
@@ -69,7 +69,7 @@ pub(super) fn for_each_survival(
     }
 }
 
-/// From one item in five to four in five.
+/// Draws a survival probability between 20% and 80%.
 fn per_mille(prng: &mut Prng) -> u32 {
     100 * u32::try_from(prng.between(2, 8)).unwrap_or(5)
 }

@@ -1,7 +1,7 @@
-//! Opens an image and judges what comes back.
+//! Recovers a crash image and checks the result.
 //!
 //! 1. The store opens: a legal image is never corrupt.
-//! 2. Its sequence number ends at a batch that may be there, and not before one that must be.
+//! 2. Its sequence number is at a batch boundary, between the last required batch and the last possible one.
 //! 3. Scan and gets show exactly what that prefix of batches holds.
 //! 4. Only the files that the store needs are left.
 //! 5. After a power loss that takes everything the recovery did not sync, a second recovery finds the same.
@@ -26,7 +26,7 @@ const FILES_BESIDE_DATA: u64 = 4;
 /// A log segment that maintenance has prepared ahead.
 const SPARE_SEGMENTS_MAX: u64 = 1;
 
-/// What an image may hold, in batches.
+/// The minimum and maximum number of batches that an image may contain.
 #[derive(Clone, Copy)]
 pub(super) struct Expectation<'a> {
     pub(super) workload: &'a Workload,
@@ -106,7 +106,7 @@ fn holding(volume: Volume) -> SimDisk {
     SimDisk::holding(volume, Prng::stream(0, "a disk without chance"))
 }
 
-/// Tables and value files are there, and beside them `others` files at most.
+/// Checks that at most `others` files exist besides tables and value files.
 fn check_files(disk: &SimDisk, engine: &Engine, others: u64) -> Result<(), String> {
     let statistics = engine.statistics();
     let allowed = statistics.tables + statistics.value_files + others;

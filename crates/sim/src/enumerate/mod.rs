@@ -46,7 +46,7 @@ use workload::Wrap;
 pub struct Options {
     /// Stop after the workload that reaches this many images of its crash points (those of recoveries come on top).
     pub images: u64,
-    /// Chance for what is sampled.
+    /// The seed for sampling.
     pub seed: u64,
     /// Number of the first workload.
     pub first_workload: u64,

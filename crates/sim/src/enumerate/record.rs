@@ -1,4 +1,4 @@
-//! Runs a workload and keeps the disk as it was before each changing call.
+//! Runs a workload and snapshots the disk before each mutating call.
 //!
 //! 1. [`Recorder`] stands between the engine and the disk. Before a call that changes anything it keeps a [`Point`].
 //! 2. The runner tells it how far the workload has come, so that each point knows what was promised by then.
@@ -26,11 +26,11 @@ const UNITS_MAX: usize = 64;
 /// How far a workload has come, in batches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Promise {
-    /// May be there.
+    /// Batches that may be present.
     pub(super) invoked: usize,
-    /// Survive the process.
+    /// Batches that must survive a process crash.
     pub(super) acknowledged: usize,
-    /// Survive power loss.
+    /// Batches that must survive a power loss.
     pub(super) durable: usize,
 }
 
@@ -83,7 +83,7 @@ pub(super) fn record(workload: &Workload, wrap: Wrap<'_>) -> Result<Recording, E
     })
 }
 
-/// Opens a store and returns the crash points of its recovery. What was promised stays as it is until the end.
+/// Opens a store and returns the crash points of its recovery. `promise` applies unchanged until recovery ends.
 pub(super) fn record_recovery(
     workload: &Workload,
     volume: &Volume,
@@ -223,7 +223,7 @@ impl Recorder {
         std::mem::take(&mut self.log.lock().points)
     }
 
-    /// Keeps the moment before `call`.
+    /// Records a crash point before `call`.
     fn keep(&self, call: &str) {
         let mut log = self.log.lock();
         if log.is_recording {

@@ -1,6 +1,6 @@
-//! What the enumerator found, in numbers and in words.
+//! The enumerator's counters and violation reports.
 
-/// Violations kept with their account; more are only counted.
+/// The maximum number of violations kept in full; further ones are only counted.
 const VIOLATIONS_KEPT_MAX: usize = 20;
 
 /// Of these, violations of one workload: they mostly have one cause.
@@ -35,16 +35,16 @@ pub struct Summary {
     pub violations: Vec<Violation>,
 }
 
-/// A legal image from which the store did not come back as promised.
+/// A legal image from which the store did not recover correctly.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// Number of the workload.
     pub workload: u64,
     /// Its store, options and steps.
     pub story: String,
-    /// Number of disk calls before the crash, and the call that was not made any more.
+    /// The number of disk calls before the crash, and the call that would have followed.
     pub crash_point: String,
-    /// What survived of what was not synced.
+    /// The unsynced items that survived.
     pub surviving: Vec<String>,
     /// What is wrong.
     pub problem: String,

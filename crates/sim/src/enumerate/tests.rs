@@ -24,7 +24,7 @@ fn the_engine_survives_every_image_of_the_first_workloads() {
     assert!(summary.images_depth_two > 250, "{summary}");
 }
 
-/// Where it once lost a manifest edit that a relog had been built on.
+/// Regression test: recovery lost a manifest edit on which a rewritten log depended.
 #[test]
 #[ignore = "slow"]
 fn the_engine_survives_a_kill_during_the_flush_of_a_close() {

@@ -43,8 +43,7 @@ const PUT_BYTES: usize = 300;
 /// Bytes of a value of a pair: its record spans three sectors.
 const PAIR_BYTES: usize = 700;
 
-/// Bytes of an operand: beside the value of a pair it is enough garbage that the value is relocated once the operand was
-/// joined elsewhere.
+/// The size of a merge operand. Once merged elsewhere, it leaves enough garbage beside a pair's value to trigger relocation.
 const OPERAND_BYTES: usize = 200;
 
 /// One operation on the engine.
@@ -110,7 +109,7 @@ pub(super) struct Workload {
 }
 
 impl Workload {
-    /// Workload `number`; `None` behind the last one.
+    /// Workload `number`; `None` if out of range.
     pub(super) fn numbered(number: u64) -> Option<Self> {
         let (mut index, shape) = (number / SHAPES, number % SHAPES);
         let base = ALPHABET.len() as u64;
@@ -156,7 +155,7 @@ impl Workload {
             Memtable::Tiny => 1,
             Memtable::Roomy => 1 << 20,
         };
-        // A unit takes about a table's worth of bytes: of values that it moves, too.
+        // A maintenance unit processes about `table_bytes`, including relocated values.
         let (value_separation_bytes, table_bytes, level_bytes_base) = match self.separation {
             Separation::Long => (512, 600, 2_000),
             Separation::All => (100, 250, 600),
@@ -166,7 +165,7 @@ impl Workload {
             memtables_sealed_max: 1,
             wal_segment_bytes_max: 2 << 20,
             value_separation_bytes,
-            // What is read is read from the disk.
+            // Make every read go to the disk.
             cache_bytes: 0,
             block_bytes: 256,
             tables_l0_trigger: 1,
@@ -233,7 +232,7 @@ pub(super) struct Model {
 struct ModelState {
     content: Arc<Content>,
     sequence: u64,
-    /// Of this and all earlier states.
+    /// A hash of this and all earlier states.
     hash: u64,
 }
 
@@ -243,7 +242,7 @@ impl Model {
         Self { states: vec![ModelState::default()] }
     }
 
-    /// Only the last state, as the first.
+    /// A model whose initial state is this one's last.
     pub(super) fn rebased(&self) -> Self {
         Self { states: vec![self.last().clone()] }
     }
@@ -307,7 +306,7 @@ impl Model {
         operands
     }
 
-    /// The number of batches behind a sequence number, if that is between two batches.
+    /// The number of batches up to `sequence`; `None` unless it is at a batch boundary.
     pub(super) fn batches_at(&self, sequence: u64) -> Option<usize> {
         self.states.iter().position(|state| state.sequence == sequence)
     }
@@ -329,7 +328,7 @@ impl Model {
     }
 }
 
-/// Puts a disk under the engine; tests put a broken one in between.
+/// Wraps the engine's disk, so that tests can substitute a broken one.
 pub(super) type Wrap<'a> = &'a dyn Fn(SimDisk) -> Arc<dyn Disk>;
 
 /// Appends operands to what is there: sensitive to order and loss.

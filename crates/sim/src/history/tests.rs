@@ -1,6 +1,6 @@
 use super::*;
 
-/// What is purged is gone from then on, with what it had beaten in an `lww` keyspace; nothing else is.
+/// A purge covers only its own writes and, in an `lww` keyspace, older ones. It applies only after its time.
 #[test]
 fn what_is_purged_is_told_from_what_is_lost() {
     let dot = |of, counter| Dot { incarnation: Incarnation(of), counter };

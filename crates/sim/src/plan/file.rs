@@ -17,7 +17,7 @@ use super::{Plan, PlanError};
 /// The version that is written, and the only one that is read.
 const VERSION: u32 = 1;
 
-/// A run that broke a promise, for replay and shrinking.
+/// A failed run, saved for replay and shrinking.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FailureFile {
@@ -27,19 +27,19 @@ pub struct FailureFile {
     pub commit: String,
     /// The run.
     pub plan: Plan,
-    /// What it violated, in words.
+    /// Descriptions of its violations.
     pub violations: Vec<String>,
 }
 
 /// Why a plan's file could not be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
-    /// The file system refused.
+    /// An I/O error.
     #[error("{}: {source}", path.display())]
     Io {
         /// The file.
         path: PathBuf,
-        /// What it said.
+        /// The underlying error.
         source: io::Error,
     },
     /// The text is not the JSON of a plan.
@@ -58,12 +58,12 @@ pub enum FileError {
         /// The version that it names.
         version: u32,
     },
-    /// The plan makes no sense.
+    /// The plan is invalid.
     #[error("{}:\n{source}", path.display())]
     Plan {
         /// The file.
         path: PathBuf,
-        /// Every mistake.
+        /// All validation errors.
         source: PlanError,
     },
 }
@@ -77,7 +77,7 @@ impl FailureFile {
     /// Reads a failure file or a bare plan.
     ///
     /// # Errors
-    /// [`FileError`] names the file, and the field where that is what is wrong.
+    /// [`FileError`] names the file and, if applicable, the invalid field.
     pub fn load(path: &Path) -> Result<Self, FileError> {
         let text = std::fs::read_to_string(path)
             .map_err(|source| FileError::Io { path: path.to_owned(), source })?;
@@ -106,7 +106,7 @@ impl FailureFile {
         std::fs::write(path, text).map_err(io_error)
     }
 
-    /// Looks which of the two the text is, then reads it as that one, so that the error knows its line.
+    /// Detects whether `text` is a failure file or a bare plan, then parses it again so that errors have line numbers.
     fn parse(text: &str) -> Result<Self, serde_json::Error> {
         let value: serde_json::Value = serde_json::from_str(text)?;
         if value.get("plan").is_some() {

@@ -1,6 +1,6 @@
 //! A run as data: the cluster's shape, its knobs, the workload and every fault with its time.
 //!
-//! A plan is drawn from a seed (`draw.rs`) or written by hand, saved as JSON, replayed, and shrunk by leaving parts of
+//! A plan is drawn from a seed (`draw/`) or written by hand, saved as JSON, replayed, and shrunk by leaving parts of
 //! it out. All other random numbers of a run come from labelled streams of [`Plan::seed`].
 //!
 //! Times are milliseconds since the safety phase began. Nodes are numbered from 0 through the datacenters in order.
@@ -32,7 +32,7 @@ pub use wan::WanLinks;
 pub struct Plan {
     /// The seed of everything that is not written here: schedule of tasks, latencies, values.
     pub seed: u64,
-    /// What the network is made of.
+    /// The network tier.
     pub tier: Tier,
     /// The cluster.
     pub shape: Shape,
@@ -46,7 +46,7 @@ pub struct Plan {
     pub safety_ms: u64,
 }
 
-/// What the network is made of.
+/// The layer at which the network is simulated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Tier {
@@ -104,13 +104,13 @@ pub struct Knobs {
     /// `Options::cache_bytes`.
     #[serde(default = "parts::cache_bytes")]
     pub cache_bytes: u64,
-    /// What heals replicas by itself.
+    /// The enabled background repair mechanisms.
     #[serde(default)]
     pub healers: Healers,
-    /// How soon deletions are purged that every owner has seen, in milliseconds; `None` is never.
+    /// The delay before purging tombstones that every owner has seen, in milliseconds; `None` disables purging.
     #[serde(default)]
     pub purge_after_ms: Option<u64>,
-    /// Capacity of each disk; what `Options::free_bytes_min` leaves of it is refused.
+    /// The capacity of each disk, including the reserve of `Options::free_bytes_min`.
     pub disk_bytes: u64,
     /// Wall clock of each node against the world's at the start, in milliseconds.
     pub skew_ms: Vec<i64>,
@@ -131,7 +131,7 @@ pub struct Knobs {
     pub audit: Audit,
 }
 
-/// What heals replicas by itself, besides reads.
+/// The repair mechanisms that are enabled besides read repair.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Healers {
@@ -149,14 +149,14 @@ pub enum Healers {
 pub struct Workload {
     /// Clients; each does one operation after the other.
     pub clients: u32,
-    /// So many of them work in a session each, move about, and ask at `ONE` now and then.
+    /// The number of clients that use a session. They switch nodes more often and sometimes use `ONE`.
     #[serde(default)]
     pub sessions: u32,
     /// Operations of all clients together, at most; the safety phase may end before.
     pub operations: u32,
     /// Longest pause of a client between two operations.
     pub think_ms: u64,
-    /// Patience of a client.
+    /// The request deadline.
     pub deadline_ms: u64,
     /// Writes of 1 000 that are sloppy.
     #[serde(default)]
@@ -188,16 +188,16 @@ pub struct Workload {
     /// Changes of replication factors that an administrator makes during the safety phase.
     #[serde(default)]
     pub factor_changes: u32,
-    /// Servers that come by themselves in each rack of the last datacenter during the safety phase, and leave again.
+    /// The number of servers that the autoscaler adds to each rack of the last datacenter in the safety phase, and later removes.
     #[serde(default)]
     pub elastic: u32,
-    /// Founders whose machines are lost for good during the safety phase, and replaced. Each key keeps a replica.
+    /// The number of initial nodes that are permanently lost and replaced in the safety phase. Each key keeps a replica.
     #[serde(default)]
     pub lost_machines: u32,
-    /// What an operator has to deal with.
+    /// An incident that an operator must resolve.
     #[serde(default)]
     pub incident: Option<Incident>,
-    /// What is done beside gets, puts and deletes.
+    /// Operations other than gets, puts and deletes.
     #[serde(default)]
     pub data: DataFeatures,
 }
@@ -264,8 +264,8 @@ pub struct Mix {
 pub struct Fault {
     /// When it begins.
     pub at_ms: u64,
-    /// How long it lasts; what has no duration ignores it. For a killed or wiped node: until it is started again. (A
-    /// supervisor starts a node that stopped by itself after 0.7 s, and one whose disk calls ran out after 0.3 s.)
+    /// The duration, ignored by instantaneous faults. For a killed or wiped node, the time until its restart. (A supervisor
+    /// restarts a node 0.7 s after it exits by itself, or 0.3 s after `KillAtDiskCall`.)
     pub for_ms: u64,
     /// What happens.
     pub kind: FaultKind,
@@ -282,7 +282,7 @@ pub enum FaultKind {
         /// Whether the machine loses power.
         power: bool,
     },
-    /// Power loss after so many more calls to the disk, also during start-up.
+    /// Power loss after `calls` more disk calls, possibly during startup.
     KillAtDiskCall {
         /// The node.
         node: u16,
@@ -306,7 +306,7 @@ pub enum FaultKind {
         /// Which part.
         part: DirectoryPart,
     },
-    /// The disk is copied as this begins; as it ends, the copy takes the disk's place.
+    /// The disk is snapshotted when the fault begins, and rolled back when it ends.
     Restore {
         /// The node.
         node: u16,
@@ -318,16 +318,16 @@ pub enum FaultKind {
         /// The node.
         node: u16,
     },
-    /// The process stands still (SIGSTOP).
+    /// The process is paused (SIGSTOP).
     Pause {
         /// The node.
         node: u16,
     },
-    /// The processor is so many times slower.
+    /// The CPU is slowed down.
     Slow {
         /// The node.
         node: u16,
-        /// How many times.
+        /// The slowdown factor.
         factor: u32,
     },
     /// Nothing gets from any of `from` to any of `to`. Both ways are two faults.
@@ -337,7 +337,7 @@ pub enum FaultKind {
         /// Receivers.
         to: Vec<u16>,
     },
-    /// What gets from any of `from` to any of `to` suffers.
+    /// Traffic from any of `from` to any of `to` is dropped, duplicated, delayed or throttled.
     Degrade {
         /// Senders.
         from: Vec<u16>,
@@ -358,7 +358,7 @@ pub enum FaultKind {
         node: u16,
         /// Which calls.
         calls: DiskCalls,
-        /// How many of 1 000.
+        /// The failure rate.
         per_mille: u32,
     },
     /// The disk is full.
@@ -366,7 +366,7 @@ pub enum FaultKind {
         /// The node.
         node: u16,
     },
-    /// Each call to the disk that waits for the device takes up to so much longer.
+    /// Each blocking disk call is delayed by up to `stall_ms`.
     DiskStall {
         /// The node.
         node: u16,
@@ -382,7 +382,7 @@ pub enum FaultKind {
     BitRot {
         /// The node.
         node: u16,
-        /// How many.
+        /// The number of bits.
         bits: u32,
     },
     /// The next write lands somewhere else on the disk.
@@ -394,7 +394,7 @@ pub enum FaultKind {
     ClockJump {
         /// The node.
         node: u16,
-        /// By so much.
+        /// The signed size of the jump.
         by_ms: i64,
     },
 }
@@ -427,9 +427,9 @@ pub enum DiskCalls {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Audit {
-    /// They do not.
+    /// No audit log.
     #[default]
     Off,
-    /// They do, as real nodes.
+    /// An audit log, as in production.
     On,
 }

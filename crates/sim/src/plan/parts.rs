@@ -48,7 +48,7 @@ impl Plan {
         fewest.saturating_sub(1)
     }
 
-    /// Whether `incident` can happen in this cluster, and no other administrator is in its way.
+    /// Whether `incident` is possible in this cluster and conflicts with no other administrator.
     pub(super) fn allows(&self, incident: Incident) -> bool {
         let (shape, workload) = (&self.shape, &self.workload);
         let others = workload.topology_changes
@@ -95,17 +95,17 @@ impl Knobs {
     }
 }
 
-/// What a plan means that was saved before several nodes could join at once.
+/// The default for saved plans without `newcomers`.
 pub(super) fn newcomers() -> u32 {
     1
 }
 
-/// What a plan means that was saved before values were separated.
+/// The default for saved plans without `separation_bytes`.
 pub(super) fn separation_bytes() -> u64 {
     atoll_storage::Options::default().value_separation_bytes
 }
 
-/// What a plan means that was saved before there was a cache.
+/// The default for saved plans without `cache_bytes`.
 pub(super) fn cache_bytes() -> u64 {
     atoll_storage::Options::default().cache_bytes
 }
@@ -156,7 +156,7 @@ impl FaultKind {
         }
     }
 
-    /// Whether processes go on and disks keep what they are given.
+    /// Whether the fault neither kills a process nor makes a disk fail.
     pub fn spares_nodes(&self) -> bool {
         match self {
             Self::Pause { .. }
@@ -180,7 +180,7 @@ impl FaultKind {
         }
     }
 
-    /// Whether a node's disk may forget what it held, or hold something else.
+    /// Whether the fault may lose or corrupt stored data.
     pub fn loses_data(&self) -> bool {
         matches!(
             self,
@@ -192,7 +192,7 @@ impl FaultKind {
         )
     }
 
-    /// Every node that is named, in order, once.
+    /// The affected nodes, sorted and deduplicated.
     pub fn nodes(&self) -> Vec<u16> {
         let mut named = match self.clone().target() {
             Target::Node(node) => vec![*node],

@@ -6,14 +6,15 @@
 
 use super::{FaultKind, Plan};
 
-/// Time after the return of a copy in which another node must be there: the start, and the wait for verdicts.
+/// How long a witness must stay reachable after a rollback: long enough for startup and data directory verification.
 const RETURN_MS: u64 = 4_000;
 
 /// Longest time for which a node is away after a fault that has no duration.
 const RESTART_MS: u64 = 2_000;
 
 impl Plan {
-    /// Whether some node sees all that the copy of fault `number`, a [`FaultKind::Restore`], lacks, and is there when it returns.
+    /// Whether a peer can detect fault `number`, a [`FaultKind::Restore`]: it is reachable from the snapshot until after the
+    /// rollback.
     pub fn has_witness(&self, number: usize) -> bool {
         let Some(restore) = self.faults.get(number) else { return false };
         let FaultKind::Restore { node, .. } = restore.kind else { return false };

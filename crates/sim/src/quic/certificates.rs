@@ -53,7 +53,7 @@ pub enum AuthorityError {
     /// The certificate cannot be made.
     #[error("cannot make the certificate: {0}")]
     Certificate(#[from] rcgen::Error),
-    /// What was made is not accepted.
+    /// The generated credentials were rejected.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
 }

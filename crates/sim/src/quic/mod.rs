@@ -43,7 +43,7 @@ use runtime::EnvRuntime;
 pub use certificates::{Authority, AuthorityError};
 pub use udp::{SimUdp, UdpCounts, UdpNet, Wire};
 
-/// What the endpoint of one life of a process needs.
+/// The dependencies of a process's endpoint.
 #[derive(Clone)]
 pub struct EndpointDeps {
     /// Its clocks and tasks.
@@ -54,7 +54,7 @@ pub struct EndpointDeps {
     pub address: SocketAddr,
     /// Its certificate.
     pub credentials: Credentials,
-    /// What quinn draws follows from it. Every life of every process needs one of its own.
+    /// Seeds quinn's random numbers. Must differ for every start of every process.
     pub seed: u64,
 }
 

@@ -4,7 +4,7 @@
 //!    several times, now or later.
 //! 2. On arrival it is put into the receive buffer of the socket that has the address by then; a full buffer drops it.
 //! 3. Receiving takes a batch of random size. Now and then a socket that still has datagrams says that it has none and
-//!    asks to be polled again: with time standing still during a poll, quinn would never see the end of its own patience.
+//!    asks to be polled again: virtual time does not advance during a poll, so quinn's time budget would never run out.
 //!
 //! Invariants
 //! - Sending never blocks and never fails: what cannot be delivered is lost.
@@ -50,7 +50,7 @@ pub trait Wire: Send + Sync + 'static {
     );
 }
 
-/// What became of datagrams so far.
+/// Datagram counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct UdpCounts {
     /// Handed to the wire.
@@ -82,7 +82,7 @@ struct Board {
 #[derive(Default)]
 struct Ports {
     bound: BTreeMap<SocketAddr, Arc<Port>>,
-    /// How many were bound so far: gives each life random numbers of its own.
+    /// The number of binds so far, used to give each socket its own random stream.
     count: u64,
 }
 
@@ -166,7 +166,7 @@ impl UdpNet {
         }
     }
 
-    /// What became of datagrams so far.
+    /// The current datagram counters.
     pub fn counts(&self) -> UdpCounts {
         UdpCounts {
             sent: self.board.sent.load(Ordering::Relaxed),
@@ -181,7 +181,7 @@ impl Board {
     fn send(self: &Arc<Self>, to: SocketAddr, datagram: Datagram) {
         self.sent.fetch_add(1, Ordering::Relaxed);
         let (from, length) = (datagram.from, datagram.contents.len());
-        // Weak: what is still on its way does not keep the network alive.
+        // A weak reference, so that datagrams in flight do not keep the network alive.
         let board = Arc::downgrade(self);
         self.wire.carry(from, to, length, Arc::new(move || arrive(&board, to, &datagram)));
     }
@@ -251,16 +251,16 @@ impl Port {
     }
 }
 
-/// What a receive buffer has for a reader.
+/// The result of polling a receive buffer.
 enum Offer {
     Nothing,
-    /// Something, but not now.
+    /// Datagrams are queued, but the reader must poll again.
     AskAgain,
     Batch(VecDeque<Datagram>),
 }
 
 impl Inbox {
-    /// Something for a reader with room for `room` datagrams.
+    /// Polls the buffer for up to `room` datagrams.
     fn offer(&mut self, room: usize) -> Offer {
         if self.waiting.is_empty() {
             return Offer::Nothing;
@@ -340,7 +340,7 @@ impl AsyncUdpSocket for SimUdp {
 impl Drop for SimUdp {
     fn drop(&mut self) {
         let mut ports = self.board.ports.lock();
-        // The address may be another life's by now.
+        // A restarted process may have bound the address by now.
         let is_ours =
             ports.bound.get(&self.port.address).is_some_and(|port| Arc::ptr_eq(port, &self.port));
         let ours = if is_ours { ports.bound.remove(&self.port.address) } else { None };

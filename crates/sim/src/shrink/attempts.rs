@@ -16,7 +16,7 @@ pub(super) trait Attempts {
         self.attempt(what, candidate)
     }
 
-    /// Brings a number down towards `least`: at once, else by bisection, unless not even one less still fails.
+    /// Minimizes a number: tries `least`, then bisects. Gives up early if lowering the number by one already makes the plan pass.
     fn lower(&mut self, what: &str, least: u64, read: &dyn Fn(&Plan) -> u64, write: Write<'_>) {
         let now = read(self.best());
         let keeps = |this: &mut Self, value: u64| this.try_change(what, &|plan| write(plan, value));
@@ -38,7 +38,7 @@ pub(super) trait Attempts {
 /// Sets a number of a plan.
 pub(super) type Write<'a> = &'a dyn Fn(&mut Plan, u64);
 
-/// A number as a `u32`, for the fields that are.
+/// Converts to `u32`, saturating.
 pub(super) fn narrow(value: u64) -> u32 {
     u32::try_from(value).unwrap_or(u32::MAX)
 }

@@ -1,4 +1,4 @@
-//! Steps over the length of a run and over its cluster: nodes and whole datacenters go, and what is left is renumbered.
+//! Shrinking steps that shorten the run and remove nodes or datacenters, renumbering the remaining nodes.
 
 use crate::plan::{Fault, OldNode, Plan};
 
@@ -40,7 +40,7 @@ fn remove_dc(plan: &mut Plan, dc: usize) {
     renumber(plan, |node| !range.contains(&node));
 }
 
-/// Takes out one node; the replicas of its datacenter follow if they would not fit any more.
+/// Removes one node, and lowers its datacenter's replication factor if necessary.
 fn remove_node(plan: &mut Plan, node: u16) {
     let ranges = plan.shape.ranges();
     let Some(dc) = ranges.iter().position(|range| range.contains(&node)) else {
@@ -59,7 +59,7 @@ fn remove_node(plan: &mut Plan, node: u16) {
     renumber(plan, |other| other != node);
 }
 
-/// Keeps what concerns the nodes that `stays` keeps, under their new numbers.
+/// Drops the plan's references to nodes that `stays` rejects, and renumbers the others.
 fn renumber(plan: &mut Plan, stays: impl Fn(u16) -> bool) {
     let number = |node: u16| {
         let before = (0..node).filter(|&other| stays(other)).count();

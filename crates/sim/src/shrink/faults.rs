@@ -1,4 +1,4 @@
-//! Steps over the faults: fewer, then weaker.
+//! Shrinking steps that remove faults, then weaken the remaining ones.
 
 use crate::plan::{Fault, FaultKind, Plan};
 
@@ -64,13 +64,13 @@ fn soften(search: &mut impl Attempts, index: usize) {
     for softer in softer_kinds(&kind) {
         let adopt = |plan: &mut Plan| change(plan, index, |fault| fault.kind = softer.clone());
         if search.try_change("a weaker fault", &adopt) {
-            // Its other sides may be weakened as well.
+            // Try to weaken its other parameters too.
             return soften(search, index);
         }
     }
 }
 
-/// The same fault in a gentler way, each differing in one regard.
+/// Weaker variants of a fault, each differing in one parameter.
 fn softer_kinds(kind: &FaultKind) -> Vec<FaultKind> {
     let mut softer = Vec::new();
     match kind.clone() {
@@ -111,7 +111,7 @@ fn softer_kinds(kind: &FaultKind) -> Vec<FaultKind> {
     softer
 }
 
-/// A degraded link with one of its ills gone, then with one halved.
+/// Variants of a degraded link: first with one impairment removed, then with one halved.
 fn softer_links(kind: &FaultKind) -> Vec<FaultKind> {
     let ills: [fn(&mut FaultKind, u64); 4] = [
         |kind, part| lessen(kind, |loss, _, _, _| *loss = divided(*loss, part)),

@@ -1,6 +1,6 @@
 //! Makes a failing plan small: delta debugging over everything that a plan is made of.
 //!
-//! 1. A round goes through the parts of a plan in order of what they cost the reader: faults and the pauses between them
+//! 1. A round shrinks the parts that most complicate debugging before the others: faults and the pauses between them
 //!    first, then length, clients, operations, keys, nodes, at last knobs and the strength of what is left (`faults.rs`,
 //!    `cluster.rs`, `settings.rs`).
 //! 2. Each step proposes a smaller plan; it is kept if it can be run and `fails` says that it still fails the same way.
@@ -21,18 +21,18 @@ use crate::plan::Plan;
 
 use attempts::Attempts;
 
-/// What is said after each run.
+/// The progress reported after each run.
 #[derive(Debug)]
 pub struct ShrinkProgress<'a> {
     /// Runs so far.
     pub runs: u32,
-    /// What was just kept; `None` if the run showed nothing.
+    /// The step that was just accepted; `None` if the candidate was rejected.
     pub kept: Option<&'a str>,
     /// The smallest failing plan so far.
     pub best: &'a Plan,
 }
 
-/// What came of shrinking.
+/// The result of shrinking.
 #[derive(Clone, Debug)]
 pub struct Shrunk {
     /// The smallest plan that was seen to fail.
@@ -43,7 +43,7 @@ pub struct Shrunk {
     pub complete: bool,
 }
 
-/// Shrinks `plan`, which fails, with at most `runs` questions to `fails`.
+/// Shrinks the failing `plan`, calling `fails` at most `runs` times.
 pub fn shrink(
     plan: &Plan,
     runs: u32,

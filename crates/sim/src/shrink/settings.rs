@@ -1,4 +1,4 @@
-//! Steps over the workload and the knobs: less work, then everything as a reader expects it.
+//! Shrinking steps that reduce the workload and reset knobs to their defaults.
 
 use crate::plan::{Knobs, Plan};
 
@@ -23,10 +23,10 @@ pub(super) fn reduce_work(search: &mut impl Attempts) {
     });
 }
 
-/// One thing fewer.
+/// Removes one feature from a plan.
 type Simplification = fn(&mut Plan);
 
-/// Whatever can be usual becomes usual.
+/// Resets every setting that the failure does not depend on.
 pub(super) fn simplify(search: &mut impl Attempts) {
     let changes: [(&str, Simplification); 22] = [
         ("no incident", |plan| plan.workload.incident = None),
@@ -86,7 +86,7 @@ fn simplify_levels(search: &mut impl Attempts) {
     }
 }
 
-/// All knobs as they are shipped, or at least some.
+/// Resets all knobs to their defaults, or as many as possible.
 fn usual_knobs(search: &mut impl Attempts) {
     let plain = Knobs::plain(search.best().shape.nodes());
     if search.try_change("usual settings", &|plan| plan.knobs = plain.clone()) {

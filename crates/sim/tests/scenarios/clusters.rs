@@ -8,7 +8,7 @@ use atoll_sim::run::{Trace, run};
 /// Enough that the shares below are not an accident.
 const SEEDS_OF_VALUES: u64 = 20;
 
-/// Enough that one of them would need more than a second six times in a row.
+/// Enough seeds that, in one of them, six consecutive handshakes would take over a second.
 const SEEDS_FROM_AFAR: u64 = 20;
 
 /// Three nodes, replication factor 3, no faults.
@@ -134,7 +134,7 @@ fn three_nodes_become_thirty_at_once() {
     assert_eq!(reached("node that joined answered"), 27, "{:?}", report.situations);
 }
 
-/// A server comes in each rack, and leaves after two hours, which are seconds here.
+/// The autoscaler adds a server to each rack and removes it after two hours, which take seconds here.
 #[test]
 #[ignore = "slow"]
 fn servers_come_and_leave_while_clients_write() {

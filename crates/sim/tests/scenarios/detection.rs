@@ -11,11 +11,11 @@ use atoll_sim::history::{History, Verdict};
 use crate::builder::{Runs, Scenario};
 use crate::trouble::{cut, kill, loss, pause};
 
-/// What is promised within a datacenter, and between two.
+/// The guaranteed detection times within a datacenter and between datacenters.
 const NEAR: Duration = Duration::from_secs(5);
 const FAR: Duration = Duration::from_secs(15);
 
-/// The world looks four times a second.
+/// The interval at which suspicions are sampled.
 const LOOK: Duration = Duration::from_millis(250);
 
 /// When each observer first marked `node` down, from `at` on.
@@ -137,7 +137,7 @@ fn one_way_is_seen(runs: &Runs) {
     }
 }
 
-/// A node that stands still is marked down, and is up again seconds after it goes on. It marks no other node down.
+/// A paused node is marked down, and is up again seconds after it resumes. It marks no other node down.
 #[test]
 #[ignore = "slow"]
 fn a_node_that_stands_still_is_marked_down_and_readmitted() {

@@ -1,4 +1,4 @@
-//! Networks that let some through.
+//! Partial network failures.
 
 use crate::builder::Scenario;
 use crate::trouble::cut;
@@ -15,8 +15,8 @@ fn a_one_way_partition_stops_no_client() {
         .nothing_was_lost();
 }
 
-/// P2, P7: `LOCAL_QUORUM` asks the client's datacenter only. With the WAN cut both sides go on, apart; once it is back
-/// they come together, and what was written on both sides stands as siblings.
+/// P2, P7: `LOCAL_QUORUM` uses only the client's datacenter, so both sides stay available while the WAN is cut. They converge
+/// afterwards, and concurrent writes become siblings.
 #[test]
 #[ignore = "slow"]
 fn local_quorum_goes_on_without_the_wan() {
@@ -45,8 +45,7 @@ fn reads_go_around_a_replica_that_does_not_answer() {
         .nothing_was_lost();
 }
 
-/// P4: with the WAN cut, sessions that move from one datacenter to the other are refused there rather than answered with
-/// less than they have seen; and whatever is answered goes forward.
+/// P4: with the WAN cut, a session that switches datacenters is refused rather than given stale data. All replies are monotonic.
 #[test]
 #[ignore = "slow"]
 fn sessions_that_move_go_forward_or_are_refused() {

@@ -1,4 +1,4 @@
-//! Nodes that die, stand still, stop, or forget.
+//! Nodes that crash, pause, stop or lose data.
 
 use std::time::Duration;
 
@@ -39,8 +39,8 @@ fn a_kill_of_every_process_takes_no_acked_write_even_if_syncs_are_periodic() {
         .nothing_was_lost();
 }
 
-/// P3: a coordinator that stands still for four seconds believes its old view when it wakes up, and yet tells no stale
-/// news. Meanwhile only requests that asked it wait for it: two of three are a quorum.
+/// P3: a coordinator that was paused for four seconds resumes with an outdated view, but returns no stale data. Only requests
+/// sent to it wait, because the other two nodes form a quorum.
 #[test]
 #[ignore = "slow"]
 fn a_paused_coordinator_delays_only_its_own_clients() {
@@ -110,8 +110,8 @@ fn a_clean_rolling_restart_keeps_the_incarnations() {
     }
 }
 
-/// P11: a node that has just started is not connected yet, and does not take that for the others' being down. Two of three are
-/// there all the time.
+/// P11: a node that has just started does not treat peers as down merely because it is not connected yet. Two of the three nodes
+/// are always up.
 #[test]
 #[ignore = "slow"]
 fn a_rolling_restart_makes_no_node_say_that_too_few_are_alive() {

@@ -1,4 +1,4 @@
-//! What the simulator found once, each as the shortest day on which it happens. New ones go to the end.
+//! Minimal scenarios for bugs that the simulator has found. Append new ones at the end.
 
 use crate::builder::Scenario;
 use crate::trouble::{bit_rot, disk_full, disk_stall, failing_reads, kill, pause, power_loss};

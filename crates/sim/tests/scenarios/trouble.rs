@@ -27,7 +27,7 @@ pub(crate) fn restore(node: u16) -> FaultKind {
     FaultKind::Restore { node, stopped: true }
 }
 
-/// The process stands still and notices nothing of it.
+/// The process is paused (SIGSTOP).
 pub(crate) fn pause(node: u16) -> FaultKind {
     FaultKind::Pause { node }
 }
@@ -37,7 +37,7 @@ pub(crate) fn cut(from: &[u16], to: &[u16]) -> FaultKind {
     FaultKind::Cut { from: from.to_vec(), to: to.to_vec() }
 }
 
-/// Frames and datagrams are lost, so many of a thousand, on every link.
+/// Every link drops frames and datagrams at the given rate.
 pub(crate) fn loss(nodes: u16, loss_per_mille: u32) -> FaultKind {
     let all: Vec<u16> = (0..nodes).collect();
     FaultKind::Degrade {
@@ -55,7 +55,7 @@ pub(crate) fn disk_full(node: u16) -> FaultKind {
     FaultKind::DiskFull { node }
 }
 
-/// So many of a thousand reads of the disk fail.
+/// Disk reads fail at the given rate.
 pub(crate) fn failing_reads(node: u16, per_mille: u32) -> FaultKind {
     FaultKind::DiskErrors { node, calls: DiskCalls::Read, per_mille }
 }
@@ -65,7 +65,7 @@ pub(crate) fn bit_rot(node: u16, bits: u32) -> FaultKind {
     FaultKind::BitRot { node, bits }
 }
 
-/// Every job of the node's disk takes up to so much longer.
+/// Every disk job is delayed by up to `stall_ms`.
 pub(crate) fn disk_stall(node: u16, stall_ms: u64) -> FaultKind {
     FaultKind::DiskStall { node, stall_ms }
 }

@@ -25,15 +25,15 @@ const IMAGES_AT_ONCE: u64 = 20_000;
 /// How the hunt for each mutant is done.
 #[derive(Clone, Debug)]
 pub struct Hunt {
-    /// Seeds at most.
+    /// The maximum number of seeds.
     pub seeds: u64,
-    /// Time at most.
+    /// The time limit.
     pub time: Option<Duration>,
-    /// What the network is made of.
+    /// The network tier.
     pub tier: Tier,
 }
 
-/// Kinds of trouble without which a mutant hardly ever shows. Plans for it have them for certain.
+/// The faults and features needed to expose each mutant. Its plans always include them.
 const NEEDS: &[(&str, &[&str])] = &[
     ("vote-ignores-term", &[SERIAL]),
     ("failed-condition-answers-early", &[SERIAL]),
@@ -91,7 +91,7 @@ const FIRST_WORKLOADS: &[(&str, u64)] = &[
     ("flushed-segment-not-synced", 274),
 ];
 
-/// The kinds of trouble that plans for `mutant` have.
+/// The faults and features that plans for `mutant` must include.
 pub fn needs(mutant: &str) -> &'static [&'static str] {
     NEEDS.iter().find(|(name, _)| *name == mutant).map_or(&[], |(_, needs)| needs)
 }
@@ -222,7 +222,7 @@ fn aligned<const N: usize>(rows: &[[String; N]]) -> String {
     text
 }
 
-/// The lower one of the two in the middle, if there are two.
+/// The median; for an even count, the lower middle value.
 fn median(mut values: Vec<u64>) -> Option<u64> {
     values.sort_unstable();
     values.get(values.len().saturating_sub(1) / 2).copied()

@@ -1,4 +1,4 @@
-//! A tiny right cluster, and wrong ones, at random: the checkers accept every history of the first and notice each flaw.
+//! Random histories from a small model cluster: the checkers must accept the correct model and detect each injected flaw.
 //!
 //! Three replicas of one key; operations happen one after the other, but reach only some replicas. Now and then a node
 //! forgets everything and goes on under a new incarnation.

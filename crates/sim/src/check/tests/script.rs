@@ -11,10 +11,10 @@
 //! final n0,n1 a2=v1!900 b3=x floor a1   `x` is a tombstone, `!` an expiry; `absent`, `unreadable`
 //! ```
 //!
-//! `in-session` behind a question makes it one of its client's session. Times are milliseconds. `a1` is the first dot of the incarnation `a`, which is node 0's; `b` is node 1's;
-//! `A` derives from `a`. `a1@50`
-//! sets the timestamp 50, otherwise it is when the write that was seen began. An acked write is seen and held as soon
-//! as it is invoked, unless `unseen` stands behind; `by` and `from` set the count that the node claims.
+//! `in-session` after a request makes it part of its client's session. Times are in milliseconds. `a1` is the first dot of node
+//! 0's incarnation `a`; `b` is node 1's; `A` derives from `a`. `a1@50` sets the timestamp to 50; the default is the start of the
+//! write. An acked write is seen and held as soon as it is invoked, unless followed by `unseen`. `by` and `from` set the replica
+//! count that the node reports.
 
 use std::collections::BTreeMap;
 

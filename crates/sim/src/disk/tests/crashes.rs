@@ -64,7 +64,7 @@ fn a_grown_file_ends_anywhere_between_and_gaps_are_zero() {
     assert!(images.keys().any(|(length, zeroes)| *length == 1_500 && *zeroes >= 512));
 }
 
-/// A length that is set is in the journal or not; every one of them may be the last that is.
+/// Each `set_len` is atomic, and any of them may be the last to survive.
 #[test]
 fn a_file_has_its_old_length_or_one_that_was_set() {
     let images = seen(

@@ -62,7 +62,7 @@ pub(super) fn draw(prng: &mut Prng, tier: Tier, shape: &Shape, safety_ms: u64) -
     Workload { sessions, ..drawn }
 }
 
-/// Siblings without end: small, so that the record does not reach its limit in bytes first.
+/// A workload that accumulates siblings. Values are small, so that the sibling limit is reached before the size limit.
 fn pile_up(drawn: Workload) -> Workload {
     Workload {
         operations: drawn.operations.max(300),
@@ -89,7 +89,7 @@ fn think_ms(prng: &mut Prng, safety_ms: u64, clients: u32, operations: u32) -> u
     }
 }
 
-/// Some of the kinds, with reads and contextual writes among them.
+/// Draws a subset of the operation kinds that includes reads and writes with a context.
 fn mix(prng: &mut Prng) -> Mix {
     let mut weight = |of_1_000: u32, most: u64| {
         let weight = small(prng, 1, most);
@@ -104,8 +104,7 @@ fn mix(prng: &mut Prng) -> Mix {
     }
 }
 
-/// One to three strict levels, in four runs of ten also weak ones; a level that stands there more often is drawn more
-/// often. Levels that the cluster can never satisfy are left out.
+/// Draws one to three strict levels, plus weak ones in 40% of runs. Duplicates act as weights. Unsatisfiable levels are omitted.
 fn levels(prng: &mut Prng, shape: &Shape) -> Vec<String> {
     let weights = STRICT.map(|(_, weight)| weight);
     let mut levels = Vec::new();

@@ -1,4 +1,4 @@
-//! Two scenes whose datagrams are compared: a conversation, and a bad day.
+//! Two scenarios whose datagram traces are compared: a frame exchange, and a connection storm with faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -36,7 +36,7 @@ fn converse_as(host: &Host, link: &Arc<dyn Link>) -> impl Future<Output = ()> + 
     converse(host.deps.env.clone(), Arc::clone(link))
 }
 
-/// Two nodes and a client talk through foul weather; what was sent, and when it was over.
+/// Two nodes and a client exchange frames over a faulty network. Returns the datagrams and the end time.
 pub(super) fn exchange(seed: u64) -> (Vec<Sent>, MonoTime) {
     let lab = Lab::new(seed, Weather::FOUL);
     let (n1, n2, app) = (lab.start(1, N1), lab.start(2, N2), lab.start(9, APP));

@@ -1,4 +1,4 @@
-//! Flipped bits and misdirected writes: the engine notices, or what it shows was true once.
+//! Bit flips and misdirected writes: the engine either detects them or returns a state that once existed.
 //!
 //! A flipped bit in the last record of the log looks like the torn tail of a crash, so that a store may open without
 //! its last batches; what it must never do is show a content that never was.

@@ -1,10 +1,9 @@
-//! The storage engine through lives of failing calls, full disks, kills and power losses.
+//! The storage engine across restarts, with I/O errors, full disks, kills and power losses.
 //!
 //! The enumerator crashes it on sound disks; here syncs fail, pages are lost although they are clean, and the next
 //! process goes on with what is left. Single-threaded, so that batches have one order.
 //!
-//! Invariant checked: what a life finds is a prefix of the batches that may have been written, with every batch that
-//! the loss must spare.
+//! Invariant checked: each recovery finds a prefix of the attempted batches, including all that must survive that kind of crash.
 
 mod damage;
 
