@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use atoll_client::{Client, ProfileFile, Role, find_profile};
+use atoll_client::{Client, Error as ClientError, ProfileFile, Role, find_profile};
 use atoll_node::server::config::RawNode;
 use atoll_node::server::node::load_topology;
 use atoll_protocol::ids::Name;
@@ -26,6 +26,10 @@ use super::output::Console;
 
 /// Ten intercontinental round trips. A longer deadline in the profile takes precedence.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A node refuses a new CA until it reloads its installed files, within 2 s. These retries wait twice as long.
+const AUTH_RETRIES: usize = 8;
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 pub(super) struct Current {
     pub(super) members: Members,
@@ -60,6 +64,14 @@ pub(super) async fn current(dir: &Path, console: &mut Console) -> Result<Current
         let all = saved.nodes.iter().chain(&nodes);
         let more = Vec::from_iter(all.filter_map(|node| saved.seed_for(node, &profile.seeds)));
         profile.seeds.extend(more);
+        for _ in 0..AUTH_RETRIES {
+            match reach(&profile, &saved).await {
+                Err(Error::Client { error: ClientError::Auth { .. }, .. }) => {
+                    tokio::time::sleep(RETRY_DELAY).await;
+                }
+                result => return result,
+            }
+        }
         reach(&profile, &saved).await
     };
     match Box::pin(ask).await {
