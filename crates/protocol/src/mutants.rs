@@ -557,21 +557,21 @@ atoll_seeded_bug::mutants! {
 
     /// Voters are spread before finalization (`topology/spread`).
     /// Circumstance: a cluster grows to three datacenters during an upgrade.
-    VotersSpreadEarly = "voters-spread-early", "Atoll design", "P11", Cluster,
+    VotersSpreadEarly = "voters-spread-early", "Atoll design", "P11", Tests("scenarios", "lifecycle::voters_spread"),
         "two releases compute different topologies";
 
     /// Voters are never spread (`topology/spread`).
     /// Circumstance: a cluster grows to three datacenters.
-    VotersNeverSpread = "voters-never-spread", "Atoll design", "P9", Cluster,
+    VotersNeverSpread = "voters-never-spread", "Atoll design", "P9", Tests("scenarios", "lifecycle::voters_spread"),
         "the loss of one datacenter stops administration";
 
     /// Cluster IDs are not compared (`wire/hello`).
     /// Circumstance: an isolated founder has founded a second cluster.
-    ClusterIdIgnored = "cluster-id-ignored", "Atoll design", "P1", Cluster,
+    ClusterIdIgnored = "cluster-id-ignored", "Atoll design", "P1", Tests("scenarios", "lifecycle::a_second_cluster"),
         "two clusters exchange data";
 
     /// A peer's release is not checked (`wire/hello`).
     /// Circumstance: an emptied node starts with a release that cannot read the topology.
-    OldPeerAdmitted = "old-peer-admitted", "Atoll design", "P11", Cluster,
+    OldPeerAdmitted = "old-peer-admitted", "Atoll design", "P11", Tests("scenarios", "lifecycle::an_emptied_node"),
         "a node serves without the grants";
 }
