@@ -2,9 +2,9 @@
 //!
 //! 1. Formatting and the project's rules are checked, and the tests are built.
 //! 2. The quick tier runs: `cargo test --workspace`.
-//! 3. The slow tier runs: `cargo xtask test --slow`. A test that ran in neither tier is a failure.
+//! 3. The simulator runs its seeds, and then the slow tier: `cargo xtask test --slow`. A test that ran in neither tier is a failure.
 //!
-//! Black-box tests mostly wait, so the other checks run beside each tier at the lowest CPU priority. The output of a tier is
+//! Black-box tests mostly wait, so lints and other checks run beside each tier at low CPU priority. The output of a tier is
 //! printed when it ends.
 
 use std::collections::BTreeSet;
@@ -71,7 +71,7 @@ struct Stage {
     before: Vec<Step>,
     /// The arguments of cargo that run the tier.
     tests: &'static [&'static str],
-    /// Steps that run beside the tests. The first ones must not take cargo's build lock, which the tests need to start.
+    /// Steps that run beside the tests.
     beside: Vec<Step>,
 }
 
@@ -93,7 +93,7 @@ const LINTS: [Step; 8] = [
 const PORCUPINE: &str = "tests/linearizability/run";
 
 /// The niceness of the steps beside the tests.
-const LOWEST_PRIORITY: i32 = 19;
+const LOW_PRIORITY: i32 = 10;
 
 /// Runs the checks of `scope`.
 pub(crate) fn run(root: &Path, scope: Scope) -> ExitCode {
@@ -162,7 +162,8 @@ fn slow_stage(scope: Scope) -> Stage {
     if scope == Scope::All {
         before.extend([Step::Porcupine, Step::Simulator(&["mutants"])]);
     }
-    let mut beside = vec![
+    // A seed has a wall-clock limit, which it could exceed at low priority.
+    before.extend([
         Step::Simulator(&["run", "--seeds", "1000"]),
         Step::Simulator(&["run", "--tier", "quic", "--seeds", "100"]),
         Step::Simulator(&["run", "--with", "serial", "--seeds", "200"]),
@@ -171,9 +172,8 @@ fn slow_stage(scope: Scope) -> Stage {
         Step::Simulator(&["run", "--with", "sick", "--seeds", "100"]),
         Step::Simulator(&["run", "--with", "feeds", "--seeds", "100"]),
         Step::Simulator(&["enumerate", "--images", "30000"]),
-    ];
-    beside.extend(LINTS);
-    Stage { before, tests: &["xtask", "test", "--slow"], beside }
+    ]);
+    Stage { before, tests: &["xtask", "test", "--slow"], beside: LINTS.to_vec() }
 }
 
 impl Stage {
@@ -182,7 +182,7 @@ impl Stage {
         run_steps(root, &self.before)?;
         let (tested, checked) = std::thread::scope(|scope| {
             let checks = scope.spawn(|| {
-                atoll_platform::lower_thread_priority(LOWEST_PRIORITY);
+                atoll_platform::lower_thread_priority(LOW_PRIORITY);
                 run_steps(root, &self.beside)
             });
             (self.run_tests(root), checks.join().unwrap_or(Err(1)))
