@@ -159,35 +159,7 @@ impl TapLink {
                     self.on_notice(notice.message, frame);
                 }
             }
-            Some(Kind::PeerRequest) => match wire::from_frame(frame) {
-                Ok(
-                    PeerRequest::Repair { keyspace, key }
-                    | PeerRequest::Extend { keyspace, key, .. },
-                ) => {
-                    self.recorder.sight_bytes(keyspace, &key, &frame.payload);
-                    self.recorder.reach("read repair sent");
-                }
-                Ok(PeerRequest::Call(call)) if call.method == batch::METHOD => {
-                    let Some((form, keys)) = batch::decode_request(frame.payload.clone()) else {
-                        return;
-                    };
-                    if keys.len() > 1 {
-                        self.recorder.reach("read batch of several keys");
-                    }
-                    if form == batch::Form::Records {
-                        self.recorder.reach("read batch without a local replica");
-                    }
-                }
-                Ok(PeerRequest::Ballot(BallotRequest::Accept { accepted, .. }))
-                    if of_edits(&accepted.edits) == Release::Current =>
-                {
-                    self.recorder.check_may_finalize(self.node);
-                }
-                Ok(PeerRequest::Purge(request)) => {
-                    self.recorder.on_purge_request(self.node, &request);
-                }
-                Ok(_) | Err(_) => {}
-            },
+            Some(Kind::PeerRequest) => self.on_request_sent(frame),
             Some(Kind::Reply) => {
                 // While it hears of the others' clocks, it may go by one of them for a moment.
                 self.recorder.note_clock(self.node);
@@ -218,6 +190,37 @@ impl TapLink {
                 Ok(_) | Err(_) => {}
             },
             Some(Kind::Request) | None => {}
+        }
+    }
+
+    fn on_request_sent(&self, frame: &Frame) {
+        match wire::from_frame(frame) {
+            Ok(
+                PeerRequest::Repair { keyspace, key } | PeerRequest::Extend { keyspace, key, .. },
+            ) => {
+                self.recorder.sight_bytes(keyspace, &key, &frame.payload);
+                self.recorder.reach("read repair sent");
+            }
+            Ok(PeerRequest::Call(call)) if call.method == batch::METHOD => {
+                let Some((form, keys)) = batch::decode_request(frame.payload.clone()) else {
+                    return;
+                };
+                if keys.len() > 1 {
+                    self.recorder.reach("read batch of several keys");
+                }
+                if form == batch::Form::Records {
+                    self.recorder.reach("read batch without a local replica");
+                }
+            }
+            Ok(PeerRequest::Ballot(BallotRequest::Accept { accepted, .. }))
+                if of_edits(&accepted.edits) == Release::Current =>
+            {
+                self.recorder.check_may_finalize(self.node);
+            }
+            Ok(PeerRequest::Purge(request)) => {
+                self.recorder.on_purge_request(self.node, &request);
+            }
+            Ok(_) | Err(_) => {}
         }
     }
 
