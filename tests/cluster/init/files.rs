@@ -1,9 +1,10 @@
 //! What `atoll init` and `atoll install` write, keep and refuse.
 
 use std::fs;
+use std::net::SocketAddr;
 
 use super::Desk;
-use crate::harness::Outcome;
+use crate::harness::{Outcome, Process, Seats, free_address};
 
 const CHECKSUMS: &str = "find shop -type f -not -path '*/eu-2/*' | sort | xargs cksum";
 
@@ -41,6 +42,22 @@ async fn a_second_run_adds_nodes_and_overwrites_nothing() {
     assert_eq!(desk.bash(CHECKSUMS).await, before);
     fs::remove_file(desk.path("shop/init.toml")).unwrap();
     desk.refused("init --topology t.toml --out shop", "no init.toml").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_node_of_a_second_run_joins() {
+    let _seats: Seats = Seats::one().await;
+    let desk: Desk = Desk::new(2).await;
+    let _nodes: Vec<Process> = desk.start(2).await;
+    let address: SocketAddr = free_address();
+    let printed: Outcome = desk.ok(&format!("init --out shop --node us/a/us-1={address}")).await;
+    let joiner: Process = desk.spawn("us-1");
+    for command in printed.text().lines().filter_map(|line| line.strip_prefix("  atoll topology")) {
+        desk.ok(&format!("topology {command}")).await;
+    }
+    joiner.prints(&["joining"]).await;
+    desk.healthy().await;
 }
 
 #[tokio::test]
