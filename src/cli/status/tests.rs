@@ -514,8 +514,17 @@ fn keyspaces_with_few_or_unreachable_replicas_are_named() {
     assert!(healthy.degraded().is_empty());
     assert_eq!(listed(&healthy, "fewer-replicas", "subject"), ["orders", "logs"]);
     assert!(healthy.notices().concat().contains("`atoll topology factor orders eu=3`"));
+    // While some node still hears them, only the observer is cut off.
+    let mut outage = status_of(&view, &["us-1", "us-2", "us-3"]);
+    assert!(listed(&outage, "keyspace-unavailable", "detail").is_empty());
+    for report in &mut outage.answers.statuses {
+        if let NodeState::Up(node) = &mut report.state {
+            node.peers.retain(|peer| peer.node.as_str().starts_with("eu"));
+        }
+    }
+    let outage = Status::new(&view, &view.topology, outage.answers);
     assert_eq!(
-        listed(&status_of(&view, &["us-1", "us-2", "us-3"]), "keyspace-unavailable", "detail"),
+        listed(&outage, "keyspace-unavailable", "detail"),
         ["Keys of keyspaces `logs`, `mail` have no replica that is reachable from eu."]
     );
     let quorums = listed(&status_of(&view, &["eu-1"]), "no-quorum", "detail").concat();
