@@ -79,7 +79,7 @@ fn of_call(call: Call) -> Action {
     }
     if call.method == CreateKeyspace::NAME
         && let Some(members) = params.as_object_mut()
-        && members.remove("serial") == Some(true.into())
+        && members.get("serial") == Some(&Value::Bool(true))
     {
         members.insert("conflict".to_owned(), "serial".into());
     }
