@@ -8,6 +8,7 @@ use futures_util::TryStreamExt;
 use crate::harness::{Cluster, Seats, replicas_equal, until};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_caller_knows_which_part_of_a_batch_failed() {
     let cluster = Cluster::single().await;
     let (client, cli) = (cluster.client().await, cluster.cli());

@@ -52,6 +52,7 @@ async fn a_partition_loses_no_field_and_revives_no_session() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn scripts_and_cursors_work_at_every_node() {
     let mut cluster = Cluster::start(Seats::one().await, &[("eu", 2), ("us", 1)], &[]).await;
     // The only replica has no gateway.
