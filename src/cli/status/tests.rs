@@ -519,7 +519,8 @@ fn keyspaces_with_few_or_unreachable_replicas_are_named() {
     assert!(listed(&outage, "keyspace-unavailable", "detail").is_empty());
     for report in &mut outage.answers.statuses {
         if let NodeState::Up(node) = &mut report.state {
-            node.peers.retain(|peer| peer.node.as_str().starts_with("eu"));
+            let remote = node.peers.iter_mut().filter(|peer| peer.node.as_str().starts_with("us"));
+            remote.for_each(|peer| peer.rtt = None);
         }
     }
     let outage = Status::new(&view, &view.topology, outage.answers);
