@@ -163,3 +163,12 @@ fn an_interrupted_change_is_not_repeated_after_its_reversal() {
 fn an_audit_write_that_failed_on_a_full_disk_is_retried() {
     Scenario::drawn(include_str!("late_audit.json")).run().all_had(&["disk full"]);
 }
+
+/// A paused node accepted the links of a dead process and of its successor at once, and their handshakes finished in reverse order.
+/// Promise: I9; a sound data directory is not refilled.
+/// Fix: `crates/node/src/cluster/net/links.rs` numbers a link when it is accepted.
+#[test]
+#[ignore = "slow"]
+fn the_link_of_a_dead_process_does_not_outrank_its_successor() {
+    Scenario::drawn(include_str!("overtaking_handshake.json")).run().all_had(&["power loss"]);
+}

@@ -52,9 +52,9 @@ pub async fn serve_links(server: LinkServer, transport: Arc<dyn Transport>) {
         match link.protocol() {
             Protocol::Client => server.serve_client(link),
             Protocol::Peer => {
-                let accepting = server.clone();
+                let (accepting, number) = (server.clone(), server.peers.next_link_number());
                 server.tasks.spawn_until_stopped("handshake", async move {
-                    if let Err(reason) = accepting.open_peer(link.clone()).await {
+                    if let Err(reason) = accepting.open_numbered(link.clone(), number).await {
                         tracing::warn!(remote = link.remote(), reason, "peer refused");
                         accepting.handler.on_peer_closed(&reason);
                     }
@@ -88,7 +88,7 @@ impl LinkServer {
 
     /// Registers a peer link and reads it until it closes.
     pub fn serve_peer(&self, peer: NodeIndex, link: Arc<dyn Link>) {
-        self.adopt(AdmittedPeer { peer, frames: Vec::new() }, link);
+        self.adopt(AdmittedPeer { peer, frames: Vec::new() }, link, self.peers.next_link_number());
     }
 
     /// Runs the handshake on a new peer link, and then serves it.
@@ -96,14 +96,23 @@ impl LinkServer {
     /// # Errors
     /// The reason why the link was closed instead.
     pub(crate) async fn open_peer(&self, link: Arc<dyn Link>) -> Result<(), String> {
+        self.open_numbered(link, self.peers.next_link_number()).await
+    }
+
+    async fn open_numbered(&self, link: Arc<dyn Link>, number: u64) -> Result<(), String> {
         let admitted = self.handler.handshake(&*link).await;
         let admitted = admitted.inspect_err(|why| link.close(LinkClose::Denied(why.clone())))?;
-        self.adopt(admitted, link);
+        self.adopt(admitted, link, number);
         Ok(())
     }
 
-    fn adopt(&self, AdmittedPeer { peer, mut frames }: AdmittedPeer, link: Arc<dyn Link>) {
-        let id = self.peers.adopt(peer, link.clone());
+    fn adopt(
+        &self,
+        AdmittedPeer { peer, mut frames }: AdmittedPeer,
+        link: Arc<dyn Link>,
+        number: u64,
+    ) {
+        let id = self.peers.adopt_numbered(peer, link.clone(), number);
         let server = self.clone();
         let from = PeerLink { peer, id, link };
         let path = self.peers.wan.attach(&self.tasks, &from, self.handler.remote_dc(peer));

@@ -14,7 +14,7 @@
 //! - No lock is held across an await.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use atoll_protocol::ids::{Epoch, NodeIndex};
@@ -47,6 +47,8 @@ pub struct Peers {
     pub(super) epoch: Arc<AtomicU64>,
     /// The highest epoch received from a peer.
     pub(super) latest_epoch: AtomicU64,
+    /// The number of peer links that were accepted or dialled.
+    links_opened: AtomicU64,
     pub(super) calls: Calls,
     pub(crate) wan: Wan,
     pub(super) slots: PerNode<Slot>,
@@ -81,7 +83,6 @@ pub(super) struct Probes {
 pub(super) struct SlotState {
     /// Open links, the newest last.
     pub(super) links: Vec<OpenLink>,
-    next_id: u64,
     since: MonoTime,
     was_connected: WasConnected,
     /// Whether any connection attempt has succeeded or failed yet.
@@ -160,7 +161,6 @@ impl Peers {
         let slot = move |_| Slot {
             state: RwLock::new(SlotState {
                 links: Vec::new(),
-                next_id: 0,
                 since: clock.mono(),
                 was_connected: WasConnected::Never,
                 was_tried: false,
@@ -182,6 +182,7 @@ impl Peers {
             env,
             epoch,
             latest_epoch,
+            links_opened: AtomicU64::new(0),
             calls,
             slots,
             sequence: Box::new(sequence),
@@ -281,11 +282,24 @@ impl Peers {
 
     /// Registers a new link to `peer`.
     pub fn adopt(&self, peer: NodeIndex, link: Arc<dyn Link>) -> LinkId {
+        self.adopt_numbered(peer, link, self.next_link_number())
+    }
+
+    /// Numbers a link before its handshake. Handshakes finish in any order, but a dead process's link must rank below its
+    /// successor's.
+    pub(super) fn next_link_number(&self) -> u64 {
+        self.links_opened.fetch_add(1, Ordering::Relaxed) + 1
+    }
+
+    pub(super) fn adopt_numbered(
+        &self,
+        peer: NodeIndex,
+        link: Arc<dyn Link>,
+        number: u64,
+    ) -> LinkId {
         let slot = &self.slots[peer];
         let mut state = slot.state.write();
-        state.next_id += 1;
-        // Ids are unique among all slots: the node index is their low half.
-        let id = LinkId((state.next_id << 16) | u64::from(peer.0));
+        let id = LinkId((number << 16) | u64::from(peer.0));
         if state.links.is_empty() {
             state.since = self.env.mono();
             state.was_connected = WasConnected::Once;
@@ -294,7 +308,8 @@ impl Peers {
         let is_known = state.links.iter().any(|open| open.boot.is_some() && !open.link.is_closed());
         let trial = if is_known { Trial::Open } else { Trial::Over };
         let adopted = self.env.mono();
-        state.links.push(OpenLink { id, link, boot: None, trial, adopted, used: None });
+        let position = state.links.partition_point(|open| open.id < id);
+        state.links.insert(position, OpenLink { id, link, boot: None, trial, adopted, used: None });
         drop(state);
         slot.changed.notify_waiters();
         id
@@ -431,6 +446,15 @@ mod tests {
     use super::*;
     use crate::cluster::net::fake_link::FakeLink;
     use crate::runtime::env::RealEnv;
+
+    #[tokio::test]
+    async fn links_rank_by_acceptance_even_if_their_handshakes_overtake() {
+        let (peers, peer) = (Peers::new(RealEnv::create(), Arc::default(), 2, || 0), NodeIndex(1));
+        let first = peers.next_link_number();
+        let newer = peers.adopt(peer, FakeLink::create());
+        assert!(peers.adopt_numbered(peer, FakeLink::create(), first) < newer);
+        assert_eq!(peers.newest_link(peer), Some(newer));
+    }
 
     #[tokio::test]
     async fn a_second_link_that_was_never_used_loses_no_request() {
