@@ -4,7 +4,7 @@
 //! 2. The quick tier runs: `cargo test --workspace`.
 //! 3. The simulator runs its seeds, and then the slow tier: `cargo xtask test --slow`. A test that ran in neither tier is a failure.
 //!
-//! Black-box tests mostly wait, so lints and other checks run beside each tier at low CPU priority. The output of a tier is
+//! Black-box tests mostly wait, so lints and the shortest seeds run beside each tier at low CPU priority. The output of a tier is
 //! printed when it ends.
 
 use std::collections::BTreeSet;
@@ -67,8 +67,10 @@ const RUSTDOCFLAGS: &str =
 /// One tier of tests, and the checks around it.
 #[derive(Debug)]
 struct Stage {
-    /// Steps that run first, alone.
+    /// Steps that run first.
     before: Vec<Step>,
+    /// Steps that run beside those. They must not need cargo's lock.
+    beside_build: Vec<Step>,
     /// The arguments of cargo that run the tier.
     tests: &'static [&'static str],
     /// Steps that run beside the tests.
@@ -79,14 +81,19 @@ struct Stage {
 const SOURCE_CHECKS: [Step; 4] =
     [Step::Cargo(&["fmt", "--all", "--check"]), Step::Tidy, Step::Features, Step::LintScripts];
 
-const LINTS: [Step; 8] = [
+/// The lints beside the quick tier. The scripts come first, so that the tests get cargo's lock before clippy.
+const FIRST_LINTS: [Step; 3] = [
+    Step::Script("monitoring/tests/run quick"),
+    Step::Script("tests/linearizability/run quick"),
     Step::Cargo(&["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]),
+];
+
+/// The lints beside the slow tier.
+const LINTS: [Step; 5] = [
     Step::Docs(&["doc", "--workspace", "--no-deps", "--keep-going"]),
     Step::Beside("benches/rivals", &["clippy", "--all-targets"]),
     Step::Beside("fuzz", &["clippy", "--all-targets"]),
     Step::Beside("bindings/python", &["clippy"]),
-    Step::Script("monitoring/tests/run quick"),
-    Step::Script("tests/linearizability/run quick"),
     Step::Deny(&["deny", "check", "--hide-inclusion-graph", "bans", "licenses", "sources"]),
 ];
 
@@ -98,7 +105,9 @@ const LOW_PRIORITY: i32 = 10;
 /// Runs the checks of `scope`.
 pub(crate) fn run(root: &Path, scope: Scope) -> ExitCode {
     let result = match scope {
-        Scope::WithoutTests => run_steps(root, &[SOURCE_CHECKS.as_slice(), &LINTS].concat()),
+        Scope::WithoutTests => {
+            run_steps(root, &[SOURCE_CHECKS.as_slice(), &FIRST_LINTS, &LINTS].concat())
+        }
         Scope::Full | Scope::All => run_tiers(root, scope),
     };
     result.map_or_else(ExitCode::from, |()| ExitCode::SUCCESS)
@@ -150,11 +159,8 @@ fn quick_stage(scope: Scope) -> Stage {
     if scope == Scope::All {
         before.push(Step::Compat(&["upgrade-test"]));
     }
-    let beside = vec![
-        Step::Script("terraform/tests/run quick"),
-        Step::Beside("benches/rivals", &["test", "-p", "engines"]),
-    ];
-    Stage { before, tests: &["test", "--workspace", "--no-fail-fast"], beside }
+    let tests = &["test", "--workspace", "--no-fail-fast"];
+    Stage { before, beside_build: Vec::new(), tests, beside: FIRST_LINTS.to_vec() }
 }
 
 fn slow_stage(scope: Scope) -> Stage {
@@ -162,31 +168,50 @@ fn slow_stage(scope: Scope) -> Stage {
     if scope == Scope::All {
         before.extend([Step::Porcupine, Step::Simulator(&["mutants"])]);
     }
-    // A seed has a wall-clock limit, which it could exceed at low priority.
+    // A seed has a wall-clock limit, which these longer ones could exceed at low priority.
     before.extend([
-        Step::Simulator(&["run", "--seeds", "1000"]),
         Step::Simulator(&["run", "--tier", "quic", "--seeds", "100"]),
         Step::Simulator(&["run", "--with", "serial", "--seeds", "200"]),
         Step::Simulator(&["run", "--with", "redis,serial", "--seeds", "100"]),
         Step::Simulator(&["run", "--with", "mixed", "--seeds", "200"]),
         Step::Simulator(&["run", "--with", "sick", "--seeds", "100"]),
         Step::Simulator(&["run", "--with", "feeds", "--seeds", "100"]),
-        Step::Simulator(&["enumerate", "--images", "30000"]),
     ]);
-    Stage { before, tests: &["xtask", "test", "--slow"], beside: LINTS.to_vec() }
+    let mut beside = vec![
+        Step::Simulator(&["run", "--seeds", "1000"]),
+        Step::Simulator(&["enumerate", "--images", "30000"]),
+        Step::Beside("benches/rivals", &["test", "-p", "engines"]),
+    ];
+    beside.extend(LINTS);
+    // Optimizing the node occupies only one core.
+    let beside_build = vec![Step::Script("terraform/tests/run quick")];
+    Stage { before, beside_build, tests: &["xtask", "test", "--slow"], beside }
+}
+
+/// Runs `steps` beside `work`, with the given niceness.
+fn run_beside<T>(
+    root: &Path,
+    steps: &[Step],
+    niceness: i32,
+    work: impl FnOnce() -> T,
+) -> (T, Result<(), u8>) {
+    std::thread::scope(|scope| {
+        let checks = scope.spawn(|| {
+            atoll_platform::lower_thread_priority(niceness);
+            run_steps(root, steps)
+        });
+        (work(), checks.join().unwrap_or(Err(1)))
+    })
 }
 
 impl Stage {
     /// Returns the output of the tests, or the exit code of a failure.
     fn run(&self, root: &Path) -> Result<String, u8> {
-        run_steps(root, &self.before)?;
-        let (tested, checked) = std::thread::scope(|scope| {
-            let checks = scope.spawn(|| {
-                atoll_platform::lower_thread_priority(LOW_PRIORITY);
-                run_steps(root, &self.beside)
-            });
-            (self.run_tests(root), checks.join().unwrap_or(Err(1)))
-        });
+        let (built, checked) =
+            run_beside(root, &self.beside_build, 0, || run_steps(root, &self.before));
+        built.and(checked)?;
+        let (tested, checked) =
+            run_beside(root, &self.beside, LOW_PRIORITY, || self.run_tests(root));
         let (passed, output) =
             tested.unwrap_or_else(|error| (false, format!("ci: cannot run the tests: {error}")));
         // The output of passed tests would bury the failure of a check.
@@ -264,8 +289,8 @@ impl Step {
     }
 }
 
-/// Fails if a dependency of the program or the simulator has other features than in `cargo test --workspace`: each set of features
-/// compiles the node again.
+/// Fails if a dependency of the program, the simulator or the node's tests has other features than in `cargo test --workspace`:
+/// each set of features compiles the node again.
 fn check_features(root: &Path) -> u8 {
     let tree = |selection: &[&str]| -> Option<BTreeSet<String>> {
         let mut tree = cargo(root);
@@ -273,12 +298,14 @@ fn check_features(root: &Path) -> u8 {
         let text = String::from_utf8(tree.output().ok()?.stdout).ok()?;
         Some(text.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect())
     };
-    let programs = ["atolldb", "atoll-sim"].map(|name| tree(&["--edges", "no-dev", "-p", name]));
-    let (Some(tests), [Some(node), Some(simulator)]) = (tree(&["--workspace"]), programs) else {
-        return 1;
-    };
-    let differing: BTreeSet<_> =
-        node.difference(&tests).chain(simulator.difference(&tests)).collect();
+    let Some(tests) = tree(&["--workspace"]) else { return 1 };
+    let mut differing = BTreeSet::new();
+    for (package, edges) in
+        [("atolldb", "no-dev"), ("atoll-sim", "no-dev"), ("atoll-node", "normal,build,dev")]
+    {
+        let Some(alone) = tree(&["--edges", edges, "-p", package]) else { return 1 };
+        differing.extend(alone.difference(&tests).cloned());
+    }
     for line in &differing {
         say(&format!("{line}: tests enable more features; add them in [workspace.dependencies]"));
     }

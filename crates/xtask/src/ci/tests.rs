@@ -3,10 +3,12 @@
 use std::process::Command;
 
 use super::tiers::not_run;
-use super::{LINTS, SOURCE_CHECKS, Scope, Stage, Step, quick_stage, slow_stage};
+use super::{FIRST_LINTS, LINTS, SOURCE_CHECKS, Scope, Stage, Step, quick_stage, slow_stage};
 
 fn plan(scope: Scope) -> Vec<Step> {
-    let steps = |stage: Stage| [stage.before, vec![Step::Cargo(stage.tests)], stage.beside];
+    let steps = |stage: Stage| {
+        [stage.beside_build, stage.before, vec![Step::Cargo(stage.tests)], stage.beside]
+    };
     [quick_stage(scope), slow_stage(scope)].map(steps).concat().concat()
 }
 
@@ -44,7 +46,7 @@ fn fast_leaves_out_the_tests_and_nothing_else() {
     let mut full = plan(Scope::Full);
     assert_eq!(full.iter().filter(|step| is_test(step)).count(), 16);
     full.retain(|step| !is_test(step));
-    assert_eq!(full, [SOURCE_CHECKS.as_slice(), &LINTS].concat());
+    assert_eq!(full, [SOURCE_CHECKS.as_slice(), &FIRST_LINTS, &LINTS].concat());
 }
 
 #[test]
@@ -81,25 +83,25 @@ fn every_step_says_what_it_runs() {
         "bindings/python/tests/install",
         "cargo xtask compat",
         "cargo test --workspace --no-fail-fast",
+        "monitoring/tests/run quick",
+        "tests/linearizability/run quick",
+        "cargo clippy --workspace --all-targets -- -D warnings",
         "terraform/tests/run quick",
-        "cd benches/rivals && cargo test -p engines --no-default-features",
         "build the slow tier",
-        "cargo xtask sim run --seeds 1000",
         "cargo xtask sim run --tier quic --seeds 100",
         "cargo xtask sim run --with serial --seeds 200",
         "cargo xtask sim run --with redis,serial --seeds 100",
         "cargo xtask sim run --with mixed --seeds 200",
         "cargo xtask sim run --with sick --seeds 100",
         "cargo xtask sim run --with feeds --seeds 100",
-        "cargo xtask sim enumerate --images 30000",
         "cargo xtask test --slow",
-        "cargo clippy --workspace --all-targets -- -D warnings",
+        "cargo xtask sim run --seeds 1000",
+        "cargo xtask sim enumerate --images 30000",
+        "cd benches/rivals && cargo test -p engines --no-default-features",
         "RUSTDOCFLAGS='-D warnings -A rustdoc::private_intra_doc_links -A rustdoc::invalid_html_tags' cargo doc --workspace --no-deps --keep-going",
         "cd benches/rivals && cargo clippy --all-targets --no-default-features",
         "cd fuzz && cargo clippy --all-targets --no-default-features",
         "cd bindings/python && cargo clippy --no-default-features",
-        "monitoring/tests/run quick",
-        "tests/linearizability/run quick",
         "cargo deny check --hide-inclusion-graph bans licenses sources",
     ];
     assert_eq!(described, expected);
