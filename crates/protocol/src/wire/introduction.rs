@@ -69,6 +69,8 @@ pub enum Feature {
     ReadBatches = 27,
     /// Cluster version 2, and the [`Hello`](super::Hello) that opens a peer link.
     Finalization = 28,
+    /// Cluster version 3, and the messages that keep large clusters cheap, such as topology differences.
+    LargeClusters = 29,
 }
 
 /// A set of [features](Feature).
@@ -115,7 +117,8 @@ impl Feature {
         match edit {
             SectionEdit::Link(_) | SectionEdit::LocalAddress { .. } => Self::Wan,
             SectionEdit::DefaultAccess { .. } | SectionEdit::RateLimit { .. } => Self::Policy,
-            SectionEdit::Finalize { .. } => Self::Finalization,
+            SectionEdit::Finalize { version: ClusterVersion::V2 } => Self::Finalization,
+            SectionEdit::Finalize { .. } => Self::LargeClusters,
         }
     }
 }
@@ -156,7 +159,8 @@ impl Features {
         .with(Feature::Policy)
         .with(Feature::Feeds)
         .with(Feature::ReadBatches)
-        .with(Feature::Finalization);
+        .with(Feature::Finalization)
+        .with(Feature::LargeClusters);
 
     /// Returns the set with `feature` added.
     #[must_use]
@@ -182,14 +186,21 @@ impl Features {
 
     /// The newest cluster version that a node with these features supports.
     pub const fn cluster_version(self) -> ClusterVersion {
-        if self.has(Feature::Finalization) { ClusterVersion::V2 } else { ClusterVersion::V1 }
+        if self.has(Feature::LargeClusters) {
+            ClusterVersion::V3
+        } else if self.has(Feature::Finalization) {
+            ClusterVersion::V2
+        } else {
+            ClusterVersion::V1
+        }
     }
 
     /// The features that a node needs to read `topology`.
     pub fn required_by(topology: &Topology) -> Self {
         let of_version = match topology.cluster_version() {
             ClusterVersion::V1 => Self::NONE,
-            _ => Self::NONE.with(Feature::Finalization),
+            ClusterVersion::V2 => Self::NONE.with(Feature::Finalization),
+            _ => Self::NONE.with(Feature::Finalization).with(Feature::LargeClusters),
         };
         topology.parts().fold(of_version, |all, part| match part {
             Part::Owners => all.with(Feature::Moves),
@@ -211,12 +222,12 @@ mod tests {
 
     #[test]
     fn a_set_has_what_was_put_in() {
-        assert_eq!(Features::OWN, Features(0x1dff_ffff));
+        assert_eq!(Features::OWN, Features(0x3dff_ffff));
         assert!(Features::OWN.has(Feature::Introductions));
         assert!(!Features::NONE.has(Feature::Introductions));
         assert!(!Features(0b1).has(Feature::Traces), "a node that only knows introductions");
         // A newer release has additional features.
-        assert_eq!(Features(0x3fff_ffff).common(Features::OWN), Features::OWN);
+        assert_eq!(Features(0x7fff_ffff).common(Features::OWN), Features::OWN);
         assert_eq!(Features(0x200_0000).common(Features::OWN), Features::NONE);
     }
 }

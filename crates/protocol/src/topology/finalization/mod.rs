@@ -56,8 +56,10 @@ impl ClusterVersion {
     pub const V1: Self = Self(1);
     /// The cluster has an ID, and spreads its voters.
     pub const V2: Self = Self(2);
+    /// The topology is compact: it has placement only for agreed replication factors, and placeholders for retired nodes.
+    pub const V3: Self = Self(3);
     /// The newest version that this build supports.
-    pub const LATEST: Self = Self::V2;
+    pub const LATEST: Self = Self::V3;
 }
 
 impl fmt::Display for ClusterVersion {
