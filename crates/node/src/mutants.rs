@@ -529,6 +529,16 @@ atoll_seeded_bug::mutants! {
     IngestLeavesNoMarks = "ingest-leaves-no-marks", "bulk transfer", "P7", Tests("atoll_node", "store::replica::"),
         "Merkle trees miss ingested records, and their tombstones are not purged";
 
+    /// A replica that reaches its limit between two partitions reports the end of the range (`store/replica/spans`).
+    /// Circumstance: a request for many partitions that have more keys than the page.
+    UnreadSpansEmpty = "unread-spans-empty", "scans", "P3", Tests("atoll_node", "coordinator::scan::"),
+        "a scan misses the keys of later partitions";
+
+    /// Merkle trees are kept when the keyspace of a stored key becomes known (`healing/repair/trees`).
+    /// Circumstance: a record arrives before the definition of its keyspace.
+    EarlyRecordsNotHashed = "early-records-not-hashed", "Merkle trees", "P3", Tests("atoll_node", "repair::trees::"),
+        "repair overlooks records";
+
     /// A scan uses the key index before the startup pass has filled it (`store/replica/key_index`).
     /// Circumstance: a scan soon after a restart.
     KeyIndexUsedEarly = "key-index-used-early", "key index", "P3", Tests("atoll_node", "store::replica::"),
@@ -618,6 +628,16 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a node was rolled back.
     FinalizedWithOldMember = "finalized-with-old-member", "Atoll design", "P11", Tests("scenarios", "upgrades::a_rolled_back"),
         "a member cannot read the topology";
+
+    /// A keyspace is created and served before its placement table is agreed (`control/topology/tables`).
+    /// Circumstance: a node that is cut off creates a keyspace with four replicas, while the others add a node.
+    KeyspaceBeforeItsTable = "keyspace-before-its-table", "Atoll design", "P1", Tests("scenarios", "tables::"),
+        "owners change, and no data moves";
+
+    /// A placement table is dropped without asking the members (`control/topology/tables`).
+    /// Circumstance: only a node that is cut off knows a keyspace that uses it.
+    TableDroppedUnconfirmed = "table-dropped-unconfirmed", "Atoll design", "P1", Tests("scenarios", "tables::"),
+        "owners change, and no data moves";
 
     /// The first decision finalizes every cluster (`control/topology/founding`).
     /// Circumstance: a cluster is upgraded at epoch 1.

@@ -16,7 +16,11 @@ use crate::telemetry::TraceSettings;
 
 /// Node 0 of three in one datacenter, without connections. Its data is in `folder`.
 pub(crate) fn first_of_three(folder: &TempDir) -> Deps {
-    let text = include_str!("../../../../topology/single-dc.toml");
+    first_of(folder, include_str!("../../../../topology/single-dc.toml"))
+}
+
+/// The same for the topology file `text`.
+pub(crate) fn first_of(folder: &TempDir, text: &str) -> Deps {
     let topology = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();
     let topology = Arc::new(topology);
     let (env, keyspaces) = (RealEnv::create(), KeyspaceMap::new(&topology));

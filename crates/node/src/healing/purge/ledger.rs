@@ -107,6 +107,14 @@ impl Ledger {
         std::mem::take(&mut tree_state.pending)
     }
 
+    /// The trees with something to count, agree on or sweep.
+    pub(super) fn unfinished(&self) -> Vec<MerkleTreeId> {
+        let unfinished = self.states.iter().filter(|(_, state)| {
+            !state.pending.is_empty() || !state.dead.is_empty() || state.agreed.is_some()
+        });
+        unfinished.map(|(tree, _)| *tree).collect()
+    }
+
     /// The total over all leaves of `tree`.
     pub(super) fn dead(&self, tree: &MerkleTreeId) -> DeadCount {
         self.states.get(tree).map(TreeState::total).unwrap_or_default()

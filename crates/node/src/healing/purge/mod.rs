@@ -95,7 +95,11 @@ struct Inner {
     /// One for each value of `keep_deletions`.
     ledgers: Mutex<BTreeMap<Duration, Ledger>>,
     retention: Mutex<retention::Retention>,
+    /// The families of the last step, with its view.
+    families: Mutex<Option<(Arc<View>, Families)>>,
 }
+
+type Families = Arc<[Family]>;
 
 /// The keyspaces that have the same replica sets and the same `keep_deletions`.
 struct Family {
@@ -116,6 +120,7 @@ impl Purge {
             pacing,
             ledgers: Mutex::default(),
             retention: Mutex::default(),
+            families: Mutex::default(),
         };
         let purge = Self { inner: Arc::new(inner) };
         let Deps { workers, tasks, .. } = &purge.inner.deps;
@@ -154,10 +159,29 @@ impl Purge {
         Next::Rest(self.deps().env.jitter(pause))
     }
 
+    /// The families of `view`. Leaders are computed again only if replicas or retention have changed.
+    async fn families(&self, view: &Arc<View>) -> Families {
+        let last = self.inner.families.lock().take().filter(|(last, _)| {
+            let is_same = |id| last.topology.keep_deletions(id) == view.topology.keep_deletions(id);
+            last.placement_version() == view.placement_version()
+                && view.keyspaces.iter().all(|of| is_same(of.id))
+        });
+        let families = match last {
+            Some((_, families)) => families,
+            None => {
+                let (view, own) = (view.clone(), self.deps().cluster.own());
+                let count = view.topology.partitions().count();
+                self.deps().env.walk(count, move || Families::from(Family::all(&view, own))).await
+            }
+        };
+        *self.inner.families.lock() = Some((view.clone(), families.clone()));
+        families
+    }
+
     /// Queues the due leaves of the trees that this node leads. Other trees are tracked by their own leaders.
-    fn take_due(&self, view: &View, families: &[Family]) {
+    fn take_due(&self, families: &[Family]) {
         let (now, deletions) = (self.deps().env.wall(), self.deps().replica.deletions());
-        for partition in view.topology.partitions().iter() {
+        for partition in deletions.due_partitions(now) {
             let leaves = deletions.take(partition, now);
             let led = families.iter().filter_map(|family| Some((family, family.tree(partition)?)));
             led.for_each(|(family, tree)| self.ledger(family).add_pending(tree, &leaves));
@@ -167,8 +191,8 @@ impl Purge {
     /// Runs the due sweeps, counts and rounds for the partitions of `family` that this node leads. Returns how many needed a
     /// round.
     async fn run_due_steps(&self, view: &View, family: &Family) -> u64 {
-        let led: Vec<MerkleTreeId> =
-            family.led.iter().filter_map(|partition| family.tree(*partition)).collect();
+        let mut led: Vec<MerkleTreeId> = self.ledger(family).unfinished();
+        led.retain(|tree| family.tree(tree.partition) == Some(*tree));
         for &tree in &led {
             self.sweep_if_due(view, family, tree).await;
         }
@@ -212,11 +236,15 @@ impl Worker for Purge {
 
     async fn step(&mut self, report: &Report) -> Next {
         let view = self.deps().cluster.view();
-        let families = Family::all(&view, self.deps().cluster.own());
+        let families = self.families(&view).await;
         self.follow_settings(&view, &families).await;
-        self.take_due(&view, &families);
+        let (purge, all) = (self.clone(), families.clone());
+        self.deps()
+            .env
+            .walk(view.topology.partitions().count(), move || purge.take_due(&all))
+            .await;
         let mut waiting = 0;
-        for family in &families {
+        for family in families.iter() {
             waiting += self.run_due_steps(&view, family).await;
         }
         self.store_waits(&families).await;

@@ -180,7 +180,7 @@ impl Purge {
     }
 
     async fn cut_all(&self, round: &mut Round<'_>) {
-        let keyspaces = round.view.keyspaces.digest();
+        let keyspaces = round.view.keyspaces_digest();
         let ask = |owner, partitions| async move {
             let cut = self.cut_at(owner, partitions).await?;
             match cut.keyspaces == keyspaces {

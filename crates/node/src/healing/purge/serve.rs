@@ -53,7 +53,7 @@ impl Purge {
         let minted = partitions.iter().map(|partition| replica.minted_durably(*partition));
         let minted = join_all(minted).await.into_iter().collect::<Result<_, _>>();
         let minted = minted.map_err(|error| error.to_string())?;
-        let keyspaces = self.deps().cluster.view().keyspaces.digest();
+        let keyspaces = self.deps().cluster.view().keyspaces_digest();
         Ok(Cut { id, incarnation, minted, wall, keyspaces })
     }
 

@@ -4,8 +4,8 @@ use atoll_protocol::ids::{DcIndex, NodeIndex};
 
 use super::bulk::Transfer;
 use super::error::RepairError;
+use super::owned::MerkleTreeId;
 use super::pace::Urgency;
-use super::plan::MerkleTreeId;
 use super::rounds::STEP_PARTITIONS;
 use super::state::Initiator;
 use crate::runtime::pacer::WorkClass;
@@ -23,19 +23,12 @@ pub struct OwnedTree {
 impl Initiator {
     /// The trees that this node keeps.
     pub(super) fn owned_trees(&self) -> Vec<OwnedTree> {
-        let (view, own) = (self.cluster.view(), self.cluster.own());
-        let mut owned = Vec::new();
-        for (group, keyspace) in view.representatives() {
-            for partition in view.topology.partitions().iter() {
-                let mut others = view.replicas(keyspace, partition).nodes.into_vec();
-                let count = others.len();
-                others.retain(|(node, _)| *node != own);
-                if others.len() < count {
-                    owned.push(OwnedTree { tree: MerkleTreeId { sets: group, partition }, others });
-                }
-            }
-        }
-        owned
+        let (own, owned) = (self.cluster.own(), self.owned.get_now());
+        let trees = owned.all.iter().map(|(tree, owners)| OwnedTree {
+            tree: *tree,
+            others: owners.iter().copied().filter(|(node, _)| *node != own).collect(),
+        });
+        trees.collect()
     }
 
     /// Repairs `trees` with `peer`, and adopts its purge frontiers. Returns the trees that succeeded: for those, this node has

@@ -21,7 +21,7 @@ use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 
 use super::error::{RepairError, malformed, unexpected};
-use super::plan::MerkleTreeId;
+use super::owned::MerkleTreeId;
 use super::purged::Repaired;
 use super::records::{RecordBatch, split};
 use super::state::{Initiator, LocalReplica};

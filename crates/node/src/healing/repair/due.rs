@@ -2,7 +2,7 @@
 
 use atoll_protocol::time::MonoTime;
 
-use super::plan::MerkleTreeId;
+use super::owned::MerkleTreeId;
 
 /// The trees to compare with one peer outside the regular round.
 #[derive(Default)]

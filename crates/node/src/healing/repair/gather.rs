@@ -22,7 +22,7 @@ use atoll_storage::KeyRange;
 use bytes::Bytes;
 
 use super::error::RepairError;
-use super::plan::MerkleTreeId;
+use super::owned::MerkleTreeId;
 use super::purged::Repaired;
 use super::ranges::{partitions_of, tokens_of_keys};
 use super::state::Initiator;

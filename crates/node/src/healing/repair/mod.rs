@@ -52,6 +52,7 @@ mod records;
 mod traffic;
 mod error;
 mod pace;
+mod owned;
 #[cfg(test)]
 mod tests;
 
@@ -77,6 +78,7 @@ use crate::telemetry::counters::Counter;
 
 use claims::Claims;
 use divergence::Divergences;
+use owned::OwnedIndex;
 use pending::PendingComparisons;
 use progress::RepairProgress;
 use rounds::PeerRepair;
@@ -86,8 +88,8 @@ use trees::Trees;
 pub(crate) use bulk::Transfer;
 pub use catch_up::OwnedTree;
 pub use gather::Gathered;
+pub use owned::MerkleTreeId;
 pub use pace::Urgency;
-pub use plan::MerkleTreeId;
 pub use ranges::{runs_of, tokens_of};
 pub use records::RecordBatch;
 pub(crate) use records::split;
@@ -153,6 +155,7 @@ impl Repair {
             claims: claims.clone(),
         };
         let initiator = Initiator {
+            owned: Arc::new(OwnedIndex::new(cluster.clone())),
             divergences: Divergences::new(cluster.clone(), deps.conditions.clone()),
             env,
             cluster,
@@ -295,8 +298,7 @@ impl Repair {
 
     /// Schedules a comparison of all trees shared with `peer`, to run as soon as it is reachable.
     pub fn compare_everything_soon(&self, peer: NodeIndex) {
-        let cluster = &self.initiator.cluster;
-        let trees = plan::shared(&cluster.view(), cluster.own(), peer);
+        let trees = plan::shared(&self.initiator.owned.get_now(), peer);
         trees.into_iter().for_each(|tree| self.schedule().pending.add(peer, tree));
     }
 
@@ -308,9 +310,8 @@ impl Repair {
         tree: Option<MerkleTreeId>,
         since: WallTime,
     ) {
-        let cluster = &self.initiator.cluster;
         let trees = tree
-            .map_or_else(|| plan::shared(&cluster.view(), cluster.own(), peer), |tree| vec![tree]);
+            .map_or_else(|| plan::shared(&self.initiator.owned.get_now(), peer), |tree| vec![tree]);
         trees.into_iter().for_each(|tree| self.schedule().pending.add_gap(peer, tree, since));
     }
 

@@ -10,7 +10,7 @@ use atoll_protocol::time::{MonoTime, WallTime};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::plan::MerkleTreeId;
+use super::owned::MerkleTreeId;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::per_node::PerNode;
 

@@ -7,52 +7,28 @@
 //! Two nodes may see liveness differently; then a partition is compared twice, or by another pair, or a cycle later.
 
 use atoll_protocol::ids::NodeIndex;
-use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::token::Partition;
 
-use crate::cluster::state::{Replicas, View};
-
-/// One tree that two nodes have in common.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct MerkleTreeId {
-    /// The placement group of the tree's keyspaces.
-    pub sets: PlacementGroup,
-    /// Its partition.
-    pub partition: Partition,
-}
+use super::owned::{MerkleTreeId, OwnedTrees, Owners};
+use crate::cluster::state::View;
 
 /// The trees that `own` compares with `peer` on its own initiative.
 pub(super) fn trees(
-    view: &View,
+    owned: &OwnedTrees,
     own: NodeIndex,
     peer: NodeIndex,
     is_alive: impl Fn(NodeIndex) -> bool,
 ) -> Vec<MerkleTreeId> {
-    let mut trees = Vec::new();
-    for (group, keyspace) in view.representatives() {
-        for partition in view.topology.partitions().iter() {
-            let asks = if partition.0 % 2 == 0 { own < peer } else { own > peer };
-            if asks && are_paired(&view.replicas(keyspace, partition), own, peer, &is_alive) {
-                trees.push(MerkleTreeId { sets: group, partition });
-            }
-        }
-    }
-    trees
+    let compared = owned.shared_with(peer).filter(|(tree, owners)| {
+        let asks = if tree.partition.0 % 2 == 0 { own < peer } else { own > peer };
+        asks && are_paired(owners, own, peer, &is_alive)
+    });
+    compared.map(|(tree, _)| *tree).collect()
 }
 
-/// The trees that `own` and `peer` both keep, also those that other nodes compare.
-pub(super) fn shared(view: &View, own: NodeIndex, peer: NodeIndex) -> Vec<MerkleTreeId> {
-    let mut trees = Vec::new();
-    for (group, keyspace) in view.representatives() {
-        for partition in view.topology.partitions().iter() {
-            let replicas = view.replicas(keyspace, partition).nodes;
-            let holds = |node| replicas.iter().any(|(of, _)| *of == node);
-            if holds(own) && holds(peer) {
-                trees.push(MerkleTreeId { sets: group, partition });
-            }
-        }
-    }
-    trees
+/// The trees that this node and `peer` both keep, also those that other nodes compare.
+pub(super) fn shared(owned: &OwnedTrees, peer: NodeIndex) -> Vec<MerkleTreeId> {
+    owned.shared_with(peer).map(|(tree, _)| *tree).collect()
 }
 
 /// The partitions of `trees` that both `nodes` still own; owners can change while a comparison is queued. All trees must be in
@@ -63,7 +39,8 @@ pub(super) fn still_shared(
     trees: &[MerkleTreeId],
 ) -> Vec<Partition> {
     let group = trees.first().map(|tree| tree.sets);
-    let Some((_, keyspace)) = view.representatives().find(|(of, _)| Some(*of) == group) else {
+    let Some(keyspace) = view.keyspaces.iter().find(|of| Some(view.replica_sets(of)) == group)
+    else {
         return Vec::new();
     };
     let is_shared = |partition: &Partition| {
@@ -74,15 +51,15 @@ pub(super) fn still_shared(
 }
 
 fn are_paired(
-    replicas: &Replicas,
+    owners: &Owners,
     own: NodeIndex,
     peer: NodeIndex,
     is_alive: &impl Fn(NodeIndex) -> bool,
 ) -> bool {
-    let dc_of = |node| replicas.nodes.iter().find(|(of, _)| *of == node).map(|(_, dc)| *dc);
+    let dc_of = |node| owners.iter().find(|(of, _)| *of == node).map(|(_, dc)| *dc);
     let (Some(own_dc), Some(peer_dc)) = (dc_of(own), dc_of(peer)) else { return false };
     let leads = |node, dc| {
-        let alive = replicas.nodes.iter().find(|(of, in_dc)| *in_dc == dc && is_alive(*of));
+        let alive = owners.iter().find(|(of, in_dc)| *in_dc == dc && is_alive(*of));
         alive.is_some_and(|(first, _)| *first == node)
     };
     own_dc == peer_dc || (leads(own, own_dc) && leads(peer, peer_dc))
@@ -111,8 +88,9 @@ mod tests {
         let mut asked = BTreeMap::<_, Vec<_>>::new();
         let up: Vec<_> = view.topology.node_indices().filter(|node| !down.contains(node)).collect();
         for &own in &up {
+            let owned = OwnedTrees::new(view, own);
             for &peer in up.iter().filter(|&&peer| peer != own) {
-                for tree in trees(view, own, peer, |node| !down.contains(&node)) {
+                for tree in trees(&owned, own, peer, |node| !down.contains(&node)) {
                     asked.entry(tree.partition).or_default().push((own, peer));
                 }
             }
@@ -154,7 +132,7 @@ mod tests {
         let topology = TopologyFile::parse(&text).unwrap().check(Addresses::Optional).unwrap();
         let view = View::new(Arc::new(topology.clone()), KeyspaceMap::new(&topology));
         let [a, b, c] = [0, 1, 2].map(NodeIndex);
-        let trees = shared(&view, a, b);
+        let trees = shared(&OwnedTrees::new(&view, a), b);
         assert!(!trees.is_empty());
         let kept = [[a, b], [a, c], [c, b]].map(|nodes| still_shared(&view, nodes, &trees).len());
         assert_eq!(kept, [trees.len(), 0, 0]);
@@ -174,7 +152,8 @@ mod tests {
         let view = view();
         let all = |_| true;
         let (a, b) = (NodeIndex(0), NodeIndex(1));
-        let (asked, answered) = (trees(&view, a, b, all).len(), trees(&view, b, a, all).len());
+        let count = |own, peer| trees(&OwnedTrees::new(&view, own), own, peer, all).len();
+        let (asked, answered) = (count(a, b), count(b, a));
         assert!(asked.abs_diff(answered) <= 1 && asked > 0, "{asked} {answered}");
     }
 }

@@ -10,8 +10,8 @@ use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::token::Partition;
 
 use super::error::RepairError;
+use super::owned::MerkleTreeId;
 use super::pace::Urgency;
-use super::plan::MerkleTreeId;
 use super::purged::Repaired;
 use super::state::Initiator;
 use crate::telemetry::counters::Counter;

@@ -14,7 +14,8 @@ use super::POLL_INTERVAL;
 use super::divergence::Convergence;
 use super::due::Due;
 use super::error::RepairError;
-use super::plan::{self, MerkleTreeId};
+use super::owned::MerkleTreeId;
+use super::plan;
 use super::state::Initiator;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
@@ -137,7 +138,7 @@ impl Initiator {
     async fn step_with(&self, peer: NodeIndex, session: &mut Session) -> Next {
         let (env, progress) = (&self.env, &self.schedule.progress);
         if session.needs_full_comparison(progress.starts(), self.peers.boot(peer)) {
-            session.due.now.extend(self.trees_with(peer));
+            session.due.now.extend(self.trees_with(peer).await);
             session.everything_began = Some(env.mono());
         }
         let due = &mut session.due;
@@ -167,7 +168,7 @@ impl Initiator {
     async fn take_step(&self, peer: NodeIndex, round: &mut Round, due: &mut Due) {
         let env = &self.env;
         if round.left.is_empty() {
-            (round.left, round.began) = (self.trees_with(peer), env.mono());
+            (round.left, round.began) = (self.trees_with(peer).await, env.mono());
             round.number += 1;
             let steps = round.left.len().div_ceil(STEP_PARTITIONS).max(1);
             round.pause = self.schedule.cycle / u32::try_from(steps).unwrap_or(u32::MAX);
@@ -184,11 +185,10 @@ impl Initiator {
     }
 
     /// The trees for which this node initiates the comparison with `peer`.
-    fn trees_with(&self, peer: NodeIndex) -> Vec<MerkleTreeId> {
-        let cluster = &self.cluster;
-        let own = cluster.own();
+    async fn trees_with(&self, peer: NodeIndex) -> Vec<MerkleTreeId> {
+        let (own, owned) = (self.cluster.own(), self.owned.get(&self.env).await);
         let is_alive = |node| node == own || self.peers.liveness(node) == Liveness::Alive;
-        plan::trees(&cluster.view(), own, peer, is_alive)
+        plan::trees(&owned, own, peer, is_alive)
     }
 
     fn still_shared(&self, peer: NodeIndex, trees: &[MerkleTreeId]) -> Vec<Partition> {

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use super::bulk::PieceRequest;
 use super::claims::Side;
 use super::error::{failure, invalid, malformed};
-use super::plan::MerkleTreeId;
+use super::owned::MerkleTreeId;
 use super::ranges::sets_of;
 use super::records::split;
 use super::scope::Opening;

@@ -21,8 +21,9 @@ use tokio::sync::Semaphore;
 
 use super::claims::Claims;
 use super::divergence::Divergences;
+use super::owned::{MerkleTreeId, OwnedIndex};
 use super::pending::PendingComparisons;
-use super::plan::{self, MerkleTreeId};
+use super::plan;
 use super::progress::RepairProgress;
 use super::trees::Trees;
 use crate::cluster::net::Peers;
@@ -71,6 +72,7 @@ pub(super) struct Initiator {
     pub(super) local: Arc<LocalReplica>,
     pub(super) schedule: Arc<Schedule>,
     pub(super) claims: Arc<Claims>,
+    pub(super) owned: Arc<OwnedIndex>,
     /// Permits for concurrent partition repairs.
     pub(super) exchanges: Semaphore,
     /// Permits for bulk transfers.
@@ -106,8 +108,9 @@ impl Schedule {
         if !self.pending.note_regroupings(peer, view.regroupings()) {
             return;
         }
+        let groups = view.keyspaces_by_sets();
         for (tree, since) in self.pending.gaps(peer) {
-            for (sets, _) in view.representatives() {
+            for &sets in groups.keys() {
                 self.pending.add_gap(peer, MerkleTreeId { sets, ..tree }, since);
             }
         }

@@ -3,7 +3,8 @@
 //! 1. Writes mark leaves (`replica::DirtyLeaves`). A task that wants a tree takes the marks of its partition and hashes those
 //!    leaves again, from keys and digests; values are not read.
 //! 2. One scan covers all keyspaces in a leaf. Each key is added to the tree of its placement group.
-//! 3. When a keyspace is added, is replaced or changes its replicas, its keys move to other trees, so everything is rehashed.
+//! 3. A partition is rehashed if some of its keys move to another tree: their keyspace has changed its replicas, or was not known
+//!    when they were hashed. Other changes of keyspaces rehash nothing.
 //!
 //! Trees are kept in memory: 3 KiB per partition and non-empty placement group. A restart hashes everything once.
 //!
@@ -12,12 +13,14 @@
 
 use std::collections::BTreeMap;
 
+use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::merkle::{LEAVES, Leaf, LeafHasher, PlacementGroup, Tree};
 use atoll_protocol::token::{Partition, Token};
 use parking_lot::Mutex;
 
-use super::ranges::{runs_of, sets_of, tokens_of};
+use super::ranges::{runs_of, tokens_of};
 use crate::cluster::state::View;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::store::replica::{Replica, ReplicaError, StoredKey};
 
 /// Key bytes per scan page: a few thousand keys, or a few milliseconds.
@@ -30,8 +33,10 @@ pub(super) struct Trees {
 
 #[derive(Default)]
 struct PartitionTrees {
-    /// [`View::sets_digest`] with which the trees were made.
-    keyspaces: u64,
+    /// [`View::sets_digest`] for which `groups` was last checked; `None` before the first update.
+    keyspaces: Option<u64>,
+    /// The keyspaces of the hashed keys, with their groups; `None` for an unknown keyspace, whose keys are in no tree.
+    groups: BTreeMap<KeyspaceId, Option<PlacementGroup>>,
     by_sets: BTreeMap<PlacementGroup, Tree>,
     /// The number of keys in each leaf of these trees.
     counts: BTreeMap<PlacementGroup, Box<[u32; LEAVES]>>,
@@ -83,7 +88,7 @@ impl Trees {
         };
         let mut trees = slot.lock();
         trees.update((view, replica), partition)?;
-        let mut fresh = PartitionTrees { keyspaces: trees.keyspaces, ..PartitionTrees::default() };
+        let mut fresh = PartitionTrees::default();
         let leaves: Vec<Leaf> = Leaf::all().collect();
         fresh.hash((view, replica), partition, &leaves)?;
         if replica.marks().has_any(partition) {
@@ -116,8 +121,9 @@ impl PartitionTrees {
         (view, replica): (&View, &Replica),
         partition: Partition,
     ) -> Result<(), ReplicaError> {
-        let keyspaces = view.sets_digest();
-        if self.keyspaces != keyspaces {
+        let keyspaces = Some(view.sets_digest());
+        let before = std::mem::replace(&mut self.keyspaces, keyspaces);
+        if before.is_none() || before != keyspaces && self.is_regrouped(view) {
             *self = Self { keyspaces, ..Self::default() };
             replica.marks().mark_all(partition);
         }
@@ -127,6 +133,20 @@ impl PartitionTrees {
             replica.marks().mark_all(partition);
         }
         hashed
+    }
+
+    /// Whether a hashed key belongs to another tree in `view`.
+    fn is_regrouped(&self, view: &View) -> bool {
+        self.groups.iter().any(|(keyspace, group)| {
+            view.replica_sets_by_id(*keyspace) != *group
+                && (group.is_some() || !seeded_bug(Mutant::EarlyRecordsNotHashed))
+        })
+    }
+
+    /// The group of a key that is being hashed.
+    fn group_of(&mut self, view: &View, stored: &[u8]) -> Option<PlacementGroup> {
+        let keyspace = StoredKey::keyspace_in(stored)?;
+        *self.groups.entry(keyspace).or_insert_with(|| view.replica_sets_by_id(keyspace))
     }
 
     fn set(&mut self, group: PlacementGroup, leaf: Leaf, hash: u64, keys: u32) {
@@ -157,7 +177,7 @@ impl PartitionTrees {
             loop {
                 let (page, more) = replica.holdings(range, after.as_deref(), PAGE_BYTES)?;
                 for holding in &page {
-                    let Some(group) = sets_of(view, &holding.key) else { continue };
+                    let Some(group) = self.group_of(view, &holding.key) else { continue };
                     let token = StoredKey::head(&holding.key).unwrap_or(Token(0));
                     leaf.enter(Leaf::of(token, partitions), self);
                     let (hasher, count) = leaf.hashers.entry(group).or_default();
@@ -203,8 +223,8 @@ impl OpenLeaf {
 mod tests {
     use std::sync::Arc;
 
-    use atoll_protocol::ids::{Incarnation, KeyspaceId};
-    use atoll_protocol::keyspace::{Conflict, KeyspaceMap};
+    use atoll_protocol::ids::Incarnation;
+    use atoll_protocol::keyspace::{Conflict, Keyspace, KeyspaceMap};
     use atoll_protocol::record::Record;
     use atoll_protocol::topology::{Addresses, TopologyFile};
     use atoll_storage::{Batch, Engine, Options, RealDisk};
@@ -214,12 +234,10 @@ mod tests {
     use crate::runtime::tasks::Tasks;
     use crate::store::replica::{JoinRecords, ReplicaStart};
 
-    #[tokio::test]
-    async fn a_write_that_marked_nothing_makes_a_wrong_tree() {
+    fn empty_replica(folder: &tempfile::TempDir) -> (View, Arc<Engine>, Replica) {
         let text = include_str!("../../../../../topology/single-dc.toml");
         let topology = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();
         let view = View::new(Arc::new(topology.clone()), KeyspaceMap::new(&topology));
-        let folder = tempfile::TempDir::new().unwrap();
         let disk = Arc::new(RealDisk::new(folder.path()));
         let engine =
             Arc::new(Engine::open(disk, Options::default(), Arc::new(JoinRecords)).unwrap());
@@ -231,14 +249,49 @@ mod tests {
         };
         let tasks = Tasks::new(env.clone());
         let replica = Replica::start(env, &tasks, engine.clone(), partitions, life);
+        (view, engine, replica)
+    }
+
+    fn write_unmarked(engine: &Engine, key: &StoredKey) {
+        let mut batch = Batch::new();
+        batch.put(key.as_bytes(), &Record::empty(Conflict::Siblings).encode());
+        engine.write(batch).unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_new_keyspace_rehashes_only_partitions_that_already_have_its_keys() {
+        let folder = tempfile::TempDir::new().unwrap();
+        let (before, engine, replica) = empty_replica(&folder);
+        let mut keyspace = Keyspace::default_for(&before.topology);
+        (keyspace.name, keyspace.id) = ("new".parse().unwrap(), KeyspaceId(2));
+        let mut keyspaces = before.keyspaces.clone();
+        keyspaces.insert_new(keyspace).unwrap();
+        let after = View::new(before.topology.clone(), keyspaces);
+        let trees = Trees::new(replica.partitions().count());
+        let group = before.replica_sets_by_id(KeyspaceId(1)).unwrap();
+        let root = |view, key: &StoredKey| {
+            let tree = trees.tree((view, &replica), group, key.partition(replica.partitions()));
+            tree.unwrap().unwrap().root()
+        };
+        let [old, early] = [1, 2].map(|id| StoredKey::new(KeyspaceId(id), b"key"));
+        write_unmarked(&engine, &early);
+        assert_eq!([root(&before, &old), root(&before, &early)], [0, 0]);
+        write_unmarked(&engine, &old);
+        assert_eq!(root(&after, &old), 0, "a rehash would have found the key");
+        assert_ne!(root(&after, &early), 0);
+    }
+
+    #[tokio::test]
+    async fn a_write_that_marked_nothing_makes_a_wrong_tree() {
+        let folder = tempfile::TempDir::new().unwrap();
+        let (view, engine, replica) = empty_replica(&folder);
+        let partitions = replica.partitions();
         let (trees, eyes) = (Trees::new(partitions.count()), (&view, &replica));
         let key = StoredKey::new(KeyspaceId(1), b"key");
         let partition = key.partition(partitions);
         assert_eq!(trees.verify(eyes, partition).unwrap(), TreeCheck::Match);
 
-        let mut batch = Batch::new();
-        batch.put(key.as_bytes(), &Record::empty(Conflict::Siblings).encode());
-        engine.write(batch).unwrap();
+        write_unmarked(&engine, &key);
         assert_eq!(trees.verify(eyes, partition).unwrap(), TreeCheck::Mismatch);
         assert_eq!(trees.verify(eyes, partition).unwrap(), TreeCheck::Mismatch, "it stays so");
         replica.marks().mark(key.token());

@@ -8,7 +8,7 @@ use atoll_protocol::token::Partition;
 use atoll_storage::KeyRange;
 
 use super::POLL_INTERVAL;
-use super::plan::MerkleTreeId;
+use super::owned::MerkleTreeId;
 use super::ranges::partitions_of;
 use super::state::LocalReplica;
 use super::trees::TreeCheck;

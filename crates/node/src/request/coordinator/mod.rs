@@ -50,6 +50,7 @@ mod slots;
 mod slow_replicas;
 mod budget;
 mod delta_backoff;
+mod lookups;
 mod target;
 mod timers;
 
@@ -126,6 +127,8 @@ struct Inner {
     hedges: HedgeBudget,
     delta_backoff: DeltaBackoff,
     lag: Mutex<LagState>,
+    feed_checks: feed::QuorumChecks,
+    lookups: lookups::Lookups,
     slow_replicas: SlowReplicas,
     tasks: Tasks,
     /// One for each request thread, so that they rarely contend.
@@ -159,6 +162,8 @@ impl Coordinator {
             hedges: HedgeBudget::new(),
             delta_backoff: DeltaBackoff::default(),
             lag: Mutex::default(),
+            feed_checks: feed::QuorumChecks::default(),
+            lookups: lookups::Lookups::default(),
             slow_replicas,
             tasks,
             timers,

@@ -1,8 +1,10 @@
 //! Keeps the keyspace definitions of all nodes equal.
 //!
-//! 1. Gossip carries a digest of the definitions. A node that sees a different digest exchanges its map with that peer. Equal
-//!    definitions of one name are one keyspace. Of different ones the earliest keeps the name, and each also has a name of its own.
-//! 2. If a full disk leaves it unknown whether a change was stored, a task retries until the metadata can be read again.
+//! 1. The node that creates a keyspace sends its definition to all live peers.
+//! 2. Gossip carries a digest of the definitions. A node that sees a different digest starts an exchange with a few of the peers
+//!    that have it. They send only the buckets of names that differ (`keyspace_digests.rs`); an older node gets and sends all.
+//! 3. Equal definitions of one name are one keyspace. Of different ones the earliest keeps the name, and each also has a name of its own.
+//! 4. If a full disk leaves it unknown whether a change was stored, a task retries until the metadata can be read again.
 //!
 //! Settings, grants and dropped keyspaces are part of the topology (`admin/alterations.rs`).
 
@@ -11,7 +13,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use atoll_protocol::directory::ServingState;
-use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::ids::{KeyspaceId, NodeIndex};
 use atoll_protocol::keyspace::{KeyspaceChange, KeyspaceMap};
 use atoll_protocol::put::Liveness;
 use atoll_protocol::quorum::Level;
@@ -19,10 +21,12 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Failure, Feature, Invalid, PeerReply, PeerRequest};
 use bytes::Bytes;
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 
 use super::ServiceParts;
+use super::keyspace_digests::{BucketDigests, RecentExchanges};
 use super::params::BUDGET_DEFAULT;
-use crate::cluster::state::ChangeError;
+use crate::cluster::state::{ChangeError, View};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::meta::MetaError;
 use crate::telemetry::conditions::ConditionKind;
@@ -38,20 +42,31 @@ pub(super) struct KeyspaceSync {
     parts: Arc<ServiceParts>,
     /// Exchanges in flight with peers whose definitions differ.
     exchanges: AtomicU32,
+    recent: Mutex<RecentExchanges>,
+    /// The bucket digests that were last computed, with the digest of all those definitions.
+    buckets: Mutex<Option<(u64, BucketDigests)>>,
 }
 
 impl KeyspaceSync {
     pub(super) fn new(parts: Arc<ServiceParts>) -> Self {
-        Self { parts, exchanges: AtomicU32::default() }
+        Self {
+            parts,
+            exchanges: AtomicU32::default(),
+            recent: Mutex::default(),
+            buckets: Mutex::default(),
+        }
     }
 
-    /// Exchanges definitions with `peer` in the background.
-    pub(super) fn start_exchange(self: &Arc<Self>, peer: NodeIndex) {
+    /// Exchanges definitions in the background with `peer`, which has gossiped `digest`.
+    pub(super) fn start_exchange(self: &Arc<Self>, peer: NodeIndex, digest: u64) {
+        if !self.recent.lock().admit(digest, self.parts.deps.env.mono()) {
+            return;
+        }
         let sync = self.clone();
         self.exchanges.fetch_add(1, Ordering::Relaxed);
         self.parts.deps.tasks.spawn("keyspace-exchange", async move {
             let deadline = sync.parts.deps.env.mono().after(BUDGET_DEFAULT);
-            sync.exchange_keyspaces(peer, deadline).await;
+            sync.exchange_keyspaces(peer, &KeyspaceMap::default(), deadline).await;
             sync.exchanges.fetch_sub(1, Ordering::Relaxed);
         });
     }
@@ -67,10 +82,40 @@ impl KeyspaceSync {
             .then(|| self.parts.not_serving("it may not know all keyspaces yet"))
     }
 
-    /// Merges a peer's keyspaces into ours and returns the result. Returns an empty map if it cannot be stored, because a node of
-    /// commit `3dc9da8` would discard its own definitions in favour of the ones in our reply.
-    pub(super) async fn merge_keyspaces(self: &Arc<Self>, theirs: KeyspaceMap) -> KeyspaceMap {
+    /// Merges a peer's keyspaces into ours, and replies with those that it may lack according to the digests in `payload`.
+    pub(super) async fn answer(
+        self: &Arc<Self>,
+        theirs: KeyspaceMap,
+        payload: &[u8],
+    ) -> (PeerReply, Bytes) {
+        let (ours, payload) =
+            match (self.merge_keyspaces(theirs).await, BucketDigests::decode(payload)) {
+                // A node of commit `3dc9da8` would discard its definitions, which were not stored here, in favour of ours.
+                (None, _) => (KeyspaceMap::default(), Bytes::new()),
+                (Some(view), None) => (view.keyspaces.clone(), Bytes::new()),
+                (Some(view), Some(theirs)) => {
+                    let digests = self.digests(&view);
+                    (digests.differing(&view.keyspaces, &theirs), digests.encode())
+                }
+            };
+        (PeerReply::Keyspaces(ours), payload)
+    }
+
+    fn digests(&self, view: &View) -> BucketDigests {
+        let (all, mut buckets) = (view.keyspaces_digest(), self.buckets.lock());
+        buckets.take_if(|(known, _)| *known != all);
+        buckets.get_or_insert_with(|| (all, BucketDigests::of(&view.keyspaces))).1.clone()
+    }
+
+    /// Merges a peer's keyspaces into ours. Returns the resulting view, or `None` if they cannot be stored.
+    async fn merge_keyspaces(self: &Arc<Self>, theirs: KeyspaceMap) -> Option<Arc<View>> {
         let cluster = self.parts.deps.cluster.clone();
+        let view = cluster.view();
+        if !cluster.in_doubt()
+            && theirs.iter().all(|of| view.keyspaces.by_name(&of.name) == Some(of))
+        {
+            return Some(view);
+        }
         let merged = self.parts.deps.env.blocking(move || {
             let mut changes = Vec::new();
             let result = cluster.change_keyspaces(|keyspaces| {
@@ -85,7 +130,7 @@ impl KeyspaceSync {
                     self.parts.deps.conditions.clear(ConditionKind::DiskFull, METADATA);
                 }
                 changes.into_iter().for_each(|change| self.report_change(change));
-                view.keyspaces.clone()
+                Some(view)
             }
             (Err(ChangeError::Meta(error)), _) => {
                 // The next gossip tries again; the condition ends with the first success.
@@ -95,7 +140,7 @@ impl KeyspaceSync {
                     error.to_string(),
                 );
                 self.not_stored(&error);
-                KeyspaceMap::default()
+                None
             }
             (Err(ChangeError::Refused(never)), _) => match never {},
         }
@@ -161,44 +206,77 @@ impl KeyspaceSync {
 
     /// Exchanges definitions with all live peers; returns those that answered.
     pub(super) async fn exchange_with_all(self: &Arc<Self>, deadline: MonoTime) -> Vec<NodeIndex> {
+        self.send_to_all(&KeyspaceMap::default(), deadline).await
+    }
+
+    /// Like [`exchange_with_all`](Self::exchange_with_all), after this node has created `keyspace`.
+    pub(super) async fn announce(
+        self: &Arc<Self>,
+        keyspace: KeyspaceId,
+        deadline: MonoTime,
+    ) -> Vec<NodeIndex> {
+        let new = self.parts.deps.cluster.view().keyspaces.only(|of| of.id == keyspace);
+        self.send_to_all(&new, deadline).await
+    }
+
+    async fn send_to_all(
+        self: &Arc<Self>,
+        new: &KeyspaceMap,
+        deadline: MonoTime,
+    ) -> Vec<NodeIndex> {
         let view = self.parts.deps.cluster.view();
         let alive = view
             .topology
             .node_indices()
             .filter(|&node| self.parts.deps.peers.liveness(node) == Liveness::Alive);
         let exchange =
-            |node| async move { self.exchange_keyspaces(node, deadline).await.map(|()| node) };
+            |node| async move { self.exchange_keyspaces(node, new, deadline).await.map(|()| node) };
         join_all(alive.map(exchange)).await.into_iter().flatten().collect()
     }
 
-    /// Synchronizes keyspace definitions with `peer`.
+    /// Synchronizes keyspace definitions with `peer`, which probably lacks `new`.
     ///
     /// A node of commit `3dc9da8` discards a definition that loses a name conflict to one that it receives. While such nodes may
     /// exist, an empty map is sent first to fetch the peer's definitions.
     async fn exchange_keyspaces(
         self: &Arc<Self>,
         peer: NodeIndex,
+        new: &KeyspaceMap,
         deadline: MonoTime,
     ) -> Option<()> {
-        if !self.parts.deps.cluster.all_know(Feature::Introductions) {
-            self.send_keyspaces(peer, KeyspaceMap::default(), deadline).await?;
+        let cluster = &self.parts.deps.cluster;
+        if self.parts.directory.knows(peer, Feature::LargeClusters) {
+            let ours = self.digests(&cluster.view()).encode();
+            let theirs = self.send_keyspaces(peer, new.clone(), ours, deadline).await?;
+            // A peer that was just rolled back replies without digests.
+            if let Some(theirs) = BucketDigests::decode(&theirs) {
+                let view = cluster.view();
+                let ours = self.digests(&view);
+                let lacking = ours.differing(&view.keyspaces, &theirs);
+                if !lacking.is_empty() {
+                    self.send_keyspaces(peer, lacking, ours.encode(), deadline).await?;
+                }
+                return Some(());
+            }
+        } else if !cluster.all_know(Feature::Introductions) {
+            self.send_keyspaces(peer, KeyspaceMap::default(), Bytes::new(), deadline).await?;
         }
-        let ours = self.parts.deps.cluster.view().keyspaces.clone();
-        self.send_keyspaces(peer, ours, deadline).await
+        let ours = cluster.view().keyspaces.clone();
+        self.send_keyspaces(peer, ours, Bytes::new(), deadline).await.map(drop)
     }
 
-    /// Sends `keyspaces` to `peer`, and merges those in its reply.
+    /// Sends `keyspaces` to `peer`, and merges those in its reply. Returns the payload of the reply.
     async fn send_keyspaces(
         self: &Arc<Self>,
         peer: NodeIndex,
         keyspaces: KeyspaceMap,
+        digests: Bytes,
         deadline: MonoTime,
-    ) -> Option<()> {
+    ) -> Option<Bytes> {
         let request = PeerRequest::Keyspaces(keyspaces);
-        match self.parts.deps.peers.call(peer, &request, Bytes::new(), deadline).await {
-            Ok((PeerReply::Keyspaces(theirs), _)) => {
-                let known = self.merge_keyspaces(theirs).await;
-                (!known.is_empty()).then_some(())
+        match self.parts.deps.peers.call(peer, &request, digests, deadline).await {
+            Ok((PeerReply::Keyspaces(theirs), payload)) => {
+                self.merge_keyspaces(theirs).await.map(|_| payload)
             }
             Ok(_) => None,
             Err(error) => {

@@ -25,6 +25,7 @@ mod put;
 mod reply;
 mod values;
 mod keyspace_sync;
+mod keyspace_digests;
 mod reports;
 mod pubsub;
 mod console_logins;

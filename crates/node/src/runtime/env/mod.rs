@@ -191,6 +191,17 @@ impl Env {
         self.result(result).await
     }
 
+    /// Runs a `job` that visits each of `partitions`: directly if they are few, otherwise off the request threads.
+    pub(crate) async fn walk<T: Send + 'static>(
+        &self,
+        partitions: u32,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        /// Less than a millisecond.
+        const FEW: u32 = 1_024;
+        if partitions <= FEW { job() } else { self.blocking(job).await }
+    }
+
     async fn result<T>(&self, result: oneshot::Receiver<T>) -> T {
         match result.await {
             Ok(value) => value,

@@ -7,28 +7,34 @@
 //! - A leaf is due no later than its first cell is dead. At startup all leaves are due, because none has been scanned.
 //! - A leaf is marked only after the write is readable, so a reader that takes the mark and then scans sees the write.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-
 use atoll_protocol::merkle::{LEAVES, Leaf};
 use atoll_protocol::record::Record;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::token::{Partition, Partitions, Token};
+use parking_lot::Mutex;
 
 /// The due time of a leaf without tombstones or TTLs.
 const NEVER: u64 = u64::MAX;
 
-/// The due time of each leaf, in wall-clock microseconds: 2 KiB per partition.
+/// The due time of each leaf, in wall-clock microseconds: 2 KiB for each partition that has tombstones or TTLs.
 #[derive(Debug)]
 pub struct DeletionMarks {
     partitions: Partitions,
-    due: Box<[AtomicU64]>,
+    due: Box<[Mutex<PartitionMarks>]>,
+}
+
+#[derive(Debug, Default)]
+struct PartitionMarks {
+    /// The minimum over all leaves.
+    earliest: u64,
+    /// `None` if all leaves are due at `earliest`.
+    leaves: Option<Box<[u64; LEAVES]>>,
 }
 
 impl DeletionMarks {
     /// Creates the marks with every leaf due.
     pub fn new(partitions: Partitions) -> Self {
-        let count = partitions.count() as usize * LEAVES;
-        Self { partitions, due: (0..count).map(|_| AtomicU64::new(0)).collect() }
+        Self { partitions, due: partitions.iter().map(|_| Mutex::default()).collect() }
     }
 
     /// Records that the leaf of `token` may contain a dead cell from time `at`.
@@ -39,30 +45,40 @@ impl DeletionMarks {
 
     /// Records that `leaf` may contain a dead cell from time `at`.
     pub fn note_leaf(&self, partition: Partition, leaf: Leaf, at: WallTime) {
-        if let Some(due) = self.of(partition).get(usize::from(leaf.0)) {
-            due.fetch_min(at.as_micros(), Ordering::AcqRel);
+        let Some(marks) = self.due.get(partition.0 as usize) else { return };
+        let PartitionMarks { earliest, leaves } = &mut *marks.lock();
+        let leaves = leaves.get_or_insert_with(|| Box::new([*earliest; LEAVES]));
+        if let Some(due) = leaves.get_mut(usize::from(leaf.0)) {
+            *due = at.as_micros().min(*due);
+            *earliest = at.as_micros().min(*earliest);
         }
+    }
+
+    /// The partitions with a leaf that is due at `now`.
+    pub(crate) fn due_partitions(&self, now: WallTime) -> impl Iterator<Item = Partition> {
+        let all = self.partitions.iter().zip(&self.due);
+        all.filter(move |(_, marks)| marks.lock().earliest <= now.as_micros()).map(|(of, _)| of)
     }
 
     /// Returns and resets the leaves of `partition` that are due at `now`, in order. The caller must scan them and record their
     /// next due times.
     pub fn take(&self, partition: Partition, now: WallTime) -> Vec<Leaf> {
-        let is_due = |leaf: &Leaf| {
-            let due = self.of(partition).get(usize::from(leaf.0));
-            due.is_some_and(|due| {
-                let is_due = due.load(Ordering::Acquire) <= now.as_micros();
-                if is_due {
-                    due.store(NEVER, Ordering::Release);
-                }
-                is_due
-            })
+        let marks = self.due.get(partition.0 as usize).map(Mutex::lock);
+        let Some(mut marks) = marks.filter(|marks| marks.earliest <= now.as_micros()) else {
+            return Vec::new();
         };
-        Leaf::all().filter(is_due).collect()
-    }
-
-    fn of(&self, partition: Partition) -> &[AtomicU64] {
-        let start = partition.0 as usize * LEAVES;
-        self.due.get(start..start + LEAVES).unwrap_or_default()
+        marks.earliest = NEVER;
+        let Some(mut leaves) = marks.leaves.take() else { return Leaf::all().collect() };
+        let mut taken = Vec::new();
+        for (leaf, due) in Leaf::all().zip(leaves.iter_mut()) {
+            if *due <= now.as_micros() {
+                *due = NEVER;
+                taken.push(leaf);
+            }
+            marks.earliest = marks.earliest.min(*due);
+        }
+        marks.leaves = (marks.earliest != NEVER).then_some(leaves);
+        taken
     }
 }
 
@@ -93,6 +109,8 @@ mod tests {
         marks.note(token(200), at(50));
         marks.note_leaf(here, Leaf(200), at(70));
         marks.note(token(3), at(60));
+        let is_due = |micros| marks.due_partitions(at(micros)).any(|due| due == here);
+        assert!(!is_due(49) && is_due(50));
         assert_eq!(marks.take(here, at(49)), []);
         assert_eq!(marks.take(here, at(50)), [Leaf(200)]);
         assert_eq!(marks.take(here, late), [Leaf(3)], "taken once");

@@ -2,7 +2,7 @@
 //!
 //! Invariants
 //! - A page is limited by the work done, so it may be empty and still have a continuation key.
-//! - Nothing beyond the partition in which the range begins is listed.
+//! - Nothing beyond the partition in which the range begins is listed, unless the request has spans (`spans.rs`).
 
 use std::cell::{Cell, RefCell};
 use std::ops::Range;
@@ -12,6 +12,7 @@ use atoll_protocol::limits::Limit;
 use atoll_protocol::merkle::record_digest;
 use atoll_protocol::record::{PIECE_BYTES_MIN, Record};
 use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{Pace, RangeEntry, RangeReply, RangeRequest, Told};
 use atoll_storage::{ScanLimit, ScanPage};
 use bytes::Bytes;
@@ -23,10 +24,10 @@ use crate::runtime::pacer::WorkClass;
 pub(super) const LISTS_MAX: usize = 16;
 
 /// The maximum number of keys per page.
-const KEYS_MAX: u32 = 4_096;
+pub(super) const KEYS_MAX: u32 = 4_096;
 
 /// The maximum size of a page. A message is limited to 1 MiB, excluding its payload.
-const BYTES_MAX: u32 = 768 * 1_024;
+pub(super) const BYTES_MAX: u32 = 768 * 1_024;
 
 impl Replica {
     /// Lists the keys of a range. Records, if requested, are returned separately.
@@ -38,15 +39,32 @@ impl Replica {
         request: RangeRequest,
         deadline: MonoTime,
     ) -> Result<(RangeReply, Vec<Bytes>), ReplicaError> {
+        self.run_listing(request.pace, deadline, move |inner, now| {
+            let Some(token) = StoredKey::head(&request.start) else {
+                return Ok(Default::default());
+            };
+            let listed = inner.list_through(&request, inner.partitions.partition_of(token), now);
+            listed.map(|(reply, records, _)| (reply, records))
+        })
+        .await
+    }
+
+    /// Runs `list` where blocking is allowed, if this replica serves reads.
+    pub(super) async fn run_listing<T: Send + 'static>(
+        &self,
+        pace: Pace,
+        deadline: MonoTime,
+        list: impl FnOnce(&Inner, WallTime) -> Result<T, ReplicaError> + Send + 'static,
+    ) -> Result<T, ReplicaError> {
         self.decided(deadline).await;
         self.check_standing(super::ReadSource::Disk)?;
-        let (inner, env, pace) = (self.inner.clone(), &self.inner.env, request.pace);
+        let (inner, env) = (self.inner.clone(), &self.inner.env);
         let permit = env.until(deadline, inner.lists.clone().acquire_owned()).await;
         let Some(Ok(permit)) = permit else {
             return Err(ReplicaError::Overloaded(Limit::OperationsInflight));
         };
         let (began, now) = (env.mono(), env.wall());
-        let listing = move || inner.list(&request, now);
+        let listing = move || list(&inner, now);
         let listed = match pace {
             Pace::Prompt => env.blocking(listing).await,
             Pace::Resting => env.background(listing).await,
@@ -60,15 +78,17 @@ impl Replica {
 }
 
 impl Inner {
-    fn list(
+    /// Lists the range up to the end of the partition `through`. Also returns the number of stored keys that it passed over.
+    pub(super) fn list_through(
         &self,
         request: &RangeRequest,
+        through: Partition,
         now: WallTime,
-    ) -> Result<(RangeReply, Vec<Bytes>), ReplicaError> {
+    ) -> Result<(RangeReply, Vec<Bytes>, usize), ReplicaError> {
         let RangeRequest { keyspace, start, end, keys, told, keys_max, bytes_max, .. } = request;
-        let begin = StoredKey::head(start).map(|token| self.partitions.partition_of(token));
-        let tokens = begin.and_then(|partition| self.partitions.token_range(partition));
-        let Some(tokens) = tokens else { return Ok((RangeReply::default(), Vec::new())) };
+        let Some(tokens) = self.partitions.token_range(through) else {
+            return Ok(Default::default());
+        };
         let within = StoredKey::range(tokens);
         let range = start.as_ref()..within.end.as_slice().min(&end[..]);
         let limit = ScanLimit {
@@ -78,7 +98,9 @@ impl Inner {
         // Keys of other keyspaces are not counted: the client may have no right to know of them.
         // The engine may walk the range several times.
         let (examined, last) = (Cell::new(0), RefCell::new(Vec::new()));
+        let visited = Cell::new(0);
         let takes = |stored: &[u8]| {
+            visited.set(visited.get() + 1);
             let is_own = StoredKey::keyspace_in(stored) == Some(*keyspace);
             if is_own && stored > last.borrow().as_slice() {
                 examined.set(examined.get() + 1);
@@ -87,7 +109,9 @@ impl Inner {
             is_own && StoredKey::key_in(stored).is_some_and(|key| keys.takes(key))
         };
         let mut records = Vec::new();
-        let indexed = self.read_indexed(*keyspace, &range, limit, &takes);
+        let is_one_partition = range.start >= within.start.as_slice();
+        let indexed =
+            is_one_partition.then(|| self.read_indexed(*keyspace, &range, limit, &takes)).flatten();
         let (entries, next) = if *told == Told::Digests && indexed.is_none() {
             let page = self.engine.scan_some_digests(range, limit, &takes);
             let page = page.map_err(|error| self.read_error(&error))?;
@@ -120,7 +144,7 @@ impl Inner {
             (page.entries.into_iter().map(entry).collect::<Result<_, _>>()?, page.next)
         };
         let (next, examined) = (next.map(Bytes::from), examined.get());
-        Ok((RangeReply { entries, next, examined }, records))
+        Ok((RangeReply { entries, next, examined }, records, visited.get()))
     }
 
     /// The page that a scan would return, by point reads; `None` if the key index does not help.

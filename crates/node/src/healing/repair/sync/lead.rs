@@ -41,7 +41,7 @@ impl Method for Lead {
 }
 
 impl Syncs {
-    pub(super) fn lead(self: &Arc<Self>, lead: &Lead) -> Result<Led, String> {
+    pub(super) async fn lead(self: &Arc<Self>, lead: &Lead) -> Result<Led, String> {
         let Deps { env, cluster, tasks, .. } = &self.deps;
         let view = cluster.view();
         if view.topology.epoch() != lead.epoch || view.sets_digest() != lead.keyspaces {
@@ -49,8 +49,16 @@ impl Syncs {
         }
         let plan =
             Plan { view, source: lead.source, target: cluster.own_dc(), ready: lead.ready.clone() };
-        let mut trees: Vec<PlacedTree> =
-            plan.trees().filter(|tree| plan.leader(tree) == Some(cluster.own())).collect();
+        let own = cluster.own();
+        let led = env.walk(plan.view.topology.partitions().count(), move || {
+            let trees: Vec<PlacedTree> =
+                plan.trees().filter(|tree| plan.leader(tree) == Some(own)).collect();
+            (plan, trees)
+        });
+        let (plan, mut trees) = led.await;
+        if cluster.view().regroupings() != plan.view.regroupings() {
+            return Err(OTHER_TOPOLOGY.to_owned());
+        }
         let total = trees.len();
 
         let shared: SharedJob = self.jobs.poll(lead.id, lead.source, env.mono())?;

@@ -62,7 +62,7 @@ impl Syncs {
         let answer = async {
             Some(match call.method == Probe::NAME {
                 true => to_json(&self.answer_probe(&from_json(&call.params).ok()?).await),
-                false => to_json(&self.lead(&from_json(&call.params).ok()?)),
+                false => to_json(&self.lead(&from_json(&call.params).ok()?).await),
             })
         };
         let malformed = || PeerReply::Failed(Failure::unsupported("malformed sync request"));

@@ -1,6 +1,6 @@
 //! Which trees a sync covers, which node leads each, and what counts as a majority.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use atoll_protocol::ids::{DcIndex, NodeIndex};
@@ -44,6 +44,16 @@ impl Plan {
                 replicas: view.replicas(keyspace, partition),
             })
         })
+    }
+
+    /// The number of trees, and the nodes that any of them [awaits](Self::awaited).
+    pub(super) fn summary(&self) -> (u64, BTreeSet<NodeIndex>) {
+        let (mut trees, mut awaited) = (0, BTreeSet::new());
+        for tree in self.trees() {
+            trees += 1;
+            awaited.extend(self.awaited(&tree));
+        }
+        (trees, awaited)
     }
 
     /// The first ready owner in the target. The order rotates with the partition, which spreads the work.

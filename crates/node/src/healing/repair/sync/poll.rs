@@ -46,14 +46,12 @@ impl Syncs {
                 view.topology.holders_in(target).filter(|node| lead.ready.contains_key(node)),
             );
             let plan = Plan { view: view.clone(), source, target, ready: lead.ready.clone() };
-            for tree in plan.trees() {
-                progress.partitions += 1;
-                for node in plan.awaited(&tree) {
-                    obstacles.entry(node).or_insert_with(|| {
-                        unready.get(&node).map_or(FACTORS_CHANGE, String::as_str).to_owned()
-                    });
-                }
-            }
+            let count = view.topology.partitions().count();
+            let (trees, awaited) = self.deps.env.walk(count, move || plan.summary()).await;
+            progress.partitions += trees;
+            obstacles.extend(awaited.into_iter().map(|node| {
+                (node, unready.get(&node).map_or(FACTORS_CHANGE, String::as_str).to_owned())
+            }));
         }
         let answers: Vec<Result<Led, String>> =
             join_all(leaders.iter().map(|node| self.ask_leader(*node, &lead, deadline))).await;
@@ -116,7 +114,7 @@ impl Syncs {
         deadline: MonoTime,
     ) -> Result<Led, String> {
         match node == self.deps.cluster.own() {
-            true => self.lead(lead),
+            true => self.lead(lead).await,
             false => self.call_peer(node, lead, self.halfway_to(deadline)).await,
         }
     }

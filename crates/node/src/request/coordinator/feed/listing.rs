@@ -63,7 +63,8 @@ impl Feeds<'_> {
             if !awaited.is_empty() {
                 continue;
             }
-            let short = plan.shortfall(&|node| lists.contains_key(&node));
+            let checks = &self.coordinator.inner.feed_checks;
+            let short = plan.shortfall(checks, &|node| lists.contains_key(&node));
             let Some(Shortfall { dc, needed, have }) =
                 short.filter(|_| lists.is_empty() || !seeded_bug(Mutant::PassWithoutQuorum))
             else {

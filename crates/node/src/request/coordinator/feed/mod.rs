@@ -40,6 +40,7 @@ use crate::telemetry::counters::Counter;
 
 use listing::Lists;
 use plan::Plan;
+pub(super) use plan::QuorumChecks;
 
 /// Serves change feeds, as a coordinator and as a replica.
 pub(crate) struct Feeds<'a> {
@@ -132,7 +133,8 @@ impl Feeds<'_> {
 
         let is_complete = |node| lists.contains_key(&node) && !resolved.missed.contains_key(&node);
         cursor.retain_nodes(|node| plan.view.topology.has(node));
-        cursor.note_page(&lists, &plan.covered(&is_complete), stamp);
+        let covered = plan.covered(&self.coordinator.inner.feed_checks, &is_complete);
+        cursor.note_page(&lists, &covered, stamp);
         resolved.missed.iter().for_each(|(node, sequence)| cursor.hold(*node, *sequence));
         let next = resolved.next.or_else(|| {
             let next = place::in_keyspace(end?.to_vec(), selection.keyspace, &selection.range.end)?;

@@ -1,19 +1,57 @@
 //! The nodes that a page of a feed queries, and which sets of them meet its level.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use atoll_protocol::ids::{DcIndex, Epoch, NodeIndex};
+use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::quorum::{Level, Responder, Shortfall, Tally};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::{Partition, Token};
 use atoll_protocol::wire::{Failure, Invalid};
+use parking_lot::Mutex;
 
 use super::Feed;
 use crate::cluster::state::{Replicas, View};
 use crate::request::coordinator::{Target, quorum_of};
 use crate::store::replica::StoredKey;
+
+/// The results that [`QuorumChecks`] keeps. A feed needs one, and at `QUORUM` one more for each datacenter.
+const CHECKS_MAX: usize = 256;
+
+/// The latest results of checking a level in every partition. While a node is down, each page of a feed needs the same ones.
+#[derive(Default)]
+pub(in crate::request::coordinator) struct QuorumChecks(
+    Mutex<VecDeque<(Check, Option<Shortfall>)>>,
+);
+
+/// Everything that such a result depends on.
+#[derive(PartialEq)]
+struct Check {
+    placement: (Epoch, u64),
+    keyspace: KeyspaceId,
+    partitions: RangeInclusive<u32>,
+    level: Level,
+    local: DcIndex,
+    counted: Vec<NodeIndex>,
+}
+
+impl QuorumChecks {
+    fn get_or_run(
+        &self,
+        check: Check,
+        run: impl FnOnce() -> Option<Shortfall>,
+    ) -> Option<Shortfall> {
+        if let Some((_, result)) = self.0.lock().iter().find(|(known, _)| *known == check) {
+            return *result;
+        }
+        let result = run();
+        let mut results = self.0.lock();
+        results.truncate(CHECKS_MAX - 1);
+        results.push_front((check, result));
+        result
+    }
+}
 
 /// Selects nodes.
 pub(super) type Counts<'a> = &'a dyn Fn(NodeIndex) -> bool;
@@ -71,21 +109,27 @@ impl<'a> Plan<'a> {
     }
 
     /// The shortfall in a partition of the feed where the selected nodes do not meet the level, if any.
-    pub(super) fn shortfall(&self, counts: Counts<'_>) -> Option<Shortfall> {
-        self.shortfall_at(self.feed.level, self.feed.local, counts)
+    pub(super) fn shortfall(&self, checks: &QuorumChecks, counts: Counts<'_>) -> Option<Shortfall> {
+        self.shortfall_at(checks, self.feed.level, self.feed.local, counts)
     }
 
     /// The datacenters whose `LOCAL_QUORUM` writes a page covers, if it has all that the selected nodes listed.
-    pub(super) fn covered(&self, counts: Counts<'_>) -> BTreeSet<DcIndex> {
+    pub(super) fn covered(&self, checks: &QuorumChecks, counts: Counts<'_>) -> BTreeSet<DcIndex> {
         // The other levels include a majority in each datacenter that they query.
         let is_covered = |dc: &DcIndex| {
             self.feed.level != Level::Quorum
-                || self.shortfall_at(Level::LocalQuorum, *dc, counts).is_none()
+                || self.shortfall_at(checks, Level::LocalQuorum, *dc, counts).is_none()
         };
         self.datacenters.iter().copied().filter(is_covered).collect()
     }
 
-    fn shortfall_at(&self, level: Level, local: DcIndex, counts: Counts<'_>) -> Option<Shortfall> {
+    fn shortfall_at(
+        &self,
+        checks: &QuorumChecks,
+        level: Level,
+        local: DcIndex,
+        counts: Counts<'_>,
+    ) -> Option<Shortfall> {
         let mut shortfalls = self.partitions.clone().map(Partition).filter_map(|partition| {
             shortfall(&self.view.replicas(&self.feed.keyspace, partition), level, local, counts)
         });
@@ -96,7 +140,15 @@ impl<'a> Plan<'a> {
             );
             return None;
         }
-        shortfalls.next()
+        let check = Check {
+            placement: self.view.placement_version(),
+            keyspace: self.feed.keyspace.id,
+            partitions: self.partitions.clone(),
+            level,
+            local,
+            counted: self.nodes.iter().copied().filter(|node| counts(*node)).collect(),
+        };
+        checks.get_or_run(check, || shortfalls.next())
     }
 }
 

@@ -139,10 +139,10 @@ impl Coordinator {
         })
     }
 
-    /// Takes the replica sets from `view`, if it is new.
+    /// Takes the replica sets from `view`, if they have changed.
     fn follow(&self, state: &mut LagState, view: &View) {
         let cluster = &self.inner.cluster;
-        let version = (view.topology.epoch(), view.sets_digest());
+        let version = view.placement_version();
         if std::mem::replace(&mut state.view, version) == version {
             return;
         }

@@ -1,31 +1,35 @@
-//! Asks as many replicas of a partition for their keys as the level of a scan needs.
+//! One round of a scan: lists a window of partitions at as many replicas as the level needs.
 //!
-//! 1. The nearest one lists keys with records, the others with digests.
-//! 2. If a replica fails or is overdue, others are asked in addition, in other racks and datacenters if possible. After a third of the
-//!    time to the deadline all are asked that help the level. Replacements list with records, so that any set of answers that meets
-//!    the level has one such list.
-//! 3. If the partition has moved, it is replanned once this node has the new topology.
+//! 1. Partitions with the same replicas form a *part*, which chooses among them (`listers.rs`). After a third of the time to the
+//!    deadline, it asks all that help the level.
+//! 2. A node gets one request for all parts that have chosen it. While the cluster has an older node, each partition is a part with
+//!    requests of its own.
+//! 3. The round ends before the first part that cannot be listed. If that is its first one and has moved, the round is replanned once
+//!    this node has the new topology.
+//!
+//! Invariant: every partition before the end of the round has lists that meet the level among its own replicas.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 use std::time::Duration;
 
-use atoll_protocol::get::{enough, nearness_to_overdue};
-use atoll_protocol::ids::NodeIndex;
-use atoll_protocol::put::{Liveness, Replica as ReplicaSlot};
-use atoll_protocol::quorum::{QuorumSpec, Shortfall, Tally};
+use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{Failure, PeerReply, PeerRequest, RangeReply, RangeRequest, Told};
+use atoll_protocol::token::Partition;
+use atoll_protocol::wire::{Failure, RangeRequest};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
-use super::{PageBudget, Scan};
-use crate::cluster::net::CallError;
+use super::listers::{Breadth, Listers, ReplicaList};
+use super::window::Window;
+use super::{Filling, Scan};
+use crate::cluster::state::{PerReplica, Replicas};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::failure::unavailable;
 use crate::request::coordinator::replan::TOPOLOGY_WAIT_MAX;
 use crate::request::coordinator::{Coordinator, Target, quorum_spec};
+use crate::runtime::tasks::yield_to_ready;
+use crate::store::replica::{Span, SpanLists};
 
 /// The delay before replanning a partition that could not be listed, long enough to learn of a move.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
@@ -33,95 +37,136 @@ const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// The extra time for a listing compared with a get: a replica may yield to other requests for up to 200 ms.
 const LIST_ALLOWANCE: Duration = Duration::from_millis(200);
 
-/// One replica's listing, and the records that came with its entries.
-pub(super) type ReplicaList = (RangeReply, Vec<Bytes>);
+/// Partitions or parts between two yields to other requests: less than a millisecond.
+const STEPS_PER_YIELD: usize = 256;
 
-/// The replicas of one partition, and the state of the requests to them.
-struct Listers {
-    spec: QuorumSpec,
-    /// Nearest first.
-    replicas: Vec<ReplicaSlot>,
-    /// The level of detail requested from each replica.
-    asked: BTreeMap<NodeIndex, Told>,
-    lists: BTreeMap<NodeIndex, ReplicaList>,
-    failed: BTreeSet<NodeIndex>,
-    /// Those that had not answered when a timer expired.
-    overdue: Vec<ReplicaSlot>,
+/// The result of a round.
+pub(super) struct Lists {
+    /// For each part, its first partition and the lists of enough replicas. The first list has records.
+    pub(super) parts: Vec<(Partition, Vec<ReplicaList>)>,
+    /// The first partition that could not be listed.
+    pub(super) failed: Option<Partition>,
 }
 
-impl Listers {
-    /// The failure of a scan whose deadline has passed.
-    fn too_late(&self, scan: &Scan) -> Failure {
-        let short = self.choose(|node| self.lists.contains_key(&node)).err();
-        let (needed, answered) = short.map_or((1, 0), |short| (short.needed, short.have));
-        Failure::Deadline { level: scan.level, dc: None, needed, answered }
+/// The partitions of a window that have the same replicas.
+struct Part {
+    first: Partition,
+    /// The first and last partition of each run of adjacent ones.
+    runs: Vec<(Partition, Partition)>,
+    listers: Listers,
+    /// Set once the level is met.
+    lists: Option<Vec<ReplicaList>>,
+}
+
+struct Round<'a> {
+    scan: &'a Scan,
+    target: &'a Target,
+    window: &'a Window,
+    /// Ordered by their first partitions.
+    parts: Vec<Part>,
+    failed: Option<Partition>,
+    /// How long a replica has until it is overdue.
+    patience: Duration,
+}
+
+impl Round<'_> {
+    /// Ends the round before the part `index`. It fails if no part is left.
+    fn end_before(&mut self, index: usize, failure: Failure) -> Result<(), Failure> {
+        self.failed = self.parts.get(index).map(|part| part.first).or(self.failed);
+        self.parts.truncate(index);
+        if self.parts.is_empty() { Err(failure) } else { Ok(()) }
     }
 
-    /// Enough replicas for the level among those that `counts` accepts. Those that were asked come first.
-    fn choose(&self, counts: impl Fn(NodeIndex) -> bool) -> Result<Vec<NodeIndex>, Shortfall> {
-        let mut replicas = self.replicas.clone();
-        for replica in &mut replicas {
-            if self.failed.contains(&replica.node) || !counts(replica.node) {
-                replica.liveness = Liveness::Down;
+    fn unfinished(&self) -> impl Iterator<Item = (u16, &Part)> {
+        (0..).zip(&self.parts).filter(|(_, part)| part.lists.is_none())
+    }
+
+    /// The requests that the parts `changed` need now.
+    async fn requests(
+        &mut self,
+        changed: BTreeSet<u16>,
+        breadth: Breadth,
+    ) -> Result<Vec<(NodeIndex, Vec<Span>)>, Failure> {
+        let mut requests = BTreeMap::<_, Vec<Span>>::new();
+        for (step, list) in changed.into_iter().enumerate() {
+            share_thread(step).await;
+            let part = self.parts.get_mut(usize::from(list));
+            let Some(part) = part.filter(|part| part.lists.is_none()) else { continue };
+            part.lists = part.listers.complete(self.scan.told());
+            if part.lists.is_some() {
+                continue;
+            }
+            match part.listers.ask(breadth, self.scan.told()) {
+                Ok(asked) => {
+                    let alone = (!self.window.is_batched).then_some(list);
+                    for (node, told) in asked {
+                        let spans =
+                            part.runs.iter().map(|&(first, last)| Span { first, last, list, told });
+                        requests.entry((alone, node)).or_default().extend(spans);
+                    }
+                }
+                Err(short) => {
+                    self.end_before(list.into(), unavailable(self.target, self.scan.level, short))?;
+                }
             }
         }
-        replicas.sort_by_key(|replica| match self.asked.get(&replica.node) {
-            Some(told) => (0, u8::from(*told == Told::Digests)),
-            None => (1, nearness_to_overdue(replica, &self.overdue)),
-        });
-        enough(&self.spec, &replicas)
+        requests.values_mut().for_each(|spans| spans.sort_unstable_by_key(|span| span.first));
+        Ok(requests.into_iter().map(|((_, node), spans)| (node, spans)).collect())
     }
 
-    /// The replicas that must have been asked by now.
-    ///
-    /// # Errors
-    /// The shortfall, if the level cannot be met even with all overdue replicas.
-    fn wanted(&self) -> Result<Vec<NodeIndex>, Shortfall> {
-        let is_prompt = |node| self.overdue.iter().all(|replica| replica.node != node);
-        self.choose(is_prompt).or_else(|_| self.choose(|_| true).map(|_| self.helpful()))
+    /// The request for `spans`, with their share of the page as its limit.
+    fn request(&self, spans: &[Span], filling: &Filling) -> RangeRequest {
+        let number = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+        let first = spans.first().expect("a part has a partition");
+        let count = spans.iter().map(|span| span.partitions().len()).sum();
+        let limit = filling.limit(count, self.window.numbers.len());
+        RangeRequest {
+            keyspace: self.scan.keyspace.id,
+            start: self.window.start_of(first.first).into(),
+            end: Bytes::from(self.window.end_of(spans.last().unwrap_or(first).last)),
+            keys: self.scan.keys.clone(),
+            told: first.told,
+            keys_max: number(limit.items),
+            bytes_max: number(limit.bytes),
+            pace: self.scan.pace,
+        }
     }
 
-    /// Every live replica that the level can count.
-    fn helpful(&self) -> Vec<NodeIndex> {
-        let none = Tally::new(&self.spec);
-        let counts =
-            |of: &&ReplicaSlot| of.liveness == Liveness::Alive && self.spec.wants(&none, *of);
-        self.replicas.iter().filter(counts).map(|replica| replica.node).collect()
-    }
-
-    fn note_overdue(&mut self) {
-        let is_waited_for = |node| {
-            self.asked.contains_key(&node)
-                && !self.lists.contains_key(&node)
-                && !self.failed.contains(&node)
-        };
-        self.overdue = self.replicas.iter().filter(|of| is_waited_for(of.node)).copied().collect();
-    }
-
-    /// Returns the lists once they meet the level. The first has the level of detail `whole`.
-    fn complete(&mut self, whole: Told) -> Option<Vec<ReplicaList>> {
-        let mut nodes = self.choose(|node| self.lists.contains_key(&node)).ok()?;
-        let has_records = |node: &NodeIndex| self.asked.get(node) == Some(&whole);
-        let first = nodes.iter().position(has_records)?;
-        nodes.swap(0, first);
-        Some(nodes.iter().filter_map(|node| self.lists.remove(node)).collect())
+    /// Gives the answer of `node` to the parts that have asked for it, and returns them.
+    fn note_answer(
+        &mut self,
+        node: NodeIndex,
+        spans: &[Span],
+        mut answer: Option<SpanLists>,
+    ) -> BTreeSet<u16> {
+        let asked: BTreeSet<u16> = spans.iter().map(|span| span.list).collect();
+        for index in &asked {
+            let Some(part) = self.parts.get_mut(usize::from(*index)) else { break };
+            let list = answer.as_mut().map(|answer| {
+                let (mut reply, records) = answer.lists.remove(index).unwrap_or_default();
+                reply.next.clone_from(&answer.next);
+                (reply, records)
+            });
+            part.listers.note_answer(node, list);
+        }
+        asked
     }
 }
 
 impl Coordinator {
-    /// The lists of `range` from enough replicas; the first one has records.
+    /// The lists of `window`, or of its leading partitions.
     pub(super) async fn list_everywhere(
         &self,
         scan: &Scan,
-        range: &Range<Vec<u8>>,
-        limit: PageBudget,
-    ) -> Result<(Target, Vec<ReplicaList>), Failure> {
+        window: &Window,
+        filling: &Filling,
+    ) -> Result<(Target, Lists), Failure> {
         let env = &self.inner.env;
         let mut dials_until: Option<MonoTime> = None;
         loop {
-            let target = self.target_at(scan, &range.start);
+            let target = self.target_at(scan, &window.range.start);
             let is_dialling = self.has_undialled_replica(&target);
-            let failure = match self.list_planned(scan, &target, range, limit).await {
+            let failure = match self.list_planned(scan, &target, window, filling).await {
                 Ok(lists) => return Ok((target, lists)),
                 Err(failure) => failure,
             };
@@ -156,110 +201,118 @@ impl Coordinator {
             && !seeded_bug(Mutant::ScanFailsBeforeDial)
     }
 
+    /// Divides `window` into parts, by the topology of `target`.
+    async fn plan_round<'a>(
+        &self,
+        scan: &'a Scan,
+        target: &'a Target,
+        window: &'a Window,
+    ) -> Result<Round<'a>, Failure> {
+        let now = self.inner.env.mono();
+        let counts = |dc: DcIndex| !scan.level.is_local() || dc == scan.local;
+        let (mut parts, mut indices) = (Vec::<Part>::new(), BTreeMap::new());
+        let (mut at, mut patience) = (target.clone(), Duration::ZERO);
+        for (step, number) in window.numbers.clone().enumerate() {
+            share_thread(step).await;
+            let partition = Partition(number);
+            (at.partition, at.replicas) =
+                (partition, target.view.replicas(&scan.keyspace, partition));
+            let index = match window.is_batched {
+                true => *indices.entry(roles(&at.replicas, counts)).or_insert(parts.len()),
+                false => parts.len(),
+            };
+            if let Some(part) = parts.get_mut(index) {
+                match part.runs.last_mut() {
+                    Some((_, last)) if last.0 + 1 == number => *last = partition,
+                    _ => part.runs.push((partition, partition)),
+                }
+                continue;
+            }
+            let mut replicas = self.nearest_first(&at, now);
+            patience = patience.max(self.patience(&replicas, &[], scan.deadline.since(now)));
+            replicas.retain(|replica| counts(replica.dc));
+            let listers = Listers::new(quorum_spec(&at, scan.level, scan.local)?, replicas);
+            parts.push(Part {
+                first: partition,
+                runs: vec![(partition, partition)],
+                listers,
+                lists: None,
+            });
+        }
+        Ok(Round { scan, target, window, parts, failed: None, patience: patience + LIST_ALLOWANCE })
+    }
+
     /// One attempt of [`list_everywhere`](Self::list_everywhere), by the topology of `target`.
     async fn list_planned(
         &self,
         scan: &Scan,
         target: &Target,
-        range: &Range<Vec<u8>>,
-        limit: PageBudget,
-    ) -> Result<Vec<ReplicaList>, Failure> {
+        window: &Window,
+        filling: &Filling,
+    ) -> Result<Lists, Failure> {
+        let mut round = self.plan_round(scan, target, window).await?;
         let (env, began) = (&self.inner.env, self.inner.env.mono());
-        let mut listers = Listers {
-            spec: quorum_spec(target, scan.level, scan.local)?,
-            replicas: self.nearest_first(target, began),
-            asked: BTreeMap::new(),
-            lists: BTreeMap::new(),
-            failed: BTreeSet::new(),
-            overdue: Vec::new(),
-        };
-        let allowed = scan.deadline.since(began);
-        let patience = self.patience(&listers.replicas, &[], allowed) + LIST_ALLOWANCE;
-        let ask_all_at = began.after(allowed / 3);
-        let (mut timer, mut pending) =
-            (began.after(patience).min(ask_all_at), FuturesUnordered::new());
-        let whole = scan.told();
+        let ask_all_at = began.after(scan.deadline.since(began) / 3);
+        let mut timer = began.after(round.patience).min(ask_all_at);
+        let mut pending = FuturesUnordered::new();
+        let mut changed: BTreeSet<u16> = round.unfinished().map(|(index, _)| index).collect();
         loop {
-            let mut wanted =
-                listers.wanted().map_err(|short| unavailable(target, scan.level, short))?;
-            if env.mono() >= ask_all_at && !seeded_bug(Mutant::ScanWaitsForSilent) {
-                wanted = listers.helpful();
-            }
-            let is_first_round = listers.asked.is_empty();
-            wanted.retain(|node| !listers.asked.contains_key(node));
-            for (index, node) in wanted.into_iter().enumerate() {
-                let told = if is_first_round && index > 0 { Told::Digests } else { whole };
-                listers.asked.insert(node, told);
-                let request = request(scan, range, told, limit);
+            let is_urgent = env.mono() >= ask_all_at && !seeded_bug(Mutant::ScanWaitsForSilent);
+            let breadth = if is_urgent { Breadth::All } else { Breadth::Enough };
+            for (node, spans) in round.requests(changed, breadth).await? {
+                let request = round.request(&spans, filling);
                 pending.push(async move {
-                    (node, self.list((node, target), request, scan.deadline).await)
+                    let answer =
+                        self.list(node, target.planned(), request, &spans, scan.deadline).await;
+                    (node, spans, answer)
                 });
             }
-            match env.until(timer, pending.next()).await {
-                Some(Some((node, Some(list)))) => {
-                    listers.overdue.retain(|replica| replica.node != node);
-                    listers.lists.insert(node, list);
-                }
-                Some(Some((node, None))) if env.mono() < scan.deadline => {
-                    listers.failed.insert(node);
+            let Some((index, waiting)) = round.unfinished().next() else { break };
+            changed = match env.until(timer, pending.next()).await {
+                Some(Some((node, spans, answer)))
+                    if answer.is_some() || env.mono() < scan.deadline =>
+                {
+                    round.note_answer(node, &spans, answer)
                 }
                 None if timer < scan.deadline => {
                     if !seeded_bug(Mutant::ScanWaitsForSilent) {
-                        listers.note_overdue();
+                        round.parts.iter_mut().for_each(|part| part.listers.note_overdue());
                     }
                     timer = if timer < ask_all_at {
-                        timer.after(patience).min(ask_all_at)
+                        timer.after(round.patience).min(ask_all_at)
                     } else {
                         scan.deadline
                     };
+                    round.unfinished().map(|(index, _)| index).collect()
                 }
-                _ => return Err(listers.too_late(scan)),
-            }
-            if let Some(lists) = listers.complete(whole) {
-                return Ok(lists);
-            }
+                _ => {
+                    let failure = waiting.listers.too_late(scan);
+                    round.end_before(index.into(), failure)?;
+                    break;
+                }
+            };
         }
-    }
-
-    /// Requests a listing from `node`, which may be this node. Returns `None` on a failure or timeout.
-    async fn list(
-        &self,
-        (node, target): (NodeIndex, &Target),
-        request: RangeRequest,
-        deadline: MonoTime,
-    ) -> Option<ReplicaList> {
-        let inner = &self.inner;
-        if node == inner.cluster.own() {
-            let listed = inner.env.until(deadline, inner.replica.list(request, deadline)).await?;
-            return listed.ok().filter(|_| self.admits_own(target));
-        }
-        let (told, request) = (request.told, PeerRequest::Range(request));
-        let planned = (node, target.planned());
-        let call = || inner.peers.call_planned(planned, &request, Bytes::new(), deadline);
-        let answer = match call().await {
-            // After a restart the peer has another link.
-            Err(CallError::Lost) => call().await,
-            answer => answer,
-        };
-        let Ok((PeerReply::Range(reply), mut payload)) = answer else { return None };
-        let lengths = reply.entries.iter().filter_map(|entry| Some(entry.bytes? as usize));
-        let record = |length| (length <= payload.len()).then(|| payload.split_to(length));
-        let records =
-            lengths.filter(|_| told == Told::Records).map(record).collect::<Option<_>>()?;
-        Some((reply, records))
+        let finished = |part: Part| (part.first, part.lists.expect("it has met the level"));
+        Ok(Lists { parts: round.parts.into_iter().map(finished).collect(), failed: round.failed })
     }
 }
 
-fn request(scan: &Scan, range: &Range<Vec<u8>>, told: Told, limit: PageBudget) -> RangeRequest {
-    let number = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
-    RangeRequest {
-        keyspace: scan.keyspace.id,
-        start: Bytes::copy_from_slice(&range.start),
-        end: Bytes::copy_from_slice(&range.end),
-        keys: scan.keys.clone(),
-        told,
-        keys_max: number(limit.items),
-        bytes_max: number(limit.bytes),
-        pace: scan.pace,
+/// Equal for partitions in which the same nodes form the same quorums, in the datacenters that `counts` accepts.
+fn roles(
+    replicas: &Replicas,
+    counts: impl Fn(DcIndex) -> bool,
+) -> PerReplica<(NodeIndex, Option<NodeIndex>, u8)> {
+    let counted = replicas.nodes.iter().filter(|(_, dc)| counts(*dc));
+    let mut roles: PerReplica<_> = counted
+        .map(|&(node, _)| (node, replicas.partner(node), replicas.membership(node) as u8))
+        .collect();
+    roles.sort_unstable();
+    roles
+}
+
+/// Lets other requests run during a long loop.
+async fn share_thread(step: usize) {
+    if (step + 1).is_multiple_of(STEPS_PER_YIELD) {
+        yield_to_ready().await;
     }
 }

@@ -1,11 +1,11 @@
 //! Scans: a page of the keys of a keyspace, in the order in which they are stored.
 //!
 //! ```text
-//! range ─▶ partitions, several at once ─▶ listing.rs: replicas list keys ─▶ partition.rs: answered, or read like any key
+//! range ─▶ a window of partitions ─▶ listing.rs: each node lists its keys ─▶ resolve.rs: answered, or read like any key
 //! ```
 //!
 //! 1. A page ends when it is full, at the end of the range, or after [`WORK_MAX`]. It may be empty.
-//! 2. While partitions yield few keys, more of them are queried concurrently. If the level needs another datacenter, the second
+//! 2. While partitions yield few keys, each round covers more of them. If the level needs another datacenter, the second
 //!    round queries as many as are likely to fit, because each round costs a round trip.
 //! 3. A reasonably full page ends at a partition boundary. The client then asks a replica of the next partition, so values cross
 //!    the network only once.
@@ -15,9 +15,14 @@
 //! - A page contains every key in the range that it covers, except keys that a get at its level would not find.
 //! - A cursor reveals nothing about other keyspaces (`place.rs`).
 
+mod resolve;
 mod listing;
-mod partition;
+mod call;
+mod listers;
+mod window;
 pub(super) mod place;
+#[cfg(test)]
+mod tests;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -30,16 +35,17 @@ use atoll_protocol::quorum::Level;
 use atoll_protocol::record::{PIECE_BYTES_MIN, Record};
 use atoll_protocol::scan::KeyFilter;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::token::{Partition, Token};
-use atoll_protocol::wire::{Failure, Pace, Told, Wanted};
+use atoll_protocol::token::Token;
+use atoll_protocol::wire::{Failure, Feature, Pace, Told, Wanted};
 use bytes::Bytes;
-use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
 
 use super::{Coordinator, Target, quorum_spec};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::replica::StoredKey;
 use crate::telemetry::counters::Counter;
+
+use window::Window;
 
 /// The time budget of one page, which keeps scans responsive.
 const WORK_MAX: Duration = Duration::from_millis(50);
@@ -56,7 +62,19 @@ const BYTES_ENOUGH: usize = 192 * 1_024;
 /// The overhead of an item in the reply, in addition to its key and record.
 const ITEM_BYTES: usize = 64;
 
-/// The maximum number of partitions queried concurrently.
+/// The maximum number of partitions in a round. A request then has at most 56 KiB of spans.
+const WINDOW_MAX: usize = 4_096;
+
+/// A round covers at most this many times the partitions from which its size was estimated.
+const WINDOW_GROWTH: usize = 16;
+
+/// The rounds in which a window grows from one partition to [`WINDOW_MAX`].
+const GROWING_ROUNDS: u32 = 4;
+
+/// The stored keys that a window of many partitions should have at most, whether or not they match: a few milliseconds.
+const WINDOW_KEYS: usize = 8_192;
+
+/// The maximum number of partitions in a round if they are large, or if each needs its own requests.
 const PARTITIONS_AT_ONCE: usize = 16;
 
 /// The same if the lists cross datacenters. Their requests take a sixteenth of a peer's outbox.
@@ -68,7 +86,7 @@ const FAR_RTT: Duration = Duration::from_millis(5);
 /// Round trips to the farthest replica that a page may take beyond [`WORK_MAX`].
 const ROUND_TRIPS: u32 = 4;
 
-/// Keys that a partition may have beyond twice the average without ending its round early.
+/// Keys that a request may find beyond twice the average without ending its round early.
 const ITEMS_SLACK: usize = 16;
 
 /// A request for one page.
@@ -156,12 +174,6 @@ impl PageBudget {
     fn is_used_up(self) -> bool {
         self.items == 0 || self.bytes == 0
     }
-
-    /// How many times `used` fits into this budget.
-    fn holds(self, used: Self) -> usize {
-        let often = |room: usize, used| room.checked_div(used).unwrap_or(usize::MAX);
-        often(self.items, used.items).min(often(self.bytes, used.bytes))
-    }
 }
 
 /// A page that is being filled.
@@ -172,7 +184,7 @@ struct Filling {
     used: PageBudget,
     /// Partitions that were read to their end.
     partitions: usize,
-    /// Lists that ended within a partition.
+    /// Rounds that ended before their window did.
     short_lists: u32,
 }
 
@@ -191,31 +203,37 @@ impl Filling {
         }
     }
 
-    /// The listing limit for each of `at_once` partitions. It grows whenever a listing ends early, as deleted keys can cause.
-    fn limit(&self, at_once: usize) -> PageBudget {
+    /// The listing limit for `count` of `at_once` partitions. It grows whenever a listing ends early, as deleted keys can cause.
+    fn limit(&self, count: usize, at_once: usize) -> PageBudget {
         let room = self.room();
-        let share = |all: usize, slack: usize| all.min(2 * all.div_ceil(at_once) + slack);
+        let share = |all: usize, slack: usize| all.min(2 * (all * count).div_ceil(at_once) + slack);
         let items =
             share(room.items, ITEMS_SLACK).saturating_mul(1 << (2 * self.short_lists).min(12));
         let bytes = share(room.bytes, ITEMS_SLACK * self.used.bytes / self.used.items.max(1));
         PageBudget { items: items.min(self.whole.bytes / LISTED_BYTES_MIN), bytes }
     }
 
-    /// Estimates how many more partitions fit, from their average size so far. If the round-trip time `rtt` is short, the number
-    /// at most doubles per round.
-    fn partitions_that_fit(&self, rtt: Duration) -> usize {
-        let each = |used: usize| used.div_ceil(self.partitions.max(1));
-        let each = PageBudget { items: each(self.used.items), bytes: each(self.used.bytes) };
-        let most = if rtt < FAR_RTT {
+    /// Estimates how many partitions fit after `window`, from their average size so far. If the round-trip time `rtt` is short, the
+    /// number of large partitions at most doubles per round.
+    fn partitions_that_fit(&self, window: &Window, rtt: Duration) -> usize {
+        let fit = |room: usize, used: usize| {
+            room.saturating_mul(self.partitions).checked_div(used).unwrap_or(usize::MAX)
+        };
+        let mut most = if rtt < FAR_RTT {
             PARTITIONS_AT_ONCE.min(self.partitions + 1)
         } else {
             PARTITIONS_AT_ONCE_FAR
         };
-        self.room().holds(each).min(most)
+        if window.is_batched {
+            let examined = usize::try_from(self.page.examined).unwrap_or(usize::MAX);
+            let small = fit(BYTES_ENOUGH, self.used.bytes).min(fit(WINDOW_KEYS, examined));
+            most = most.max(small.min(WINDOW_GROWTH * self.partitions).min(WINDOW_MAX));
+        }
+        let room = self.room();
+        most.min(fit(room.items, self.used.items)).min(fit(room.bytes, self.used.bytes))
     }
 
-    /// Appends the results of one partition; `behind` is the position after it. Returns whether the page includes the whole
-    /// partition.
+    /// Appends the results of one window; `behind` is the position after it. Returns whether the page includes the whole window.
     fn add(&mut self, part: ScanPage, behind: Option<Vec<u8>>) -> bool {
         self.page.examined += part.examined;
         self.page.items.reserve(part.items.len());
@@ -232,7 +250,6 @@ impl Filling {
             self.page.items.push(found);
         }
         let is_whole = part.next.is_none();
-        self.partitions += usize::from(is_whole);
         self.short_lists += u32::from(!is_whole);
         self.page.next = part.next.or(behind);
         is_whole
@@ -270,7 +287,7 @@ impl Coordinator {
         let _slot = self.enter()?;
         let target = self.target_at(scan, &[]);
         let reads = stream::iter(keys).map(|stored| self.read_one(scan, &target, stored));
-        let mut reads = reads.buffered(partition::READS_AT_ONCE);
+        let mut reads = reads.buffered(resolve::READS_AT_ONCE);
         let mut filling =
             Filling::new(None, PageBudget { items: scan.items_max, bytes: BYTES_MAX });
         while let Some(found) = reads.next().await {
@@ -306,31 +323,34 @@ impl Coordinator {
         let whole = PageBudget { items: scan.items_max.max(1), bytes };
         let mut filling = Filling::new(Some(scan.range.start.clone()), whole);
         let rtt = self.round_trip_of(scan);
-        let until = began.after((WORK_MAX + rtt * ROUND_TRIPS).min(scan.deadline.since(began) / 3));
+        let latest = began.after(scan.deadline.since(began) / 3);
+        let soon = began.after(WORK_MAX + rtt * ROUND_TRIPS).min(latest);
         let (mut at_once, mut rounds) = (1, 0);
+        let partitions = self.inner.replica.partitions();
+        let is_batched = self.inner.cluster.all_know(Feature::LargeClusters);
         while let Some(start) = filling.page.next.clone() {
-            let ranges = self.next_ranges(start..scan.range.end.clone(), at_once);
-            let limit = filling.limit(at_once);
-            let parts = ranges.iter().map(|range| self.scan_partition(scan, range, limit));
-            let mut is_whole = true;
-            for (part, range) in join_all(parts).await.into_iter().zip(&ranges) {
-                let part = match part {
-                    Ok(part) => part,
-                    Err(failure) if range.start == scan.range.start => return Err(failure),
-                    Err(_) => return Ok(filling.page),
-                };
-                if part.items.is_empty() && seeded_bug(Mutant::EmptyPageIsTheEnd) {
-                    return Ok(ScanPage { next: None, ..filling.page });
-                }
-                let behind = (range.end < scan.range.end).then(|| range.end.clone());
-                is_whole = filling.add(part, behind);
-                if !is_whole {
-                    break;
-                }
+            let mut window = Window::new(partitions, start..scan.range.end.clone(), at_once);
+            window.is_batched = is_batched;
+            let part = match self.scan_window(scan, &window, &filling).await {
+                Ok(part) => part,
+                Err(failure) if rounds == 0 => return Err(failure),
+                Err(_) => break,
+            };
+            if part.items.is_empty() && seeded_bug(Mutant::EmptyPageIsTheEnd) {
+                return Ok(ScanPage { next: None, ..filling.page });
             }
-            at_once = if is_whole { filling.partitions_that_fit(rtt).max(1) } else { 1 };
+            let finished = window.count_before(part.next.as_deref());
+            let behind = (window.range.end < scan.range.end).then(|| window.range.end.clone());
+            let is_whole = filling.add(part, behind);
+            filling.partitions += finished;
+            let fitting = filling.partitions_that_fit(&window, rtt);
+            at_once = if is_whole { fitting } else { fitting.min(finished) };
             let is_enough = is_whole && filling.used.bytes >= BYTES_ENOUGH;
             rounds += 1;
+            // Slow replicas must not reduce a scan of nearly empty partitions to one partition for each page.
+            let is_sparse = is_whole && filling.page.examined <= filling.partitions as u64;
+            let until =
+                if is_batched && is_sparse && rounds < GROWING_ROUNDS { latest } else { soon };
             // A first round that ends among foreign keys is followed by another, so that cursors do not converge on such a key.
             let is_late =
                 env.mono() >= until && (is_whole || rounds > 1 || !filling.page.items.is_empty());
@@ -354,24 +374,5 @@ impl Coordinator {
     fn target_at(&self, scan: &Scan, start: &[u8]) -> Target {
         let place = StoredKey::before(StoredKey::head(start).unwrap_or(Token(0)), scan.keyspace.id);
         Target::at((self.inner.cluster.view(), Arc::clone(&scan.keyspace)), Bytes::new(), place)
-    }
-
-    /// Splits `range` at partition boundaries, and returns up to `count` leading parts.
-    fn next_ranges(&self, range: Range<Vec<u8>>, count: usize) -> Vec<Range<Vec<u8>>> {
-        let partitions = self.inner.replica.partitions();
-        let first = StoredKey::head(&range.start).map(|token| partitions.partition_of(token));
-        let following = first.into_iter().flat_map(|first| (first.0..).map(Partition));
-        let mut start = range.start;
-        let mut ranges = Vec::new();
-        for tokens in following.map_while(|partition| partitions.token_range(partition)).take(count)
-        {
-            let end = StoredKey::range(tokens).end.min(range.end.clone());
-            if start >= end {
-                break;
-            }
-            ranges.push(start..end.clone());
-            start = end;
-        }
-        ranges
     }
 }

@@ -39,6 +39,6 @@ impl PeerService {
         if gossip.keyspaces == view.keyspaces.digest() {
             return;
         }
-        self.keyspaces.start_exchange(peer);
+        self.keyspaces.start_exchange(peer, gossip.keyspaces);
     }
 }

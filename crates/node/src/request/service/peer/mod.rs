@@ -12,7 +12,7 @@ mod cancelled;
 
 use std::sync::Arc;
 
-use atoll_protocol::ballot::BallotRequest;
+use atoll_protocol::topology::difference::KnownTopology;
 use atoll_protocol::codec::CodecError;
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::feed;
@@ -37,6 +37,7 @@ use super::put::{Forwarded, Origin, PutRouter};
 use super::reports::Reports;
 use crate::cluster::net::PeerLink;
 use crate::control::handover::{HANDOVER_METHOD, answer_handover};
+use crate::cluster::state::Audience;
 use crate::deps::Deps;
 use crate::healing::handoff::BARRIER_METHOD;
 use crate::healing::repair;
@@ -285,6 +286,10 @@ impl PeerService {
             (PeerRequest::Handoff(request), Some(targets)) => {
                 (handoff.answer_as_relay(from.peer, request, payload, &targets).await, Bytes::new())
             }
+            (PeerRequest::Topology, _) => {
+                let (reply, update) = self.topology_since(extensions.known_topology).await;
+                (reply.into(), update)
+            }
             (PeerRequest::Call(call), _) if call.method == BARRIER_METHOD => {
                 (handoff.answer_barrier(&call).into(), Bytes::new())
             }
@@ -341,9 +346,9 @@ impl PeerService {
                 return repaired(self.extend(keyspace, &key, payload, before, planned).await);
             }
             PeerRequest::Tree(tree) => return self.answer_on_trees(from, tree, payload).await,
-            PeerRequest::Ballot(ballot) => return self.answer_on_epochs(Some(ballot)).await,
-            PeerRequest::Topology => return self.answer_on_epochs(None).await,
-            PeerRequest::Range(request) => return self.list(request, deadline, planned).await,
+            PeerRequest::Ballot(ballot) => PeerReply::Ballot(self.parts.epochs.vote(ballot).await),
+            PeerRequest::Topology => return self.topology_since(None).await,
+            PeerRequest::Range(range) => return self.list(range, payload, deadline, planned).await,
             PeerRequest::FetchTopology => {
                 self.catch_up_with(from, planned, deadline).await;
                 PeerReply::Noted
@@ -384,9 +389,7 @@ impl PeerService {
             PeerRequest::Summary => PeerReply::Summary(self.reports.own_summary()),
             PeerRequest::Storage => PeerReply::Storage(self.reports.own_storage().await),
             PeerRequest::Call(call) => serve_peer_call(&self.reports, &call, deadline).await,
-            PeerRequest::Keyspaces(map) => {
-                PeerReply::Keyspaces(self.keyspaces.merge_keyspaces(map).await)
-            }
+            PeerRequest::Keyspaces(map) => return self.keyspaces.answer(map, &payload).await,
         };
         (reply, Bytes::new())
     }
@@ -456,17 +459,13 @@ impl PeerService {
         }
     }
 
-    /// Answers a ballot for the next epoch. Without a ballot, returns the current topology.
-    async fn answer_on_epochs(&self, ballot: Option<BallotRequest>) -> (PeerReply, Bytes) {
-        if let Some(ballot) = ballot {
-            return (PeerReply::Ballot(self.parts.epochs.vote(ballot).await), Bytes::new());
-        }
-        match self.parts.deps.cluster.view().topology.to_document() {
-            Ok(document) => (PeerReply::Topology, document),
-            Err(error) => {
-                (PeerReply::Failed(Failure::Internal { detail: error.to_string() }), Bytes::new())
-            }
-        }
+    /// The current topology, as its difference from the `known` one if possible.
+    async fn topology_since(&self, known: Option<Box<KnownTopology>>) -> (PeerReply, Bytes) {
+        let Deps { env, cluster, .. } = &self.parts.deps;
+        let view = cluster.view();
+        let Some(known) = known else { return (PeerReply::Topology, view.document().clone()) };
+        let update = cluster.with_documents(env, Audience::Peer, move |of| of.for_peer(&view, *known));
+        (PeerReply::Topology, update.await)
     }
 }
 

@@ -1,5 +1,6 @@
 //! Lists a range of keys for the coordinator of a scan.
 
+use atoll_protocol::codec::{CodecError, decode_payload, encode_payload};
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{PeerReply, RangeRequest};
@@ -8,17 +9,18 @@ use bytes::Bytes;
 use super::apply::Planned;
 use super::{PeerService, storage_failure};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::store::replica::{ReplicaError, StoredKey};
+use crate::store::replica::{ReplicaError, Span, StoredKey};
 
 impl PeerService {
-    /// Answers another node with a list of keys.
+    /// Answers another node with a list of keys. A `payload` names the partitions; without one, only the first is listed.
     pub(super) async fn list(
         &self,
         request: RangeRequest,
+        payload: Bytes,
         deadline: MonoTime,
         planned: Epoch,
     ) -> (PeerReply, Bytes) {
-        match self.list_own(request, deadline, planned).await {
+        match self.list_own(request, payload, deadline, planned).await {
             Ok((reply, records)) => (reply, records),
             Err(error) => (storage_failure(&error), Bytes::new()),
         }
@@ -27,16 +29,27 @@ impl PeerService {
     async fn list_own(
         &self,
         request: RangeRequest,
+        payload: Bytes,
         deadline: MonoTime,
         epoch: Epoch,
     ) -> Result<(PeerReply, Bytes), ReplicaError> {
         let replica = &self.parts.deps.replica;
-        let malformed = || ReplicaError::Storage("a range without a token".to_owned());
+        let malformed = || ReplicaError::Storage("a scan names an invalid range".to_owned());
+        let undecodable = |error: CodecError| ReplicaError::Storage(error.to_string());
         let token = StoredKey::head(&request.start).ok_or_else(malformed)?;
-        let partition = replica.partitions().partition_of(token);
-        let request_for = Planned { keyspace: request.keyspace, partition, epoch };
+        let (keyspace, first) = (request.keyspace, replica.partitions().partition_of(token));
+        let spans: Vec<Span> = match payload.is_empty() {
+            true => vec![Span { first, last: first, list: 0, told: request.told }],
+            false => decode_payload(&payload).map_err(undecodable)?,
+        };
+        if !replica.are_valid(&spans) {
+            return Err(malformed());
+        }
         let check_admitted = || {
-            let admitted = self.check_admitted(request_for);
+            let mut partitions = spans.iter().flat_map(Span::partitions);
+            let admitted = partitions.try_for_each(|partition| {
+                self.check_admitted(Planned { keyspace, partition, epoch })
+            });
             if admitted.is_err() && seeded_bug(Mutant::GivenAwayIsEmpty) {
                 Ok(())
             } else {
@@ -44,9 +57,15 @@ impl PeerService {
             }
         };
         check_admitted()?;
-        let (reply, records) = replica.list(request, deadline).await?;
-        // The partition may have been handed over and dropped meanwhile.
+        let answer = if payload.is_empty() {
+            let (reply, records) = replica.list(request, deadline).await?;
+            (PeerReply::Range(reply), records.concat().into())
+        } else {
+            let lists = replica.list_spans(request, spans.clone(), deadline).await?;
+            (PeerReply::Call("{}".to_owned()), encode_payload(&lists).map_err(undecodable)?)
+        };
+        // A partition may have been handed over and dropped meanwhile.
         check_admitted()?;
-        Ok((PeerReply::Range(reply), records.concat().into()))
+        Ok(answer)
     }
 }

@@ -88,9 +88,7 @@ impl KeyIndex {
         limit: usize,
     ) -> Option<Vec<Bytes>> {
         let part = self.part_of(range.start)?.lock();
-        let is_complete = part.is_complete || seeded_bug(Mutant::KeyIndexUsedEarly);
-        if !is_complete || range.is_empty() || part.keyspaces.keys().all(|other| *other == keyspace)
-        {
+        if range.is_empty() || !part.skips_others(keyspace) {
             return None;
         }
         let Some(indexed) = part.keyspaces.get(&keyspace) else { return Some(Vec::new()) };
@@ -98,8 +96,43 @@ impl KeyIndex {
         Some(indexed.as_ref()?.0.range::<[u8], _>(bounds).take(limit).cloned().collect())
     }
 
+    /// The first and last of the next partitions in `from..=to` that one read covers: a single one whose [keys](Self::keys) are
+    /// indexed, or adjacent ones to scan. `None` if none of them has a key of `keyspace`.
+    pub(super) fn next_read(
+        &self,
+        keyspace: KeyspaceId,
+        from: Partition,
+        to: Partition,
+    ) -> Option<(Partition, Partition)> {
+        let mut parts =
+            (from.0..).map(Partition).zip(self.parts.get(from.0 as usize..=to.0 as usize)?);
+        let (first, part) = parts.find(|(_, part)| part.lock().may_have(keyspace))?;
+        if part.lock().skips_others(keyspace) {
+            return Some((first, first));
+        }
+        let scanned = parts.take_while(|(_, part)| !part.lock().skips_others(keyspace));
+        Some((first, scanned.last().map_or(first, |(last, _)| last)))
+    }
+
     fn part_of(&self, key: &[u8]) -> Option<&Mutex<PartitionKeys>> {
         self.parts.get(self.partitions.partition_of(StoredKey::head(key)?).0 as usize)
+    }
+}
+
+impl PartitionKeys {
+    fn is_usable(&self) -> bool {
+        self.is_complete || seeded_bug(Mutant::KeyIndexUsedEarly)
+    }
+
+    fn may_have(&self, keyspace: KeyspaceId) -> bool {
+        !self.is_usable() || self.keyspaces.contains_key(&keyspace)
+    }
+
+    /// Whether all keys of `keyspace` are known, and there are others to skip.
+    fn skips_others(&self, keyspace: KeyspaceId) -> bool {
+        self.is_usable()
+            && self.keyspaces.keys().any(|other| *other != keyspace)
+            && self.keyspaces.get(&keyspace).is_none_or(Option::is_some)
     }
 }
 
@@ -111,7 +144,7 @@ impl KeyIndexer {
 
 impl Replica {
     /// Indexes the next page of keys, and returns the position after it. Blocks on disk.
-    pub(super) fn index_page(
+    pub(crate) fn index_page(
         &self,
         first: Partition,
         after: Option<&[u8]>,

@@ -1,9 +1,8 @@
-//! The part of a scan that lies in one partition.
+//! Turns the lists of one round of a scan into items.
 //!
 //! Where the lists of all asked replicas agree, the first one's record is what a get could return. Every other key is read by a get,
 //! which joins, repairs and writes back as always.
 
-use std::ops::Range;
 use std::sync::Arc;
 
 use atoll_protocol::merkle::record_digest;
@@ -15,8 +14,10 @@ use bytes::Bytes;
 use futures_util::stream::{self, StreamExt};
 use tokio::sync::oneshot;
 
-use super::listing::ReplicaList;
-use super::{Found, PageBudget, Scan, ScanPage, place};
+use super::listers::ReplicaList;
+use super::listing::Lists;
+use super::window::Window;
+use super::{Filling, Found, Scan, ScanPage, place};
 use crate::request::coordinator::{Coordinator, Get, Target};
 use crate::store::replica::StoredKey;
 use crate::telemetry::Arrival;
@@ -24,29 +25,35 @@ use crate::telemetry::Arrival;
 /// The maximum number of concurrent gets for keys on which replicas differ.
 pub(super) const READS_AT_ONCE: usize = 64;
 
-/// The number of such gets after which a page ends.
+/// The number of such gets after which a round ends.
 const READS_MAX: usize = 256;
 
+/// Both limits apply to each partition of a round, up to this many.
+const READING_PARTITIONS_MAX: usize = 4;
+
 impl Coordinator {
-    /// Scans `range`, which must lie within one partition. The page may end before the range does.
-    pub(super) async fn scan_partition(
+    /// Scans `window`. The page may end before it does.
+    pub(super) async fn scan_window(
         &self,
         scan: &Scan,
-        range: &Range<Vec<u8>>,
-        limit: PageBudget,
+        window: &Window,
+        filling: &Filling,
     ) -> Result<ScanPage, Failure> {
-        let (target, lists) = self.list_everywhere(scan, range, limit).await?;
+        let (target, lists) = self.list_everywhere(scan, window, filling).await?;
         let malformed =
             || Failure::Storage { detail: "a replica lists what is no record".to_owned() };
-        let (mut page, unread) =
-            agreed(lists, scan, self.inner.env.wall()).ok_or_else(malformed)?;
-        page.next =
-            page.next.and_then(|next| place::in_keyspace(next, scan.keyspace.id, &range.end));
-        if unread.is_empty() {
-            return Ok(page);
+        let (mut page, mut unread) =
+            combine(lists, window, scan, self.inner.env.wall()).ok_or_else(malformed)?;
+        let width = window.numbers.len().min(READING_PARTITIONS_MAX);
+        unread.sort_unstable();
+        let postponed = unread.get(width * READS_MAX).map(|key| key.as_bytes().to_vec());
+        if let Some(next) = page.next.take().into_iter().chain(postponed).min() {
+            page.items.retain(|found| found.stored.as_bytes() < next.as_slice());
+            unread.retain(|key| key.as_bytes() < next.as_slice());
+            page.next = place::in_keyspace(next, scan.keyspace.id, &window.range.end);
         }
         let reads = stream::iter(unread).map(|stored| self.read_one(scan, &target, stored));
-        let mut reads = reads.buffer_unordered(READS_AT_ONCE);
+        let mut reads = reads.buffer_unordered(width * READS_AT_ONCE);
         while let Some(found) = reads.next().await {
             page.items.extend(found?);
         }
@@ -80,6 +87,28 @@ impl Coordinator {
         let record = (scan.wanted == Wanted::Values).then_some(found.record);
         Ok(value_bytes.map(|value_bytes| Found { stored, record, value_bytes, digest }))
     }
+}
+
+/// The results of [`agreed`] for all parts, unsorted. They are complete only up to the page's `next`, the earliest end of any list.
+fn combine(
+    lists: Lists,
+    window: &Window,
+    scan: &Scan,
+    now: WallTime,
+) -> Option<(ScanPage, Vec<StoredKey>)> {
+    let next = lists.failed.map(|partition| window.start_of(partition));
+    let (mut page, mut unread) = (ScanPage { next, ..ScanPage::default() }, Vec::new());
+    for (first, lists) in lists.parts {
+        if page.next.as_ref().is_some_and(|next| *next <= window.start_of(first)) {
+            break;
+        }
+        let (part, different) = agreed(lists, scan, now)?;
+        page.items.extend(part.items);
+        page.examined += part.examined;
+        page.next = page.next.into_iter().chain(part.next).min();
+        unread.extend(different);
+    }
+    Some((page, unread))
 }
 
 /// The page of the keys on which all lists agree, and the keys within it that have to be read; `None` if a list is malformed.
@@ -122,10 +151,6 @@ fn agreed(
                 }
             },
         };
-        if unread.len() == READS_MAX {
-            page.next = Some(key.to_vec());
-            break;
-        }
         unread.push(StoredKey::parse(key)?);
     }
     Some((page, unread))

@@ -1,0 +1,59 @@
+//! One request of a scan to one node. A single partition is listed with the message that every release knows.
+
+use atoll_protocol::codec::{decode_payload, encode_payload};
+use atoll_protocol::ids::{Epoch, NodeIndex};
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::wire::{PeerReply, PeerRequest, RangeRequest, Told};
+use bytes::Bytes;
+
+use crate::cluster::net::CallError;
+use crate::request::coordinator::Coordinator;
+use crate::store::replica::{Span, SpanLists};
+
+impl Coordinator {
+    /// Requests the lists of `spans` from `node`, which may be this node. Returns `None` on a failure or timeout.
+    pub(super) async fn list(
+        &self,
+        node: NodeIndex,
+        planned: Epoch,
+        request: RangeRequest,
+        spans: &[Span],
+        deadline: MonoTime,
+    ) -> Option<SpanLists> {
+        let inner = &self.inner;
+        if node == inner.cluster.own() {
+            let keyspace = request.keyspace;
+            let listed = inner.replica.list_spans(request, spans.to_vec(), deadline);
+            let listed = inner.env.until(deadline, listed).await?.ok()?;
+            let mut partitions = spans.iter().flat_map(Span::partitions);
+            return partitions
+                .all(|of| inner.cluster.admits(keyspace, of, planned))
+                .then_some(listed);
+        }
+        let (single, payload) = match spans {
+            [span] if span.first == span.last => (Some(span), Bytes::new()),
+            _ => (None, encode_payload(&spans).ok()?),
+        };
+        let request = PeerRequest::Range(request);
+        let call =
+            || inner.peers.call_planned((node, planned), &request, payload.clone(), deadline);
+        let answer = match call().await {
+            // After a restart the peer has another link.
+            Err(CallError::Lost) => call().await,
+            answer => answer,
+        };
+        match (answer.ok()?, single) {
+            ((PeerReply::Call(_), payload), None) => decode_payload(&payload).ok(),
+            ((PeerReply::Range(mut reply), mut payload), Some(span)) => {
+                let lengths = reply.entries.iter().filter_map(|entry| Some(entry.bytes? as usize));
+                let lengths = lengths.filter(|_| span.told == Told::Records);
+                let record = |length| (length <= payload.len()).then(|| payload.split_to(length));
+                let records: Vec<Bytes> = lengths.map(record).collect::<Option<_>>()?;
+                let next = reply.next.take();
+                Some(SpanLists { lists: [(span.list, (reply, records))].into(), next })
+            }
+            // This includes a node that was just rolled back: it ignores the spans, and lists only the first partition.
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! Chooses the replicas that list the partitions of one replica set.
+//!
+//! 1. The nearest one lists keys with records, the others with digests.
+//! 2. If a replica fails or is overdue, others are asked in addition, in other racks and datacenters if possible. Replacements list
+//!    with records, so that any set of answers that meets the level has one such list.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use atoll_protocol::get::{enough, nearness_to_overdue};
+use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::put::{Liveness, Replica as ReplicaSlot};
+use atoll_protocol::quorum::{QuorumSpec, Shortfall, Tally};
+use atoll_protocol::wire::{Failure, RangeReply, Told};
+use bytes::Bytes;
+
+use super::Scan;
+
+/// How many replicas to ask.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Breadth {
+    /// As many as the level needs.
+    Enough,
+    /// All that help the level.
+    All,
+}
+
+/// One replica's listing, and the records that came with its entries.
+pub(super) type ReplicaList = (RangeReply, Vec<Bytes>);
+
+/// A replica set, and the state of the requests to it.
+pub(super) struct Listers {
+    spec: QuorumSpec,
+    /// Nearest first.
+    replicas: Vec<ReplicaSlot>,
+    /// The level of detail requested from each replica.
+    asked: BTreeMap<NodeIndex, Told>,
+    lists: BTreeMap<NodeIndex, ReplicaList>,
+    failed: BTreeSet<NodeIndex>,
+    /// Those that had not answered when a timer expired.
+    overdue: Vec<ReplicaSlot>,
+}
+
+impl Listers {
+    pub(super) fn new(spec: QuorumSpec, replicas: Vec<ReplicaSlot>) -> Self {
+        let (asked, lists, failed, overdue) = Default::default();
+        Self { spec, replicas, asked, lists, failed, overdue }
+    }
+
+    /// The further replicas to ask now. The first has the level of detail `whole`.
+    ///
+    /// # Errors
+    /// The shortfall, if the level cannot be met.
+    pub(super) fn ask(
+        &mut self,
+        breadth: Breadth,
+        whole: Told,
+    ) -> Result<Vec<(NodeIndex, Told)>, Shortfall> {
+        let mut wanted = self.wanted()?;
+        if breadth == Breadth::All {
+            wanted = self.helpful();
+        }
+        wanted.retain(|node| !self.asked.contains_key(node));
+        let others = if self.asked.is_empty() { Told::Digests } else { whole };
+        let details = std::iter::once(whole).chain(std::iter::repeat(others));
+        let asked = Vec::from_iter(wanted.into_iter().zip(details));
+        self.asked.extend(asked.iter().copied());
+        Ok(asked)
+    }
+
+    /// Records the list of `node`, or its failure.
+    pub(super) fn note_answer(&mut self, node: NodeIndex, list: Option<ReplicaList>) {
+        if let Some(list) = list {
+            self.overdue.retain(|replica| replica.node != node);
+            self.lists.insert(node, list);
+        } else {
+            self.failed.insert(node);
+        }
+    }
+
+    /// The failure of a scan whose deadline has passed.
+    pub(super) fn too_late(&self, scan: &Scan) -> Failure {
+        let short = self.choose(|node| self.lists.contains_key(&node)).err();
+        let (needed, answered) = short.map_or((1, 0), |short| (short.needed, short.have));
+        Failure::Deadline { level: scan.level, dc: None, needed, answered }
+    }
+
+    /// Enough replicas for the level among those that `counts` accepts. Those that were asked come first.
+    fn choose(&self, counts: impl Fn(NodeIndex) -> bool) -> Result<Vec<NodeIndex>, Shortfall> {
+        let mut replicas = self.replicas.clone();
+        for replica in &mut replicas {
+            if self.failed.contains(&replica.node) || !counts(replica.node) {
+                replica.liveness = Liveness::Down;
+            }
+        }
+        replicas.sort_by_key(|replica| match self.asked.get(&replica.node) {
+            Some(told) => (0, u8::from(*told == Told::Digests)),
+            None => (1, nearness_to_overdue(replica, &self.overdue)),
+        });
+        enough(&self.spec, &replicas)
+    }
+
+    /// The replicas that must have been asked by now.
+    ///
+    /// # Errors
+    /// The shortfall, if the level cannot be met even with all overdue replicas.
+    fn wanted(&self) -> Result<Vec<NodeIndex>, Shortfall> {
+        let is_prompt = |node| self.overdue.iter().all(|replica| replica.node != node);
+        self.choose(is_prompt).or_else(|_| self.choose(|_| true).map(|_| self.helpful()))
+    }
+
+    /// Every live replica that the level can count.
+    fn helpful(&self) -> Vec<NodeIndex> {
+        let none = Tally::new(&self.spec);
+        let counts =
+            |of: &&ReplicaSlot| of.liveness == Liveness::Alive && self.spec.wants(&none, *of);
+        self.replicas.iter().filter(counts).map(|replica| replica.node).collect()
+    }
+
+    pub(super) fn note_overdue(&mut self) {
+        let is_waited_for = |node| {
+            self.asked.contains_key(&node)
+                && !self.lists.contains_key(&node)
+                && !self.failed.contains(&node)
+        };
+        self.overdue = self.replicas.iter().filter(|of| is_waited_for(of.node)).copied().collect();
+    }
+
+    /// Returns the lists once they meet the level. The first has the level of detail `whole`.
+    pub(super) fn complete(&mut self, whole: Told) -> Option<Vec<ReplicaList>> {
+        let mut nodes = self.choose(|node| self.lists.contains_key(&node)).ok()?;
+        let has_records = |node: &NodeIndex| self.asked.get(node) == Some(&whole);
+        let first = nodes.iter().position(has_records)?;
+        nodes.swap(0, first);
+        Some(nodes.iter().filter_map(|node| self.lists.remove(node)).collect())
+    }
+}

@@ -1,0 +1,118 @@
+//! Digests of keyspace definitions, with which two nodes exchange only what differs, and only few pairs of nodes do.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use atoll_protocol::keyspace::{Keyspace, KeyspaceMap};
+use atoll_protocol::time::MonoTime;
+use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The square root of the most keyspaces: 256 bytes of digests, and about 32 definitions in a bucket.
+const BUCKETS: u8 = 32;
+
+/// Exchanges within [`PERIOD`] with peers that have the same definitions. One is enough unless it fails.
+const EXCHANGES_MAX: usize = 3;
+
+/// About one round of gossip.
+const PERIOD: Duration = Duration::from_secs(1);
+
+/// A digest for each bucket of names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct BucketDigests(Vec<u64>);
+
+/// The exchanges that gossip has started within the last [`PERIOD`], with the peers' digests.
+#[derive(Default)]
+pub(super) struct RecentExchanges(VecDeque<(MonoTime, u64)>);
+
+impl BucketDigests {
+    pub(super) fn of(keyspaces: &KeyspaceMap) -> Self {
+        let mut digests = vec![0; BUCKETS.into()];
+        for keyspace in keyspaces.iter() {
+            let encoded = atoll_protocol::codec::encode(keyspace).expect("a definition is small");
+            if let Some(digest) = digests.get_mut(bucket_of(keyspace)) {
+                *digest ^= xxh3_64(&encoded);
+            }
+        }
+        Self(digests)
+    }
+
+    /// `None` for the empty payload of an older node.
+    pub(super) fn decode(payload: &[u8]) -> Option<Self> {
+        let (digests, rest) = payload.as_chunks();
+        (digests.len() == usize::from(BUCKETS) && rest.is_empty())
+            .then(|| Self(digests.iter().copied().map(u64::from_le_bytes).collect()))
+    }
+
+    pub(super) fn encode(&self) -> Bytes {
+        self.0.iter().flat_map(|digest| digest.to_le_bytes()).collect()
+    }
+
+    /// Those of `keyspaces`, which have these digests, that a node with `theirs` may lack.
+    pub(super) fn differing(&self, keyspaces: &KeyspaceMap, theirs: &Self) -> KeyspaceMap {
+        if self == theirs {
+            return KeyspaceMap::default();
+        }
+        keyspaces.only(|of| self.0.get(bucket_of(of)) != theirs.0.get(bucket_of(of)))
+    }
+}
+
+impl RecentExchanges {
+    /// Whether to start an exchange with a peer that gossips `digest`.
+    pub(super) fn admit(&mut self, digest: u64, now: MonoTime) -> bool {
+        self.0.retain(|(began, _)| now.since(*began) < PERIOD);
+        let is_admitted = self.0.iter().filter(|(_, of)| *of == digest).count() < EXCHANGES_MAX;
+        self.0.extend(is_admitted.then_some((now, digest)));
+        is_admitted
+    }
+}
+
+fn bucket_of(keyspace: &Keyspace) -> usize {
+    let [low, ..] = xxh3_64(keyspace.name.as_str().as_bytes()).to_le_bytes();
+    usize::from(low % BUCKETS)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use atoll_protocol::topology::{Addresses, TopologyFile};
+
+    use super::*;
+
+    #[test]
+    fn differing_buckets_give_the_result_of_a_full_exchange() {
+        let text = include_str!("../../../../../topology/single-dc.toml");
+        let topology = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();
+        let define = |(number, record_bytes_max): (u32, u32)| {
+            let name = format!("k{number}").parse().unwrap();
+            let keyspace = Keyspace { name, record_bytes_max, ..Keyspace::default_for(&topology) };
+            Arc::new(Keyspace { id: keyspace.derive_id(), ..keyspace })
+        };
+        let [mut ours, mut theirs] = [[(500, 1), (501, 1)], [(500, 2), (502, 1)]].map(|own| {
+            let all = (0..320).map(|number| (number, 1)).chain(own);
+            KeyspaceMap::from(Vec::from_iter(all.map(define)))
+        });
+        let mut expected = ours.clone();
+        expected.merge(&theirs);
+        let send = |from: &KeyspaceMap, to: &mut KeyspaceMap| {
+            let digests = BucketDigests::decode(&BucketDigests::of(to).encode()).unwrap();
+            let sent = BucketDigests::of(from).differing(from, &digests);
+            to.merge(&sent);
+            sent.len()
+        };
+        assert!(send(&theirs, &mut ours) < 64 && send(&ours, &mut theirs) < 64);
+        assert_eq!([&ours, &theirs], [&expected; 2]);
+        assert_eq!(send(&ours, &mut theirs), 0);
+        assert_eq!(BucketDigests::decode(&[]), None);
+    }
+
+    #[test]
+    fn few_of_the_peers_with_one_digest_are_asked() {
+        let mut recent = RecentExchanges::default();
+        let mut admitted = |digest, now| (0..1_000).filter(|_| recent.admit(digest, now)).count();
+        let now = MonoTime::ZERO;
+        assert_eq!([admitted(7, now), admitted(8, now), admitted(7, now)], [3, 3, 0]);
+        assert_eq!(admitted(7, now.after(PERIOD)), 3);
+    }
+}
