@@ -4,12 +4,7 @@
 //!
 //! 1. Sort the candidates by index, number the racks by name, translate the previous rows into positions.
 //! 2. `targets` asks `target.rs` for each node's load.
-//! 3. `solve` builds the network and reads the rows from the solved flow:
-//!
-//! ```text
-//!            rf              rack_cap                1, cost 0 if it stays       target
-//!   source ──────► partition ──────► (partition, rack) ──────────────► node ──────────► sink
-//! ```
+//! 3. `solve` offers nodes to each partition, its previous owners at no cost, and lets `flow.rs` choose.
 //!
 //! Invariants
 //! - The result depends on the set of candidates, not on their order.
@@ -18,14 +13,14 @@
 //!
 //! Partitions and nodes enter the network in hash order. That decides between equally cheap flows: a fresh table
 //! pairs every node with many others, so that the work of a dead node spreads, and successive changes do not
-//! always disturb the same partitions. With [`Handing::Scattered`] each node first keeps the partitions that come first in a hash
+//! always disturb the same partitions. Except with [`Handing::Together`], each node first keeps the partitions that come first in a hash
 //! order of its own, so that a table that has grown does the same.
 
 #![expect(clippy::indexing_slicing, reason = "positions and rack numbers are minted in this file")]
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::flow::{EdgeId, Network, Vertex};
+use super::flow::{Flow, Member, Rank};
 use super::target::{self, Weighted};
 use super::{Candidate, Handing, Table};
 use crate::ids::{Name, NodeIndex};
@@ -35,27 +30,26 @@ use crate::token::{Partition, Partitions};
 /// Keeps products of weights within u64 (`target.rs`); far above 1 000.00 in hundredths.
 const WEIGHT_MAX: u32 = 1 << 24;
 
-/// How many nodes a partition initially considers besides its current owners. In large datacenters this is almost always enough,
-/// and much faster than considering all.
+/// How many nodes a partition initially considers besides its current owners, under [`Rule::Shortlist`].
 const BREADTH: usize = 32;
 
-/// A node by its position in the sorted candidates.
-pub(super) type Member = usize;
+/// Above every result of `Draft::rank`, which has 64 bits of hash and 16 of position.
+const UNLISTED: Rank = 1 << 80;
 
-/// A node that a partition may choose.
-#[derive(Clone)]
-struct Choice {
-    member: Member,
-    /// From the partition to its rack, where the rack rule binds.
-    through_rack: Option<EdgeId>,
-    to_node: EdgeId,
+/// Which of the valid tables to compute.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rule {
+    /// A partition chooses among its owners and the first nodes in its hash order: `BREADTH`, times four until that is enough.
+    Shortlist(Handing),
+    /// A partition chooses among all nodes, and first places change in rows that move anyway, where possible.
+    FewestChanges,
 }
 
 /// The inputs of one placement computation.
 pub(super) struct Draft {
     nodes: Vec<NodeIndex>,
     weighted: Vec<Weighted>,
-    rack_sizes: Vec<usize>,
+    rack_members: Vec<Vec<Member>>,
     replication_factor: usize,
     partitions: Partitions,
     /// Rows of the previous table; `None` marks the place of a departed node. Empty without a previous table.
@@ -85,11 +79,11 @@ impl Draft {
             .map(|table| partitions.iter().map(|p| previous_row(table, p)).collect())
             .unwrap_or_default();
 
-        let mut rack_sizes = vec![0; racks.len()];
+        let mut rack_members = vec![Vec::new(); racks.len()];
         let mut weighted = Vec::with_capacity(nodes.len());
         for candidate in sorted {
             let rack = racks.partition_point(|&name| name < &candidate.rack);
-            rack_sizes[rack] += 1;
+            rack_members[rack].push(weighted.len());
             let weight = u64::from(candidate.capacity.clamp(1, WEIGHT_MAX));
             weighted.push(Weighted { rack, weight, held: 0 });
         }
@@ -98,7 +92,7 @@ impl Draft {
         }
         let replication_factor =
             usize::from(replication_factor.min(REPLICATION_FACTOR_MAX)).min(nodes.len());
-        Self { nodes, weighted, rack_sizes, replication_factor, partitions, previous }
+        Self { nodes, weighted, rack_members, replication_factor, partitions, previous }
     }
 
     /// The index of the node at a position.
@@ -138,103 +132,141 @@ impl Draft {
         targets.into_iter().map(|target| u32::try_from(target).unwrap_or(u32::MAX)).collect()
     }
 
+    /// In how many rows a node with this load may be first.
+    pub(super) fn first_places_max(&self, load: u32) -> u32 {
+        load.div_ceil(u32::from(self.replication_factor_u8().max(1)))
+    }
+
     /// The members of every row, in the partition's hash order.
-    pub(super) fn solve(&self, handing: Handing) -> Vec<Vec<Member>> {
-        if self.replication_factor == self.nodes.len() {
-            return self.partitions.iter().map(|p| self.hash_order(p, self.nodes.len())).collect();
-        }
-        let mut breadth = BREADTH;
-        loop {
-            if let Some(rows) = self.solve_among(breadth, handing) {
-                return rows;
+    pub(super) fn solve(&self, rule: Rule) -> Vec<Vec<Member>> {
+        let shuffled = self.shuffled_partitions();
+        let mut breadth = if rule == Rule::FewestChanges { self.nodes.len() } else { BREADTH };
+        let chosen = loop {
+            if let Some(chosen) = self.solve_among(&shuffled, breadth, rule) {
+                break chosen;
             }
             assert!(breadth < self.nodes.len(), "with all nodes to choose from the flow is full");
             breadth *= 4;
-        }
-    }
-
-    /// Like `solve`, but each partition considers only its previous owners and the first `breadth` nodes in its hash order.
-    /// `None` if that leaves replicas unplaced.
-    fn solve_among(&self, breadth: usize, handing: Handing) -> Option<Vec<Vec<Member>>> {
-        let mut network = Network::default();
-        let source = network.add_vertex();
-        let sink = network.add_vertex();
-        let (mut node_vertices, mut to_sink) = (Vec::new(), Vec::new());
-        for target in self.targets() {
-            let vertex = network.add_vertex();
-            to_sink.push(network.add_edge(vertex, sink, target, 0));
-            node_vertices.push(vertex);
-        }
-        let mut choices: Vec<Vec<Choice>> = vec![Vec::new(); self.partitions.count() as usize];
-        let mut stays: Vec<(u64, Vec<EdgeId>)> = Vec::new();
-        for partition in self.shuffled_partitions() {
-            let vertex = network.add_vertex();
-            let from_source = network.add_edge(source, vertex, small(self.replication_factor), 0);
-            let row = self.add_choices(&mut network, &node_vertices, (partition, vertex), breadth);
-            let previous = self.previous_row(partition);
-            let stays_first = |choice: &&Choice| {
-                handing == Handing::Scattered && previous.contains(&Some(choice.member))
-            };
-            for stay in row.iter().filter(stays_first) {
-                let path = [from_source, stay.to_node, to_sink[stay.member]];
-                let path = path.into_iter().chain(stay.through_rack).collect();
-                stays.push((self.hash(partition, stay.member), path));
-            }
-            choices[partition.0 as usize] = row;
-        }
-        stays.sort_by_key(|(hash, _)| *hash);
-        let mut placed: u32 = stays.iter().map(|(_, path)| network.send_free(path)).sum();
-        placed += network.solve(source, sink);
-        if (placed as usize) < choices.len() * self.replication_factor {
-            return None;
-        }
-        let chosen = |row: &Vec<Choice>| {
-            row.iter().filter(|of| network.carries(of.to_node)).map(|of| of.member).collect()
         };
-        Some(choices.iter().map(chosen).collect())
+        let mut rows = vec![Vec::new(); chosen.len()];
+        for (partition, mut row) in shuffled.into_iter().zip(chosen) {
+            row.sort_by_cached_key(|&member| self.rank(partition, member));
+            rows[partition.0 as usize] = row;
+        }
+        rows
     }
 
-    /// Connects a partition with the nodes that it may choose, through a vertex per rack where the rack rule binds.
-    fn add_choices(
+    /// Chooses the members of each of `partitions` among its previous owners and the first `breadth` nodes in its hash order.
+    /// `None` if that leaves replicas unplaced.
+    fn solve_among(
         &self,
-        network: &mut Network,
-        node_vertices: &[Vertex],
-        (partition, vertex): (Partition, Vertex),
+        partitions: &[Partition],
         breadth: usize,
-    ) -> Vec<Choice> {
-        let cap = target::rack_cap(&self.rack_sizes, self.replication_factor);
-        let mut rack_vertices: Vec<Option<(Vertex, EdgeId)>> = vec![None; self.rack_sizes.len()];
-        let previous = self.previous_row(partition);
-        let mut members = self.hash_order(partition, breadth);
-        let others = previous.iter().flatten().filter(|member| !members.contains(member));
-        members.extend(others.copied().collect::<Vec<_>>());
-        let mut choices = Vec::with_capacity(members.len());
-        for member in members {
-            let rack = self.weighted[member].rack;
-            let through = (self.rack_sizes[rack] > cap).then(|| {
-                *rack_vertices[rack].get_or_insert_with(|| {
-                    let new = network.add_vertex();
-                    (new, network.add_edge(vertex, new, small(cap), 0))
-                })
-            });
-            let from = through.map_or(vertex, |(rack_vertex, _)| rack_vertex);
-            let stays = previous.contains(&Some(member));
-            let to_node = network.add_edge(from, node_vertices[member], 1, u8::from(!stays));
-            choices.push(Choice { member, through_rack: through.map(|(_, edge)| edge), to_node });
+        rule: Rule,
+    ) -> Option<Vec<Vec<Member>>> {
+        if self.replication_factor == self.nodes.len() {
+            return Some(vec![(0..self.nodes.len()).collect(); partitions.len()]);
         }
-        choices
+        let rack_sizes: Vec<usize> = self.rack_members.iter().map(Vec::len).collect();
+        let cap = target::rack_cap(&rack_sizes, self.replication_factor);
+        let mut flow = Flow::new(partitions.len(), self.replication_factor, self.targets())
+            .with_racks(&self.rack_members, cap);
+        self.owners(partitions).for_each(|(row, member)| flow.offer_free(row, member));
+        let last_listed = self.offer_shortlists(&mut flow, partitions, breadth)?;
+        if rule != Rule::Shortlist(Handing::Together) {
+            self.keep_scattered(&mut flow, partitions, rule);
+        }
+        flow.solve(|row, member| {
+            let rank = self.rank(partitions[row], member);
+            if rank <= last_listed[row] {
+                return rank;
+            }
+            let previous = self.previous_row(partitions[row]);
+            UNLISTED + previous.iter().take_while(|&&owner| owner != Some(member)).count() as Rank
+        })
     }
 
-    /// The first `count` nodes in this partition's hash order. Nodes with more capacity tend to come earlier.
-    fn hash_order(&self, partition: Partition, count: usize) -> Vec<Member> {
-        let rank = |member| (self.hash(partition, member) / self.weighted[member].weight, member);
-        let mut ranked: Vec<(u64, Member)> = (0..self.nodes.len()).map(rank).collect();
-        if count < ranked.len() {
-            ranked.select_nth_unstable(count);
-            ranked.truncate(count);
+    /// Every remaining owner of `partitions`, after the position of its partition.
+    fn owners(&self, partitions: &[Partition]) -> impl Iterator<Item = (usize, Member)> {
+        partitions.iter().enumerate().flat_map(|(row, &partition)| {
+            self.previous_row(partition).iter().flatten().map(move |&member| (row, member))
+        })
+    }
+
+    /// Lets each node keep partitions in its own hash order, up to its target.
+    ///
+    /// Under [`Rule::FewestChanges`] it begins with as many first places as it may have, and ends with the surplus ones. It then hands
+    /// those over with the data, and no other row has to be reordered for them.
+    fn keep_scattered(&self, flow: &mut Flow, partitions: &[Partition], rule: Rule) {
+        let with_hash = |(row, member)| (self.hash(partitions[row], member), row, member);
+        let mut owners: Vec<(u64, usize, Member)> =
+            self.owners(partitions).map(with_hash).collect();
+        owners.sort_unstable();
+        let mut surplus = Vec::new();
+        if rule == Rule::FewestChanges {
+            let targets = self.targets();
+            let mut first_places = vec![0; targets.len()];
+            let is_first = |&mut (_, row, member): &mut (u64, usize, Member)| {
+                self.previous_row(partitions[row])[0] == Some(member)
+            };
+            for owner @ (_, row, member) in owners.extract_if(.., is_first) {
+                first_places[member] += 1;
+                if first_places[member] <= self.first_places_max(targets[member]) {
+                    flow.prefill(row, member);
+                } else {
+                    surplus.push(owner);
+                }
+            }
         }
-        ranked.sort_unstable();
-        ranked.into_iter().map(|(_, member)| member).collect()
+        owners.into_iter().chain(surplus).for_each(|(_, row, member)| flow.prefill(row, member));
+    }
+
+    /// Offers each partition the first `breadth` nodes in its hash order, and returns the highest rank that each list includes.
+    /// `None` as soon as a partition's nodes cannot fill its row.
+    fn offer_shortlists(
+        &self,
+        flow: &mut Flow,
+        partitions: &[Partition],
+        breadth: usize,
+    ) -> Option<Vec<Rank>> {
+        if breadth >= self.nodes.len() {
+            flow.offer_all();
+            return Some(vec![UNLISTED; partitions.len()]);
+        }
+        // With this margin, a partition rarely finds too few nodes and has to rank them all.
+        let limits = self.hash_limits(breadth + breadth / 2);
+        let mut last_listed = Vec::with_capacity(partitions.len());
+        let mut ranked = Vec::new();
+        for (row, &partition) in partitions.iter().enumerate() {
+            let with_rank = |member| (self.rank(partition, member), member);
+            let is_early = |&member: &Member| self.hash(partition, member) <= limits[member];
+            ranked.clear();
+            ranked.extend((0..self.nodes.len()).filter(is_early).map(with_rank));
+            if ranked.len() < breadth {
+                ranked = (0..self.nodes.len()).map(with_rank).collect();
+            }
+            ranked.select_nth_unstable_by_key(breadth - 1, |&(rank, _)| rank);
+            last_listed.push(ranked[breadth - 1].0);
+            ranked[..breadth].iter().for_each(|&(_, member)| flow.offer(row, member));
+            if !flow.can_fill(row) {
+                return None;
+            }
+        }
+        Some(last_listed)
+    }
+
+    /// A limit for each node's hash. In any partition, about `count` nodes are within theirs, and they rank before all others.
+    fn hash_limits(&self, count: usize) -> Vec<u64> {
+        let weights = || self.weighted.iter().map(|node| node.weight);
+        let quotient = (u64::MAX / weights().sum::<u64>()).saturating_mul(count as u64);
+        weights().map(|weight| quotient.saturating_mul(weight).saturating_add(weight - 1)).collect()
+    }
+
+    /// Orders a partition's nodes by hash. Nodes with more capacity tend to come earlier.
+    #[inline]
+    fn rank(&self, partition: Partition, member: Member) -> Rank {
+        let weighted_hash = self.hash(partition, member) / self.weighted[member].weight;
+        (Rank::from(weighted_hash) << u16::BITS) | member as Rank
     }
 
     fn hash(&self, partition: Partition, member: Member) -> u64 {
@@ -247,9 +279,4 @@ impl Draft {
         partitions.sort_by_cached_key(|p| (xxh3_64_with_seed(&p.0.to_le_bytes(), seed), *p));
         partitions
     }
-}
-
-/// Row lengths are at most `REPLICATION_FACTOR_MAX`.
-fn small(count: usize) -> u32 {
-    u32::try_from(count).unwrap_or(u32::MAX)
 }

@@ -1,233 +1,379 @@
-//! A minimum-cost maximum-flow solver for small networks, used by `assign` and `order`.
+//! Fills rows with nodes at the least cost: a minimum-cost maximum flow, used by `draft.rs` and `order.rs`.
 //!
-//! Called once per datacenter and topology change. It knows no partitions and no nodes, only numbered vertices.
+//! ```text
+//!          length       rack cap               1, cost 0 or 1        quota
+//!   source ──────► row ─────────► (row, rack) ───────────────► node ───────► sink
+//! ```
 //!
-//! 1. Compute each vertex's shortest distance from the source in the residual graph. Dijkstra runs on costs reduced by
-//!    potentials, so that reverse edges are never negative. Stop if the sink is unreachable.
-//! 2. Add the distances to the potentials. Now exactly the edges of cheapest paths have a reduced cost of 0.
-//! 3. Run Dinic's algorithm on those edges: build the level graph, and push a blocking flow.
-//! 4. Repeat from 1. Path costs never decrease, so the resulting maximum flow has minimum cost.
+//! A rack is *capped* if it has more nodes than the cap. Rows connect directly to the nodes of other racks.
 //!
-//! With edge costs of 0 and 1 there are few distinct path costs, and therefore few rounds.
+//! This network is never built. An augmenting path is a chain of *steps*: a node fills a gap in a row, a second node replaces it in
+//! another row, and so on, until a node is below its quota. So only the nodes and the source need distances. Each phase does this:
+//!
+//! 1. Collect which node can replace which other one in any row, and at what cost.
+//! 2. Compute the distances to the sink (Bellman-Ford): by cost, then by the number of edges in the network above.
+//! 3. Augment along shortest paths, depth first, until none is left (Dinic's blocking flow).
 //!
 //! Invariants
-//! - The reverse of edge `e` is `e ^ 1`. Their residual capacities add up to the edge's capacity.
-//! - Edges with residual capacity never have a negative reduced cost.
-//! - Edges of a vertex are tried in the order in which they were added: the caller's order breaks ties, and the same
-//!   calls give the same flow on every machine.
+//! - No flow of the same size is cheaper, so no cycle has a negative cost.
+//! - Distances never decrease, so a node or row that leads nowhere can be skipped for the rest of the phase.
+//! - Each augmentation takes the first shortest path: rows are tried in ascending order, and nodes as in `Ranking::best`.
+//!   Released tables depend on this order and on the edge counts.
 //!
-//! Cost: 32 bytes of memory per edge (itself and its reverse); time about rounds × edges, measured in `mod.rs`.
-//! Source: Ahuja, Magnanti, Orlin, "Network Flows", 1993, §9.8 (primal-dual); Dinitz, 1970.
+//! Cost: three bits per row and node. A phase takes about replicas × nodes / 64 + nodes² operations.
+//! Source: Ahuja, Magnanti, Orlin, "Network Flows", 1993, §9.7 (successive shortest paths); Dinitz, 1970.
 
-#![expect(clippy::indexing_slicing, reason = "vertex and edge numbers are minted in this file")]
+#![expect(clippy::indexing_slicing, reason = "rows, members and racks are below their counts")]
 
-use std::cmp::Reverse;
-use std::collections::{BinaryHeap, VecDeque};
+use super::bits::{self, Sets};
 
-/// The sentinel for the end of an edge list, and for an unlabelled vertex.
-const NONE: u32 = u32::MAX;
+/// A node by its position in the sorted candidates. Where a step starts, the position after the last node is the source.
+pub(super) type Member = usize;
 
-/// A vertex of one [`Network`].
-pub(super) type Vertex = usize;
+/// A row's preference between equally good nodes: lowest first, and distinct within the row.
+pub(super) type Rank = u128;
 
-/// A forward edge of one [`Network`].
+/// The cost of a path times `COST_UNIT`, plus its number of edges.
+type Distance = i64;
+
+/// More than the edges of any path, which has at most four for each of 2^16 nodes.
+const COST_UNIT: Distance = 1 << 20;
+
+/// What a step can cost: that of the new node minus that of the replaced one.
+const STEP_COSTS: [Distance; 3] = [-COST_UNIT, 0, COST_UNIT];
+
+/// For each of `STEP_COSTS` and each start of a step, the nodes where it can end.
+type Successors = [Sets; 3];
+
+/// Partly filled rows, and the rules for filling them.
+pub(super) struct Flow {
+    rows: Vec<Vec<Member>>,
+    length: usize,
+    /// By node: the unused part of its quota.
+    room: Vec<u32>,
+    /// By row: the nodes that it may choose and does not have.
+    offered: Sets,
+    /// By row: the nodes that cost nothing.
+    free: Sets,
+    /// By row: the nodes of capped racks that have reached the cap.
+    blocked: Sets,
+    rack_cap: usize,
+    /// By node and for the source: its rack, if that is capped.
+    racks: Vec<Option<usize>>,
+    /// By node and for the source: the nodes of its rack, if that is capped.
+    rack_mates: Sets,
+}
+
+/// In `row`, `to` replaces `from`, or fills a gap if `from` is the source.
 #[derive(Clone, Copy)]
-pub(super) struct EdgeId(usize);
-
-struct Edge {
-    to: u32,
-    next: u32,
-    residual: u32,
-    cost: i32,
+struct Step {
+    from: Member,
+    row: usize,
+    to: Member,
 }
 
-/// First and last edge of a vertex's list.
-#[derive(Clone, Copy)]
-struct EdgeList {
-    first: u32,
-    last: u32,
+/// The state of the search for paths of one distance.
+struct Phase {
+    /// The steps of shortest paths.
+    successors: Successors,
+    /// By node and for the source: the rows still to try, last one first.
+    untried: Vec<Vec<usize>>,
+    /// The nodes that may still lead to the sink.
+    alive: Vec<u64>,
+    /// A buffer for the possible ends of one step.
+    ends: Vec<u64>,
 }
 
-/// A directed network with integer capacities and costs.
-#[derive(Default)]
-pub(super) struct Network {
-    edges: Vec<Edge>,
-    lists: Vec<EdgeList>,
+/// Breaks ties between nodes. It caches the ranks of one row, because a row's gaps are filled in succession.
+struct Ranking<F> {
+    rank: F,
+    row: Option<usize>,
+    by_node: Vec<Rank>,
+    /// The lowest rank in each capped rack.
+    by_rack: Vec<Rank>,
 }
 
-impl Network {
-    /// Adds a vertex without edges.
-    pub(super) fn add_vertex(&mut self) -> Vertex {
-        self.lists.push(EdgeList { first: NONE, last: NONE });
-        self.lists.len() - 1
-    }
-
-    /// Adds an edge that can carry `capacity` units at `cost` each.
-    pub(super) fn add_edge(&mut self, from: Vertex, to: Vertex, capacity: u32, cost: u8) -> EdgeId {
-        assert_ne!(from, to, "a loop carries nothing");
-        let edge = self.edges.len();
-        let cost = i32::from(cost);
-        self.append(from, Edge { to: number(to), next: NONE, residual: capacity, cost });
-        self.append(to, Edge { to: number(from), next: NONE, residual: 0, cost: -cost });
-        EdgeId(edge)
-    }
-
-    /// Sends one unit along `path` if it has residual capacity, and returns the amount sent. The path must lead from source to
-    /// sink at zero cost, so that [`solve`](Self::solve) still finds a minimum-cost flow.
-    pub(super) fn send_free(&mut self, path: &[EdgeId]) -> u32 {
-        assert!(path.iter().all(|edge| self.edges[edge.0].cost == 0), "the path is free");
-        if path.iter().any(|edge| self.edges[edge.0].residual == 0) {
-            return 0;
+impl Flow {
+    /// Creates `rows` empty rows of `length` places, for one node per quota. No node is offered yet.
+    pub(super) fn new(rows: usize, length: usize, quotas: Vec<u32>) -> Self {
+        let nodes = quotas.len();
+        Self {
+            rows: (0..rows).map(|_| Vec::with_capacity(length)).collect(),
+            length,
+            room: quotas,
+            offered: Sets::new(rows, nodes),
+            free: Sets::new(rows, nodes),
+            blocked: Sets::new(rows, nodes),
+            rack_cap: length,
+            racks: vec![None; nodes + 1],
+            rack_mates: Sets::new(nodes + 1, nodes),
         }
-        for &EdgeId(edge) in path {
-            self.edges[edge].residual -= 1;
-            self.edges[edge ^ 1].residual += 1;
-        }
-        1
     }
 
-    /// Augments the flow from `source` to `sink` to a minimum-cost maximum flow, and returns the amount added.
-    pub(super) fn solve(&mut self, source: Vertex, sink: Vertex) -> u32 {
-        let mut potential = vec![0i32; self.lists.len()];
-        let mut sent = 0;
-        while self.raise_potentials(&mut potential, source, sink) {
-            while let Some(hops) = self.hops(&potential, source, sink) {
-                sent += self.push_until_blocked(&potential, &hops, (source, sink));
+    /// Limits every row to `cap` nodes of each of `racks`.
+    pub(super) fn with_racks(mut self, racks: &[Vec<Member>], cap: usize) -> Self {
+        self.rack_cap = cap;
+        for (rack, members) in racks.iter().filter(|members| members.len() > cap).enumerate() {
+            for &member in members {
+                self.racks[member] = Some(rack);
+                let mates = self.rack_mates.get_mut(member);
+                members.iter().for_each(|&mate| bits::insert(mates, mate));
             }
         }
-        sent
+        self
     }
 
-    /// Whether a solved edge carries anything.
-    pub(super) fn carries(&self, edge: EdgeId) -> bool {
-        self.edges[edge.0 ^ 1].residual > 0
+    /// Lets `row` choose `member`, at a cost of 1 unless it is also offered for free.
+    pub(super) fn offer(&mut self, row: usize, member: Member) {
+        bits::insert(self.offered.get_mut(row), member);
     }
 
-    fn append(&mut self, from: Vertex, edge: Edge) {
-        let index = number(self.edges.len());
-        self.edges.push(edge);
-        let last = self.lists[from].last;
-        if last == NONE {
-            self.lists[from].first = index;
-        } else {
-            self.edges[last as usize].next = index;
+    /// Offers every node to every row.
+    pub(super) fn offer_all(&mut self) {
+        let all = bits::full(self.room.len());
+        (0..self.rows.len()).for_each(|row| self.offered.get_mut(row).copy_from_slice(&all));
+    }
+
+    /// Lets `row` choose `member` at no cost.
+    pub(super) fn offer_free(&mut self, row: usize, member: Member) {
+        self.offer(row, member);
+        bits::insert(self.free.get_mut(row), member);
+    }
+
+    /// Whether the nodes offered to the empty `row` are in enough racks to fill it.
+    pub(super) fn can_fill(&self, row: usize) -> bool {
+        let mut racks = Vec::with_capacity(self.length);
+        bits::for_each(self.offered.get(row), |member| {
+            let rack = self.racks[member];
+            let in_rack = || racks.iter().filter(|&&other| other == rack).count();
+            if racks.len() < self.length && (rack.is_none() || in_rack() < self.rack_cap) {
+                racks.push(rack);
+            }
+        });
+        racks.len() == self.length
+    }
+
+    /// Adds a free node to `row` if the limits allow it. Call it after all offers. [`solve`](Self::solve) may replace the node.
+    pub(super) fn prefill(&mut self, row: usize, member: Member) {
+        assert!(bits::contains(self.free.get(row), member), "the flow stays the cheapest");
+        let has_room = self.room[member] > 0 && self.rows[row].len() < self.length;
+        if has_room && !bits::contains(self.blocked.get(row), member) {
+            self.apply(Step { from: self.source(), row, to: member });
+            self.room[member] -= 1;
         }
-        self.lists[from].last = index;
     }
 
-    /// Adds the cheapest distances to the potentials; false when the sink cannot be reached any more.
-    fn raise_potentials(&self, potential: &mut [i32], source: Vertex, sink: Vertex) -> bool {
-        let mut distance = vec![i32::MAX; self.lists.len()];
-        let mut queue = BinaryHeap::new();
-        distance[source] = 0;
-        queue.push(Reverse((0, source)));
-        while let Some(Reverse((reached_at, from))) = queue.pop() {
-            if from == sink {
-                break;
-            }
-            if reached_at > distance[from] {
-                continue;
-            }
-            for edge in self.residual_edges(from) {
-                let to = edge.to as usize;
-                let reduced = edge.cost + potential[from] - potential[to];
-                debug_assert!(reduced >= 0, "potentials keep reduced costs from being negative");
-                let there_at = reached_at + reduced;
-                if there_at < distance[to] {
-                    distance[to] = there_at;
-                    queue.push(Reverse((there_at, to)));
+    /// Returns the cheapest full rows, each in no particular order; `None` if they cannot all be filled.
+    pub(super) fn solve(
+        mut self,
+        rank: impl Fn(usize, Member) -> Rank,
+    ) -> Option<Vec<Vec<Member>>> {
+        let racks = self.racks.iter().flatten().max().map_or(0, |last| last + 1);
+        let (by_node, by_rack) = (vec![0; self.room.len()], vec![0; racks]);
+        let mut ranking = Ranking { rank, row: None, by_node, by_rack };
+        while self.rows.iter().any(|row| row.len() < self.length) {
+            let filled = self.augment(self.next_phase()?, &mut ranking);
+            assert!(filled > 0, "a phase begins with a path to the sink");
+        }
+        Some(self.rows)
+    }
+
+    fn source(&self) -> Member {
+        self.room.len()
+    }
+
+    /// Finds the shortest paths; `None` if the source cannot reach the sink.
+    fn next_phase(&self) -> Option<Phase> {
+        let nodes = self.room.len();
+        let mut all: Successors = STEP_COSTS.map(|_| Sets::new(nodes + 1, nodes));
+        let mut successors = all.clone();
+        let mut untried = vec![Vec::new(); nodes + 1];
+        for (row, members) in self.rows.iter().enumerate().rev() {
+            // A path ends at the first node with room: going on cannot make it cheaper.
+            let full = members.iter().copied().filter(|&member| self.room[member] == 0);
+            for from in full.chain((members.len() < self.length).then_some(self.source())) {
+                untried[from].push(row);
+                let (lower, higher) = all.split_at_mut(self.free_step(from, row) + 1);
+                let to_free = lower[lower.len() - 1].get_mut(from);
+                let words = to_free.iter_mut().zip(higher[0].get_mut(from));
+                for ((to_free, to_paid), (free, paid)) in words.zip(self.ends(from, row)) {
+                    *to_free |= free;
+                    *to_paid |= paid;
                 }
             }
         }
-        let price = distance[sink];
-        if price == i32::MAX {
-            return false;
-        }
-        for (potential, distance) in potential.iter_mut().zip(distance) {
-            *potential += distance.min(price);
-        }
-        true
-    }
-
-    /// Hops from the source over edges of reduced cost 0; `None` when they do not reach the sink.
-    fn hops(&self, potential: &[i32], source: Vertex, sink: Vertex) -> Option<Vec<u32>> {
-        let mut hops = vec![NONE; self.lists.len()];
-        let mut queue = VecDeque::from([source]);
-        hops[source] = 0;
-        while let Some(from) = queue.pop_front() {
-            for edge in self.residual_edges(from) {
-                let to = edge.to as usize;
-                if hops[to] == NONE && edge.cost + potential[from] == potential[to] {
-                    hops[to] = hops[from] + 1;
-                    queue.push_back(to);
+        let distances = self.distances(&all);
+        distances[self.source()]?;
+        for (from, &shortest) in distances.iter().enumerate() {
+            self.for_each_path(&all, &distances, from, |cost, to, distance| {
+                if Some(distance) == shortest {
+                    bits::insert(successors[cost].get_mut(from), to);
                 }
-            }
+            });
         }
-        (hops[sink] != NONE).then_some(hops)
+        Some(Phase { successors, untried, alive: bits::full(nodes), ends: bits::full(nodes) })
     }
 
-    /// Dinic's blocking flow: walks forward hop by hop, gives up edges that lead nowhere, and pushes at the sink.
-    fn push_until_blocked(
-        &mut self,
-        potential: &[i32],
-        hops: &[u32],
-        (source, sink): (Vertex, Vertex),
-    ) -> u32 {
-        let mut current: Vec<u32> = self.lists.iter().map(|list| list.first).collect();
-        let mut path: Vec<usize> = Vec::new();
-        let mut sent = 0;
-        let mut at = source;
-        loop {
-            if at == sink {
-                sent += self.push(&path);
-                path.clear();
-                at = source;
-                continue;
-            }
-            let edge = current[at] as usize;
-            if current[at] == NONE {
-                let Some(back) = path.pop() else { return sent };
-                at = self.edges[back ^ 1].to as usize;
-                current[at] = self.edges[back].next;
-                continue;
-            }
-            let Edge { to, residual, cost, next } = self.edges[edge];
-            let to = to as usize;
-            let onward = residual > 0 && hops[to] == hops[at] + 1;
-            if onward && cost + potential[at] == potential[to] {
-                path.push(edge);
-                at = to;
-            } else {
-                current[at] = next;
-            }
-        }
-    }
-
-    /// Augments `path` by its bottleneck capacity, and returns that amount.
-    fn push(&mut self, path: &[usize]) -> u32 {
-        let amount = path.iter().map(|&edge| self.edges[edge].residual).min().unwrap_or(0);
-        assert!(amount > 0, "only edges with room are walked");
-        for &edge in path {
-            self.edges[edge].residual -= amount;
-            self.edges[edge ^ 1].residual += amount;
-        }
-        amount
-    }
-
-    fn residual_edges(&self, from: Vertex) -> impl Iterator<Item = &Edge> {
-        let mut next = self.lists[from].first;
-        std::iter::from_fn(move || {
-            let edge = self.edges.get(next as usize)?;
-            next = edge.next;
-            Some(edge)
+    /// The nodes that can replace `from` in `row`, word by word: the free ones and the others.
+    fn ends(&self, from: Member, row: usize) -> impl Iterator<Item = (u64, u64)> {
+        let racks = self.blocked.get(row).iter().zip(self.rack_mates.get(from));
+        let offers = self.offered.get(row).iter().zip(self.free.get(row));
+        offers.zip(racks).map(|((offered, free), (blocked, mates))| {
+            let allowed = offered & (!blocked | mates);
+            (allowed & free, allowed & !free)
         })
-        .filter(|edge| edge.residual > 0)
+    }
+
+    /// The position in `STEP_COSTS` of replacing `from` by a free node. Other nodes have the next position.
+    fn free_step(&self, from: Member, row: usize) -> usize {
+        usize::from(from == self.source() || bits::contains(self.free.get(row), from))
+    }
+
+    /// The distance to the sink from each node and from the source; `None` without a path.
+    fn distances(&self, successors: &Successors) -> Vec<Option<Distance>> {
+        let mut distances: Vec<_> =
+            self.room.iter().map(|&room| (room > 0).then_some(0)).chain([None]).collect();
+        loop {
+            let before = distances.clone();
+            for from in 0..distances.len() {
+                let mut shortest = distances[from];
+                self.for_each_path(successors, &distances, from, |_, _, distance| {
+                    shortest = Some(shortest.unwrap_or(distance).min(distance));
+                });
+                distances[from] = shortest;
+            }
+            if distances == before {
+                return distances;
+            }
+        }
+    }
+
+    /// Visits each first step from `from` to the sink, with its position in `STEP_COSTS`, its end, and the whole path's distance.
+    fn for_each_path(
+        &self,
+        successors: &Successors,
+        distances: &[Option<Distance>],
+        from: Member,
+        mut visit: impl FnMut(usize, Member, Distance),
+    ) {
+        for (cost, ends) in successors.iter().enumerate() {
+            bits::for_each(ends.get(from), |to| {
+                if let Some(rest) = distances[to] {
+                    visit(cost, to, STEP_COSTS[cost] + self.edges(from, to) + rest);
+                }
+            });
+        }
+    }
+
+    /// The number of edges in a step. Within a capped rack it passes only (row, rack).
+    fn edges(&self, from: Member, to: Member) -> Distance {
+        match (self.racks[from], self.racks[to]) {
+            (from, to) if from == to => 2,
+            (Some(_), Some(_)) => 4,
+            _ => 3,
+        }
+    }
+
+    /// Augments along the paths of `phase` until none is left, and returns the number of gaps filled.
+    fn augment(
+        &mut self,
+        mut phase: Phase,
+        ranking: &mut Ranking<impl Fn(usize, Member) -> Rank>,
+    ) -> usize {
+        let mut path: Vec<Step> = Vec::new();
+        let mut filled = 0;
+        loop {
+            let from = path.last().map_or(self.source(), |step| step.to);
+            if from != self.source() && self.room[from] > 0 {
+                self.room[from] -= 1;
+                path.drain(..).for_each(|step| self.apply(step));
+                filled += 1;
+            } else if let Some(row) = self.next_row(&mut phase, from) {
+                path.push(Step { from, row, to: ranking.best(self, from, row, &phase.ends) });
+            } else if path.pop().is_some() {
+                bits::remove(&mut phase.alive, from);
+            } else {
+                return filled;
+            }
+        }
+    }
+
+    /// The first row in which a shortest path can continue from `from`. Its possible next nodes are left in `phase.ends`.
+    fn next_row(&self, phase: &mut Phase, from: Member) -> Option<usize> {
+        loop {
+            let row = *phase.untried[from].last()?;
+            let members = &self.rows[row];
+            if (from == self.source() && members.len() < self.length) || members.contains(&from) {
+                let cost = self.free_step(from, row);
+                let to_free = phase.successors[cost].get(from);
+                let to_paid = phase.successors[cost + 1].get(from);
+                for (word, (free, paid)) in self.ends(from, row).enumerate() {
+                    let shortest = (free & to_free[word]) | (paid & to_paid[word]);
+                    phase.ends[word] = shortest & phase.alive[word];
+                }
+                if phase.ends.iter().any(|&word| word != 0) {
+                    return Some(row);
+                }
+            }
+            phase.untried[from].pop();
+        }
+    }
+
+    fn apply(&mut self, Step { from, row, to }: Step) {
+        debug_assert!(bits::contains(self.offered.get(row), to), "a row has a node once");
+        if from != self.source() {
+            self.rows[row].retain(|&member| member != from);
+            self.offer(row, from);
+            self.update_blocked(row, from);
+        }
+        self.rows[row].push(to);
+        bits::remove(self.offered.get_mut(row), to);
+        self.update_blocked(row, to);
+    }
+
+    /// Blocks or unblocks the rack of `member` in `row`.
+    fn update_blocked(&mut self, row: usize, member: Member) {
+        let mates = self.rack_mates.get(member);
+        let in_rack = self.rows[row].iter().filter(|&&other| bits::contains(mates, other)).count();
+        for (blocked, mates) in self.blocked.get_mut(row).iter_mut().zip(mates) {
+            *blocked = if in_rack < self.rack_cap { *blocked & !mates } else { *blocked | mates };
+        }
     }
 }
 
-/// Numbers stay below 2^32 because partitions × nodes do.
-fn number(index: usize) -> u32 {
-    let number = u32::try_from(index).unwrap_or(NONE);
-    assert!(number < NONE, "a network has fewer than 2^32 - 1 edges");
-    number
+impl<F: Fn(usize, Member) -> Rank> Ranking<F> {
+    /// Chooses the replacement of `from` in `row` among `ends`, which is not empty.
+    ///
+    /// Nodes are tried by rank, but those of a capped rack come together, at the lowest rank that was offered from that rack. The
+    /// capped rack of `from` comes last.
+    fn best(&mut self, flow: &Flow, from: Member, row: usize, ends: &[u64]) -> Member {
+        // A single node wins whatever the cached ranks are.
+        if self.row != Some(row) && ends.iter().map(|word| word.count_ones()).sum::<u32>() > 1 {
+            self.load(flow, row);
+        }
+        let mut best = (Rank::MAX, Rank::MAX, Member::MAX);
+        bits::for_each(ends, |to| {
+            let group = match flow.racks[to] {
+                None => self.by_node[to],
+                rack if rack == flow.racks[from] => Rank::MAX,
+                Some(rack) => self.by_rack[rack],
+            };
+            best = best.min((group, self.by_node[to], to));
+        });
+        best.2
+    }
+
+    fn load(&mut self, flow: &Flow, row: usize) {
+        self.row = Some(row);
+        self.by_rack.fill(Rank::MAX);
+        let mut record = |member: Member| {
+            let rank = (self.rank)(row, member);
+            self.by_node[member] = rank;
+            if let Some(rack) = flow.racks[member] {
+                self.by_rack[rack] = self.by_rack[rack].min(rank);
+            }
+        };
+        bits::for_each(flow.offered.get(row), &mut record);
+        flow.rows[row].iter().copied().for_each(record);
+    }
 }

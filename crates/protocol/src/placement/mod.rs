@@ -13,8 +13,9 @@
 //! - A row has min(RF, nodes) distinct nodes, at most `rack_cap` of one rack: 1 when there are RF racks or more,
 //!   otherwise ⌈RF / racks⌉ (more only where racks have too few nodes for that; `target.rs`).
 //! - A node holds exactly its target, which is less than one partition away from its weighted share.
-//! - With up to 32 nodes, no table that meets the targets moves fewer replicas (the flow is the cheapest). With more, each
-//!   partition chooses among some of them (`draft.rs`), which costs a few moves at most. The lower bound to compare with
+//! - The same arguments give the same table in every release, because each node computes it for itself (golden hashes in the tests).
+//! - No table that meets the targets moves fewer replicas (the flow is the cheapest). Only `assign` and `reassign` with more than 32
+//!   nodes can need a few more, because each partition chooses among some of them (`draft.rs`). The lower bound to compare with
 //!   is gaps + max(above, stuck): *gaps* are the places in the rows of `previous` left by departed nodes, by breaches
 //!   of the rack rule and by a raised RF; *above* is Σ max(0, held − target); *stuck* counts the gains that no gap can
 //!   take, because the rows with gaps have that node, or `rack_cap` of its rack, already. One change to a datacenter
@@ -22,8 +23,8 @@
 //! - A node is first in at most ⌈its load / RF⌉ rows.
 //!
 //! To stay deterministic, the code uses no floats, hash maps, randomness or clocks.
-//! Cost (release, measured): 64 partitions × 3 nodes 0.1 ms, 1 024 × 30 5 ms, 4 096 × 1 000 0.1 s, 16 384 × 300 0.9 s. Memory: 48
-//! bytes per partition and node considered, which is up to all nodes if 32 are not enough.
+//! Cost (release, RF 3, a 2 GHz Xeon): 16 384 partitions × 200 nodes 0.2 s, 32 768 × 333 0.4 s, 65 536 × 1 024 1.2 s and 60 MB.
+//! RF 15 or very uneven racks take about five times as long.
 //! Source: Garage's layout optimisation (max-flow with costs of moving); Dynamo, SOSP 2007, §6.2, strategy 3.
 
 use serde::{Deserialize, Serialize};
@@ -33,6 +34,7 @@ use crate::ids::{Name, NodeIndex};
 use crate::limits::REPLICATION_FACTOR_MAX;
 use crate::token::{Partition, Partitions};
 
+mod bits;
 mod draft;
 mod flow;
 mod order;
@@ -40,7 +42,7 @@ mod target;
 #[cfg(test)]
 mod tests;
 
-use draft::Draft;
+use draft::{Draft, Rule};
 
 /// A node that may hold replicas of its datacenter's partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -112,7 +114,8 @@ pub fn assign(
     replication_factor: u8,
     previous: Option<&Table>,
 ) -> Table {
-    table_of(&Draft::new(nodes, partitions, replication_factor, previous), Handing::Together)
+    let draft = Draft::new(nodes, partitions, replication_factor, previous);
+    table_of(&draft, Rule::Shortlist(Handing::Together))
 }
 
 /// Computes the table that follows `previous`. Arguments, cost and panics are those of [`assign`].
@@ -122,12 +125,22 @@ pub fn reassign(
     previous: &Table,
     handing: Handing,
 ) -> Table {
-    table_of(&Draft::new(nodes, previous.partitions, replication_factor, Some(previous)), handing)
+    let draft = Draft::new(nodes, previous.partitions, replication_factor, Some(previous));
+    table_of(&draft, Rule::Shortlist(handing))
 }
 
-fn table_of(draft: &Draft, handing: Handing) -> Table {
-    let mut rows = draft.solve(handing);
-    order::order(draft, &mut rows);
+/// Computes the table that follows `previous` from cluster version 3 on. Arguments and panics are those of [`assign`].
+///
+/// It scatters like [`Handing::Scattered`], but moves the fewest replicas at any size, and reorders few other rows. A
+/// table that meets the module's invariants is returned unchanged.
+pub(crate) fn replan(nodes: &[Candidate], replication_factor: u8, previous: &Table) -> Table {
+    let draft = Draft::new(nodes, previous.partitions, replication_factor, Some(previous));
+    table_of(&draft, Rule::FewestChanges)
+}
+
+fn table_of(draft: &Draft, rule: Rule) -> Table {
+    let mut rows = draft.solve(rule);
+    order::order(draft, &mut rows, rule);
     let rows: Vec<NodeIndex> = rows.iter().flatten().map(|&member| draft.node(member)).collect();
     let (partitions, replication_factor) = (draft.partitions(), draft.replication_factor_u8());
     assert_eq!(rows.len(), expected_len(partitions, replication_factor), "all rows are full");

@@ -6,7 +6,8 @@
 //! 1. Remaining nodes keep their positions, and new nodes replace departed ones in hash order. A new row is entirely in hash
 //!    order.
 //! 2. Send one unit of flow row → member → sink, at most ⌈load / RF⌉ per node. The current first member costs 0 and the others 1,
-//!    which minimizes changes. The chosen node moves to the front; the others keep their order.
+//!    which minimizes changes. The chosen node moves to the front; the others keep their order. Under
+//!    [`Rule::FewestChanges`], all members cost 0 in a row that changes anyway.
 //!
 //! Invariants
 //! - A row keeps its members.
@@ -15,16 +16,18 @@
 
 #![expect(clippy::indexing_slicing, reason = "members are positions below the node count")]
 
-use super::draft::{Draft, Member};
-use super::flow::{EdgeId, Network};
+use super::draft::{Draft, Rule};
+use super::flow::{Flow, Member, Rank};
 use crate::token::Partition;
 
 /// Orders `rows`, which are indexed by partition and in hash order.
-pub(super) fn order(draft: &Draft, rows: &mut [Vec<Member>]) {
+pub(super) fn order(draft: &Draft, rows: &mut [Vec<Member>], rule: Rule) {
     for (partition, row) in (0..).map(Partition).zip(rows.iter_mut()) {
         *row = arrange(draft.previous_row(partition), row);
     }
-    spread_first_places(draft, rows);
+    if draft.replication_factor() > 1 {
+        spread_first_places(draft, rows, rule);
+    }
 }
 
 fn arrange(previous: &[Option<Member>], members: &[Member]) -> Vec<Member> {
@@ -39,34 +42,33 @@ fn arrange(previous: &[Option<Member>], members: &[Member]) -> Vec<Member> {
     row
 }
 
-fn spread_first_places(draft: &Draft, rows: &mut [Vec<Member>]) {
-    let mut loads = vec![0usize; draft.node_count()];
+fn spread_first_places(draft: &Draft, rows: &mut [Vec<Member>], rule: Rule) {
+    let mut loads = vec![0; draft.node_count()];
     for &member in rows.iter().flatten() {
         loads[member] += 1;
     }
-    let mut network = Network::default();
-    let source = network.add_vertex();
-    let sink = network.add_vertex();
-    let mut node_vertices = Vec::with_capacity(loads.len());
-    for load in loads {
-        let quota = load.div_ceil(draft.replication_factor().max(1));
-        let vertex = network.add_vertex();
-        network.add_edge(vertex, sink, u32::try_from(quota).unwrap_or(u32::MAX), 0);
-        node_vertices.push(vertex);
-    }
-    let mut choices: Vec<Vec<EdgeId>> = Vec::with_capacity(rows.len());
-    for row in rows.iter() {
-        let vertex = network.add_vertex();
-        network.add_edge(source, vertex, 1, 0);
-        let edge = |(place, &member): (usize, &Member)| {
-            network.add_edge(vertex, node_vertices[member], 1, u8::from(place > 0))
-        };
-        choices.push(row.iter().enumerate().map(edge).collect());
-    }
-    network.solve(source, sink);
-    for (row, edges) in rows.iter_mut().zip(choices) {
-        if let Some(first) = edges.iter().position(|&edge| network.carries(edge)) {
-            row[..=first].rotate_right(1);
+    let quotas = loads.into_iter().map(|load| draft.first_places_max(load)).collect();
+    let mut flow = Flow::new(rows.len(), 1, quotas);
+    for (partition, (row, members)) in draft.partitions().iter().zip(rows.iter().enumerate()) {
+        let previous = draft.previous_row(partition).iter().copied();
+        let all_free =
+            rule == Rule::FewestChanges && previous.ne(members.iter().copied().map(Some));
+        for (place, &member) in members.iter().enumerate() {
+            if place == 0 || all_free {
+                flow.offer_free(row, member);
+            } else {
+                flow.offer(row, member);
+            }
         }
     }
+    let firsts = flow.solve(|row, member| place_of(&rows[row], member) as Rank);
+    assert!(firsts.is_some(), "the quotas leave a first member for every row");
+    for (row, first) in rows.iter_mut().zip(firsts.into_iter().flatten()) {
+        let place = place_of(row, first[0]);
+        row[..=place].rotate_right(1);
+    }
+}
+
+fn place_of(row: &[Member], member: Member) -> usize {
+    row.iter().take_while(|&&other| other != member).count()
 }

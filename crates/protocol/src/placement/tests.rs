@@ -107,6 +107,10 @@ fn checked_moves(nodes: &[Candidate], replication_factor: u8, previous: &Table) 
     let scattered = reassign(nodes, replication_factor, previous, Handing::Scattered);
     check(nodes, &scattered, Some(previous));
     assert_eq!(self::moved(previous, &scattered), moved, "scattering costs no move");
+    let replanned = replan(nodes, replication_factor, previous);
+    check(nodes, &replanned, Some(previous));
+    assert!((bound..=moved).contains(&self::moved(previous, &replanned)));
+    assert_eq!(replan(nodes, replication_factor, &replanned), replanned, "nothing is left to do");
     (moved, bound)
 }
 
@@ -185,6 +189,7 @@ fn an_unchanged_datacenter_keeps_its_table() {
     let nodes = candidates(&[(0, 3), (1, 1), (2, 1), (0, 1), (1, 2)]);
     let before = assign(&nodes, partitions(128), 2, None);
     assert_eq!(assign(&nodes, partitions(128), 2, Some(&before)), before);
+    assert_eq!(replan(&nodes, 2, &before), before);
 }
 
 #[test]
@@ -270,13 +275,88 @@ fn a_grown_table_scatters() {
     let founded = assign(&nodes[..3], partitions(256), 3, None);
     let together = reassign(&nodes[..6], 3, &founded, Handing::Together);
     assert_eq!(most_shared(&nodes[..6], &together), 100, "released nodes compute this");
-    let mut table = founded;
-    for per_rack in 2..=4 {
-        let nodes = &nodes[..3 * per_rack];
-        table = reassign(nodes, 3, &table, Handing::Scattered);
-        let (most, even) = (most_shared(nodes, &table), 100 / per_rack);
-        assert!(most <= even + 20, "{per_rack} in each rack share {most}%, expected about {even}%");
+    for plan in [scattered, replan] {
+        let mut table = founded.clone();
+        for per_rack in 2..=4 {
+            let nodes = &nodes[..3 * per_rack];
+            table = plan(nodes, 3, &table);
+            let (most, even) = (most_shared(nodes, &table), 100 / per_rack);
+            assert!(
+                most <= even + 20,
+                "{per_rack} in each rack share {most}%, expected about {even}%"
+            );
+        }
     }
+}
+
+/// With 50 nodes, rounding takes more first places from the new node's rack than the node may have.
+#[test]
+fn replanning_for_a_new_node_reorders_few_other_rows() {
+    for (count, reordered) in [(6, 0), (12, 0), (50, 2)] {
+        let nodes = candidates(&(0..=count).map(|node| (node % 3, 100)).collect::<Vec<_>>());
+        let (new, founders) = nodes.split_last().unwrap();
+        let before = assign(founders, partitions(512), 3, None);
+        let after = replan(&nodes, 3, &before);
+        let changed = before.partitions().iter().filter(|&p| before.row(p) != after.row(p));
+        assert_eq!(changed.count(), after.load(new.node) as usize + reordered, "{count} nodes");
+    }
+}
+
+fn scattered(nodes: &[Candidate], replication_factor: u8, previous: &Table) -> Table {
+    reassign(nodes, replication_factor, previous, Handing::Scattered)
+}
+
+/// A hash of the tables of various datacenters as they are founded, grow, shrink, lose a rack and change their factor.
+fn history_hash(plan: fn(&[Candidate], u8, &Table) -> Table) -> u64 {
+    /// Nodes, each one's rack and capacity, replication factor, partitions.
+    type Shape = (u8, fn(u8) -> (u8, u32), u8, u32);
+    let shapes: [Shape; 9] = [
+        (4, |n| (n % 3, 100), 3, 64),
+        (9, |n| (n % 2, 100), 1, 64),
+        (12, |n| (n % 3, 100), 3, 128),
+        // Racks above and below the cap.
+        (11, |n| (n % 7, 50 + 30 * u32::from(n)), 2, 64),
+        (14, |n| (n.min(3), 50 + 70 * u32::from(n % 5)), 5, 64),
+        // More nodes than a shortlist has.
+        (70, |n| (n % 4, 100 + 100 * u32::from(n % 3)), 3, 128),
+        (66, |n| (n, 1 << (n % 9)), 2, 64),
+        // Shortlists that must be extended.
+        (60, |n| (n % 3, 100), 15, 16),
+        (200, |n| (n.min(2), 100), 3, 32),
+    ];
+    let mut bytes = Vec::new();
+    for (count, node, rf, partition_count) in shapes {
+        let all = candidates(&(0..count).map(node).collect::<Vec<_>>());
+        let founders = all.len() * 3 / 4;
+        let other_racks: Vec<_> = all.iter().filter(|n| n.rack != all[0].rack).cloned().collect();
+        let mut tables = vec![assign(&all[..founders], partitions(partition_count), rf, None)];
+        let changes: [(&[Candidate], u8); 6] = [
+            (&all[..=founders], rf),
+            (&all, rf),
+            (&all[1..], rf),
+            (&other_racks, rf),
+            (&all, rf + 1),
+            (&all, rf),
+        ];
+        for (nodes, rf) in changes {
+            tables.push(plan(nodes, rf, tables.last().unwrap()));
+        }
+        bytes.extend(tables.iter().flat_map(Table::nodes).flat_map(|node| node.0.to_le_bytes()));
+    }
+    xxh3_64_with_seed(&bytes, 0)
+}
+
+/// Nodes of different releases must agree on every table. These hashes come from release 0.1.2.
+#[test]
+fn released_tables_never_change() {
+    let together = history_hash(|nodes, rf, table| reassign(nodes, rf, table, Handing::Together));
+    assert_eq!((together, history_hash(scattered)), (0xbd71_31cd_5ca1_e7d7, 0x7100_e766_f9da_2ea0));
+}
+
+/// A different result needs a new cluster version.
+#[test]
+fn replanned_tables_never_change() {
+    assert_eq!(history_hash(replan), 0x04a0_edf3_825f_cc18);
 }
 
 #[test]
@@ -326,6 +406,7 @@ fn movement_is_the_least_possible() {
         };
         let best = tables.iter().filter(balanced).map(distance).min().unwrap();
         assert_eq!(moved as usize, best, "{old:?}");
+        assert_eq!(self::moved(&previous, &replan(&nodes, 2, &previous)), moved, "{old:?}");
     }
 }
 
@@ -376,6 +457,7 @@ proptest! {
             assign(fewer, partitions(32), rf, Some(&table)),
             assign(&fewer_shuffled, partitions(32), rf, Some(&table))
         );
+        prop_assert_eq!(replan(fewer, rf, &table), replan(&fewer_shuffled, rf, &table));
     }
 
     /// One change to a datacenter of equal nodes in equal racks: the usual case, within 10 %.
