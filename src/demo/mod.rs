@@ -18,6 +18,7 @@
 //! - No process is left, and no folder either unless a step failed: then its logs are worth reading.
 
 use std::io::Write;
+use std::path::Path;
 
 use atoll_node::runtime::env::{Env, RealEnv};
 use tempfile::TempDir;
@@ -103,7 +104,7 @@ pub async fn run(show: Show, out: &mut dyn Write) -> Result<Summary, DemoError> 
         }
         Err(interrupted @ DemoError::Interrupted { .. }) => Err(interrupted),
         Err(error) => {
-            report(out, &error, folder)?;
+            report(out, &error, folder, cluster.layout().root())?;
             Err(error)
         }
     }
@@ -129,10 +130,15 @@ async fn tour(
     growth::grow(reporter, &site, ledger).await
 }
 
-/// Says loudly what failed, and keeps the folder.
-fn report(out: &mut dyn Write, error: &DemoError, folder: TempDir) -> std::io::Result<()> {
-    let kept = folder.keep();
+/// Says loudly what failed, and keeps the folder, which contains that of the `cluster`.
+fn report(
+    out: &mut dyn Write,
+    error: &DemoError,
+    folder: TempDir,
+    cluster: &Path,
+) -> std::io::Result<()> {
+    drop(folder.keep());
     writeln!(out, "THE DEMO FAILED: {error}")?;
-    writeln!(out, "the nodes' logs and data are kept: {}", kept.join("nodes").display())?;
+    writeln!(out, "the nodes' logs and data are kept: {}", cluster.join("nodes").display())?;
     out.flush()
 }

@@ -84,3 +84,17 @@ fn the_summary_shows_what_failed() {
     assert!(lines[2].starts_with("✗  Find") && lines[2].ends_with("FAILED"), "{text}");
     assert!(lines[3].contains("in all") && lines[3].contains("3.0"), "{text}");
 }
+
+#[test]
+fn a_failed_demo_names_the_folder_of_the_logs() {
+    let parent = tempfile::tempdir().unwrap();
+    let folder = tempfile::tempdir_in(&parent).unwrap();
+    let cluster = super::swing::options(folder.path()).unwrap().dir;
+    std::fs::create_dir_all(cluster.join("nodes/eu-1")).unwrap();
+    let error = super::DemoError::Failed { step: "Load".to_owned(), what: "timeout".to_owned() };
+    let mut out = Vec::new();
+    super::report(&mut out, &error, folder, &cluster).unwrap();
+    let text = String::from_utf8(out).unwrap();
+    let (_, named) = text.trim_end().split_once("are kept: ").unwrap();
+    assert!(std::path::Path::new(named).join("eu-1").is_dir(), "{text}");
+}

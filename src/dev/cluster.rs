@@ -194,6 +194,8 @@ impl DevCluster {
     /// # Errors
     /// [`DevError::Io`] when `nodes.json` or the socket cannot be removed.
     pub async fn stop(&self) -> Result<(), DevError> {
+        // If the supervisor has stopped, the order reports that.
+        let _ = self.supervisor.send(Message::Close).await;
         self.order(Verb::Stop, self.all()).await?;
         self.tasks.stop().await;
         remove_if_present(&self.layout.roster())?;

@@ -46,6 +46,8 @@ pub(super) enum Message {
     Adopt(PlannedNode, Launch),
     /// From now on `nodes.json` exists.
     Publish(Arc<Roster>),
+    /// Stops all nodes, and starts none again. Autoscaling may still be asking for servers.
+    Close,
     /// A process ended.
     Exited { node: usize, status: ExitStatus },
 }
@@ -82,6 +84,7 @@ pub(super) struct Supervisor {
     /// What `nodes.json` says.
     written: Vec<NodeState>,
     waiting: Vec<Waiting>,
+    is_closing: bool,
 }
 
 /// A node and its process.
@@ -115,7 +118,15 @@ impl Supervisor {
         let nodes = nodes.into_iter();
         let managed = |(of, launch): (PlannedNode, Launch)| Managed::new(of.name, launch, restart);
         let nodes = nodes.map(managed).collect();
-        Self { deps, nodes, restart, roster: None, written: Vec::new(), waiting: Vec::new() }
+        Self {
+            deps,
+            nodes,
+            restart,
+            roster: None,
+            written: Vec::new(),
+            waiting: Vec::new(),
+            is_closing: false,
+        }
     }
 
     /// Works until the tasks are stopped, which must not be before the nodes are.
@@ -150,6 +161,7 @@ impl Supervisor {
                 let named =
                     |(index, node): (usize, &Managed)| nodes.contains(&node.name).then_some(index);
                 let nodes: Vec<usize> = self.nodes.iter().enumerate().filter_map(named).collect();
+                let verb = if self.is_closing && verb != Verb::Kill { Verb::Stop } else { verb };
                 for &node in &nodes {
                     self.handle_input(node, Input::Order(verb));
                 }
@@ -159,6 +171,12 @@ impl Supervisor {
                 if self.nodes.iter().all(|node| node.name != planned.name) {
                     self.nodes.push(Managed::new(planned.name.clone(), launch, self.restart));
                     self.roster = self.roster.as_ref().map(|roster| Arc::new(roster.with(planned)));
+                }
+            }
+            Message::Close => {
+                self.is_closing = true;
+                for node in 0..self.nodes.len() {
+                    self.handle_input(node, Input::Order(Verb::Stop));
                 }
             }
             Message::Publish(roster) => self.roster = Some(roster),
