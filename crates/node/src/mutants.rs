@@ -103,6 +103,16 @@ atoll_seeded_bug::mutants! {
     UnusedOwnerAwaited = "unused-owner-awaited", "Atoll 2026-12", "P9", Tests("atoll_node", "control::rebalance::"),
         "a node that never started cannot be removed, and no data moves";
 
+    /// A partition becomes joint as soon as the mover reaches its new owners (`control/rebalance/readiness`).
+    /// Circumstance: two new owners that are not yet connected to a coordinator.
+    JointBeforeReached = "joint-before-reached", "Atoll 2026-12", "P9", Tests("scenarios", "scaling::servers_that_start"),
+        "requests lack a quorum while added servers start";
+
+    /// A coordinator reports replicas as down while it is connecting to them (`request/coordinator/replan`).
+    /// Circumstance: a new node that has reached only one peer.
+    ConnectingCountsAsDown = "connecting-counts-as-down", "Atoll 2026-12", "P9", Tests("scenarios", "scaling::servers_that_start"),
+        "a starting server answers Unavailable although all replicas are alive";
+
     /// A node that gives data away rests as long as other background work (`healing/repair/pace`).
     /// Circumstance: nodes join to relieve a node whose requests are slow.
     ReliefStarves = "relief-starves", "moves without a guaranteed share", "P9", Tests("atoll_node", "runtime::pacer::"),
@@ -378,6 +388,16 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a suspect that others hear: a lossy network, or a cut within a datacenter of two nodes.
     OneObserverMarksDown = "one-observer-marks-down", "U17 scylladb#5677", "P3", Cluster,
         "one node's unanswered probes mark a node down that others hear";
+
+    /// A node that no peer hears is marked down only after a failed probe (`cluster/membership/detector`).
+    /// Circumstance: many nodes fail at once.
+    UnheardNodeAwaitsProbe = "unheard-node-awaits-probe", "Atoll 2026-12", "P3", Tests("atoll_node", "cluster::membership::tests::a_failed_rack"),
+        "some nodes of a failed rack are marked down late";
+
+    /// Repeated connection attempts may take every slot (`cluster/membership/dial_pacer`).
+    /// Circumstance: a node joins a large cluster while a rack is down.
+    RetriesTakeAllDialSlots = "retries-take-all-dial-slots", "Atoll 2026-12", "P3", Tests("atoll_node", "cluster::membership::dial_pacer::"),
+        "dead peers delay the connections to live ones";
 
     /// The detector takes its own pause for the silence of others (`cluster/membership/detector`).
     /// Circumstance: a process that stands still for longer than others may be silent.

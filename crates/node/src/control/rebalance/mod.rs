@@ -9,7 +9,8 @@
 //!
 //! 1. The topology lists the partitions that change owners (`protocol::topology::owners`). Each new owner copies its partitions
 //!    from the owner that it replaces, and does not count towards quorums yet.
-//! 2. One voter, the *mover*, polls the progress of the new owners and proposes each partition's next step to the voters.
+//! 2. One voter, the *mover*, polls the progress of the new owners and proposes each partition's next step to the voters, all
+//!    in one epoch. It waits until the other nodes reach a new owner (`readiness.rs`).
 //! 3. The partition is briefly *joint*: requests go to both the old and the new owner. The new owner asks the old one
 //!    to *seal* it, that is, to reject requests planned under an earlier epoch. After one more comparison it has all the data.
 //! 4. The old owner drops its copy once no request in flight needs it.
@@ -24,6 +25,9 @@ mod erase;
 mod factors;
 mod pending_cleanup;
 mod mover;
+mod readiness;
+mod transfers;
+mod offload;
 mod plan;
 mod release;
 mod seal;
@@ -48,6 +52,9 @@ use crate::telemetry::counters::Counter;
 
 use factors::KeyspaceCopies;
 use take_over::TakenOver;
+use transfers::Transfers;
+
+pub(super) use offload::offload;
 
 /// The name of the worker that copies new replicas of keyspaces. Its pending count is in partitions.
 pub const REPLICAS_COPY: &str = "replicas-copy";
@@ -65,6 +72,7 @@ struct Inner {
     directory: Directory,
     taken_over: TakenOver,
     keyspace_copies: KeyspaceCopies,
+    transfers: tokio::sync::Mutex<Option<Arc<Transfers>>>,
     /// Serializes dropping data with finishing a takeover, so that the later of the two wins.
     exclusive: tokio::sync::Mutex<()>,
 }
@@ -78,6 +86,7 @@ impl Moves {
             directory,
             taken_over: TakenOver::default(),
             keyspace_copies: KeyspaceCopies::default(),
+            transfers: tokio::sync::Mutex::default(),
             exclusive: tokio::sync::Mutex::default(),
         };
         Self { inner: Arc::new(inner) }
@@ -100,11 +109,13 @@ impl Moves {
     /// Answers another node.
     pub async fn answer(&self, request: MoveRequest) -> MoveReply {
         match request {
-            MoveRequest::Progress => MoveReply::Progress(self.progress()),
+            MoveRequest::Progress => MoveReply::Progress(self.progress().await),
             MoveRequest::Seal(partitions) => {
                 MoveReply::Sealed(seal::seal(&self.inner.deps, partitions).await)
             }
-            MoveRequest::KeyspaceProgress => MoveReply::KeyspaceProgress(self.keyspace_progress()),
+            MoveRequest::KeyspaceProgress => {
+                MoveReply::KeyspaceProgress(self.with_transfers(Self::keyspace_progress).await)
+            }
             MoveRequest::SealKeyspace(keyspace, since) => {
                 MoveReply::KeyspaceSealed(self.seal_keyspace(keyspace, since))
             }
@@ -146,10 +157,16 @@ impl Moves {
     }
 
     /// This node's progress on incoming partitions. It reports none until it serves reads after startup.
-    fn progress(&self) -> MoveProgress {
-        if self.inner.deps.replica.standing() == ServingState::Undecided {
+    async fn progress(&self) -> MoveProgress {
+        let Deps { replica, cluster, .. } = &self.inner.deps;
+        if matches!(replica.standing(), ServingState::Undecided | ServingState::Unconfirmed) {
             return MoveProgress::default();
         }
-        self.inner.taken_over.progress(&self.inner.deps.cluster)
+        let (dc, keyspaces) = (cluster.own_dc(), cluster.view().sets_digest());
+        let progress = self
+            .with_transfers(move |moves, of| moves.inner.taken_over.progress(dc, &of.incoming))
+            .await;
+        // A keyspace that was created meanwhile may not be copied.
+        if cluster.view().sets_digest() == keyspaces { progress } else { MoveProgress::default() }
     }
 }

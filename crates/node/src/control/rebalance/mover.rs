@@ -9,16 +9,26 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{DcPartition, Edit, Topology};
 use atoll_protocol::wire::{MoveProgress, MoveReply, MoveRequest};
 
-use super::Moves;
+use super::readiness::Readiness;
+use super::{Moves, offload};
 use crate::cluster::state::View;
+use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 
 /// How often the topology is checked for moves. Their progress is polled more often.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The maximum number of joint partitions. Their requests involve an extra replica, and are more exposed to a node failure.
-const JOINT_MAX: usize = 256;
+/// The bounds of [`joint_limit`]. Requests for a joint partition involve an extra replica, and are more exposed to a node failure.
+/// At the maximum, a vote has about 50 kB.
+const JOINT_LIMIT_MIN: usize = 256;
+const JOINT_LIMIT_MAX: usize = 4_096;
+
+/// Every node fetches and syncs each epoch. This limits the cluster to 250 fetches per second.
+const PAUSE_PER_NODE: Duration = Duration::from_millis(4);
+
+/// Every poll and every epoch visits all moves, at a few microseconds each.
+const PAUSE_PER_MOVE: Duration = Duration::from_micros(10);
 
 /// How long a partition may stay joint if an owner is down. It is then rolled back, so that requests need only its old owners.
 pub(super) const JOINT_AWAY_MAX: Duration = Duration::from_secs(5);
@@ -26,7 +36,14 @@ pub(super) const JOINT_AWAY_MAX: Duration = Duration::from_secs(5);
 /// The worker that proposes the steps of moves to the voters.
 pub(super) struct Mover {
     moves: Moves,
+    observations: Observations,
+}
+
+/// What the mover remembers between polls.
+#[derive(Default)]
+struct Observations {
     planner: StepPlanner,
+    readiness: Readiness,
 }
 
 /// Chooses the next steps.
@@ -38,7 +55,7 @@ pub(super) struct StepPlanner {
 
 impl Mover {
     pub(super) fn new(moves: Moves) -> Self {
-        Self { moves, planner: StepPlanner::default() }
+        Self { moves, observations: Observations::default() }
     }
 }
 
@@ -53,18 +70,23 @@ impl StepPlanner {
         now: MonoTime,
     ) -> Vec<Edit> {
         let (mut join, mut settle, mut take_back) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut copied, mut complete) = (BTreeSet::new(), BTreeSet::new());
+        for (&node, progress) in reported {
+            copied.extend(progress.copied.iter().map(|of| (node, *of)));
+            complete.extend(progress.complete.iter().map(|of| (node, *of)));
+        }
         let mut joint_now = BTreeSet::new();
         for (place, next) in topology.moves() {
             let newcomers = topology.newcomers(place);
-            let all = |has: &dyn Fn(&MoveProgress) -> bool| {
-                newcomers.iter().all(|node| reported.get(node).is_some_and(has))
-            };
+            let is_copied = newcomers.iter().all(|node| copied.contains(&(*node, place.1)));
+            let is_complete =
+                |since| newcomers.iter().all(|node| complete.contains(&(*node, (place.1, since))));
             let mut owners = topology.owners_of(place).into_iter();
             let is_whole = owners.all(|node| topology.is_lost(node) || !is_missing(node, place));
             match next.joint() {
-                None if is_whole && all(&|of| of.copied.contains(&place.1)) => join.push(place),
+                None if is_whole && is_copied => join.push(place),
                 None => {}
-                Some(since) if all(&|of| of.complete.contains(&(place.1, since))) => {
+                Some(since) if is_complete(since) => {
                     settle.push((place, since));
                 }
                 Some(since) => {
@@ -80,7 +102,7 @@ impl StepPlanner {
         if topology.is_paused() {
             join.clear();
         }
-        join.truncate(JOINT_MAX.saturating_sub(joint_now.len()));
+        join.truncate(joint_limit(topology).saturating_sub(joint_now.len()));
         let mut edits = Vec::new();
         if !settle.is_empty() {
             edits.push(Edit::Settle(settle));
@@ -95,44 +117,92 @@ impl StepPlanner {
     }
 }
 
-/// Whether the move of `place` needs `node`, as a new owner or as a replica of some keyspace. The topology also lists owners for
-/// unused replication factors, and these may include a node that has never started.
-pub(super) fn is_needed(view: &View, node: NodeIndex, place: DcPartition) -> bool {
-    let replicas = view.keyspaces.iter().flat_map(|of| view.replicas(of, place.1).nodes);
-    replicas.map(|(replica, _)| replica).chain(view.topology.newcomers(place)).any(|of| of == node)
-        || seeded_bug(Mutant::UnusedOwnerAwaited)
+/// The maximum number of joint partitions: an eighth of a datacenter's, so that the number of epochs does not grow with them.
+fn joint_limit(topology: &Topology) -> usize {
+    (topology.partitions().count() as usize / 8).clamp(JOINT_LIMIT_MIN, JOINT_LIMIT_MAX)
+}
+
+/// The shortest time between two epochs of the mover. All steps that become possible meanwhile share the next one.
+fn epoch_interval(topology: &Topology) -> Duration {
+    let times = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+    (PAUSE_PER_NODE * times(topology.node_indices().count()))
+        .max(PAUSE_PER_MOVE * times(topology.moves().len()))
+}
+
+impl Observations {
+    /// The next steps, and the pause after them.
+    fn plan(
+        &mut self,
+        deps: &Deps,
+        view: &View,
+        mut reported: BTreeMap<NodeIndex, MoveProgress>,
+    ) -> (Vec<Edit>, Duration) {
+        let Self { planner, readiness } = self;
+        let (topology, now) = (&view.topology, deps.env.mono());
+        readiness.observe(view, |node| deps.lives(node), now);
+        for (&newcomer, progress) in &mut reported {
+            let mut peers = topology
+                .node_indices()
+                .filter(|node| *node != newcomer && *node != deps.cluster.own());
+            let hears = |peer| {
+                !deps.lives(peer)
+                    || deps.peers.is_quiet(peer, now)
+                    || deps.peers.reaches_through(peer, newcomer)
+            };
+            if !progress.copied.is_empty() && !readiness.is_reached(newcomer, || peers.all(hears)) {
+                progress.copied.clear();
+            }
+        }
+        let mut copies = 0;
+        for (place, next) in topology.moves() {
+            for node in topology.newcomers(place) {
+                copies += 1;
+                // It becomes an owner only for unused factors, and so has nothing to copy.
+                if readiness.is_bypassed(topology, node, place) {
+                    let progress = reported.entry(node).or_default();
+                    progress.copied.push(place.1);
+                    progress.complete.extend(next.joint().map(|since| (place.1, since)));
+                }
+            }
+        }
+        let is_missing = |node, place| readiness.is_missing(view, node, place);
+        let edits = planner.next_steps(topology, &reported, is_missing, now);
+        // At the end of a change, each wait delays its completion.
+        let is_copied = reported.values().map(|of| of.copied.len()).sum::<usize>() >= copies;
+        (edits, epoch_interval(topology).max(POLL_INTERVAL / if is_copied { 10 } else { 4 }))
+    }
 }
 
 impl Worker for Mover {
     async fn step(&mut self, report: &Report) -> Next {
-        let view = self.moves.inner.deps.cluster.view();
-        let topology = view.topology.clone();
-        report.pending(topology.moves().len() as u64);
-        if topology.moves().len() == 0 || !self.moves.inner.deps.is_first_live_voter(&topology) {
+        let deps = &self.moves.inner.deps;
+        let topology = deps.cluster.view().topology.clone();
+        let count = topology.moves().len();
+        let mut observations = std::mem::take(&mut self.observations);
+        report.pending(count as u64);
+        if count == 0 || !deps.is_first_live_voter(&topology) {
             return Next::Wait(POLL_INTERVAL);
         }
-        let newcomers: BTreeSet<NodeIndex> =
-            topology.moves().flat_map(|(place, _)| topology.newcomers(place)).collect();
+        let find =
+            move || topology.moves().flat_map(|(place, _)| topology.newcomers(place)).collect();
+        let mut newcomers: BTreeSet<NodeIndex> = offload(&deps.env, count, find).await;
+        newcomers.retain(|node| deps.lives(*node));
         let read = |reply| match reply {
             MoveReply::Progress(progress) => Some(progress),
             _ => None,
         };
         let reported = self.moves.ask_all(newcomers, &MoveRequest::Progress, read).await;
-        let is_missing =
-            |node, place| !self.moves.inner.deps.lives(node) && is_needed(&view, node, place);
-        let now = self.moves.inner.deps.env.mono();
-        let edits = self.planner.next_steps(&topology, &reported, is_missing, now);
+        let moves = self.moves.clone();
+        let plan = move || {
+            let deps = &moves.inner.deps;
+            (observations.plan(deps, &deps.cluster.view(), reported), observations)
+        };
+        let ((edits, pause), observations) = offload(&deps.env, count, plan).await;
+        self.observations = observations;
         if let Err(error) = self.moves.decide(edits).await {
             report.error(format!("the next step of a move is not decided: {error}"));
-            return Next::Wait(POLL_INTERVAL);
+            return Next::Wait(pause.max(POLL_INTERVAL));
         }
-        // At the end of a change, each wait delays its completion.
-        let is_copied = |(place, _): (DcPartition, _)| {
-            topology
-                .newcomers(place)
-                .iter()
-                .all(|node| reported.get(node).is_some_and(|of| of.copied.contains(&place.1)))
-        };
-        Next::Wait(POLL_INTERVAL / if topology.moves().all(is_copied) { 10 } else { 4 })
+        Next::Wait(pause)
     }
 }

@@ -33,15 +33,25 @@ impl PendingCleanup {
     /// Updates the ownership, and queues the partitions that need cleanup. Those in `received` may have received records of any
     /// keyspace since the last poll.
     pub(super) fn note(&mut self, owned: Owned, received: &BTreeSet<Partition>, now: MonoTime) {
-        let is_lost = |of: &Partition| owned.values().any(|partitions| !partitions.contains(of));
+        let sets = distinct(&owned);
+        let is_lost = |of: &Partition| sets.iter().any(|partitions| !partitions.contains(of));
         let mut lost: BTreeSet<Partition> = received.iter().copied().filter(is_lost).collect();
+        let mut compared = BTreeSet::new();
         for (keyspace, before) in &self.owned {
-            if let Some(present) = owned.get(keyspace) {
+            if let Some(present) = owned.get(keyspace)
+                && !Arc::ptr_eq(before, present)
+                && compared.insert((Arc::as_ptr(before), Arc::as_ptr(present)))
+            {
                 lost.extend(before.difference(present));
             }
         }
         self.since.extend(lost.into_iter().map(|partition| (partition, now)));
         self.owned = owned;
+    }
+
+    /// The ownership at the last poll.
+    pub(super) fn owned(&self) -> &Owned {
+        &self.owned
     }
 
     /// Whether `keyspace` existed at the last poll.
@@ -57,7 +67,8 @@ impl PendingCleanup {
     /// The partitions whose delay has passed: those owned for no keyspace, and those still owned for some.
     pub(super) fn due(&self, now: MonoTime) -> (Vec<Partition>, Vec<Partition>) {
         let due = self.since.iter().filter(|(_, since)| now.since(**since) >= KEPT_FOR);
-        let is_foreign = |of: &Partition| self.owned.values().all(|owned| !owned.contains(of));
+        let sets = distinct(&self.owned);
+        let is_foreign = |of: &Partition| sets.iter().all(|owned| !owned.contains(of));
         due.map(|(partition, _)| *partition).partition(is_foreign)
     }
 
@@ -76,6 +87,12 @@ impl PendingCleanup {
     pub(super) fn forget(&mut self, dropped: &[Partition]) {
         dropped.iter().for_each(|partition| _ = self.since.remove(partition));
     }
+}
+
+/// Each set of `owned` once, however many keyspaces share it.
+fn distinct(owned: &Owned) -> Vec<&Arc<BTreeSet<Partition>>> {
+    let mut seen = BTreeSet::new();
+    owned.values().filter(|set| seen.insert(Arc::as_ptr(set))).collect()
 }
 
 #[cfg(test)]

@@ -72,17 +72,18 @@ impl IncomingTree {
     }
 }
 
-/// The partitions that this node takes over in the current topology.
-pub(super) fn incoming(cluster: &Cluster) -> Vec<Incoming> {
-    let (view, own, dc) = (cluster.view(), cluster.own(), cluster.own_dc());
+/// The partitions that this node takes over in `view`.
+pub(super) fn incoming(cluster: &Cluster, view: &View) -> Vec<Incoming> {
+    let (own, dc) = (cluster.own(), cluster.own_dc());
+    let representatives: Vec<_> = view.representatives().collect();
     let mut incoming = Vec::new();
     for (place, next) in view.topology.moves().filter(|((of, _), _)| *of == dc) {
         if !view.topology.newcomers(place).contains(&own) {
             continue;
         }
         let mut trees = Vec::new();
-        for (group, keyspace) in view.representatives() {
-            let handovers = view.topology.handovers(place, factor_in(&view, keyspace, dc));
+        for &(group, keyspace) in &representatives {
+            let handovers = view.topology.handovers(place, factor_in(view, keyspace, dc));
             let Some(handover) = handovers.iter().find(|handover| handover.to == own) else {
                 continue;
             };
@@ -104,6 +105,18 @@ pub(super) fn incoming(cluster: &Cluster) -> Vec<Incoming> {
         incoming.push(Incoming { partition: place.1, joint: next.joint(), trees });
     }
     incoming
+}
+
+/// Whether other nodes are taking partitions over from this one.
+pub(super) fn is_handing_over(cluster: &Cluster, view: &View) -> bool {
+    let (own, dc) = (cluster.own(), cluster.own_dc());
+    let hands_over = |keyspace: &Keyspace| {
+        let factor = factor_in(view, keyspace, dc);
+        let here = view.topology.moves().filter(|((of, _), _)| *of == dc);
+        here.flat_map(|(place, _)| view.topology.handovers(place, factor))
+            .any(|handover| handover.from == own)
+    };
+    !view.topology.is_paused() && view.representatives().any(|(_, of)| hands_over(of))
 }
 
 /// The replication factor of `keyspace` in `dc`.

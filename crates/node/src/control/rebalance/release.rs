@@ -18,9 +18,9 @@ use atoll_protocol::ids::Epoch;
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::token::Partition;
 
-use super::Moves;
 use super::pending_cleanup::{Owned, PendingCleanup};
 use super::plan::factor_in;
+use super::{Moves, offload};
 use crate::cluster::state::View;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
@@ -30,6 +30,9 @@ use crate::telemetry::conditions::ConditionKind;
 
 /// How often ownership and the cleanup queue are checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A step cleans one in this many queued partitions key by key, so that a long queue is not searched once for each.
+const QUEUED_PER_CLEANED: usize = 256;
 
 /// The worker that drops data which this node no longer owns.
 pub(super) struct Releaser {
@@ -45,7 +48,7 @@ impl Releaser {
     }
 
     /// Queues the partitions that this node has stopped owning since the last poll.
-    async fn look(&mut self, replaced: &[Arc<View>], view: &View) -> Result<(), String> {
+    async fn look(&mut self, replaced: &[Arc<View>], view: &Arc<View>) -> Result<(), String> {
         let Deps { env, replica, frontiers, .. } = &self.moves.inner.deps;
         let mut received = self.moves.inner.repair.take_received();
         let current = view.placement_version();
@@ -59,7 +62,10 @@ impl Releaser {
         } else if self.seen == Some(current) && received.is_empty() && replaced.is_empty() {
             return Ok(());
         }
-        let owned = self.moves.owned(view);
+        let owned = match self.seen == Some(current) {
+            true => self.leftovers.owned().clone(),
+            false => self.moves.owned(view).await,
+        };
         if self.seen.is_none() {
             // Earlier releases left these purge frontiers behind when they dropped records key by key.
             let mut foreign = replica.frontiers().in_partitions(|_| true);
@@ -68,8 +74,11 @@ impl Releaser {
             });
             frontiers.forget(foreign).await?;
         } else {
-            for earlier in replaced.iter().filter(|of| Some(of.placement_version()) != self.seen) {
-                self.leftovers.note(self.moves.owned(earlier), &BTreeSet::new(), env.mono());
+            for earlier in replaced {
+                if Some(earlier.placement_version()) != self.seen {
+                    let owned = self.moves.owned(earlier).await;
+                    self.leftovers.note(owned, &BTreeSet::new(), env.mono());
+                }
             }
         }
         self.leftovers.note(owned, &received, env.mono());
@@ -78,27 +87,31 @@ impl Releaser {
     }
 
     /// Drops the next batch of due partitions. Returns whether there was one.
-    async fn drop_some(&mut self, view: &View) -> Result<bool, String> {
+    async fn drop_some(&mut self) -> Result<bool, String> {
         let Deps { env, replica, conditions, .. } = &self.moves.inner.deps;
         let has_room = !conditions.has(ConditionKind::DiskFull);
-        if has_room && self.leftovers.may_wait(env.mono()) && self.moves.is_handing_over(view) {
+        if has_room
+            && self.leftovers.may_wait(env.mono())
+            && self.moves.transfers().await.is_handing_over
+        {
             return Ok(false);
         }
         // Writes that failed on a full disk are retried later, and can put records back into a dropped partition.
         let may_return = replica.has_unwritten();
-        let (foreign, shared) = self.leftovers.due(env.mono());
-        let dropped = match shared.first() {
-            _ if !foreign.is_empty() => {
-                wait_for_writes(replica, &foreign).await;
-                self.moves.drop_all(&foreign).await?;
-                foreign
-            }
-            Some(&partition) => {
-                wait_for_writes(replica, &[partition]).await;
+        let (foreign, mut shared) = self.leftovers.due(env.mono());
+        let dropped = if !foreign.is_empty() {
+            wait_for_writes(replica, &foreign).await;
+            self.moves.drop_all(&foreign).await?;
+            foreign
+        } else if !shared.is_empty() {
+            shared.truncate(shared.len().div_ceil(QUEUED_PER_CLEANED));
+            wait_for_writes(replica, &shared).await;
+            for &partition in &shared {
                 self.moves.drop_strays(partition).await?;
-                vec![partition]
             }
-            None => return Ok(false),
+            shared
+        } else {
+            return Ok(false);
         };
         if may_return {
             self.leftovers.postpone(&dropped, env.mono());
@@ -117,7 +130,7 @@ impl Worker for Releaser {
             return Next::Wait(POLL_INTERVAL);
         }
         let dropped = match self.look(&replaced, &view).await {
-            Ok(()) => self.drop_some(&view).await,
+            Ok(()) => self.drop_some().await,
             Err(error) => Err(error),
         };
         report.pending(self.leftovers.len() as u64);
@@ -134,7 +147,13 @@ impl Worker for Releaser {
 
 impl Moves {
     /// The partitions that this node owns or is taking over, by keyspace.
-    fn owned(&self, view: &View) -> Owned {
+    async fn owned(&self, view: &Arc<View>) -> Owned {
+        let partitions = view.topology.partitions().count() as usize;
+        let (moves, view) = (self.clone(), view.clone());
+        offload(&self.inner.deps.env, partitions, move || moves.find_owned(&view)).await
+    }
+
+    fn find_owned(&self, view: &View) -> Owned {
         let mut by_sets = BTreeMap::new();
         for (group, keyspace) in view.representatives() {
             let is_owned = |of: &Partition| self.owns(view, keyspace, *of);
@@ -156,18 +175,6 @@ impl Moves {
         all.any(|(node, _)| node == own) || handovers.iter().any(|handover| handover.to == own)
     }
 
-    /// Whether other nodes are taking partitions over from this one.
-    fn is_handing_over(&self, view: &View) -> bool {
-        let (own, dc) = (self.inner.deps.cluster.own(), self.inner.deps.cluster.own_dc());
-        let hands_over = |keyspace: &Keyspace| {
-            let factor = factor_in(view, keyspace, dc);
-            let here = view.topology.moves().filter(|((of, _), _)| *of == dc);
-            here.flat_map(|(place, _)| view.topology.handovers(place, factor))
-                .any(|handover| handover.from == own)
-        };
-        !view.topology.is_paused() && view.representatives().any(|(_, of)| hands_over(of))
-    }
-
     /// Drops all data of `partitions`, which must be sorted, except those that this node owns again.
     async fn drop_all(&self, partitions: &[Partition]) -> Result<(), String> {
         let _alone = self.inner.exclusive.lock().await;
@@ -175,9 +182,9 @@ impl Moves {
         // This node may have regained some of them in the meantime.
         let view = cluster.view();
         let mut partitions = partitions.to_vec();
-        partitions.retain(|of| {
-            !view.representatives().any(|(_, keyspace)| self.owns(&view, keyspace, *of))
-        });
+        for (_, keyspace) in view.representatives() {
+            partitions.retain(|of| !self.owns(&view, keyspace, *of));
+        }
         if seeded_bug(Mutant::LeaverKeepsData) {
             return Ok(());
         }

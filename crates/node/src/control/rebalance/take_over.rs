@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use atoll_protocol::ids::{Epoch, NodeIndex};
+use atoll_protocol::ids::{DcIndex, Epoch, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{MoveProgress, MoveReply, MoveRequest};
@@ -11,9 +11,9 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 use super::Moves;
-use super::plan::{Copied, Incoming, by_source, incoming, near_first, next_copies};
+use super::plan::{Copied, Incoming, by_source, near_first, next_copies};
 use super::step_size::StepSize;
-use crate::cluster::state::Cluster;
+use super::transfers::Transfers;
 use crate::deps::Deps;
 use crate::healing::repair::{MerkleTreeId, Urgency};
 use crate::mutants::{Mutant, seeded_bug};
@@ -47,12 +47,10 @@ pub(super) struct TakenOver {
 }
 
 impl TakenOver {
-    /// The progress of the moves in the current topology.
-    pub(super) fn progress(&self, cluster: &Cluster) -> MoveProgress {
+    /// The progress of a node in `dc` on `incoming`.
+    pub(super) fn progress(&self, dc: DcIndex, incoming: &[Incoming]) -> MoveProgress {
         let (copied, complete) = (self.copied.lock(), self.complete.lock());
-        let dc = cluster.own_dc();
         let is_copied = |of: &&Incoming| of.trees.iter().all(|tree| tree.is_copied(dc, &copied));
-        let incoming = incoming(cluster);
         let complete = incoming.iter().filter(|of| is_complete(of, &complete));
         MoveProgress {
             copied: incoming.iter().filter(is_copied).map(|of| of.partition).collect(),
@@ -110,23 +108,16 @@ impl Worker for Copier {
     async fn step(&mut self, report: &Report) -> Next {
         let Moves { inner } = &self.moves;
         self.epoch = inner.deps.cluster.view().topology.epoch();
-        let incoming = incoming(&inner.deps.cluster);
-        inner.taken_over.retain(&incoming);
-        let copied = inner.taken_over.copied.lock().clone();
-        let mut left = by_source(incoming.iter().flat_map(|of| &of.trees), &copied);
-        report.pending(left.values().map(|trees| trees.len() as u64).sum());
-        let (view, dc) = (inner.deps.cluster.view(), inner.deps.cluster.own_dc());
-        if view.topology.is_paused() {
+        let at_once = self.size.partitions;
+        let (pending, next) =
+            self.moves.with_transfers(move |moves, of| moves.plan_copies(of, at_once)).await;
+        report.pending(pending);
+        if inner.deps.cluster.view().topology.is_paused() {
             return Next::Wait(POLL_INTERVAL);
         }
-        let is_here = |node| view.topology.node(node).is_some_and(|node| node.dc == dc);
-        near_first(&mut left, |node| is_here(node) && self.moves.inner.deps.lives(node));
-        let copies =
-            next_copies(left, self.size.partitions, |node| self.moves.inner.deps.lives(node))
-                .into_iter()
-                .map(async |(from, trees)| {
-                    (from, self.moves.copy(from, trees, Urgency::Paced).await)
-                });
+        let copies = next
+            .into_iter()
+            .map(async |(from, trees)| (from, self.moves.copy(from, trees, Urgency::Paced).await));
         let (mut has_copied, began) = (false, inner.deps.env.mono());
         for (from, trees) in self.moves.measured(join_all(copies)).await {
             has_copied |= !trees.is_empty();
@@ -172,8 +163,7 @@ impl Worker for Finisher {
         let Deps { env, cluster, peers, .. } = &self.moves.inner.deps;
         let topology = cluster.view().topology.clone();
         self.epoch = topology.epoch();
-        let mut joint = incoming(cluster);
-        joint.retain(|of| of.joint.is_some());
+        let mut joint = self.moves.transfers().await.joint.clone();
         let names: BTreeSet<_> =
             joint.iter().filter_map(|of| Some((of.partition, of.joint?))).collect();
         self.heard.retain(|name, _| names.contains(name));
@@ -201,6 +191,23 @@ impl Worker for Finisher {
 }
 
 impl Moves {
+    /// The number of trees left to copy, and the next `at_once` of each source.
+    fn plan_copies(
+        &self,
+        Transfers { view, incoming, .. }: &Transfers,
+        at_once: usize,
+    ) -> (u64, BTreeMap<NodeIndex, Vec<MerkleTreeId>>) {
+        let deps = &self.inner.deps;
+        self.inner.taken_over.retain(incoming);
+        let copied = self.inner.taken_over.copied.lock().clone();
+        let mut left = by_source(incoming.iter().flat_map(|of| &of.trees), &copied);
+        let pending = left.values().map(|trees| trees.len() as u64).sum();
+        let is_here =
+            |node| view.topology.node(node).is_some_and(|node| node.dc == deps.cluster.own_dc());
+        near_first(&mut left, |node| is_here(node) && deps.lives(node));
+        (pending, next_copies(left, at_once, |node| deps.lives(node)))
+    }
+
     /// Seals the `joint` partitions on their old owners, and then copies the remaining differences.
     async fn finish(&self, joint: Vec<Incoming>) {
         let _alone = self.inner.exclusive.lock().await;

@@ -15,8 +15,9 @@ use atoll_protocol::version::{Context, Dot, Timestamp};
 use atoll_protocol::wire::{Purged, RepairRequest};
 use bytes::Bytes;
 
-use super::mover::{StepPlanner, is_needed};
+use super::mover::StepPlanner;
 use super::plan::{near_first, next_copies};
+use super::readiness::{Readiness, is_needed};
 use super::seal::seal;
 use super::*;
 use crate::deps::tests::first_of_three;
@@ -89,6 +90,55 @@ async fn no_move_waits_for_a_node_that_never_started_and_is_to_leave() {
         let needed = [1, NEWCOMER.0, 4].map(|node| is_needed(&view, NodeIndex(node), place));
         assert_eq!(needed, [true, false, true], "{place:?}");
     }
+}
+
+#[tokio::test]
+async fn a_dead_node_holds_only_the_moves_of_its_own_data() {
+    let folder = tempfile::tempdir().unwrap();
+    let view = first_of_three(&folder).cluster.change_topology(joining().0).unwrap();
+    let mut places = view.topology.moves().map(|(place, _)| place);
+    let place = places.find(|place| !view.topology.handovers(*place, 3).is_empty()).unwrap();
+    let mut readiness = Readiness::default();
+    let mut missing = |seconds| {
+        readiness.observe(&view, |_| false, at(seconds));
+        [0, 1, NEWCOMER.0].map(|node| readiness.is_missing(&view, NodeIndex(node), place))
+    };
+    assert_eq!([missing(0), missing(59), missing(60)], [[true; 3], [true; 3], [true, false, true]]);
+}
+
+#[tokio::test]
+async fn a_broken_link_delays_a_new_owner_for_a_limited_time() {
+    let folder = tempfile::tempdir().unwrap();
+    let view = first_of_three(&folder).cluster.view();
+    let mut readiness = Readiness::default();
+    let is_reached = |seconds| {
+        readiness.observe(&view, |_| true, at(seconds));
+        readiness.is_reached(NEWCOMER, || false)
+    };
+    assert_eq!([0, 29, 30].map(is_reached), [false, false, true]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_owner_reports_no_progress_until_its_directory_is_confirmed() {
+    let folder = tempfile::tempdir().unwrap();
+    let deps = first_of_three(&folder);
+    let repair = Repair::new(&deps, RepairPacing { cycle: Duration::MAX });
+    let moves = Moves::new(&deps, repair, Epochs::start(&deps, serving(&deps)), serving(&deps));
+    // Only unused factors move, so there is nothing to copy.
+    let weigh = Edit::Weigh { node: "eu-1".parse().unwrap(), capacity: 200 };
+    deps.cluster.change_topology(deps.cluster.view().topology.after(&[weigh]).unwrap()).unwrap();
+    assert_ne!(moves.progress().await.copied, []);
+    assert!(Arc::ptr_eq(&moves.transfers().await, &moves.transfers().await), "planned once");
+    deps.replica.set_standing(ServingState::Unconfirmed);
+    assert_eq!(moves.progress().await.copied, []);
+}
+
+#[test]
+fn the_largest_progress_report_fits_a_message() {
+    let copied: Vec<_> = (0..65_536).map(Partition).collect();
+    let complete = copied.iter().rev().take(4_096).map(|of| (*of, Epoch(u64::MAX))).collect();
+    let encoded = atoll_protocol::codec::encode(&MoveProgress { copied, complete }).unwrap();
+    assert!(encoded.len() < 1 << 19, "{}", encoded.len());
 }
 
 #[test]

@@ -56,7 +56,7 @@ pub(super) fn unavailable(target: &Target, level: Level, short: Shortfall) -> Fa
 impl Coordinator {
     /// The failure of a write that could not be forwarded to any replica.
     pub(crate) fn no_coordinator(&self, target: &Target, level: Level) -> Failure {
-        unavailable(target, level, self.requirement(target, level))
+        self.blame_lag(target, unavailable(target, level, self.requirement(target, level)))
     }
 
     /// The failure of a forwarded write that got no reply.

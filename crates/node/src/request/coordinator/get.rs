@@ -8,6 +8,7 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::Failure;
 
 use super::failure::get_failure;
+use super::replan::Attempt;
 use super::request::{Get, GetAnswer};
 use super::running_get::RunningGet;
 use super::slots::OperationSlot;
@@ -68,6 +69,21 @@ impl Coordinator {
         match self.admit_get(&get) {
             Ok(machine) => {
                 RunningGet::new(self.clone(), slot, get, machine, answer).take(GetInput::Start);
+            }
+            // A linearizable get continues at its proposer instead.
+            Err(failure)
+                if !get.is_linearizable()
+                    && self.may_replan(&get.target, &failure, get.deadline) =>
+            {
+                let attempt = Attempt { target: get.target.clone(), slot, answer };
+                self.replan(
+                    attempt,
+                    get.deadline,
+                    failure,
+                    move |this, Attempt { target, slot, answer }| {
+                        this.begin_get(slot, Get { target, ..get }, answer);
+                    },
+                );
             }
             Err(failure) => {
                 self.report_refused(get.subject(), &failure);

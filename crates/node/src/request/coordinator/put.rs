@@ -6,6 +6,7 @@ use atoll_protocol::record::CellBody;
 use atoll_protocol::wire::{Acknowledged, Failure, QuorumKind};
 
 use super::failure::put_failure;
+use super::replan::Attempt;
 use super::request::{Put, PutParams};
 use super::running_put::{PutOperation, RunningPut};
 use super::slots::OperationSlot;
@@ -13,25 +14,48 @@ use super::{Answer, Coordinator, Target, quorum_spec};
 use crate::store::replica::{CLOCK_AHEAD_MAX, MintRequest};
 use crate::telemetry::counters::Counter;
 
+/// A sloppy put has one live fallback for each replica, and this many more in each datacenter to replace those that fail.
+const SPARE_FALLBACKS: usize = 16;
+
 impl Coordinator {
     /// Starts a put without blocking. It continues once the local replica's stripe has minted its record ([`RunningPut`]).
     ///
     /// # Panics
     /// If this node is not a replica of the key: the service forwards such puts.
-    pub fn put(&self, mut put: Put, answer: Answer<Acknowledged>) {
+    pub fn put(&self, put: Put, answer: Answer<Acknowledged>) {
         let slot = match self.enter() {
             Ok(slot) => slot,
             Err(failure) => return answer(Err(failure)),
         };
         self.inner.counters.increment(Counter::Puts);
+        self.attempt_put(slot, put, answer);
+    }
+
+    fn attempt_put(&self, slot: OperationSlot, mut put: Put, answer: Answer<Acknowledged>) {
         let machine = match self.admit_put(&put.target, &put.params()) {
             Ok(machine) => machine,
+            Err(failure) if self.may_replan(&put.target, &failure, put.deadline) => {
+                let attempt = Attempt { target: put.target.clone(), slot, answer };
+                return self.replan(
+                    attempt,
+                    put.deadline,
+                    failure,
+                    move |this, Attempt { target, slot, answer }| {
+                        if !target.replicas.is_complete(this.inner.cluster.own()) {
+                            return answer(
+                                Err(this.not_serving("it no longer replicates the key")),
+                            );
+                        }
+                        this.attempt_put(slot, Put { target, ..put }, answer);
+                    },
+                );
+            }
             Err(failure) => {
                 self.report_refused(put.params().subject(&put.target), &failure);
                 return answer(Err(failure));
             }
         };
-        if put.at_least.is_none() && (self.is_ahead(&put) || may_replace_collection(&put)) {
+        if put.at_least.is_none() && (self.is_ahead(&put) || self.may_replace_collection(&put)) {
             put.at_least = Some(put.context.clone());
         }
         if put.at_least.is_none() {
@@ -93,19 +117,28 @@ impl Coordinator {
         if quorum == QuorumKind::Strict {
             return Vec::new();
         }
-        // Fallbacks are useful only in datacenters that have replicas.
-        let has_replicas = |dc| target.replicas.nodes.iter().any(|(_, of)| *of == dc);
-        let fallbacks = target.fallbacks().filter(|(_, dc)| has_replicas(*dc));
-        let slots = fallbacks.map(|(node, dc)| self.slot(node, dc));
-        slots.filter(|slot| slot.liveness == Liveness::Alive).collect()
+        let Target { view, replicas, partition, .. } = target;
+        let mut fallbacks = Vec::new();
+        for dc in view.topology.dc_indices() {
+            let count = replicas.nodes.iter().filter(|(_, of)| *of == dc).count();
+            if count == 0 {
+                continue;
+            }
+            let order = self.inner.lookups.fallback_order(&view.topology, dc, *partition);
+            let others = order.iter().filter(|node| !replicas.nodes.contains(&(**node, dc)));
+            let slots = others.map(|node| self.slot(*node, dc));
+            let live = slots.filter(|slot| slot.liveness == Liveness::Alive);
+            fallbacks.extend(live.take(count + SPARE_FALLBACKS));
+        }
+        fallbacks
     }
-}
 
-/// Whether a native client writes over a key of an available Redis database. The new cell keeps its context only if this replica has
-/// the typed cell that it replaces.
-fn may_replace_collection(Put { target, body, context, .. }: &Put) -> bool {
-    target.keyspace.conflict == Conflict::Siblings
-        && !matches!(body, CellBody::Typed(_))
-        && context.entries().next().is_some()
-        && target.view.topology.databases().any(|database| database.keyspace == target.keyspace.id)
+    /// Whether a native client writes over a key of an available Redis database. The new cell keeps its context only if this
+    /// replica has the typed cell that it replaces.
+    fn may_replace_collection(&self, Put { target, body, context, .. }: &Put) -> bool {
+        target.keyspace.conflict == Conflict::Siblings
+            && !matches!(body, CellBody::Typed(_))
+            && context.entries().next().is_some()
+            && self.inner.lookups.is_database(&target.view.topology, target.keyspace.id)
+    }
 }

@@ -3,6 +3,7 @@
 //! A function that returns `None` has recorded a finding, and ends the drill.
 
 mod founders;
+mod newcomers;
 mod releases;
 mod steps;
 mod voters;
@@ -18,12 +19,16 @@ pub enum Drill {
     ReinstalledFounder,
     /// The only founder of a grown cluster is emptied while it is isolated, and founds a second cluster.
     SecondCluster,
-    /// One of three nodes is emptied, and starts with `40105c18` in a finalized cluster.
+    /// One of three nodes is emptied, and starts with `40105c18`, and later with `297eb6ba`, in a finalized cluster.
     OldRelease,
     /// One of three nodes returns without a feature that the topology has started to need.
     UnreadableTopology,
     /// Two nodes grow to three datacenters, and the first datacenter is lost. Old nodes are upgraded in between.
     FirstDatacenterLost,
+    /// Three nodes get more servers, which connect late or never start.
+    SlowNewcomers,
+    /// Three nodes get twelve more at once.
+    ManyNewcomers,
 }
 
 impl Drill {
@@ -40,6 +45,8 @@ impl Drill {
             Self::OldRelease => releases::start_old_release,
             Self::UnreadableTopology => releases::start_without_feature,
             Self::FirstDatacenterLost => voters::lose_first_datacenter,
+            Self::SlowNewcomers => newcomers::start_slowly,
+            Self::ManyNewcomers => newcomers::start_together,
         };
         if script(world).is_some() {
             world.recorder.reach("drill completed");

@@ -2,14 +2,15 @@
 //! step.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use atoll_protocol::ids::{Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Edit, Topology};
 use atoll_protocol::wire::{KeyspaceProgress, MoveReply, MoveRequest};
 
-use crate::control::rebalance::Moves;
 use crate::control::rebalance::mover::{JOINT_AWAY_MAX, POLL_INTERVAL};
+use crate::control::rebalance::{Moves, offload};
 use crate::runtime::workers::{Next, Report, Worker};
 
 /// The worker that proposes the steps of factor changes to the voters.
@@ -25,11 +26,18 @@ impl FactorDecider {
     }
 
     /// The step that can be taken now. One keyspace is joint at a time.
-    fn next_step(
+    async fn next_step(
         &mut self,
-        topology: &Topology,
+        topology: &Arc<Topology>,
         reported: &BTreeMap<NodeIndex, KeyspaceProgress>,
     ) -> Option<Edit> {
+        let walked = topology.clone();
+        let inspect = move || {
+            let has_joint = walked.moves().any(|(_, next)| next.joint().is_some());
+            (has_joint, walked.moves().any(|(place, _)| walked.replaces_lost(place)))
+        };
+        let (has_joint_moves, replaces_lost) =
+            offload(&self.moves.inner.deps.env, topology.moves().len(), inspect).await;
         let holders: Vec<NodeIndex> =
             topology.holders().filter(|node| !topology.is_lost(*node)).collect();
         let is_whole = holders.iter().all(|node| self.moves.inner.deps.lives(*node));
@@ -38,7 +46,6 @@ impl FactorDecider {
         };
         let joint = topology.factor_changes().find_map(|(id, next)| Some((id, next.joint?)));
         // A future replica may be a lost node. Its successor must copy from the current replicas before they drop their data.
-        let replaces_lost = topology.moves().any(|(place, _)| topology.replaces_lost(place));
         if let Some((keyspace, since)) = joint {
             if replaces_lost {
                 return Some(Edit::TakeBackKeyspace(keyspace, since));
@@ -53,11 +60,7 @@ impl FactorDecider {
             return is_late.then_some(Edit::TakeBackKeyspace(keyspace, since));
         }
         // Joint partition moves must finish first, because a request counts quorums in at most two replica sets.
-        if !is_whole
-            || topology.is_paused()
-            || replaces_lost
-            || topology.moves().any(|(_, next)| next.joint().is_some())
-        {
+        if !is_whole || topology.is_paused() || replaces_lost || has_joint_moves {
             return None;
         }
         let mut changing = topology.factor_changes().map(|(id, _)| id);
@@ -79,7 +82,7 @@ impl Worker for FactorDecider {
         };
         let request = MoveRequest::KeyspaceProgress;
         let reported = self.moves.ask_all(topology.holders(), &request, read).await;
-        let edit = self.next_step(&topology, &reported);
+        let edit = self.next_step(&topology, &reported).await;
         if let Err(error) = self.moves.decide(edit.into_iter().collect()).await {
             report.error(format!("the next step of a keyspace is not decided: {error}"));
         }

@@ -35,6 +35,7 @@ use super::Moves;
 use super::plan::Copied;
 use super::step_size::StepSize;
 use super::take_over::{POLL_INTERVAL, SEAL_MAX, SPREAD};
+use super::transfers::Transfers;
 use crate::cluster::state::View;
 use crate::deps::Deps;
 use crate::healing::repair::{MerkleTreeId, Urgency};
@@ -42,9 +43,10 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 
 use pass::Pass;
-use share::{Role, Share, shares};
+use share::Role;
 
 pub(super) use decide::FactorDecider;
+pub(super) use share::{Share, shares};
 
 /// How long outgoing replicas keep serving requests that were planned while the keyspace was joint. No partition can be moved and
 /// dropped within this time.
@@ -96,8 +98,9 @@ impl KeyspaceCopier {
 
 impl Worker for KeyspaceCopier {
     async fn step(&mut self, report: &Report) -> Next {
-        let Deps { env, cluster, .. } = &self.moves.inner.deps;
-        let view = cluster.view();
+        let env = &self.moves.inner.deps.env;
+        let transfers = self.moves.transfers().await;
+        let view = &transfers.view;
         let changes: Vec<(KeyspaceId, NextFactors)> =
             view.topology.factor_changes().map(|(id, next)| (id, next.clone())).collect();
         let now = env.mono();
@@ -105,29 +108,29 @@ impl Worker for KeyspaceCopier {
         let mut pending = 0;
         let mut next_look = Next::Wait(POLL_INTERVAL);
         for (keyspace, next) in changes {
-            let Some(shares) = shares(cluster, &view, keyspace) else { continue };
-            pending += self.moves.inner.keyspace_copies.left(keyspace, &shares).len() as u64;
+            let Some(shares) = transfers.shares.get(&keyspace) else { continue };
+            pending += self.moves.inner.keyspace_copies.left(keyspace, shares).len() as u64;
             report.pending(pending);
             match next.joint {
                 None if view.topology.is_paused() => {}
                 None => {
-                    if self.moves.copy_some(keyspace, &shares).await {
+                    if self.moves.copy_some(keyspace, shares).await {
                         next_look = Next::Step;
                     }
-                    self.moves.inner.keyspace_copies.end_pass(keyspace, &shares, env.mono());
+                    self.moves.inner.keyspace_copies.end_pass(keyspace, shares, env.mono());
                 }
                 Some(since) => {
                     let (heard, _) = *self.heard.entry((keyspace, since)).or_insert((now, None));
                     let is_complete = self.moves.inner.keyspace_copies.is_complete(keyspace, since);
                     if !is_complete && now.since(heard) >= SPREAD {
-                        self.moves.finish_keyspace((keyspace, since), &shares).await;
+                        self.moves.finish_keyspace((keyspace, since), shares).await;
                     }
                     next_look = Next::Wait(POLL_INTERVAL / 4);
                 }
             }
         }
         report.pending(pending);
-        self.forget_old_seals(&view, now);
+        self.forget_old_seals(view, now);
         next_look
     }
 }
@@ -206,18 +209,20 @@ impl KeyspaceCopies {
 
 impl Moves {
     /// This node's progress on replication factor changes.
-    pub(super) fn keyspace_progress(&self) -> KeyspaceProgress {
-        let cluster = &self.inner.deps.cluster;
-        let view = cluster.view();
+    pub(super) fn keyspace_progress(&self, transfers: &Transfers) -> KeyspaceProgress {
+        let view = &transfers.view;
         let copies = &self.inner.keyspace_copies;
         let mut progress = KeyspaceProgress::default();
         // A node that has just started serves no reads yet, so the old replicas are still needed.
-        let is_decided = self.inner.deps.replica.standing() != ServingState::Undecided;
+        let is_decided = !matches!(
+            self.inner.deps.replica.standing(),
+            ServingState::Undecided | ServingState::Unconfirmed
+        );
         for (keyspace, next) in view.topology.factor_changes() {
-            let Some(shares) = shares(cluster, &view, keyspace) else { continue };
+            let Some(shares) = transfers.shares.get(&keyspace) else { continue };
             // Do not report zero remaining partitions between two passes.
             let fewest = usize::from(!copies.is_copied(keyspace));
-            let left = copies.left(keyspace, &shares).len().max(fewest);
+            let left = copies.left(keyspace, shares).len().max(fewest);
             progress.left.push((keyspace, u32::try_from(left).unwrap_or(u32::MAX)));
             let since =
                 next.joint.filter(|since| is_decided && copies.is_complete(keyspace, *since));

@@ -7,7 +7,7 @@ use crate::cluster::state::{Cluster, View};
 use crate::healing::repair::MerkleTreeId;
 
 /// A partition that this node will hold for a keyspace, and its current replicas. This node may already be one of them.
-pub(super) struct Share {
+pub(in crate::control::rebalance) struct Share {
     pub(super) tree: MerkleTreeId,
     /// The current replicas, excluding this node and lost nodes.
     pub(super) others: Vec<(NodeIndex, DcIndex)>,
@@ -34,7 +34,11 @@ pub(super) enum Role {
 }
 
 /// The partitions that this node will hold for `keyspace`; `None` if it does not know the keyspace yet.
-pub(super) fn shares(cluster: &Cluster, view: &View, keyspace: KeyspaceId) -> Option<Vec<Share>> {
+pub(in crate::control::rebalance) fn shares(
+    cluster: &Cluster,
+    view: &View,
+    keyspace: KeyspaceId,
+) -> Option<Vec<Share>> {
     let (own, dc) = (cluster.own(), cluster.own_dc());
     let definition = view.keyspaces.by_id(keyspace)?;
     let share = |partition: Partition| {

@@ -6,16 +6,19 @@ use atoll_protocol::ballot::Vote;
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::topology::difference::{self, KnownTopology};
 use atoll_protocol::topology::{DirectoryVersion, Edit, Topology};
-use atoll_protocol::wire::{Feature, PeerReply, PeerRequest};
+use atoll_protocol::wire::{Extended, Feature, PeerReply, PeerRequest};
 use bytes::Bytes;
 
 use super::Epochs;
 use super::decide::ChangeError;
+use crate::cluster::state::Audience;
 use crate::deps::Deps;
 use crate::runtime::workers::{Next, Report, Worker};
 use crate::store::meta::MetaError;
 
+mod newcomers;
 #[cfg(test)]
 mod tests;
 
@@ -33,6 +36,12 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// that they answered with their old directories.
 const FORGOTTEN: Duration = Duration::from_secs(10);
 
+/// If more nodes than this have unrecorded data directories, one of them records all, instead of each taking an epoch.
+const SINGLE_DIRECTORIES_MAX: usize = 4;
+
+/// How long after its start a new node leaves its directory to a shared proposal. Autoscaling waits at least five minutes for it.
+const SHARED_PROPOSAL_WAIT: Duration = Duration::from_secs(60);
+
 /// Follows the newest topology.
 pub(super) struct Follower {
     epochs: Epochs,
@@ -41,12 +50,14 @@ pub(super) struct Follower {
     unfinished: Option<Vote>,
     /// When this node noticed that a majority of voters may have lost their stored votes.
     forgotten: Option<MonoTime>,
+    /// How often this node has left the recording of its data directory to others.
+    turns_waited: usize,
 }
 
 impl Follower {
     pub(super) fn new(epochs: Epochs) -> Self {
         let started = epochs.inner.deps.env.mono();
-        Self { epochs, started, unfinished: None, forgotten: None }
+        Self { epochs, started, unfinished: None, forgotten: None, turns_waited: 0 }
     }
 }
 
@@ -117,7 +128,25 @@ impl Follower {
         let before = std::mem::replace(&mut self.unfinished, vote.clone());
         if let Some(edits) = abandoned(before, vote) {
             // Only for this epoch: in a later one, the change may have been made and reverted.
+            return self.epochs.complete_accepted(&topology, edits, deadline).await;
+        }
+        let unrecorded = self.epochs.unrecorded_directories(&topology);
+        if unrecorded.len() > SINGLE_DIRECTORIES_MAX {
+            // The nodes take turns, in case the first ones cannot reach the voters.
+            self.turns_waited += 1;
+            if unrecorded.iter().filter(|(node, _)| *node < cluster.own()).count()
+                >= self.turns_waited
+            {
+                return Ok(());
+            }
+            // Only for this epoch: in a later one, a node may have recorded a newer directory.
+            let edits = vec![Edit::Directories(unrecorded)];
             return self.epochs.change_planned(&topology, edits, deadline).await;
+        }
+        if self.epochs.inner.deps.env.mono().since(self.started) < SHARED_PROPOSAL_WAIT
+            && let Some(newcomers) = self.epochs.joining_together(&topology)
+        {
+            return self.epochs.name_newcomers(&topology, &newcomers, deadline).await;
         }
         let unnamed = || Some(vec![Edit::Directories(self.epochs.unnamed_directories(&topology)?)]);
         // Every proposal renews the voters.
@@ -137,12 +166,23 @@ impl Epochs {
     /// Fetches the topology of `node` and installs it if it is newer. A failed fetch is ignored: the node will announce its epoch
     /// again.
     pub(super) async fn follow(&self, node: NodeIndex) -> Result<(), MetaError> {
-        let Deps { env, peers, .. } = &self.inner.deps;
-        let deadline = env.mono().after(REPLY_TIMEOUT);
-        let answer = peers.call(node, &PeerRequest::Topology, Bytes::new(), deadline).await;
-        let Ok((PeerReply::Topology, document)) = answer else { return Ok(()) };
-        let epoch = peers.latest_epoch();
-        let Some(topology) = self.read_topology(&document, epoch) else { return Ok(()) };
+        let Deps { env, peers, cluster, .. } = &self.inner.deps;
+        let (view, deadline) = (cluster.view(), env.mono().after(REPLY_TIMEOUT));
+        let (epoch, base) = (view.topology.epoch(), view.document().clone());
+        let mut request = Extended::from(&PeerRequest::Topology);
+        if env.features().has(Feature::LargeClusters)
+            && self.inner.directory.knows(node, Feature::LargeClusters)
+        {
+            let known = KnownTopology::new(epoch, &base, view.keyspaces_digest());
+            request.extensions.known_topology = Some(Box::new(known));
+        }
+        let answer = peers.call_extended(node, epoch, request, Bytes::new(), deadline).await;
+        let Ok((PeerReply::Topology, update)) = answer else { return Ok(()) };
+        let (epochs, latest) = (self.clone(), peers.latest_epoch());
+        let decoded = cluster.with_documents(env, Audience::Peer, move |_| {
+            epochs.read_topology(&difference::apply(&base, &update).unwrap_or_default(), latest)
+        });
+        let Some(topology) = decoded.await else { return Ok(()) };
         let theirs = topology.ancestry();
         if self.install(topology).await?.topology.ancestry().conflicts_with(theirs) {
             self.disconnect(node);
@@ -161,6 +201,17 @@ impl Epochs {
     async fn last_vote(&self) -> Option<Vote> {
         let meta = self.inner.deps.meta.clone();
         self.inner.deps.env.blocking(move || meta.vote()).await.ok().flatten()
+    }
+
+    /// The data directories of the serving nodes that `topology` has none for; empty unless this node is one of them.
+    fn unrecorded_directories(&self, topology: &Topology) -> Vec<(NodeIndex, DirectoryVersion)> {
+        let is_unrecorded = |node| topology.member(node).directory.is_none();
+        if !topology.has_known_voters() || !is_unrecorded(self.inner.deps.cluster.own()) {
+            return Vec::new();
+        }
+        let (alive, mut directories) = (self.alive(topology), self.inner.directory.directories());
+        directories.retain(|(node, _)| is_unrecorded(*node) && alive.binary_search(node).is_ok());
+        directories
     }
 
     /// The data directories that are missing from `topology` and that this node should propose.

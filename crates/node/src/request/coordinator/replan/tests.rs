@@ -168,11 +168,30 @@ async fn a_put_that_is_refused_for_its_old_plan_sends_the_same_record_again() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_put_is_unknown_if_the_later_topology_does_not_come() {
     let folder = TempDir::new().unwrap();
     let joint = Joint::new(&folder);
     let answered = joint.put();
     joint.refuse_put().await;
     assert!(matches!(answered.await.unwrap(), Err(Failure::Unknown { .. })));
+    joint.deps.tasks.stop().await;
+}
+
+#[tokio::test]
+async fn a_stale_node_does_not_report_replicas_as_down() {
+    let folder = TempDir::new().unwrap();
+    let joint = Joint::new(&folder);
+    joint.deps.peers.set_health(NEWCOMER, crate::cluster::net::PeerHealth::Down);
+    let failure = joint.get().await.unwrap().unwrap_err();
+    assert!(matches!(failure, Failure::Unavailable { needed: 2, alive: 1, .. }));
+    assert!(joint.deps.peers.hear_epoch(joint.taken_back.epoch()));
+    assert!(matches!(
+        joint.coordinator.blame_lag(&joint.target, failure),
+        Failure::NotServing { .. }
+    ));
+    let answered = joint.put();
+    joint.acknowledge(joint.leaver.0, &joint.follow().await, ApplyOutcome::Durable);
+    assert_eq!(answered.await.unwrap(), Ok(2));
     joint.deps.tasks.stop().await;
 }

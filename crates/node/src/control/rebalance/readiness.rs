@@ -1,0 +1,93 @@
+//! Which nodes a move waits for.
+//!
+//! 1. An old and a new owner count as one replica, so a coordinator that does not reach the new owner also loses the old one. A
+//!    partition therefore becomes joint only when every live node hears its new owners.
+//! 2. A move waits for any replica that is down, because it is probably restarting. After [`RESTART_MAX`], it waits only for nodes
+//!    that send or receive its data.
+//!
+//! Both rules serve availability. Safety depends on neither, because a node can fail at any step.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use atoll_protocol::ids::{DcIndex, NodeIndex};
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::topology::{DcPartition, Topology};
+
+use crate::cluster::state::View;
+use crate::mutants::{Mutant, seeded_bug};
+
+/// Longest wait for all nodes to hear a new owner: several connection attempts. One broken link must not stop a scale-out.
+const CONNECT_MAX: Duration = Duration::from_secs(30);
+
+/// Longest wait for a replica that takes no part in a move.
+const RESTART_MAX: Duration = Duration::from_secs(60);
+
+/// What the mover has observed of the nodes since data began to move.
+#[derive(Default)]
+pub(super) struct Readiness {
+    now: MonoTime,
+    /// The replication factors in use.
+    factors: BTreeSet<(DcIndex, u8)>,
+    down_since: BTreeMap<NodeIndex, MonoTime>,
+    /// For each live new owner, since when some node does not hear it; `None` once the wait has ended.
+    unheard_since: BTreeMap<NodeIndex, Option<MonoTime>>,
+}
+
+impl Readiness {
+    /// Records which nodes are down.
+    pub(super) fn observe(
+        &mut self,
+        view: &View,
+        lives: impl Fn(NodeIndex) -> bool,
+        now: MonoTime,
+    ) {
+        let down = view.topology.node_indices().filter(|node| !lives(*node));
+        self.down_since =
+            down.map(|node| (node, *self.down_since.get(&node).unwrap_or(&now))).collect();
+        self.unheard_since.retain(|node, _| !self.down_since.contains_key(node));
+        self.factors = view.keyspaces.pairs(&view.topology);
+        self.now = now;
+    }
+
+    /// Whether partitions of the live `newcomer` may become joint.
+    pub(super) fn is_reached(
+        &mut self,
+        newcomer: NodeIndex,
+        all_hear: impl FnOnce() -> bool,
+    ) -> bool {
+        let since = self.unheard_since.entry(newcomer).or_insert(Some(self.now));
+        *since = since.filter(|since| self.now.since(*since) < CONNECT_MAX && !all_hear());
+        since.is_none() || seeded_bug(Mutant::JointBeforeReached)
+    }
+
+    /// Whether the move of `place` needs `node`, and `node` is down.
+    pub(super) fn is_missing(&self, view: &View, node: NodeIndex, place: DcPartition) -> bool {
+        self.down_since.contains_key(&node)
+            && !self.is_bypassed(&view.topology, node, place)
+            && is_needed(view, node, place)
+    }
+
+    /// Whether the move of `place` continues without `node`. A node that never started must not become an owner, even for an
+    /// unused factor.
+    pub(super) fn is_bypassed(
+        &self,
+        topology: &Topology,
+        node: NodeIndex,
+        place: DcPartition,
+    ) -> bool {
+        let factors = self.factors.iter().filter(|(dc, _)| *dc == place.0);
+        let mut handovers = factors.flat_map(|(_, factor)| topology.handovers(place, *factor));
+        self.down_since.get(&node).is_some_and(|since| self.now.since(*since) >= RESTART_MAX)
+            && !topology.member(node).never_came()
+            && handovers.all(|of| of.from != node && of.to != node)
+    }
+}
+
+/// Whether the move of `place` needs `node`, as a new owner or as a replica of some keyspace. The topology also lists owners for
+/// unused replication factors, and these may include a node that has never started.
+pub(super) fn is_needed(view: &View, node: NodeIndex, place: DcPartition) -> bool {
+    let replicas = view.keyspaces.iter().flat_map(|of| view.replicas(of, place.1).nodes);
+    replicas.map(|(replica, _)| replica).chain(view.topology.newcomers(place)).any(|of| of == node)
+        || seeded_bug(Mutant::UnusedOwnerAwaited)
+}

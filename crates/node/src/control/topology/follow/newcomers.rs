@@ -1,0 +1,37 @@
+//! Records the data directories of nodes that join together in one epoch. Hundreds of separate proposals would outbid each other.
+
+use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::topology::{Edit, Topology};
+
+use crate::control::topology::{ChangeError, Epochs};
+
+impl Epochs {
+    /// The serving nodes whose first directory `topology` lacks; `None` unless this node is one of several.
+    pub(super) fn joining_together(&self, topology: &Topology) -> Option<Vec<NodeIndex>> {
+        let deps = &self.inner.deps;
+        if !topology.has_known_voters() || !topology.member(deps.cluster.own()).never_came() {
+            return None;
+        }
+        let new = topology.node_indices().filter(|node| topology.member(*node).never_came());
+        let serving: Vec<_> =
+            new.filter(|node| deps.lives(*node) && self.inner.directory.serves(*node)).collect();
+        (serving.len() > 1).then_some(serving)
+    }
+
+    /// Proposes the directories of `newcomers`, if this node is the first of them.
+    pub(super) async fn name_newcomers(
+        &self,
+        topology: &Topology,
+        newcomers: &[NodeIndex],
+        deadline: MonoTime,
+    ) -> Result<(), ChangeError> {
+        if newcomers.first() != Some(&self.inner.deps.cluster.own()) {
+            return Ok(());
+        }
+        let mut directories = self.inner.directory.directories();
+        directories.retain(|(node, _)| newcomers.contains(node));
+        // Only for this epoch: in a later one, a node may have recorded a newer directory.
+        self.change_planned(topology, vec![Edit::Directories(directories)], deadline).await
+    }
+}

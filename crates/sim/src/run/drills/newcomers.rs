@@ -1,0 +1,101 @@
+//! Servers that are added together cost no quorum and few epochs.
+
+use std::time::Duration;
+
+use atoll_protocol::keyspace::DEFAULT_KEYSPACE_NAME;
+use atoll_protocol::quorum::Level;
+use atoll_protocol::topology::Edit;
+use atoll_protocol::wire::{Failure, GetRequest, Reply, Request};
+use bytes::Bytes;
+
+use super::steps::{FOUNDER, command, name, newest, pause, require, settle};
+use crate::exec::ProcessId;
+use crate::net::{Effect, FaultId, Impairment};
+use crate::run::recovery::Operator;
+use crate::world::{Newcomer, World};
+
+const AVAILABLE: &str = "a starting server costs no quorum";
+const BATCHED: &str = "servers that join together share their epochs";
+
+/// The pause between two gets of a client.
+const THINK: Duration = Duration::from_millis(40);
+
+/// The epochs after the addition: a few rounds of joint and settled partitions, the directories, and the voters.
+const EPOCHS_MAX: u64 = 10;
+
+/// Three new owners do not reach one founder at first, and a fourth never starts. A node without data reaches only one founder.
+pub(super) fn start_slowly(world: &mut World) -> Option<()> {
+    let owners = world.prepare_newcomers(4);
+    let (absent, started) = owners.split_first()?;
+    let coordinator = world.prepare_newcomer("coordinator");
+    let edits = owners.iter().map(|owner| addition(owner, 100)).chain([addition(&coordinator, 0)]);
+    command(world, FOUNDER, Request::EditTopology(edits.collect()))?;
+    let [second, third] = [1, 2].map(ProcessId);
+    started.iter().for_each(|owner| cut(world, owner.process, third));
+    cut(world, coordinator.process, second);
+    cut(world, coordinator.process, third);
+    pause(world);
+    started.iter().chain([&coordinator]).for_each(|node| world.join(node)());
+    let at_founder = read(world, third, |_| false);
+    let at_newcomer =
+        read(world, coordinator.process, |of| matches!(of, Failure::NotServing { .. }));
+    pause(world);
+    world.net.heal();
+    pause(world);
+    let give_up = Edit::Weigh { node: absent.name.clone(), capacity: 0 };
+    command(world, FOUNDER, Request::EditTopology(vec![give_up]))?;
+    settle(world)?;
+    world.exec.kill(at_founder);
+    world.exec.kill(at_newcomer);
+    Some(())
+}
+
+pub(super) fn start_together(world: &mut World) -> Option<()> {
+    let owners = world.prepare_newcomers(12);
+    let edits = owners.iter().map(|owner| addition(owner, 100));
+    command(world, FOUNDER, Request::EditTopology(edits.collect()))?;
+    let added = newest(world).epoch();
+    owners.iter().for_each(|owner| world.join(owner)());
+    pause(world);
+    settle(world)?;
+    let topology = newest(world);
+    let epochs = topology.epoch().0 - added.0;
+    let unnamed =
+        topology.node_indices().filter(|node| topology.member(*node).never_came()).count();
+    let detail = format!("{epochs} epochs, and {unnamed} directories are not recorded");
+    require(world, BATCHED, &detail, |_| epochs <= EPOCHS_MAX && unnamed == 0)
+}
+
+fn addition(newcomer: &Newcomer, capacity: u32) -> Edit {
+    let Newcomer { name: node, address, .. } = newcomer.clone();
+    Edit::Add { node, dc: name("dc0"), rack: name("r0"), address, capacity }
+}
+
+fn cut(world: &World, one: ProcessId, other: ProcessId) {
+    for (from, to) in [(one, other), (other, one)] {
+        let id = FaultId((from.0 * 1_000 + to.0) as u64);
+        world.net.set(id, Impairment { from: [from].into(), to: [to].into(), effect: Effect::Cut });
+    }
+}
+
+/// Starts a client that reads at `node` without retries, and reports the first failure unless it `is_permitted`.
+fn read(world: &World, node: ProcessId, is_permitted: fn(&Failure) -> bool) -> ProcessId {
+    let client = ProcessId(world.exec.processes());
+    Operator::start(world, 1, async move |Operator { mut admin, recorder, .. }| {
+        loop {
+            let (keyspace, key) = (name(DEFAULT_KEYSPACE_NAME), admin.requests.to_string().into());
+            let get =
+                Request::Get(GetRequest { keyspace, key, level: Level::Quorum, at_least: None });
+            match admin.ask(node.0, &get, Bytes::new()).await {
+                Some((Reply::Failed(failure), _)) if !is_permitted(&failure) => {
+                    return recorder.find(AVAILABLE, format!("{node:?}: {failure}"));
+                }
+                Some((Reply::Failed(_), _)) => recorder.reach("starting server redirected a get"),
+                Some(_) => recorder.reach("get answered while servers start"),
+                None => {}
+            }
+            admin.env.sleep(THINK).await;
+        }
+    });
+    client
+}
