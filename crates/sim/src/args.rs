@@ -38,6 +38,10 @@ pub(crate) enum Command {
     Mutants(MutantsArgs),
     /// Simulate datacenters that scale with their traffic, beside the usual ratio rule
     Scale(ScaleArgs),
+    /// Run large clusters through a rack failure and a scale-out, and compare their traffic per node
+    Large(LargeArgs),
+    /// Run one real node among scripted peers, a third of which fall silent
+    Scripted(ScriptedArgs),
     /// Carry out jobs from standard input, for a batch
     #[command(hide = true)]
     Worker,
@@ -142,6 +146,9 @@ pub(crate) struct EnumerateArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct ScaleArgs {
+    /// Instead, print how long it takes to halve this many servers in three racks
+    #[arg(long, value_name = "SERVERS", value_parser = clap::value_parser!(u16).range(12..=900))]
+    pub(crate) halve: Option<u16>,
     /// Datacenters of each kind
     #[arg(long, value_name = "N", default_value_t = 100)]
     pub(crate) seeds: u64,
@@ -151,6 +158,32 @@ pub(crate) struct ScaleArgs {
     /// Threads
     #[arg(long, value_name = "J", default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=256))]
     pub(crate) jobs: u16,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct LargeArgs {
+    /// Cluster sizes, ascending
+    #[arg(long, value_name = "N,…", value_delimiter = ',', default_value = "64,128,256", value_parser = clap::value_parser!(u16).range(16..=1_000))]
+    pub(crate) nodes: Vec<u16>,
+    /// Partitions for each node; the total is rounded up to a power of two
+    #[arg(long, value_name = "P", default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=64))]
+    pub(crate) partitions_per_node: u16,
+    /// The seed
+    #[arg(long, value_name = "S", default_value_t = 1)]
+    pub(crate) seed: u64,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ScriptedArgs {
+    /// Cluster size, including the real node
+    #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(100..=1_024))]
+    pub(crate) nodes: u16,
+    /// Partitions for each node; the total is rounded up to a power of two
+    #[arg(long, value_name = "P", default_value_t = 32, value_parser = clap::value_parser!(u16).range(1..=64))]
+    pub(crate) partitions_per_node: u16,
+    /// The seed
+    #[arg(long, value_name = "S", default_value_t = 1)]
+    pub(crate) seed: u64,
 }
 
 #[derive(Debug, Args)]

@@ -106,7 +106,10 @@ impl Reporter {
 
 /// Runs the autoscaling simulation.
 pub(crate) fn scale(arguments: &ScaleArgs) -> Verdict {
-    let ScaleArgs { seeds, from, jobs } = *arguments;
+    let ScaleArgs { halve, seeds, from, jobs } = *arguments;
+    if let Some(servers) = halve {
+        return halve_datacenter(servers);
+    }
     let mut verdict = Verdict::Kept;
     for ((course, policy), tally) in atoll_sim::scale::tally(from, seeds, jobs) {
         say(&format!("{course}, {policy}: {tally}\n"));
@@ -118,6 +121,21 @@ pub(crate) fn scale(arguments: &ScaleArgs) -> Verdict {
         }
     }
     verdict
+}
+
+fn halve_datacenter(servers: u16) -> Verdict {
+    let Some(outcome) = atoll_node::control::autoscale::model::time_to_halve(servers / 3) else {
+        say("a topology change was refused\n");
+        return Verdict::Violated;
+    };
+    say(&format!(
+        "halving {} servers: {:.1} hours, {} steps, requests too slow for {} s\n",
+        outcome.servers_most,
+        outcome.span.as_secs_f64() / 3_600.0,
+        outcome.back,
+        outcome.over.as_secs()
+    ));
+    Verdict::Kept
 }
 
 fn failure_path(seed: u64) -> PathBuf {

@@ -10,6 +10,9 @@ use crate::mutants::{Mutant, seeded_bug};
 /// The percentage of the lead time available for copying data. New servers need the rest to start.
 const COPYING_PERCENT: u32 = 70;
 
+/// Scale-in tolerates one silent server in this many. A large datacenter is rarely without one.
+const SERVERS_PER_SILENT: usize = 40;
+
 /// The servers of a datacenter.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Group {
@@ -58,6 +61,17 @@ impl Group {
     /// The servers that already serve requests.
     pub fn serving(&self) -> impl Iterator<Item = &Server> {
         self.servers().filter(|server| server.kind != Kind::Coming)
+    }
+
+    /// The rack of the silent servers, if the other racks can shrink without them. The silent servers must be few and in one
+    /// rack, and each rack must hold one replica, so that data moves only within racks.
+    pub fn degraded_rack(&self) -> Option<&Name> {
+        let silent = |rack: &[Server]| rack.iter().filter(|server| server.told.is_none()).count();
+        let mut racks = self.racks.iter().filter(|(_, servers)| silent(servers) > 0);
+        let (name, servers) = racks.next()?;
+        let are_few = silent(servers) <= self.servers().count() / SERVERS_PER_SILENT;
+        let have_quorum = self.replicas >= 3 && self.racks.len() == self.replicas;
+        (racks.next().is_none() && are_few && have_quorum).then_some(name)
     }
 
     /// Adds one spare to `servers` if there are several replicas, because the others then take over a failed server's requests.

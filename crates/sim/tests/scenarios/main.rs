@@ -3,6 +3,7 @@
 //! - `regressions`: what the simulator found once. Each test names the promise and the fix without which it fails.
 //! - `processes`, `network`, `clocks`, `detection`, `incidents`, `lifecycle`, `pubsub`, `purges`, `upgrades`, `wan`: the promises themselves, one trouble at a time; to be read like documentation.
 //! - `clusters`: whole runs with most features in use.
+//! - `large`: small forms of the `large` and `scripted` commands, and large topologies.
 //! - `requests`: situations on the request path that random plans rarely reach.
 //! - `builder`: how a scenario is written; `trouble`: names for the faults.
 //!
@@ -14,6 +15,7 @@ mod clocks;
 mod clusters;
 mod detection;
 mod incidents;
+mod large;
 mod lifecycle;
 mod network;
 mod processes;
@@ -21,6 +23,7 @@ mod pubsub;
 mod purges;
 mod regressions;
 mod requests;
+mod scaling;
 mod upgrades;
 mod wan;
 

@@ -31,6 +31,10 @@ const COPYING: u64 = 1 << 20;
 /// The minimum requests per second for a meaningful estimate of their CPU time and latency.
 const REQUESTS_MIN: u64 = 20;
 
+/// Seconds of unused capacity that a request cap carries over. A process that was starved of CPU time finds several seconds of
+/// requests at once, although they arrived below its rate.
+const CARRIED_SECONDS: u64 = 4;
+
 /// Measures one node.
 pub(super) struct LoadMeter {
     deps: Deps,
@@ -44,7 +48,8 @@ pub(super) struct LoadMeter {
 #[derive(Debug)]
 pub struct RequestCap {
     per_second: u32,
-    second: Mutex<(MonoTime, u32)>,
+    /// The start of the current second, and the requests that it still admits.
+    second: Mutex<Option<(MonoTime, u64)>>,
 }
 
 #[derive(Default)]
@@ -73,11 +78,14 @@ impl RequestCap {
     /// Whether one more request is admitted at `now`.
     pub fn admits(&self, now: MonoTime) -> bool {
         let mut second = self.second.lock();
-        if now.since(second.0) >= Duration::from_secs(1) {
-            *second = (now, 0);
-        }
-        second.1 += 1;
-        second.1 <= self.per_second
+        let rate = u64::from(self.per_second);
+        let (began, left) = second.get_or_insert((now, rate));
+        let passed = now.since(*began).as_secs();
+        *began = began.after(Duration::from_secs(passed));
+        *left = left.saturating_add(rate.saturating_mul(passed)).min(rate * (1 + CARRIED_SECONDS));
+        let is_admitted = *left > 0;
+        *left = left.saturating_sub(1);
+        is_admitted
     }
 }
 
@@ -202,5 +210,13 @@ mod tests {
         let at = |millis| MonoTime::ZERO.after(Duration::from_millis(millis));
         let admitted = |from| (from..from + 5).filter(|millis| cap.admits(at(*millis))).count();
         assert_eq!((admitted(5_000), admitted(5_500), admitted(6_100)), (3, 0, 3));
+    }
+
+    #[test]
+    fn a_cap_admits_the_backlog_of_a_short_stall() {
+        let cap = RequestCap::new(3);
+        let at = |seconds| MonoTime::ZERO.after(Duration::from_secs(seconds));
+        let admitted = |second| (0..100).filter(|_| cap.admits(at(second))).count();
+        assert_eq!([1, 4, 5, 60, 61].map(admitted), [3, 9, 3, 15, 3]);
     }
 }

@@ -7,6 +7,7 @@ use atoll_protocol::ids::Name;
 use atoll_protocol::scale::{DcScaling, Stage};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Edit, Provided, Topology};
+use futures_util::future::join_all;
 
 use super::{Machine, Order, Orders, PROVIDER_VERSION, Provider, Scaling, WantedMachine};
 use crate::control::topology::ChangeError;
@@ -98,12 +99,16 @@ impl Worker for Supplier {
         if let Some(trouble) = &*self.scaling.inner.trouble.lock() {
             report.error(trouble);
         }
-        let mut due = Vec::new();
-        for change in topology.due_changes(&dc, self.reported.as_deref(), env.wall()) {
-            if !self.waits_for_hints(&topology, &change).await {
-                due.push(change);
-            }
-        }
+        // The provider may take seconds, and changes for an earlier epoch would be dropped.
+        let topology = self.scaling.inner.deps.cluster.view().topology.clone();
+        let due = topology.due_changes(&dc, self.reported.as_deref(), env.wall());
+        let waits =
+            join_all(due.iter().map(|change| self.waits_for_hints(&topology, change))).await;
+        let due: Vec<_> = due
+            .into_iter()
+            .zip(waits)
+            .filter_map(|(change, waits)| (!waits).then_some(change))
+            .collect();
         // Propose all changes together, so that data moves only once. If that is refused, propose them one by one.
         let changed = self.scaling.change(&topology, due.concat()).await;
         if matches!(changed, Err(ChangeError::Refused(_))) {

@@ -15,6 +15,7 @@ use futures_util::future::join_all;
 use super::event_times::EventTimes;
 use super::{Scaling, WATCHERS};
 use crate::cluster::state::View;
+use crate::control::rebalance::offload;
 use crate::runtime::workers::{Next, Report, Worker};
 
 /// How often the nodes are polled.
@@ -54,7 +55,8 @@ impl Watcher {
             PeerReply::Scale(ScaleReply::Signals(signals)) => Some(signals),
             _ => None,
         };
-        let asked = topology.nodes_in(deps.cluster.own_dc()).map(async |node| {
+        let nodes = topology.nodes_in(deps.cluster.own_dc());
+        let asked = nodes.filter(|node| deps.lives(*node)).map(async |node| {
             if node == own {
                 return Some((node, self.scaling.signals().await));
             }
@@ -65,22 +67,33 @@ impl Watcher {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// Returns the state of the datacenter and the scaling decision for it.
-    fn decide(
-        &mut self,
+    /// The state of the datacenter.
+    async fn group(
+        &self,
         view: &View,
         agreed: &DcScaling,
         reported: &BTreeMap<NodeIndex, Signals>,
-    ) -> (Group, Decision) {
+    ) -> Group {
         let deps = &self.scaling.inner.deps;
         let (topology, dc) = (&view.topology, deps.cluster.own_dc());
         let factors = view.keyspaces.iter().map(|of| usize::from(of.replicas_in(topology, dc)));
-        let mut group = topology.scaling_group(dc, agreed, reported, factors.max().unwrap_or(0));
+        let replicas = factors.max().unwrap_or(0);
+        let (planned, agreed, reported) = (topology.clone(), agreed.clone(), reported.clone());
+        let build = move || planned.scaling_group(dc, &agreed, &reported, replicas);
+        let mut group = offload(&deps.env, topology.moves().len(), build).await;
         let mut nodes = topology.nodes_in(dc).filter(|node| topology.holds_data(*node));
-        if let Some(down) = nodes.find(|node| !self.scaling.lives(*node)) {
+        if let Some(down) = nodes.find(|node| !self.scaling.lives(*node))
+            && group.degraded_rack().is_none()
+        {
             let name = topology.node(down).map_or("a node", |node| node.name.as_str());
             group.unrest = Some(format!("`{name}` is down"));
         }
+        group
+    }
+
+    /// Records the demand of `group`, and returns the scaling decision for it.
+    fn decide(&mut self, agreed: &DcScaling, group: &Group) -> Decision {
+        let deps = &self.scaling.inner.deps;
         let (now, wall) = (deps.env.mono().after(CLOCK_OFFSET), deps.env.wall());
         let haste = agreed.rules.haste;
         let history = self.history.take().filter(|(of, _)| *of == haste);
@@ -94,8 +107,7 @@ impl Watcher {
         let ins = self.moments.of(|change| matches!(change, ScaleChange::In(_)));
         let peaks = &agreed.peaks;
         let moment = Moment { now, wall, history, peaks, outs: &outs, ins: &ins };
-        let decision = decide(&agreed.rules, &group, &moment);
-        (group, decision)
+        decide(&agreed.rules, group, &moment)
     }
 
     /// The reason why decisions cannot be executed now, if any.
@@ -118,13 +130,18 @@ impl Worker for Watcher {
         let view = deps.cluster.view();
         let topology = &view.topology;
         let rank = self.scaling.rank(topology).filter(|rank| *rank < WATCHERS);
-        let (Some(agreed), Some(rank)) = (self.scaling.agreed(topology), rank) else {
+        let (Some(_), Some(rank)) = (self.scaling.agreed(topology), rank) else {
             (self.history, self.moments) = (None, EventTimes::default());
             *self.scaling.inner.status.lock() = None;
             return Next::Wait(RULES_POLL_INTERVAL);
         };
         let reported = self.ask(topology).await;
-        let (group, decision) = self.decide(&view, agreed, &reported);
+        // A slow node delays the poll, and a decision for an earlier epoch would be dropped.
+        let view = deps.cluster.view();
+        let topology = &view.topology;
+        let Some(agreed) = self.scaling.agreed(topology) else { return Next::Step };
+        let group = self.group(&view, agreed, &reported).await;
+        let decision = self.decide(agreed, &group);
         let pause = Next::Wait(agreed.rules.hastened(POLL_INTERVAL).max(POLL_INTERVAL_MIN));
         let dc = topology.dc(deps.cluster.own_dc()).map(|dc| dc.name.clone());
         let (Some(dc), 0) = (dc, rank) else {

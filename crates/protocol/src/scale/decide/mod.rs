@@ -1,8 +1,8 @@
 //! Decides whether to scale out, scale in or do nothing.
 //!
 //! When the projected load nears half of the capacity, enough servers are added to bring it down to a third. Servers are removed
-//! one per rack at a time, if they are unlikely to be needed within hours. The gap between the thresholds absorbs daily
-//! fluctuations.
+//! in steps of up to an eighth of each rack, if they are unlikely to be needed within hours. The gap between the thresholds
+//! absorbs daily fluctuations.
 //!
 //! The constants are tuned so that simulated datacenters (`cargo xtask sim scale`) handle a tenfold traffic increase within half
 //! an hour.
@@ -47,6 +47,9 @@ const COOLDOWN_AFTER_OUT: Duration = Duration::from_hours(2);
 /// The cool-down between scale-ins.
 const COOLDOWN_AFTER_IN: Duration = Duration::from_mins(30);
 
+/// A scale-in removes up to one in this many servers of a rack, and at least one. Six steps halve a large datacenter.
+const SCALE_IN_DIVISOR: usize = 8;
+
 /// Maximum scale-outs per hour. A steep rise takes three in its first minutes, before its trend is clear.
 const OUTS_MAX: usize = 6;
 
@@ -71,7 +74,7 @@ pub enum Decision {
     },
     /// Remove servers.
     In {
-        /// One server from each of the racks with the most autoscaled servers.
+        /// The newest servers of the racks with the most autoscaled servers.
         servers: Vec<Name>,
         /// The reason.
         why: Why,
@@ -282,61 +285,103 @@ fn servers_to_add(rules: &Rules, group: &Group, needed: u64) -> u16 {
     u16::try_from(per_rack).unwrap_or(u16::MAX)
 }
 
-/// Removes one server per rack if all safety checks pass. Racks left uneven by failed or lost servers are evened out first.
+/// Takes the largest step that passes all safety checks. Racks left uneven by failed or lost servers are evened out first.
+///
+/// A rack with a silent server keeps its size, because that server would have to take data over.
 fn decide_scale_in(rules: &Rules, group: &Group, moment: &Moment<'_>) -> Decision {
     let stay = |what| Decision::Stay(Why::AtLeast(what));
-    let elastic = |servers: &[Server]| -> Vec<Name> {
-        let came = servers.iter().filter(|server| server.kind == Kind::Elastic);
-        came.map(|server| server.name.clone()).collect()
-    };
     if group.servers().all(|server| server.kind != Kind::Elastic) {
         return stay("none came by itself");
     }
-    let has_more = |servers: &&Vec<Server>| servers.len() > usize::from(rules.per_rack_min);
-    let racks = group.racks.values().filter(has_more).map(|servers| elastic(servers));
-    let most = racks.clone().map(|came| came.len()).max().unwrap_or(0);
+    let kept = group.degraded_rack();
+    let racks = group.racks.iter().filter(|(name, servers)| {
+        Some(*name) != kept && servers.len() > usize::from(rules.per_rack_min)
+    });
+    let racks: Vec<&[Server]> = racks.map(|(_, servers)| servers.as_slice()).collect();
+    let (most, size) =
+        racks.iter().map(|of| (elastic(of).count(), of.len())).max().unwrap_or((0, 0));
     if most == 0 {
         return stay("racks have as few as the rules allow");
     }
-    let leaving = racks.filter(|came| came.len() == most).filter_map(|mut came| came.pop());
-    let leaving: Vec<Name> = leaving.collect();
-    assert!((1..=group.racks.len()).contains(&leaving.len()), "a rack loses one at a time");
-    let left = group.serving().count().saturating_sub(leaving.len());
+    let kept = kept.and_then(|name| group.racks.get(name)).map_or(&[][..], Vec::as_slice);
+    // Each rack gets the same traffic. At half the size of the kept one, the others are 60% busy when a scale-out begins.
+    let lowest =
+        most.saturating_sub((size / SCALE_IN_DIVISOR).max(1)).max(elastic(kept).count() / 2);
+    let mut refusal = Why::Unrest(
+        "a rack with an unresponsive server is twice as large as the others".to_owned(),
+    );
+    for level in lowest..most {
+        let leaving = racks.iter().flat_map(|rack| surplus(rules, rack, level));
+        let unused = leaving.clone().count() + surplus(rules, kept, level).count();
+        match check_scale_in(rules, group, moment, group.serving().count().saturating_sub(unused)) {
+            Ok(why) => {
+                let servers: Vec<Name> = leaving.map(|server| server.name.clone()).collect();
+                assert!(!servers.is_empty(), "the largest rack loses a server");
+                return Decision::In { servers, why };
+            }
+            Err(why) => refusal = why,
+        }
+    }
+    Decision::Stay(refusal)
+}
+
+/// The autoscaled servers of `rack`, newest first.
+fn elastic(rack: &[Server]) -> impl Iterator<Item = &Server> + Clone {
+    rack.iter().rev().filter(|server| server.kind == Kind::Elastic)
+}
+
+/// The servers that `rack` loses if it keeps `level` autoscaled ones, and its minimum size.
+fn surplus<'a>(
+    rules: &Rules,
+    rack: &'a [Server],
+    level: usize,
+) -> impl Iterator<Item = &'a Server> + Clone {
+    let above_minimum = rack.len().saturating_sub(rules.per_rack_min.into());
+    elastic(rack).take(elastic(rack).count().saturating_sub(level).min(above_minimum))
+}
+
+/// Why `left` servers are enough, or why the datacenter cannot shrink to them now.
+fn check_scale_in(
+    rules: &Rules,
+    group: &Group,
+    moment: &Moment<'_>,
+    left: usize,
+) -> Result<Why, Why> {
     if left < group.replicas.max(1) && !seeded_bug(Mutant::ShrinksBelowFactor) {
-        return stay("the replicas need them");
+        return Err(Why::AtLeast("the replicas need them"));
     }
     if left < group.floor(rules) {
-        return Decision::Stay(Why::Floor(group.floor(rules)));
+        return Err(Why::Floor(group.floor(rules)));
     }
     if let Some(what) = &group.unrest {
-        return Decision::Stay(Why::Unrest(what.clone()));
+        return Err(Why::Unrest(what.clone()));
     }
-    if group.servers().any(|server| server.told.is_none()) {
-        return Decision::Stay(Why::Unrest("a server does not say how busy it is".to_owned()));
+    if group.servers().any(|server| server.told.is_none()) && group.degraded_rack().is_none() {
+        return Err(Why::Unrest("a server does not say how busy it is".to_owned()));
     }
     if !moment.history.covers(moment.now, SCALE_IN_WINDOW) {
-        return Decision::Stay(Why::Young);
+        return Err(Why::Young);
     }
     let came = moment.within(rules, moment.outs, COOLDOWN_AFTER_OUT);
     if came + moment.within(rules, moment.ins, COOLDOWN_AFTER_IN) > 0 {
-        return Decision::Stay(Why::Unrest("servers came or left lately".to_owned()));
+        return Err(Why::Unrest("servers came or left lately".to_owned()));
     }
     let capacity = left as u64 * SERVER;
     let most = moment.history.most(moment.now, SCALE_IN_WINDOW).max(moment.known_ahead(rules).0);
     let share = most * 1_000 / capacity;
     if share > SCALE_IN_LOAD_MAX {
-        return Decision::Stay(Why::Needed(most * 1_000 / group.capacity(), Cause::Present));
+        return Err(Why::Needed(most * 1_000 / group.capacity(), Cause::Present));
     }
     if left < group.with_spare(most.div_ceil(SCALE_IN_LOAD_MAX)) {
-        return Decision::Stay(Why::Spare);
+        return Err(Why::Spare);
     }
     let fullest = group.serving().filter_map(|server| server.told).map(|(_, disk)| disk).max();
     let servers = group.serving().count() as u64;
     if fullest.unwrap_or(0) * servers > SCALE_IN_DISK_MAX * left as u64 {
-        return stay("the disks of the others would be too full");
+        return Err(Why::AtLeast("the disks of the others would be too full"));
     }
     assert!(left >= group.replicas, "a datacenter keeps as many servers as replicas");
-    Decision::In { servers: leaving, why: Why::Enough(share) }
+    Ok(Why::Enough(share))
 }
 
 #[cfg(test)]

@@ -101,6 +101,53 @@ fn servers_leave_one_per_rack_after_two_quiet_hours() {
     assert_eq!(early.decide(&group(1, 100)), Decision::Stay(Why::Young));
 }
 
+/// How many servers leave each rack.
+fn leaving(scene: &Scene, group: &Group) -> [usize; 3] {
+    let Decision::In { servers, .. } = scene.decide(group) else { return [0; 3] };
+    RACKS
+        .map(|rack| group.racks[&name(rack)].iter().filter(|of| servers.contains(&of.name)).count())
+}
+
+#[test]
+fn a_step_grows_with_the_racks_and_stops_at_every_limit() {
+    let steady = |demand| Scene::steady(Duration::from_hours(2), demand);
+    let large = group(110, 10);
+    let mut quiet = steady(600);
+    assert_eq!(
+        [14, 15, 110].map(|more| leaving(&quiet, &group(more, 10))),
+        [[1; 3], [2; 3], [13; 3]]
+    );
+    assert_eq!(leaving(&steady(317 * SCALE_IN_LOAD_MAX), &large), [5; 3], "317 and a spare");
+    let mut full = large.clone();
+    full.racks.get_mut(&name("b")).unwrap()[0].told = Some((10, 580));
+    assert_eq!(leaving(&quiet, &full), [3; 3]);
+    quiet.rules.per_rack_min = 109;
+    assert_eq!(leaving(&quiet, &large), [2; 3]);
+}
+
+#[test]
+fn a_dead_server_in_a_large_datacenter_holds_only_its_own_rack() {
+    let quiet = Scene::steady(Duration::from_hours(2), 600);
+    let with_dead = |racks: &[&str]| {
+        let mut group = group(110, 10);
+        for (number, rack) in racks.iter().enumerate() {
+            group.racks.get_mut(&name(rack)).unwrap()[number].told = None;
+        }
+        group
+    };
+    assert_eq!(leaving(&quiet, &with_dead(&["b"; 8])), [13, 0, 13]);
+    assert_eq!(leaving(&quiet, &with_dead(&["b"; 9])), [0; 3]);
+    assert_eq!(leaving(&quiet, &with_dead(&["a", "b"])), [0; 3]);
+    assert_eq!(leaving(&quiet, &Group { replicas: 2, ..with_dead(&["b"]) }), [0; 3]);
+    let busy = Scene::steady(Duration::from_hours(2), 317 * SCALE_IN_LOAD_MAX);
+    assert_eq!(leaving(&busy, &with_dead(&["b"])), [5, 0, 5], "the larger rack relieves no other");
+    let mut uneven = with_dead(&["b"]);
+    for rack in ["a", "c"] {
+        uneven.racks.get_mut(&name(rack)).unwrap().truncate(58);
+    }
+    assert_eq!(leaving(&quiet, &uneven), [2, 0, 2]);
+}
+
 /// A server of one rack never came, or was lost.
 #[test]
 fn racks_become_equal_again() {

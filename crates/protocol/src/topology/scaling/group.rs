@@ -44,7 +44,8 @@ impl Topology {
                     let coming = |name| Server { name, kind: Kind::Coming, told: None };
                     racks.entry(server.rack.clone()).or_default().extend(name.map(coming));
                 }
-                Stage::Leaving(_) => leaving = true,
+                // A drained server may wait long to deliver its hints to a dead node.
+                Stage::Leaving(node) => leaving |= self.holds_data(node),
                 Stage::Joined(_) | Stage::Unwanted => {}
             }
         }
@@ -52,7 +53,7 @@ impl Topology {
         let rates: Vec<u64> =
             signals.values().map(|of| of.copy_rate).filter(|rate| *rate > 0).collect();
         let mean = rates.iter().sum::<u64>().checked_div(rates.len() as u64);
-        let moves = self.moves().len() > 0 || self.factor_changes().next().is_some();
+        let moves = !waiting.is_empty() || self.factor_changes().next().is_some();
         let is_drained = |index| self.node(index).is_some_and(|node| !node.holds_data());
         // Clients keep sending requests to a server for a few seconds after it has been drained.
         let leaves = |index| self.holds_data(index) || agreed.server_of(index).is_some();

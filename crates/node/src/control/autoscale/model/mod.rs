@@ -21,7 +21,7 @@ mod world;
 #[cfg(test)]
 mod tests;
 
-pub use run::{Outcome, simulate};
+pub use run::{Outcome, simulate, time_to_halve};
 pub use traffic::{Traffic, TrafficError};
 
 use std::time::Duration;

@@ -8,7 +8,7 @@ use atoll_protocol::scale::{Decision, History, Kind, Moment, Rules, decide};
 use atoll_protocol::time::{MonoTime, WallTime};
 
 use super::world::World;
-use super::{Policy, Scenario};
+use super::{Faults, Policy, Scenario, ServerModel, Traffic};
 
 /// How often the load of the servers is polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -75,7 +75,37 @@ pub fn simulate(scenario: &Scenario) -> Option<Outcome> {
         Policy::Rules(rules) | Policy::Ratio(rules, _) => (rules, rules.per_rack_min),
         Policy::Fixed(per_rack) => (Rules::default(), per_rack),
     };
-    let mut world = World::new(scenario, per_rack)?;
+    run(scenario, World::new(scenario, per_rack, Kind::Fixed)?, rules, |_| false)
+}
+
+/// Runs three racks of `per_rack` servers from the moment at which their load has fallen to 15%, until half of the servers are
+/// terminated or two days have passed. [`Outcome::span`] is that time. Returns `None` if a topology is invalid.
+pub fn time_to_halve(per_rack: u16) -> Option<Outcome> {
+    let server = ServerModel::default();
+    let rules = Rules { per_rack_max: per_rack, ..Rules::default() };
+    let requests = server.requests_max * 3.0 * f64::from(per_rack) * 0.15;
+    let scenario = Scenario {
+        seed: 0,
+        traffic: Traffic::days(requests, requests, 2),
+        server,
+        racks: 3,
+        // With 10 GiB on each server, the data floor would keep more than half of them.
+        data: u64::from(per_rack) * (8 << 30),
+        policy: Policy::Rules(rules),
+        faults: Faults::None,
+    };
+    let world = World::new(&scenario, per_rack, Kind::Elastic)?;
+    let half = world.servers.len() / 2;
+    run(&scenario, world, rules, |world| world.servers.len() <= half)
+}
+
+/// Advances `world` until the traffic ends or it `is_done`.
+fn run(
+    scenario: &Scenario,
+    mut world: World<'_>,
+    rules: Rules,
+    is_done: impl Fn(&World<'_>) -> bool,
+) -> Option<Outcome> {
     let mut decider = Decider {
         policy: scenario.policy,
         history: History::new(&rules),
@@ -85,7 +115,7 @@ pub fn simulate(scenario: &Scenario) -> Option<Outcome> {
     };
     let mut outcome = Outcome { span: scenario.traffic.span(), ..Outcome::default() };
     let mut polled_at = Duration::ZERO;
-    while world.now < outcome.span {
+    while world.now < outcome.span && !is_done(&world) {
         let step = if world.is_changing() { COPY_STEP } else { POLL_INTERVAL };
         world.advance(step)?;
         outcome.note(&world, scenario, rules.objective, step);
@@ -110,6 +140,7 @@ pub fn simulate(scenario: &Scenario) -> Option<Outcome> {
             }
         }
     }
+    outcome.span = outcome.span.min(world.now);
     outcome.moved = world.copied / scenario.data.max(1) as f64;
     outcome.removed_with_data = world.removed_with_data;
     Some(outcome)

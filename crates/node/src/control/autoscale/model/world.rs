@@ -4,10 +4,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use atoll_prng::Prng;
-use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
+use atoll_protocol::ids::{DcIndex, DirectoryId, Name, NodeIndex};
 use atoll_protocol::scale::{Group, Kind, Rules};
 use atoll_protocol::token::Partition;
-use atoll_protocol::topology::{Addresses, Edit, Placement, Topology, TopologyFile};
+use atoll_protocol::topology::{
+    Addresses, ClusterVersion, DirectoryVersion, Edit, Placement, SectionEdit, Topology,
+    TopologyFile,
+};
 
 use super::servers::{Server, Stage, whole};
 use super::{Faults, Scenario};
@@ -16,7 +19,7 @@ use super::{Faults, Scenario};
 pub(super) const REPLICAS: u8 = 3;
 
 /// Small enough to simulate a thousand days, yet thirty servers still hold about ten partitions each.
-const PARTITIONS: usize = 128;
+const PARTITIONS_MIN: usize = 128;
 
 /// A server that has not started within this time is requested again.
 const START_MAX: Duration = Duration::from_mins(10);
@@ -63,8 +66,11 @@ pub(super) struct World<'a> {
 }
 
 impl<'a> World<'a> {
-    /// Creates a datacenter with `per_rack` servers in each rack.
-    pub(super) fn new(scenario: &'a Scenario, per_rack: u16) -> Option<Self> {
+    /// Creates a datacenter with `per_rack` servers in each rack. All but the first are of the kind `added`.
+    pub(super) fn new(scenario: &'a Scenario, per_rack: u16, added: Kind) -> Option<Self> {
+        // At least nine replicas for each server.
+        let partitions =
+            (3 * scenario.racks * usize::from(per_rack)).next_power_of_two().max(PARTITIONS_MIN);
         let racks: Vec<String> = (0..scenario.racks).map(|rack| format!("r{rack}")).collect();
         let node = |rack: &String| {
             format!(
@@ -73,8 +79,11 @@ impl<'a> World<'a> {
         };
         let nodes: String = racks.iter().map(node).collect();
         let file =
-            format!("cluster = \"c\"\npartitions = {PARTITIONS}\n[[dc]]\nname = \"dc\"\n{nodes}");
+            format!("cluster = \"c\"\npartitions = {partitions}\n[[dc]]\nname = \"dc\"\n{nodes}");
         let mut topology = TopologyFile::parse(&file).ok()?.check(Addresses::Required).ok()?;
+        if partitions > PARTITIONS_MIN {
+            topology = finalized(&topology)?;
+        }
         let more: Vec<Edit> = (1..per_rack)
             .flat_map(|number| racks.iter().map(move |rack| addition(rack, u32::from(number))))
             .collect::<Option<_>>()?;
@@ -84,8 +93,9 @@ impl<'a> World<'a> {
         let rows = rows_of(&topology)?;
         let nodes =
             topology.node_indices().filter_map(|index| Some((index, topology.node(index)?)));
-        let server = |(index, node): (_, &atoll_protocol::topology::Node)| {
-            (index, Server::new(node.name.clone(), node.rack.clone(), Kind::Fixed))
+        let server = |(index, node): (NodeIndex, &atoll_protocol::topology::Node)| {
+            let kind = if usize::from(index.0) < scenario.racks { Kind::Fixed } else { added };
+            (index, Server::new(node.name.clone(), node.rack.clone(), kind))
         };
         let servers = nodes.map(server).collect();
         Some(Self {
@@ -248,7 +258,7 @@ impl<'a> World<'a> {
         self.rows = rows_of(&self.topology)?;
         self.shares.clear();
         self.copies.clear();
-        let size = self.scenario.data as f64 / PARTITIONS as f64;
+        let size = self.scenario.data as f64 / self.rows.len() as f64;
         for (place, _) in self.topology.moves() {
             let partition = place.1.0 as usize;
             for handover in self.topology.handovers(place, REPLICAS) {
@@ -345,6 +355,15 @@ fn shares_of(
         }
     }
     shares
+}
+
+/// `topology` at the latest cluster version, which plans no moves for unused replication factors.
+fn finalized(topology: &Topology) -> Option<Topology> {
+    let directories = (1..).map(|id| DirectoryVersion { id: DirectoryId(id), generation: 0 });
+    let directories = Edit::Directories(topology.node_indices().zip(directories).collect());
+    topology
+        .after(&[directories, SectionEdit::Finalize { version: ClusterVersion::LATEST }.to_edit()])
+        .ok()
 }
 
 fn addition(rack: &str, number: u32) -> Option<Edit> {

@@ -98,6 +98,29 @@ fn a_server_that_leaves_counts_as_demand_and_not_as_capacity() {
     assert_eq!(seen(&settled(leaving)), (Some(800), 3 * SERVER));
 }
 
+/// A dead node can stall the moves of its datacenter indefinitely.
+#[test]
+fn only_moves_in_the_same_datacenter_block_a_scale_in() {
+    let text = include_str!("../../../../../../topology/three-dcs.toml");
+    let founders = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();
+    let is_blocked = |dc| {
+        let add = Edit::Add {
+            node: name("new"),
+            dc: name(dc),
+            rack: name("a"),
+            address: "new:1".to_owned(),
+            capacity: 100,
+        };
+        let moving = founders.after(&[add]).unwrap();
+        let (dc, _) = moving.dc_by_name(&eu()).unwrap();
+        moving
+            .scaling_group(dc, &DcScaling::new(Rules::default()), &BTreeMap::new(), 3)
+            .unrest
+            .is_some()
+    };
+    assert_eq!(["eu", "us"].map(is_blocked), [true, false]);
+}
+
 #[test]
 fn a_server_that_is_taken_back_hands_its_data_over_first() {
     let ordered = with_orders(&["a", "b"]);

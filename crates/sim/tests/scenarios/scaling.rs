@@ -1,0 +1,34 @@
+//! Many servers join or leave at once.
+
+use std::time::Duration;
+
+use atoll_node::control::autoscale::model::time_to_halve;
+use atoll_sim::run::Drill;
+
+use crate::builder::Scenario;
+
+fn founders() -> Scenario {
+    Scenario::nodes(3).seeds(1..=3).adjusted(|plan| plan.shape.partitions = 64)
+}
+
+#[test]
+#[ignore = "slow"]
+fn servers_that_start_slowly_or_never_cost_no_quorum() {
+    founders()
+        .drill(Drill::SlowNewcomers)
+        .all_had(&["get answered while servers start", "starting server redirected a get"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn servers_that_join_together_share_their_epochs() {
+    founders().drill(Drill::ManyNewcomers);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_datacenter_of_333_servers_halves_within_six_simulated_hours() {
+    let outcome = time_to_halve(111).unwrap();
+    assert!(outcome.span <= Duration::from_hours(6), "{outcome:?}");
+    assert_eq!((outcome.over, outcome.out, outcome.removed_with_data), (Duration::ZERO, 0, 0));
+}
