@@ -4,3 +4,4 @@ pub mod membership;
 pub mod state;
 pub mod net;
 pub mod clocks;
+pub(crate) mod size;

@@ -1,5 +1,6 @@
 //! Samples this node's disk and peers, and updates its health (`protocol::health`).
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use atoll_protocol::health::{Contact, DiskState, SAMPLE_INTERVAL, StallDetector, is_isolated};
@@ -53,11 +54,13 @@ fn check_isolation(Deps { cluster, peers, .. }: &Deps, now: MonoTime) -> bool {
         true => peers.is_still_unresponsive(node, now),
         false => peers.is_unresponsive(node, now),
     };
-    let responsive = Vec::from_iter(others().filter(|node| !is_unresponsive(*node)));
+    let responsive = BTreeSet::from_iter(others().filter(|node| !is_unresponsive(*node)));
     let contact = |node| {
         if responsive.contains(&node) {
             Contact::Direct
-        } else if responsive.iter().any(|relay| peers.reaches_through(*relay, node)) {
+        } else if !responsive.is_empty()
+            && peers.has_relay(node, |relay| responsive.contains(&relay))
+        {
             Contact::Indirect
         } else {
             Contact::None

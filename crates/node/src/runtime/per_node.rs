@@ -7,31 +7,26 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use atoll_protocol::ids::NodeIndex;
 
-/// Values in the first chunk; each further chunk has as many as all before it together.
-const FIRST_CHUNK: usize = 32;
+/// The places of a page, and the number of pages: one for each value of a byte of the index.
+const FAN_OUT: usize = 256;
 
-/// Chunks that hold a value for every index: 32 × 2¹¹ = 65 536.
-const CHUNKS: usize = 12;
+/// Values are boxed, so that the place of a retired node costs 16 bytes at most.
+type Page<T> = Box<[OnceLock<Box<T>>]>;
 
 /// A table with one value per node. Values are created on first access, and never move in memory.
 ///
 /// Every accessed index allocates, so callers must validate indices that come from messages.
 pub struct PerNode<T> {
-    chunks: [OnceLock<Box<[OnceLock<T>]>>; CHUNKS],
+    pages: Box<[OnceLock<Page<T>>]>,
     /// One more than the greatest index that was asked for.
     nodes: AtomicUsize,
     make: Box<dyn Fn(NodeIndex) -> T + Send + Sync>,
 }
 
 impl<T> PerNode<T> {
-    /// Creates a table with `nodes` values. `make` constructs these and any later ones.
+    /// Creates a table for `nodes` nodes. `make` constructs their values, and those of later nodes.
     pub fn new(nodes: usize, make: impl Fn(NodeIndex) -> T + Send + Sync + 'static) -> Self {
-        let chunks = [(); CHUNKS].map(|()| OnceLock::new());
-        let table = Self { chunks, nodes: AtomicUsize::new(0), make: Box::new(make) };
-        for node in indices(nodes) {
-            let _ = &table[node];
-        }
-        table
+        Self { pages: empty(), nodes: AtomicUsize::new(nodes), make: Box::new(make) }
     }
 
     /// How many nodes it has values for.
@@ -44,16 +39,25 @@ impl<T> PerNode<T> {
         self.iter().map(|(_, value)| value)
     }
 
-    /// Every node with its value.
+    /// Every node with its value. This creates the values of retired nodes too.
     pub fn iter(&self) -> impl Iterator<Item = (NodeIndex, &T)> {
         indices(self.nodes()).map(|node| (node, &self[node]))
     }
 
     /// Every node with a mutable reference to its value.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (NodeIndex, &mut T)> {
-        let chunks = self.chunks.iter_mut().filter_map(OnceLock::get_mut);
-        let slots = chunks.flat_map(|chunk| chunk.iter_mut()).map(OnceLock::get_mut);
-        indices(usize::MAX).zip(slots).filter_map(|(node, value)| Some((node, value?)))
+        self.iter().for_each(drop);
+        let pages = self.pages.iter_mut().filter_map(OnceLock::get_mut);
+        let values = pages.flat_map(|page| page.iter_mut()).filter_map(OnceLock::get_mut);
+        indices(usize::MAX).zip(values.map(|value| &mut **value))
+    }
+
+    /// The nodes whose values have been accessed, in order.
+    pub(crate) fn used(&self) -> impl Iterator<Item = (NodeIndex, &T)> {
+        filled(&self.pages).flat_map(|(high, page)| {
+            filled(page)
+                .map(move |(low, value)| (NodeIndex(u16::from_be_bytes([high, low])), &**value))
+        })
     }
 
     fn make(&self, node: NodeIndex) -> T {
@@ -66,15 +70,17 @@ fn indices(nodes: usize) -> impl Iterator<Item = NodeIndex> {
     (0..=u16::MAX).take(nodes).map(NodeIndex)
 }
 
-/// The chunk index, chunk length and offset of a node's value.
-fn place(node: NodeIndex) -> (usize, usize, usize) {
-    let index = usize::from(node.0);
-    if index < FIRST_CHUNK {
-        return (0, FIRST_CHUNK, index);
-    }
-    let chunk = (index / FIRST_CHUNK).ilog2() as usize + 1;
-    let length = FIRST_CHUNK << (chunk - 1);
-    (chunk, length, index - length)
+fn empty<T>() -> Box<[OnceLock<T>]> {
+    (0..FAN_OUT).map(|_| OnceLock::new()).collect()
+}
+
+fn filled<T>(places: &[OnceLock<T>]) -> impl Iterator<Item = (u8, &T)> {
+    (0..=u8::MAX).zip(places).filter_map(|(at, place)| Some((at, place.get()?)))
+}
+
+/// The page of a node's value, and its offset there.
+fn place(node: NodeIndex) -> [usize; 2] {
+    node.0.to_be_bytes().map(usize::from)
 }
 
 impl<T: Default> PerNode<T> {
@@ -88,10 +94,11 @@ impl<T> Index<NodeIndex> for PerNode<T> {
     type Output = T;
 
     fn index(&self, node: NodeIndex) -> &T {
-        let (chunk, length, at) = place(node);
-        let empty = || (0..length).map(|_| OnceLock::new()).collect();
-        let slot = self.chunks.get(chunk).and_then(|chunk| chunk.get_or_init(empty).get(at));
-        slot.expect("there is a place for every index").get_or_init(|| self.make(node))
+        let [page, at] = place(node);
+        let slot = self.pages.get(page).and_then(|page| page.get_or_init(empty).get(at));
+        slot.expect("there is a place for every index")
+            .get_or_init(|| Box::new(self.make(node)))
+            .as_ref()
     }
 }
 
@@ -99,10 +106,10 @@ impl<T> IndexMut<NodeIndex> for PerNode<T> {
     fn index_mut(&mut self, node: NodeIndex) -> &mut T {
         // Create the value if it is missing.
         let _ = &self[node];
-        let (chunk, _, at) = place(node);
-        let slot = self.chunks.get_mut(chunk).and_then(OnceLock::get_mut);
-        let value = slot.and_then(|chunk| chunk.get_mut(at)).and_then(OnceLock::get_mut);
-        value.expect("it was made")
+        let [page, at] = place(node);
+        let page = self.pages.get_mut(page).and_then(OnceLock::get_mut);
+        let value = page.and_then(|page| page.get_mut(at)).and_then(OnceLock::get_mut);
+        value.expect("it was made").as_mut()
     }
 }
 
@@ -122,6 +129,14 @@ mod tests {
         table[NodeIndex(1)] += 1;
         let all: Vec<(NodeIndex, u16)> = table.iter().map(|(node, value)| (node, *value)).collect();
         assert_eq!(all, [(NodeIndex(0), 0), (NodeIndex(1), 11), (NodeIndex(2), 20)]);
+    }
+
+    #[test]
+    fn retired_nodes_get_no_value() {
+        let table = PerNode::new(65_000, |node| node.0);
+        let accessed = [2, 64_999].map(|node| (NodeIndex(node), &table[NodeIndex(node)]));
+        assert_eq!(Vec::from_iter(table.used()), accessed);
+        assert_eq!(filled(&table.pages).count(), 2);
     }
 
     #[test]

@@ -18,6 +18,7 @@ use crate::frame::Frame;
 use crate::ids::{DcIndex, Epoch, NodeIndex};
 use crate::limits::{META_BYTES_MAX, PAYLOAD_BYTES_MAX};
 use crate::tagged::{self, CRITICAL, Reader, Writer};
+use crate::topology::difference::KnownTopology;
 use crate::trace::TraceContext;
 
 const ACCEPTS_EXTENSIONS: u16 = 1;
@@ -32,6 +33,9 @@ const IMPAIRED: u16 = 9;
 const VERSION_BOUND: u16 = 10;
 const STORED_DIGEST: u16 = 11;
 const PURGE_AFTER: u16 = 13;
+const ACCEPTS_LARGE_REPLY: u16 = 20;
+const KNOWN_TOPOLOGY: u16 = 30;
+const SILENCE_DIGEST: u16 = 17;
 
 /// The extensions of one message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -40,6 +44,8 @@ const PURGE_AFTER: u16 = 13;
 pub struct Extensions {
     /// On a client's request: the reply may have extensions.
     pub accepts_extensions: bool,
+    /// On a client's request: the reply may be [in the payload](super::large::pack).
+    pub accepts_large_reply: bool,
     /// The trace that the message belongs to.
     pub trace: Option<TraceContext>,
     /// On a failure: its code.
@@ -62,6 +68,10 @@ pub struct Extensions {
     pub purge_after_ms: Option<NonZeroU32>,
     /// On a read between nodes: the [stored digest](crate::get::batch::digest) of the record that the sender knows.
     pub stored_digest: Option<NonZeroU64>,
+    /// On gossip: the digest of the sender's silence report, which is omitted.
+    pub silence_digest: Option<NonZeroU64>,
+    /// On a request whose reply has a topology: the reply may be a [difference](crate::topology::difference) from this one.
+    pub known_topology: Option<Box<KnownTopology>>,
 }
 
 /// What a node announces about its traffic to other datacenters.
@@ -117,6 +127,7 @@ impl Extensions {
     pub const fn traced(trace: Option<TraceContext>) -> Self {
         Self {
             accepts_extensions: false,
+            accepts_large_reply: false,
             trace,
             error_code: None,
             expected_epoch: None,
@@ -128,6 +139,8 @@ impl Extensions {
             version_max: None,
             purge_after_ms: None,
             stored_digest: None,
+            silence_digest: None,
+            known_topology: None,
         }
     }
 
@@ -139,6 +152,7 @@ impl Extensions {
     fn write(&self, fields: &mut Writer) -> Result<(), CodecError> {
         let Self {
             accepts_extensions,
+            accepts_large_reply,
             trace,
             error_code,
             expected_epoch,
@@ -150,6 +164,8 @@ impl Extensions {
             version_max,
             purge_after_ms,
             stored_digest,
+            silence_digest,
+            known_topology,
         } = self;
         if *accepts_extensions {
             fields.put(ACCEPTS_EXTENSIONS, &[]);
@@ -187,6 +203,15 @@ impl Extensions {
         if let Some(millis) = purge_after_ms {
             fields.put(PURGE_AFTER, &millis.get().to_le_bytes());
         }
+        if *accepts_large_reply {
+            fields.put(ACCEPTS_LARGE_REPLY, &[]);
+        }
+        if let Some(known) = known_topology {
+            fields.put(KNOWN_TOPOLOGY, &codec::encode(known)?);
+        }
+        if let Some(digest) = silence_digest {
+            fields.put(SILENCE_DIGEST, &digest.get().to_le_bytes());
+        }
         Ok(())
     }
 
@@ -207,6 +232,11 @@ impl Extensions {
                 VERSION_BOUND => extensions.version_max = NonZeroU64::new(codec::decode(value)?),
                 STORED_DIGEST => extensions.stored_digest = NonZeroU64::new(codec::decode(value)?),
                 PURGE_AFTER => extensions.purge_after_ms = NonZeroU32::new(codec::decode(value)?),
+                ACCEPTS_LARGE_REPLY => extensions.accepts_large_reply = true,
+                KNOWN_TOPOLOGY => extensions.known_topology = Some(codec::decode(value)?),
+                SILENCE_DIGEST => {
+                    extensions.silence_digest = NonZeroU64::new(codec::decode(value)?)
+                }
                 unknown => tagged::skip(unknown)?,
             }
         }

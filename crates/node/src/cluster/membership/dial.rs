@@ -3,16 +3,23 @@
 //! One task per peer dials while there is no link, and exits when the peer is removed from the topology. The node with the lower
 //! index dials immediately and the other waits briefly, so that two nodes that start together open only one connection. A node
 //! whose certificate has changed opens new links (`net/renewal`).
+//!
+//! A large cluster paces its attempts (`dial_pacer`), gives each more time, and abandons one when the peer connects first.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::{Epoch, NodeIndex};
+use atoll_quic::CONNECT_DEADLINE;
 use bytes::Bytes;
+use tokio::sync::Notify;
 
 use super::Membership;
-use crate::cluster::net::{LinkClose, PeerAddress};
+use super::dial_pacer::{Attempt, DialPacer};
+use crate::cluster::net::{Link, LinkClose, PeerAddress};
 
 /// The initial and maximum reconnect delays, for exponential backoff with jitter. A healed partition is noticed within the
 /// maximum delay plus a handshake.
@@ -31,98 +38,188 @@ const YIELD_TO_SMALLER: Duration = Duration::from_millis(50);
 /// How long links to a removed node stay open, so that it can learn of its removal.
 const REMOVED_LINGER: Duration = Duration::from_secs(5);
 
-/// How often a connected peer's links are checked, in addition to change notifications.
+/// How often the links to all peers are checked, in addition to change notifications.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The signal that wakes the dial task of each peer.
+type DialTasks = BTreeMap<NodeIndex, Arc<Notify>>;
+
 impl Membership {
-    /// Connects to nodes that join, until this one stops.
-    pub(super) async fn follow_topology(&self, mut known: BTreeSet<NodeIndex>) {
-        let mut epoch = Epoch(0);
-        loop {
+    /// Starts the dial tasks, and the task that supervises them.
+    pub(super) fn start_dialling(&self) {
+        let pacer = Arc::new(DialPacer::new(self.env.clone()));
+        let (membership, mut tasks) = (self.clone(), DialTasks::new());
+        let mut epoch = self.check_dial_tasks(&pacer, &mut tasks);
+        self.tasks.spawn_until_stopped("dial-new-nodes", async move {
+            let Self { env, cluster, .. } = &membership;
+            loop {
+                env.until(env.mono().after(CHECK_INTERVAL), cluster.later_epoch(epoch)).await;
+                epoch = membership.check_dial_tasks(&pacer, &mut tasks);
+            }
+        });
+    }
+
+    /// Wakes the tasks that have work, and starts one for each new peer. Returns the epoch that was used.
+    fn check_dial_tasks(&self, pacer: &Arc<DialPacer>, tasks: &mut DialTasks) -> Epoch {
+        let (topology, own) = (&self.cluster.view().topology, self.cluster.own());
+        tasks.retain(|&peer, wake| {
+            if !topology.has(peer) || !self.peers.has_only_current_links(peer) {
+                wake.notify_one();
+            }
+            topology.has(peer)
+        });
+        let mut peers = Vec::from_iter(topology.node_indices().filter(|node| *node != own));
+        pacer.set_peers(peers.len());
+        // Each node begins with another peer, so that none gets all handshakes at once.
+        let next = peers.partition_point(|peer| *peer < own);
+        peers.rotate_left(next);
+        peers.retain(|peer| !tasks.contains_key(peer));
+        for peer in peers {
+            let wake = tasks.entry(peer).or_default().clone();
+            let (membership, pacer) = (self.clone(), pacer.clone());
+            self.tasks.spawn_until_stopped("dial", async move {
+                membership.keep_connected(peer, &pacer, &wake).await;
+                membership.disconnect_removed(peer).await;
+            });
+        }
+        topology.epoch()
+    }
+
+    /// Returns when `peer` or this node is removed.
+    async fn keep_connected(&self, peer: NodeIndex, pacer: &DialPacer, wake: &Notify) {
+        if self.cluster.own() > peer {
+            self.env.sleep(YIELD_TO_SMALLER).await;
+        }
+        while self.address_of(peer).is_some() {
+            if !self.peers.is_connected(peer) {
+                self.reconnect(peer, pacer).await;
+                continue;
+            }
+            if self.peers.needs_renewal(peer) {
+                self.dial(peer, pacer, Attempt::Retry).await;
+            }
+            self.peers.close_outdated(peer);
             tokio::select! {
                 biased;
-                () = self.tasks.cancelled() => return,
-                later = self.cluster.later_epoch(epoch) => epoch = later,
+                () = self.peers.changed(peer) => {}
+                () = wake.notified() => {}
             }
-            self.connect_to_new(&mut known);
         }
     }
 
-    /// Starts a dial task for each node that is not yet in `known`, and inserts it.
-    pub(super) fn connect_to_new(&self, known: &mut BTreeSet<NodeIndex>) {
-        let nodes = self.cluster.view().topology.node_indices();
-        for node in nodes.filter(|&node| known.insert(node)) {
-            let membership = self.clone();
-            self.tasks.spawn("dial", async move { membership.keep_connected(node).await });
-        }
-    }
-
-    async fn keep_connected(&self, peer: NodeIndex) {
-        if self.cluster.own() > peer && !self.pause(YIELD_TO_SMALLER).await {
-            return;
-        }
+    /// Dials until `peer` is connected, or either node is removed.
+    async fn reconnect(&self, peer: NodeIndex, pacer: &DialPacer) {
+        let is_over = || self.peers.is_connected(peer) || self.address_of(peer).is_none();
+        self.dial(peer, pacer, Attempt::First).await;
+        let _unreachable = (!is_over()).then(|| pacer.count_unreachable());
         let mut pause = REDIAL_FIRST;
-        while let Some(address) = self.address_of(peer) {
-            if self.peers.is_connected(peer) {
-                pause = REDIAL_FIRST;
-                if self.peers.needs_renewal(peer) {
-                    self.dial(peer, &address).await;
-                }
-                self.peers.close_outdated(peer);
-                // Wait for a link change or the next periodic check.
-                let changed = self.peers.changed(peer);
+        while !is_over() {
+            self.env.sleep(self.env.jitter(pause.min(REDIAL_LONGEST))).await;
+            if pause > REDIAL_LONGEST {
                 tokio::select! {
                     biased;
-                    () = self.tasks.cancelled() => return,
-                    () = changed => {}
-                    () = self.env.sleep(CHECK_INTERVAL) => {}
+                    () = self.peers.connected(peer) => {}
+                    () = pacer.recovered.notified() => {}
+                    () = self.env.sleep(self.env.jitter(pause - REDIAL_LONGEST)) => {}
                 }
-                continue;
             }
-            self.dial(peer, &address).await;
-            if self.peers.is_connected(peer) {
-                continue;
+            if !is_over() {
+                self.dial(peer, pacer, Attempt::Retry).await;
             }
-            if !self.pause(self.env.jitter(pause)).await {
-                return;
-            }
-            pause = (pause * 2).min(REDIAL_LONGEST);
+            pause = (pause * 2).min(REDIAL_LONGEST + pacer.backoff_max());
         }
+    }
+
+    async fn disconnect_removed(&self, peer: NodeIndex) {
         if self.cluster.view().topology.has(peer) {
             return;
         }
         // The gossip carries the epoch of the removal, which makes the peer fetch the topology.
-        let is_notified = self.peers.notify(peer, &self.gossip(), Bytes::new()).is_ok();
-        if is_notified && !self.pause(REMOVED_LINGER).await {
-            return;
+        if self.peers.notify(peer, &self.gossip(), Bytes::new()).is_ok() {
+            self.env.sleep(REMOVED_LINGER).await;
         }
         let reason = "the node was removed from the cluster".to_owned();
         self.peers.close(peer, &LinkClose::Denied(reason));
     }
 
-    /// Connects, and runs the handshake. Returns `Ok` early if the node is stopping.
-    pub(super) async fn connect(&self, address: &PeerAddress) -> Result<(), String> {
-        let deadline = self.env.mono().after(DIAL_DEADLINE);
-        let attempt = async {
-            match self.env.until(deadline, self.transport.connect(address.clone())).await {
-                Some(Ok(link)) => self.links.open_peer(link).await,
-                Some(Err(failure)) => Err(failure.detail),
-                None => Err(format!("{} did not answer within {DIAL_DEADLINE:?}", address.address)),
+    /// Makes one attempt, and records its failure.
+    async fn dial(&self, peer: NodeIndex, pacer: &DialPacer, attempt: Attempt) {
+        // Boxed, so that the task of a connected peer is small.
+        let dial = Box::pin(async {
+            let Some(address) = self.address_of(peer) else { return };
+            let outcome = match pacer.is_active() && !self.peers.needs_renewal(peer) {
+                true => self.connect_unless_called(peer, &address, pacer).await,
+                false => self.connect(&address).await,
+            };
+            let Err(trouble) = outcome else { return };
+            self.links.on_dial_failed(&trouble);
+            if self.peers.note_trouble(peer, &trouble) {
+                tracing::warn!(peer = %address.identity, trouble, "cannot connect");
             }
-        };
-        tokio::select! {
-            biased;
-            () = self.tasks.cancelled() => Ok(()),
-            outcome = attempt => outcome,
-        }
+        });
+        if pacer.is_active() { pacer.run(attempt, dial).await } else { dial.await }
     }
 
-    async fn dial(&self, peer: NodeIndex, address: &PeerAddress) {
-        let Err(trouble) = self.connect(address).await else { return };
-        self.links.on_dial_failed(&trouble);
-        if self.peers.note_trouble(peer, &trouble) {
-            tracing::warn!(peer = %address.identity, trouble, "cannot connect");
+    /// Connects, and runs the handshake.
+    pub(super) async fn connect(&self, address: &PeerAddress) -> Result<(), String> {
+        self.links.open_peer(self.open_link(address, DIAL_DEADLINE).await?).await
+    }
+
+    /// Like `connect`, but yields to a connection from `peer`, since a second one would double the idle traffic. Both sides
+    /// cannot yield: only the higher index does so before the other connection has passed its handshake.
+    async fn connect_unless_called(
+        &self,
+        peer: NodeIndex,
+        address: &PeerAddress,
+        pacer: &DialPacer,
+    ) -> Result<(), String> {
+        let began = self.env.mono();
+        let link = tokio::select! {
+            biased;
+            () = self.peers.connected(peer) => return Ok(()),
+            link = self.open_link_patiently(peer, address) => link?,
+        };
+        if self.cluster.own() > peer && self.peers.is_calling(peer) {
+            link.close(LinkClose::Replaced);
+            return Ok(());
         }
+        let greeted = self.env.mono();
+        self.links.open_peer(link).await?;
+        if self.peers.wan.path_to(peer).is_none() {
+            // The hello is about a quarter of a handshake. The rest may have waited for a peer that was not listening yet.
+            let now = self.env.mono();
+            pacer.note_handshake(now.since(began).min(now.since(greeted) * 4));
+        }
+        Ok(())
+    }
+
+    /// Waits as long as the transport does. Restarting a handshake that lacks CPU time would only add work.
+    async fn open_link_patiently(
+        &self,
+        peer: NodeIndex,
+        address: &PeerAddress,
+    ) -> Result<Arc<dyn Link>, String> {
+        let mut opening = pin!(self.open_link(address, CONNECT_DEADLINE));
+        if let Some(opened) =
+            self.env.until(self.env.mono().after(DIAL_DEADLINE), &mut opening).await
+        {
+            return opened;
+        }
+        // A starting node waits no longer for the verdict of this peer.
+        if !self.peers.was_tried(peer) {
+            self.peers.note_trouble(peer, &no_answer(address, DIAL_DEADLINE));
+        }
+        opening.await
+    }
+
+    async fn open_link(
+        &self,
+        address: &PeerAddress,
+        timeout: Duration,
+    ) -> Result<Arc<dyn Link>, String> {
+        let deadline = self.env.mono().after(timeout);
+        let opened = self.env.until(deadline, self.transport.connect(address.clone())).await;
+        opened.ok_or_else(|| no_answer(address, timeout))?.map_err(|failure| failure.detail)
     }
 
     /// The address of `peer`; `None` if it or this node was removed.
@@ -144,4 +241,8 @@ impl Membership {
         let address = view.topology.address_from(self.cluster.own_dc(), peer)?.to_owned();
         Some(PeerAddress { address, identity })
     }
+}
+
+fn no_answer(to: &PeerAddress, waited: Duration) -> String {
+    format!("{} did not answer within {waited:?}", to.address)
 }

@@ -3,7 +3,7 @@
 //! A founder that is reinstalled from its original configuration knows only the topology file, and would found a second cluster.
 //! The handshake gives it the current topology while it still waits (`healing/data_dir/founding.rs`), and then refuses its link.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use atoll_protocol::ids::{Epoch, NodeIndex};
@@ -35,7 +35,12 @@ impl Membership {
                 continue;
             }
             if self.is_responsible(&topology) {
-                let is_vacant = |to: &PeerAddress| self.is_vacant(&topology, to);
+                let members = self.members_by_address(&topology);
+                let is_vacant = |to: &PeerAddress| {
+                    members
+                        .get(to.address.as_str())
+                        .is_none_or(|there| self.is_vacant(&topology, there, to))
+                };
                 let removed = founders.into_iter().filter(|node| !self.peers.is_connected(*node));
                 let removed: Vec<_> = removed
                     .filter_map(|node| self.last_address_of(node))
@@ -59,15 +64,24 @@ impl Membership {
         moved.collect()
     }
 
-    /// Whether no member answers at that address, and the ordinary dialling would not reach the founder there.
-    fn is_vacant(&self, topology: &Topology, founder: &PeerAddress) -> bool {
-        !topology.node_indices().any(|member| {
-            topology.address_from(self.cluster.own_dc(), member) == Some(&founder.address)
-                && (member == self.cluster.own()
-                    || self.peers.is_connected(member)
-                    || topology
-                        .node(member)
-                        .is_some_and(|node| node.name == *founder.identity.role.name()))
+    fn members_by_address<'a>(&self, topology: &'a Topology) -> BTreeMap<&'a str, Vec<NodeIndex>> {
+        let mut members = BTreeMap::<_, Vec<_>>::new();
+        for member in topology.node_indices() {
+            if let Some(address) = topology.address_from(self.cluster.own_dc(), member) {
+                members.entry(address).or_default().push(member);
+            }
+        }
+        members
+    }
+
+    /// Whether none of the `members` at that address answers, and the ordinary dialling would not reach the founder there.
+    fn is_vacant(&self, topology: &Topology, members: &[NodeIndex], founder: &PeerAddress) -> bool {
+        !members.iter().any(|&member| {
+            member == self.cluster.own()
+                || self.peers.is_connected(member)
+                || topology
+                    .node(member)
+                    .is_some_and(|node| node.name == *founder.identity.role.name())
         })
     }
 
@@ -95,5 +109,6 @@ impl Membership {
 
 fn removed_founders(topology: &Topology) -> Vec<NodeIndex> {
     let all = (0..).map(NodeIndex).take(topology.nodes().len());
-    all.filter(|&node| !topology.has(node) && topology.member(node).added.is_none()).collect()
+    let founders = all.take_while(|&node| topology.member(node).added.is_none());
+    founders.filter(|&node| !topology.has(node)).collect()
 }

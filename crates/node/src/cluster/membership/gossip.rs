@@ -1,7 +1,7 @@
 //! Sends gossip to every peer once a second, and immediately when a peer falls silent or the topology or this node's health changes.
 //!
 //! A peer in another datacenter gets unchanged gossip less often, because its connection has heartbeats. Under a bandwidth limit,
-//! neighbours gossip more often, to divide it.
+//! neighbours gossip more often, to divide it. Long lists are abridged (`abridge.rs`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +15,9 @@ use atoll_protocol::wire::{Envelope, Extended, Extensions, Feature, PeerNotice, 
 use bytes::Bytes;
 
 use super::Membership;
-use crate::cluster::net::LinkId;
+use super::abridge::{LISTED_MAX, sample, witnesses};
+use crate::cluster::net::{LinkId, silence_digest};
+use crate::cluster::size::{batching_pause, is_large};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 
@@ -37,6 +39,8 @@ pub(super) struct Gossiper {
     /// The epoch last announced to the peers.
     announced: Epoch,
     remote: BTreeMap<NodeIndex, Sent>,
+    /// The earliest time for the next round.
+    rests_until: MonoTime,
 }
 
 /// The last gossip for a remote peer.
@@ -50,7 +54,7 @@ struct Sent {
 impl Gossiper {
     pub(super) fn new(membership: Membership) -> Self {
         let announced = membership.cluster.view().topology.epoch();
-        Self { membership, announced, remote: BTreeMap::new() }
+        Self { membership, announced, remote: BTreeMap::new(), rests_until: MonoTime::ZERO }
     }
 
     /// Applies the link settings, and returns this node's demands on the limited links.
@@ -73,20 +77,39 @@ impl Gossiper {
         topology.dc_indices().filter(|dc| *dc != here).filter_map(configure).collect()
     }
 
-    fn notice(&self, demands: Vec<(DcIndex, u64)>) -> Extended<PeerNotice> {
-        let mut wan = self.membership.peers.wan.announcements.own();
+    /// The gossip with the report `silent`, and with only its digest.
+    fn notices(
+        &self,
+        silent: &[NodeIndex],
+        demands: Vec<(DcIndex, u64)>,
+    ) -> [Extended<PeerNotice>; 2] {
+        let Membership { cluster, peers, boot, .. } = &self.membership;
+        let view = cluster.view();
+        let mut wan = peers.wan.announcements.own();
+        if is_large(&view.topology) {
+            sample(cluster.own(), &mut wan.waiting_for);
+            sample(cluster.own(), &mut wan.delivering_to);
+        }
         wan.demands = demands;
         let mut extensions = Extensions::NONE;
         extensions.wan = (wan != WanGossip::default()).then(|| Box::new(wan));
-        let cluster = &self.membership.cluster;
         extensions.is_impaired = cluster.health.is_impaired()
             && cluster.all_know(Feature::Health)
             && !seeded_bug(Mutant::ImpairmentNotGossiped);
-        Extended::for_receiver(
-            self.membership.gossip(),
-            extensions,
-            self.membership.cluster.common_features(),
-        )
+        let gossip = view.gossip(*boot, silent.to_vec());
+        let full = Extended::for_receiver(gossip, extensions, cluster.common_features());
+        let mut abridged = Extended::from(view.gossip(*boot, Vec::new()));
+        abridged.extensions = full.extensions.clone();
+        abridged.extensions.silence_digest = Some(silence_digest(silent));
+        [full, abridged]
+    }
+
+    /// The peers that get the report `silent` itself; `None` if all do.
+    fn witnesses(&self, topology: &Topology, silent: &[NodeIndex]) -> Option<Vec<NodeIndex>> {
+        (silent.len() > LISTED_MAX && is_large(topology)).then(|| {
+            let heard = topology.node_indices().filter(|node| silent.binary_search(node).is_err());
+            witnesses(self.membership.cluster.own(), &Vec::from_iter(heard))
+        })
     }
 
     /// Whether a remote peer with heartbeats is sent `notice` in this round.
@@ -117,16 +140,24 @@ impl Membership {
 
 impl Worker for Gossiper {
     async fn step(&mut self, _report: &Report) -> Next {
-        let Membership { cluster, peers, .. } = self.membership.clone();
+        let Membership { env, cluster, peers, detection, .. } = self.membership.clone();
         let topology = cluster.view().topology.clone();
         let demands = self.configure_paths(&topology);
         let period = if demands.is_empty() { GOSSIP_PERIOD } else { SHARING_PERIOD };
-        let local = self.notice(demands);
-        let remote = self.notice(Vec::new());
+        let silent = &detection.suspicions().silent;
+        let witnesses = self.witnesses(&topology, silent);
+        let [local, local_abridged] = self.notices(silent, demands);
+        let [remote, remote_abridged] = self.notices(silent, Vec::new());
+        self.remote.retain(|peer, _| topology.has(*peer));
+        self.rests_until = env.mono().after(batching_pause(topology.node_indices().count()));
         for peer in topology.node_indices().filter(|&peer| peer != cluster.own()) {
+            let is_abridged = witnesses.as_ref().is_some_and(|all| !all.contains(&peer))
+                && peers.link_supports(peer, Feature::LargeClusters);
+            let (local, remote) =
+                if is_abridged { (&local_abridged, &remote_abridged) } else { (&local, &remote) };
             let notice = match peers.has_receipts(peer) {
-                false => &local,
-                true if self.is_due(peer, &remote) => &remote,
+                false => local,
+                true if self.is_due(peer, remote) => remote,
                 true => continue,
             };
             // A peer without a connection hears the next round.
@@ -148,6 +179,6 @@ impl Worker for Gossiper {
             () = self.membership.cluster.health.changed() => {}
             epoch = self.membership.cluster.later_epoch(self.announced) => self.announced = epoch,
         }
-        Duration::ZERO
+        self.rests_until.since(self.membership.env.mono())
     }
 }

@@ -1,7 +1,7 @@
 //! Membership: peer connections, failure detection and gossip.
 //!
 //! ```text
-//! dial.rs    a connection to every other node
+//! dial.rs    a connection to every other node, a few attempts at a time (dial_pacer)
 //! gossip.rs  once a second, to every peer: digests, and the nodes that we do not hear
 //! watch.rs   drives the failure detector ─▶ Suspicions (a snapshot), Peers::set_health
 //!   └ detector.rs   pure: SWIM in two pools (swim.rs, member.rs, codec.rs), several observers (silence.rs)
@@ -13,7 +13,9 @@
 
 mod founders;
 mod dial;
+mod dial_pacer;
 mod gossip;
+mod abridge;
 mod watch;
 mod detector;
 mod swim;
@@ -25,9 +27,7 @@ mod member;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use crate::cluster::net::{LinkServer, Peers, Transport};
 use crate::cluster::state::Cluster;
@@ -37,6 +37,7 @@ use crate::runtime::workers::Workers;
 
 use gossip::Gossiper;
 
+pub(crate) use abridge::LISTED_MAX;
 pub use detector::Input;
 pub use suspicion::{Suspicion, Suspicions};
 pub use watch::{Detection, Inputs};
@@ -65,22 +66,10 @@ pub struct Membership {
 impl Membership {
     /// Starts gossip, the failure detector, and one dial task per peer, including peers that join later.
     pub fn start(&self, workers: &Workers, inputs: Inputs) {
-        let mut known = BTreeSet::from([self.cluster.own()]);
-        self.connect_to_new(&mut known);
-        let membership = self.clone();
-        self.tasks.spawn("dial-new-nodes", async move { membership.follow_topology(known).await });
+        self.start_dialling();
         self.tasks.spawn_until_stopped("dial-founders", self.clone().contact_removed_founders());
         workers.start(&self.tasks, "gossip", Gossiper::new(self.clone()));
         let membership = self.clone();
         self.tasks.spawn("detector", async move { membership.watch(inputs).await });
-    }
-
-    /// Waits; false if the node is stopping.
-    async fn pause(&self, span: Duration) -> bool {
-        tokio::select! {
-            biased;
-            () = self.tasks.cancelled() => false,
-            () = self.env.sleep(span) => true,
-        }
     }
 }

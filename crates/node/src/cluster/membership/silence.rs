@@ -2,20 +2,23 @@
 //!
 //! 1. Each node tracks the peers that have been silent on all links for [`QUIET_AFTER`]. Gossip arrives once a second and probes
 //!    more often, so a live peer is never silent for that long.
-//! 2. It gossips this list, its *silence report*, to all nodes. A report counts only while its sender is not silent itself.
+//! 2. It gossips this list, its *silence report*, to its peers. A report counts only while its sender is not silent itself.
 //! 3. Marking a node down takes at least [`observers_needed`] observers. A node that hears no peer marks none down, because it
 //!    may be the one that is cut off.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 
-use crate::cluster::net::{LastContact, QUIET_AFTER};
-use crate::runtime::per_node::PerNode;
+use crate::cluster::net::QUIET_AFTER;
 
 /// The number of observers needed to mark a node down, if the cluster is large enough.
 const OBSERVERS_NEEDED: usize = 2;
+
+/// The most observers that are listed for one node: as many as status shows.
+const OBSERVERS_MAX: usize = 8;
 
 /// The number of observers needed in a cluster of `nodes`. With two nodes, one must suffice.
 pub(super) fn observers_needed(nodes: usize) -> usize {
@@ -28,78 +31,83 @@ pub(super) struct SilenceReports {
     own: NodeIndex,
     /// Silence before this time is ignored, because this process was not running.
     counted_from: MonoTime,
-    subjects: PerNode<Subject>,
-}
-
-#[derive(Debug, Default)]
-struct Subject {
-    is_silent: bool,
-    /// The nodes that report this peer as silent.
-    reporters: BTreeSet<NodeIndex>,
+    /// The peers that this node does not hear, and for how long.
+    silent: BTreeMap<NodeIndex, Duration>,
+    /// The latest report of each peer.
+    reports: BTreeMap<NodeIndex, BTreeSet<NodeIndex>>,
+    /// The same reports as pairs of silent node and reporter.
+    reported: BTreeSet<(NodeIndex, NodeIndex)>,
 }
 
 impl SilenceReports {
-    /// Creates the state for `nodes` nodes, none of them silent.
-    pub(super) fn new(own: NodeIndex, nodes: usize, now: MonoTime) -> Self {
-        Self { own, counted_from: now, subjects: PerNode::of_defaults(nodes) }
+    /// Creates the state in which no node is silent.
+    pub(super) fn new(own: NodeIndex, now: MonoTime) -> Self {
+        Self {
+            own,
+            counted_from: now,
+            silent: BTreeMap::new(),
+            reports: BTreeMap::new(),
+            reported: BTreeSet::new(),
+        }
     }
 
     /// Clears the local observations, and measures silence starting at `from`.
     pub(super) fn restart(&mut self, from: MonoTime) {
         self.counted_from = from;
-        self.subjects.iter_mut().for_each(|(_, subject)| subject.is_silent = false);
+        self.silent.clear();
     }
 
-    /// The time from which silence is measured.
-    pub(super) fn counted_from(&self) -> MonoTime {
-        self.counted_from
-    }
-
-    /// Updates whether `node` is silent.
-    pub(super) fn listen(&mut self, node: NodeIndex, last_contact: LastContact, now: MonoTime) {
-        let heard = last_contact.heard.max(self.counted_from);
-        self.subjects[node].is_silent = now.since(heard) > QUIET_AFTER;
+    /// Updates whether `node`, which was last `heard` at that time, is silent.
+    pub(super) fn listen(&mut self, node: NodeIndex, heard: MonoTime, now: MonoTime) {
+        let silence = now.since(heard.max(self.counted_from));
+        if silence > QUIET_AFTER {
+            self.silent.insert(node, silence);
+        } else {
+            self.hear(node);
+        }
     }
 
     /// Records a message from `node`.
     pub(super) fn hear(&mut self, node: NodeIndex) {
-        self.subjects[node].is_silent = false;
+        self.silent.remove(&node);
     }
 
-    /// Replaces the silence report of `reporter`.
-    pub(super) fn report(&mut self, reporter: NodeIndex, silent: &[NodeIndex]) {
-        for (node, subject) in self.subjects.iter_mut() {
-            if node != reporter && silent.contains(&node) {
-                subject.reporters.insert(reporter);
-            } else {
-                subject.reporters.remove(&reporter);
-            }
+    /// Replaces the silence report of `reporter`, and returns whether it has changed.
+    pub(super) fn report(&mut self, reporter: NodeIndex, silent: &[NodeIndex]) -> bool {
+        let after = BTreeSet::from_iter(silent.iter().copied().filter(|node| *node != reporter));
+        let before = self.reports.entry(reporter).or_default();
+        for node in before.difference(&after) {
+            self.reported.remove(&(*node, reporter));
         }
+        self.reported.extend(after.difference(before).map(|node| (*node, reporter)));
+        std::mem::replace(before, after) != *before
     }
 
-    /// Whether this node itself does not hear `node`.
-    pub(super) fn is_silent(&self, node: NodeIndex) -> bool {
-        self.subjects[node].is_silent
+    /// Forgets a removed node and its report.
+    pub(super) fn forget(&mut self, node: NodeIndex) {
+        self.report(node, &[]);
+        self.reports.remove(&node);
+        self.silent.remove(&node);
     }
 
-    /// The nodes that this node does not hear.
+    /// How long this node has not heard `node`, if it is silent.
+    pub(super) fn silent_for(&self, node: NodeIndex) -> Option<Duration> {
+        self.silent.get(&node).copied()
+    }
+
+    /// The nodes that this node does not hear, in order.
     pub(super) fn silent(&self) -> Vec<NodeIndex> {
-        let silent = self.subjects.iter().filter(|(_, subject)| subject.is_silent);
-        silent.map(|(node, _)| node).collect()
+        self.silent.keys().copied().collect()
     }
 
-    /// The observers of the silence of `node`, possibly including this node. Silent reporters are excluded.
+    /// The first observers of the silence of `node`, possibly including this node. Silent reporters are excluded.
     pub(super) fn observers(&self, node: NodeIndex) -> Vec<NodeIndex> {
-        let subject = &self.subjects[node];
-        let mut observers: BTreeSet<NodeIndex> = subject
-            .reporters
-            .iter()
-            .copied()
-            .filter(|&reporter| !self.is_silent(reporter))
-            .collect();
-        if subject.is_silent {
-            observers.insert(self.own);
-        }
-        observers.into_iter().collect()
+        let reported = self.reported.range((node, NodeIndex(0))..=(node, NodeIndex(u16::MAX)));
+        let reporters = reported.map(|(_, reporter)| *reporter);
+        let heard = reporters.filter(|reporter| !self.silent.contains_key(reporter));
+        let own = self.silent.contains_key(&node).then_some(self.own);
+        let mut observers = Vec::from_iter(own.into_iter().chain(heard).take(OBSERVERS_MAX));
+        observers.sort_unstable();
+        observers
     }
 }

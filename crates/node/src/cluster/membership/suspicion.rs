@@ -26,13 +26,14 @@ pub struct Suspicion {
     pub state: SuspicionState,
     /// When it entered this state.
     pub since: MonoTime,
-    /// The nodes that report it as silent, possibly including the local one.
+    /// Up to eight nodes that report it as silent, possibly including the local one.
     pub observers: Vec<NodeIndex>,
 }
 
 impl Suspicions {
     /// The suspicion of `node`; `None` if it is believed to be alive.
     pub fn of(&self, node: NodeIndex) -> Option<&Suspicion> {
-        self.suspicions.iter().find(|suspicion| suspicion.node == node)
+        let position = self.suspicions.binary_search_by_key(&node, |suspicion| suspicion.node);
+        self.suspicions.get(position.ok()?)
     }
 }

@@ -3,7 +3,7 @@
 //! foca probes the members in turn, falls back to indirect probes, suspects a member if those also fail, and piggybacks updates
 //! on every packet. This module adds:
 //!
-//! 1. Every node of the topology is a member from the beginning: detection adds and removes none.
+//! 1. The topology decides which nodes are members: detection adds and removes none.
 //! 2. A packet is accepted only if its sender matches the link's certificate.
 //! 3. If a peer knows this node by a higher generation, the node skips past that generation and rejoins.
 //! 4. A suspect can be notified directly, because gossip stops after a few packets and may not reach it.
@@ -11,21 +11,21 @@
 //! Invariants
 //! - No I/O and no clock: foca's output is collected in the caller's [`Runtime`].
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::{NonZeroU8, NonZeroUsize};
-use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::wire::{DATAGRAM_HEADER_BYTES, Datagram, Pool};
 use atoll_quic::DATAGRAM_BYTES_MAX;
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, BytesMut};
 use foca::{
     AccumulatingRuntime, Codec, Config, Foca, Header, Message, NoCustomBroadcast, State, Timer,
 };
 use rand_pcg::Pcg64;
 use rand_pcg::rand_core::SeedableRng;
 
-use super::codec::SwimCodec;
+use super::codec::{SwimCodec, restrict};
 use super::member::Member;
 use crate::mutants::{Mutant, seeded_bug};
 
@@ -37,6 +37,9 @@ const INDIRECT_PROBES: NonZeroUsize = NonZeroUsize::new(3).expect("it is 3");
 
 /// How often an update is transmitted. With a fan-out of three, this is more than two rounds in a small pool.
 const TRANSMISSIONS_MAX: NonZeroU8 = NonZeroU8::new(8).expect("it is 8");
+
+/// Suspects that are notified at once. Each answers with several packets, which must not add much to an overload.
+const NOTIFIED_MAX: usize = 4;
 
 /// Longest packet.
 const PACKET_BYTES_MAX: NonZeroUsize =
@@ -53,6 +56,8 @@ pub(super) struct Timing {
     suspicion: Duration,
     /// The interval between gossip rounds while updates are pending.
     pub(super) gossip: Duration,
+    /// The silence after which a node that no peer hears is down: the promised time, less a check interval and some slack.
+    pub(super) unheard: Duration,
 }
 
 /// Detection within a datacenter: 0.5 s until some node probes, 0.5 s for the probe, 2 s of suspicion and 0.5 s to spread the
@@ -62,6 +67,7 @@ const LAN: Timing = Timing {
     probe_rtt: Duration::from_millis(200),
     suspicion: Duration::from_secs(2),
     gossip: Duration::from_millis(200),
+    unheard: Duration::from_secs(4),
 };
 
 /// Detection between datacenters: 1.5 + 1.5 + 4 + 1 = 8 s of the promised 15 s. The direct probe gets 600 ms, twice a 300 ms
@@ -71,15 +77,20 @@ const WAN: Timing = Timing {
     probe_rtt: Duration::from_millis(600),
     suspicion: Duration::from_secs(4),
     gossip: Duration::from_millis(500),
+    unheard: Duration::from_secs(10),
 };
 
 /// A pool as one of its members sees it.
 pub(super) struct Swim {
     pool: Pool,
-    codec: SwimCodec,
+    nodes: BTreeSet<NodeIndex>,
     foca: Foca<Member, SwimCodec, Pcg64, NoCustomBroadcast>,
     /// The state of each node by index, because foca's list is unordered.
-    states: Vec<Option<MemberState>>,
+    states: BTreeMap<NodeIndex, MemberState>,
+    /// foca's list when `states` was last updated.
+    listed: Vec<foca::Member<Member>>,
+    /// The suspect that was notified last.
+    notified: NodeIndex,
 }
 
 /// A member's state in a pool.
@@ -91,21 +102,39 @@ pub(super) struct MemberState {
 }
 
 impl Swim {
-    /// Creates the pool of `nodes` with `own` as the local member.
-    pub(super) fn new(pool: Pool, own: Member, nodes: Arc<[bool]>, seed: u64) -> Self {
-        let states = vec![None; nodes.len()];
-        let codec = SwimCodec::new(nodes);
-        let rng = Pcg64::seed_from_u64(seed);
-        let foca = Foca::new(own, config(pool), rng, codec.clone());
-        Self { pool, codec, foca, states }
+    /// Creates an empty pool with `own` as the local member.
+    pub(super) fn new(pool: Pool, own: Member, seed: u64) -> Self {
+        Self {
+            pool,
+            nodes: BTreeSet::new(),
+            foca: Foca::new(own, config(pool), Pcg64::seed_from_u64(seed), SwimCodec),
+            states: BTreeMap::new(),
+            listed: Vec::new(),
+            notified: own.node,
+        }
     }
 
-    /// Adds all other nodes as alive but never seen, which starts the probing.
-    pub(super) fn begin(&mut self, out: &mut Runtime) {
+    /// Replaces the set of members. New ones are alive but never seen, and the others keep their state.
+    pub(super) fn set_nodes(&mut self, nodes: BTreeSet<NodeIndex>, out: &mut Runtime) {
         let own = self.foca.identity().node;
-        let others = self.codec.nodes().filter(|&node| node != own);
-        let unmet = others.map(|node| foca::Member::alive(Member::unmet(node)));
-        log_error(self.foca.apply_many(unmet, false, out));
+        let before = std::mem::replace(&mut self.nodes, nodes);
+        let added = self.nodes.difference(&before).filter(|node| **node != own);
+        let unmet = added.map(|node| foca::Member::alive(Member::unmet(*node)));
+        log_error(self.foca.apply_many(unmet, false, &mut *out));
+        for node in &before - &self.nodes {
+            self.mark_down(node, out);
+            if let Some(removed) = self.states.remove(&node) {
+                self.fire(Timer::RemoveDown(removed.member), out);
+            }
+        }
+    }
+
+    /// Marks `node` down here, without telling other members.
+    pub(super) fn mark_down(&mut self, node: NodeIndex, out: &mut Runtime) {
+        if let Some(known) = self.member_state(node).filter(|known| known.state != State::Down) {
+            let down = foca::Member::down(known.member);
+            log_error(self.foca.apply_many(std::iter::once(down), false, out));
+        }
     }
 
     pub(super) fn timing(&self) -> Timing {
@@ -114,7 +143,7 @@ impl Swim {
 
     /// Whether `node` belongs to this pool.
     pub(super) fn has(&self, node: NodeIndex) -> bool {
-        self.codec.has(node)
+        self.nodes.contains(&node)
     }
 
     /// Handles a packet from `from`. `known` is this node's generation according to the sender.
@@ -124,13 +153,16 @@ impl Swim {
         packet: &[u8],
         out: &mut Runtime,
     ) {
-        let sender = self.codec.peek(packet).map(|header| header.src.node);
-        if !sender.as_ref().is_ok_and(|sender| *sender == from) {
-            tracing::debug!(%from, sender = sender.ok().map(tracing::field::display), "packet of failure detection dropped");
-            return;
+        match restrict(packet, &self.nodes) {
+            Ok((sender, packet)) if sender == from => {
+                self.skip_generation(known, out);
+                log_error(self.foca.handle_data(&packet, out));
+            }
+            Ok((sender, _)) => {
+                tracing::debug!(%from, %sender, "packet of failure detection dropped")
+            }
+            Err(error) => tracing::debug!(%from, %error, "packet of failure detection dropped"),
         }
-        self.skip_generation(known, out);
-        log_error(self.foca.handle_data(packet, out));
     }
 
     /// Skips past generation `known` if it is ahead of the local one, as after a restart or when the clock was set back.
@@ -150,7 +182,7 @@ impl Swim {
         log_error(self.foca.handle_timer(timer, out));
     }
 
-    /// Announces this node to `node`, which replies with its member list.
+    /// Announces this node to `node`, which replies with some of its members.
     pub(super) fn announce(&mut self, node: NodeIndex, out: &mut Runtime) {
         let known =
             self.member_state(node).map_or(Member::unmet(node), |member_state| member_state.member);
@@ -167,17 +199,33 @@ impl Swim {
         self.foca.updates_backlog() > 0
     }
 
-    /// Notifies a suspect directly, so that it can refute the suspicion.
-    pub(super) fn notify_suspect(&self, suspect: MemberState, out: &mut Runtime) {
+    /// Notifies the next few linked suspects directly, so that they can refute the suspicion.
+    pub(super) fn notify_suspects(
+        &mut self,
+        is_linked: impl Fn(NodeIndex) -> bool,
+        out: &mut Runtime,
+    ) {
+        let suspects = self.states.values().copied().filter(|known| known.state == State::Suspect);
+        let mut suspects = Vec::from_iter(suspects.filter(|known| is_linked(known.member.node)));
+        let next = suspects.partition_point(|known| known.member.node <= self.notified);
+        suspects.rotate_left(next);
+        for suspect in suspects.into_iter().take(NOTIFIED_MAX) {
+            self.notified = suspect.member.node;
+            self.notify_suspect(suspect, out);
+        }
+    }
+
+    fn notify_suspect(&self, suspect: MemberState, out: &mut Runtime) {
         let header = Header {
             src: *self.foca.identity(),
             // Zero never overrides the incarnation that the receiver has for us.
             src_incarnation: 0,
             dst: suspect.member,
-            message: Message::Gossip,
+            // The reply carries the refutation. The suspect's gossip would rarely reach this node in a large pool.
+            message: Message::Ping(0),
         };
         let update = foca::Member::new(suspect.member, suspect.incarnation, State::Suspect);
-        let (mut codec, mut packet) = (self.codec.clone(), BytesMut::new());
+        let (mut codec, mut packet) = (SwimCodec, BytesMut::new());
         let written = codec.encode_header(&header, &mut packet).and_then(|()| {
             packet.put_u16(1);
             codec.encode_member(&update, &mut packet)
@@ -190,23 +238,31 @@ impl Swim {
 
     /// The cached state of `node`.
     pub(super) fn member_state(&self, node: NodeIndex) -> Option<MemberState> {
-        self.states.get(usize::from(node.0)).copied().flatten()
+        self.states.get(&node).copied()
     }
 
-    /// Refreshes the cached member states. Must follow every call into foca.
-    pub(super) fn update_states(&mut self) {
-        for known in self.foca.iter_membership_state() {
-            let (member, incarnation, state) = (*known.id(), known.incarnation(), known.state());
-            if let Some(member_state) = self.states.get_mut(usize::from(member.node.0)) {
-                *member_state = Some(MemberState { member, incarnation, state });
+    /// Refreshes the cached member states, and returns whether any may have changed. Must follow every call into foca.
+    pub(super) fn update_states(&mut self) -> bool {
+        if self.foca.iter_membership_state().eq(&self.listed) {
+            return false;
+        }
+        for (position, known) in self.foca.iter_membership_state().enumerate() {
+            if self.listed.get(position) != Some(known) {
+                let (member, incarnation, state) =
+                    (*known.id(), known.incarnation(), known.state());
+                self.states.insert(member.node, MemberState { member, incarnation, state });
             }
         }
+        self.listed.clear();
+        self.listed.extend(self.foca.iter_membership_state().cloned());
+        true
     }
 
-    /// Wraps a foca packet in a datagram for `to`.
-    pub(super) fn datagram(&self, to: NodeIndex, packet: Bytes) -> Datagram {
+    /// Wraps a foca packet in a datagram for `to`; `None` if it is from, to or for a node that has left the pool.
+    pub(super) fn datagram(&self, to: NodeIndex, packet: &[u8]) -> Option<Datagram> {
         let known = self.member_state(to).map_or(0, |member_state| member_state.member.generation);
-        Datagram { pool: self.pool, known, packet }
+        let (_, packet) = restrict(packet, &self.nodes).ok()?;
+        Some(Datagram { pool: self.pool, known, packet })
     }
 }
 

@@ -11,7 +11,8 @@ use proptest::prelude::*;
 
 use super::detector::{Detector, Effect, Input, OwnPlace};
 use super::suspicion::Suspicions;
-use crate::cluster::net::{LastContact, PeerHealth};
+use crate::cluster::net::{HeardBy, LastContact, PeerHealth};
+use crate::cluster::size::SMALL_NODES_MAX;
 
 /// One step of time, and how long every datagram takes.
 const STEP: Duration = Duration::from_millis(10);
@@ -22,7 +23,7 @@ const GOSSIP_STEPS: u64 = 100;
 /// Some detectors and the network between them.
 struct Cluster {
     now: MonoTime,
-    place: Vec<DcIndex>,
+    place: BTreeMap<NodeIndex, DcIndex>,
     nodes: BTreeMap<NodeIndex, Node>,
     /// The blocked directions.
     cuts: BTreeSet<(NodeIndex, NodeIndex)>,
@@ -52,7 +53,7 @@ impl Cluster {
             .collect();
         let mut cluster = Self {
             now: MonoTime::from_nanos(1),
-            place,
+            place: (0..).map(index).zip(place).collect(),
             nodes: BTreeMap::new(),
             cuts: BTreeSet::new(),
             flying: Vec::new(),
@@ -68,7 +69,7 @@ impl Cluster {
 
     /// Starts a node and links it with all others.
     fn boot(&mut self, node: NodeIndex) {
-        let place = OwnPlace { own: node, dcs: self.place.iter().copied().map(Some).collect() };
+        let place = OwnPlace { own: node, dcs: self.place.clone() };
         let mut seed = u64::from(node.0) * 1_000;
         self.wall += 1_000;
         let times = (self.now, WallTime::from_micros(self.wall));
@@ -147,35 +148,71 @@ impl Cluster {
             self.arrive(from, to, Some(bytes));
         }
         for node in self.nodes.keys().copied().collect::<Vec<_>>() {
-            let now = self.now;
-            let is_reachable = self.reachable(node);
-            let here = self.nodes.get_mut(&node).unwrap();
-            if here.is_paused {
+            if self.nodes[&node].is_paused {
                 continue;
             }
-            let mut effects = Vec::new();
-            if here.detector.wake_at() <= now {
-                here.detector.guard(now);
-                let heard = here.heard.clone();
-                let last_contact = |other| LastContact {
-                    is_linked: is_reachable.contains(&other),
-                    heard: heard.get(&other).copied().unwrap_or(MonoTime::ZERO),
-                };
-                here.detector.wake(now, last_contact, &mut effects);
+            if self.nodes[&node].detector.wake_at() <= self.now {
+                self.wake(node);
             }
-            self.execute(node, effects);
             if (self.steps + u64::from(node.0)).is_multiple_of(GOSSIP_STEPS) {
                 self.gossip(node);
             }
         }
     }
 
-    /// Nodes with which a link would stay open.
-    fn reachable(&self, node: NodeIndex) -> BTreeSet<NodeIndex> {
-        let is_open = |other: &NodeIndex| {
-            !self.cuts.contains(&(node, *other)) && !self.cuts.contains(&(*other, node))
+    fn wake(&mut self, node: NodeIndex) {
+        let mut here = self.nodes.remove(&node).unwrap();
+        let last_contact = |other| LastContact {
+            is_linked: self.is_linked(node, other),
+            heard: here.heard.get(&other).copied().unwrap_or(MonoTime::ZERO),
         };
-        self.nodes.keys().copied().filter(is_open).collect()
+        let mut effects = Vec::new();
+        here.detector.guard(self.now);
+        here.detector.wake(
+            self.now,
+            last_contact,
+            |other| self.heard_by(node, other),
+            &mut effects,
+        );
+        self.nodes.insert(node, here);
+        self.execute(node, effects);
+    }
+
+    /// Whether a link would stay open.
+    fn is_linked(&self, node: NodeIndex, other: NodeIndex) -> bool {
+        self.nodes.contains_key(&other)
+            && !self.cuts.contains(&(node, other))
+            && !self.cuts.contains(&(other, node))
+    }
+
+    fn heard_by(&self, node: NodeIndex, subject: NodeIndex) -> HeardBy {
+        let hearers = self.nodes.iter().filter(|(peer, there)| {
+            **peer != subject
+                && !there.seen.silent.contains(&subject)
+                && self.is_linked(node, **peer)
+        });
+        match hearers.count() {
+            0 => HeardBy::None,
+            1..SMALL_NODES_MAX => HeardBy::Few,
+            _ => HeardBy::Many,
+        }
+    }
+
+    /// Adds `node` to a datacenter and starts it, or removes it.
+    fn change(&mut self, node: u16, dc: Option<DcIndex>) {
+        self.kill(node);
+        self.place.remove(&index(node));
+        self.place.extend(dc.map(|dc| (index(node), dc)));
+        for (own, there) in &mut self.nodes {
+            let place = OwnPlace { own: *own, dcs: self.place.clone() };
+            there
+                .detector
+                .follow(&place, (self.now, WallTime::from_micros(self.wall)), || own.0.into());
+            there.judged.remove(&index(node));
+        }
+        if dc.is_some() {
+            self.boot(index(node));
+        }
     }
 
     fn gossip(&mut self, node: NodeIndex) {
@@ -371,6 +408,45 @@ fn a_clock_that_was_set_back_keeps_no_node_out() {
     cluster.run(Duration::from_secs(3));
     let seen: Vec<_> = cluster.nodes.values().map(|node| node.seen.clone()).collect();
     assert!(seen.iter().all(|seen| *seen == Suspicions::default()), "{seen:#?}");
+}
+
+#[test]
+fn joins_and_removals_neither_delay_nor_undo_a_verdict() {
+    let mut cluster = Cluster::start(&[4]);
+    cluster.kill(3);
+    for second in 1..=8 {
+        // A second datacenter appears and disappears, and with it the WAN pool.
+        let (node, dc) = (65_000 + second, DcIndex(u8::from(second % 2 == 0)));
+        for change in [Some(dc), None] {
+            cluster.change(node, change);
+            cluster.run(Duration::from_millis(500));
+            assert_eq!(cluster.state_of(0, node), None);
+        }
+        assert!(second < 5 || (0..3).all(|node| cluster.state_of(node, 3) == DOWN), "{second}");
+    }
+    cluster.change(3, None);
+    cluster.run(Duration::from_secs(1));
+    assert!(cluster.is_whole());
+}
+
+#[test]
+fn a_failed_rack_is_marked_down_in_time_without_probing_each_node() {
+    let mut cluster = Cluster::start(&[24]);
+    (4..24).for_each(|node| cluster.kill(node));
+    cluster.run(Duration::from_secs(5));
+    assert!((0..4).all(|node| (4..24).all(|dead| cluster.state_of(node, dead) == DOWN)));
+}
+
+#[test]
+fn two_observers_do_not_mark_down_a_node_that_many_hear() {
+    let mut cluster = Cluster::start(&[20]);
+    (1..3).for_each(|other| cluster.cut_both(0, other));
+    for _ in 0..600 {
+        // It gossips, but answers no probe and refutes nothing.
+        cluster.flying.retain(|(from, ..)| *from != index(0));
+        cluster.step();
+    }
+    assert!((1..20).all(|node| cluster.state_of(node, 0) == SUSPECT));
 }
 
 fn packets() -> impl Strategy<Value = Bytes> {

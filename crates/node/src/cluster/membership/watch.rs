@@ -1,17 +1,20 @@
 //! Drives the failure detector: feeds it inputs, fires its timers and executes its effects.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::topology::Topology;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 
 use super::Membership;
 use super::detector::{Detector, Effect, Input, OwnPlace};
 use super::suspicion::Suspicions;
 
-/// The capacity of the input queue: one second of traffic in a pool of hundreds. Excess inputs are dropped, like datagrams.
-const INPUTS_MAX: usize = 1_024;
+/// The capacity of the input queue: four inputs from each of 1,024 nodes. Excess inputs are dropped, like datagrams.
+const INPUTS_MAX: usize = 4_096;
 
 /// A handle for sending inputs to the failure detector and reading its suspicions. Cheap to clone.
 #[derive(Clone)]
@@ -21,6 +24,8 @@ pub struct Detection {
 
 struct Shared {
     inputs: mpsc::Sender<Input>,
+    /// The peers whose last queued silence report was not empty.
+    reporters: Mutex<BTreeSet<NodeIndex>>,
     suspicions: ArcSwap<Suspicions>,
     /// Notified when this node's silence report changes.
     silence_changed: Notify,
@@ -34,13 +39,24 @@ impl Detection {
     pub fn new() -> (Self, Inputs) {
         let (inputs, received) = mpsc::channel(INPUTS_MAX);
         let (suspicions, silence_changed) = (ArcSwap::default(), Notify::new());
-        let shared = Arc::new(Shared { inputs, suspicions, silence_changed });
+        let shared =
+            Arc::new(Shared { inputs, reporters: Mutex::default(), suspicions, silence_changed });
         (Self { shared }, Inputs(received))
     }
 
     /// Queues an input. It is dropped if the queue is full or the node is stopping.
     pub fn tell(&self, input: Input) {
-        let _ = self.shared.inputs.try_send(input);
+        let Ok(slot) = self.shared.inputs.try_reserve() else { return };
+        let mut reporters = self.shared.reporters.lock();
+        if let Input::Silence { from, silent } = &input {
+            if !silent.is_empty() {
+                reporters.insert(*from);
+            } else if !reporters.remove(from) {
+                // The gossip of a healthy cluster does not wake the detector.
+                return;
+            }
+        }
+        slot.send(input);
     }
 
     /// The current suspicions.
@@ -64,49 +80,42 @@ impl Detection {
 impl Membership {
     /// Runs the detector until the node stops.
     pub(super) async fn watch(&self, mut inputs: Inputs) {
-        let begin = |place: &OwnPlace| {
-            let times = (self.env.mono(), self.env.wall());
-            Detector::new(place, times, || self.env.random_u64())
-        };
-        let (mut place, mut epoch) = (self.place(), self.cluster.view().topology.epoch());
-        let mut detector = begin(&place);
+        let random = || self.env.random_u64();
+        let mut topology = self.cluster.view().topology.clone();
+        let times = (self.env.mono(), self.env.wall());
+        let mut detector = Detector::new(&self.place(&topology), times, random);
         loop {
-            let now_at = self.place();
-            if now_at != place {
-                // The set of nodes has changed. The new detector relearns their states within seconds.
-                place = now_at;
-                let before = std::mem::replace(&mut detector, begin(&place));
-                detector.follow(before);
-            }
             let wake_at = detector.wake_at();
             let input = tokio::select! {
                 biased;
                 () = self.tasks.cancelled() => return,
                 input = inputs.0.recv() => input,
-                later = self.cluster.later_epoch(epoch) => {
-                    epoch = later;
-                    continue;
-                }
+                _ = self.cluster.later_epoch(topology.epoch()) => None,
                 () = self.env.sleep_until(wake_at) => None,
             };
             let now = self.env.mono();
             let mut effects = Vec::new();
             detector.guard(now);
+            // Before the input, which may come from a new member.
+            let view = self.cluster.view();
+            if view.topology.epoch() != topology.epoch() {
+                topology = view.topology.clone();
+                detector.follow(&self.place(&topology), (now, self.env.wall()), random);
+            }
             if let Some(input) = input {
                 detector.handle(now, input, &mut effects);
             }
             if detector.wake_at() <= now {
-                detector.wake(now, |node| self.peers.last_contact(node), &mut effects);
+                let heard_by = |node| self.peers.heard_by(node, now);
+                detector.wake(now, |node| self.peers.last_contact(node), heard_by, &mut effects);
             }
             effects.into_iter().for_each(|effect| self.execute(effect));
         }
     }
 
-    fn place(&self) -> OwnPlace {
-        let view = self.cluster.view();
-        let all = (0..).map(NodeIndex).zip(view.topology.nodes());
-        let dcs = all.map(|(index, node)| view.topology.has(index).then_some(node.dc)).collect();
-        OwnPlace { own: self.cluster.own(), dcs }
+    fn place(&self, topology: &Topology) -> OwnPlace {
+        let dcs = topology.node_indices().filter_map(|node| Some((node, topology.node(node)?.dc)));
+        OwnPlace { own: self.cluster.own(), dcs: dcs.collect() }
     }
 
     fn execute(&self, effect: Effect) {

@@ -8,6 +8,7 @@
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use atoll_protocol::frame::Frame;
@@ -20,6 +21,7 @@ use tokio::sync::mpsc;
 use super::clients::Clients;
 use super::local::LocalLink;
 use super::peers::{AfterDrop, Peers};
+use super::quic::REPLACED;
 use super::stop_notice::StopNotice;
 use super::{AdmittedPeer, Handler, Link, LinkChange, LinkClose, PeerLink, Protocol, Transport};
 use crate::runtime::tasks::Tasks;
@@ -54,10 +56,7 @@ pub async fn serve_links(server: LinkServer, transport: Arc<dyn Transport>) {
             Protocol::Peer => {
                 let (accepting, number) = (server.clone(), server.peers.next_link_number());
                 server.tasks.spawn_until_stopped("handshake", async move {
-                    if let Err(reason) = accepting.open_numbered(link.clone(), number).await {
-                        tracing::warn!(remote = link.remote(), reason, "peer refused");
-                        accepting.handler.on_peer_closed(&reason);
-                    }
+                    accepting.accept_peer(link, number).await;
                 });
             }
         }
@@ -97,6 +96,23 @@ impl LinkServer {
     /// The reason why the link was closed instead.
     pub(crate) async fn open_peer(&self, link: Arc<dyn Link>) -> Result<(), String> {
         self.open_numbered(link, self.peers.next_link_number()).await
+    }
+
+    async fn accept_peer(&self, link: Arc<dyn Link>, number: u64) {
+        let caller = self.handler.admit_peer(link.identity()).ok();
+        let calling = caller.map(|peer| &self.peers.slots[peer].calling);
+        if let Some(calling) = calling {
+            calling.fetch_add(1, Ordering::Relaxed);
+        }
+        let opened = self.open_numbered(link.clone(), number).await;
+        if let Some(calling) = calling {
+            calling.fetch_sub(1, Ordering::Relaxed);
+        }
+        // A caller withdraws its connection if this node has dialled at the same time.
+        if let Some(reason) = opened.err().filter(|reason| !reason.contains(REPLACED)) {
+            tracing::warn!(remote = link.remote(), reason, "peer refused");
+            self.handler.on_peer_closed(&reason);
+        }
     }
 
     async fn open_numbered(&self, link: Arc<dyn Link>, number: u64) -> Result<(), String> {

@@ -66,7 +66,7 @@ pub use quic::QuicTransport;
 pub use reads::{ReadAnswer, ReadCall};
 pub use requests::Answered;
 pub use rpc::{CallError, LinkId};
-pub(crate) use wan::OutageBacklog;
+pub(crate) use wan::{HeardBy, OutageBacklog, silence_digest};
 
 /// Opens and accepts connections.
 pub trait Transport: Send + Sync + 'static {

@@ -14,14 +14,14 @@
 //! - No lock is held across an await.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::put::Liveness;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wan::{PeerProgress, Traffic};
-use atoll_protocol::wire::{Envelope, Extended, PeerNotice};
+use atoll_protocol::wire::{Envelope, Extended, Feature, Features, PeerNotice};
 use atoll_quic::PathStatistics;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
@@ -71,6 +71,8 @@ pub(super) struct Slot {
     pub(super) sequence: AtomicU64,
     /// The ID of the newest link on which the peer's data directory was verified.
     pub(super) judged: AtomicU64,
+    /// The connections from the peer that are in their handshake.
+    pub(super) calling: AtomicUsize,
 }
 
 /// The probes that test whether a peer has stalled (`progress.rs`).
@@ -95,6 +97,8 @@ pub(super) struct OpenLink {
     pub(super) id: LinkId,
     pub(super) link: Arc<dyn Link>,
     pub(super) boot: Option<u64>,
+    /// The features that both ends support; none until the peer has introduced itself.
+    pub(super) features: Features,
     pub(super) trial: Trial,
     pub(super) adopted: MonoTime,
     /// When a frame last arrived on this link while its certificate was outdated (`renewal`).
@@ -174,6 +178,7 @@ impl Peers {
             health: AtomicPeerHealth::default(),
             sequence: AtomicU64::new(0),
             judged: AtomicU64::new(0),
+            calling: AtomicUsize::new(0),
         };
         let slots = PerNode::new(count, slot);
         let (latest_epoch, calls) = (AtomicU64::default(), Calls::default());
@@ -309,7 +314,9 @@ impl Peers {
         let trial = if is_known { Trial::Open } else { Trial::Over };
         let adopted = self.env.mono();
         let position = state.links.partition_point(|open| open.id < id);
-        state.links.insert(position, OpenLink { id, link, boot: None, trial, adopted, used: None });
+        let features = Features::NONE;
+        let open = OpenLink { id, link, boot: None, features, trial, adopted, used: None };
+        state.links.insert(position, open);
         drop(state);
         slot.changed.notify_waiters();
         id
@@ -330,6 +337,19 @@ impl Peers {
         greeting
     }
 
+    /// Records the features that `peer` has introduced on `link`.
+    pub(crate) fn learn_features(&self, peer: NodeIndex, link: LinkId, features: Features) {
+        let mut state = self.slots[peer].state.write();
+        if let Some(open) = state.links.iter_mut().find(|open| open.id == link) {
+            open.features = features.common(self.env.features());
+        }
+    }
+
+    /// Whether both ends of the link to `peer` support `feature`.
+    pub(crate) fn link_supports(&self, peer: NodeIndex, feature: Feature) -> bool {
+        self.with_newest(peer, |open| open.features.has(feature)) == Some(true)
+    }
+
     /// Forgets a broken link and fails the calls on it.
     pub fn drop_link(&self, peer: NodeIndex, id: LinkId, why: &str) -> AfterDrop {
         let slot = &self.slots[peer];
@@ -346,6 +366,7 @@ impl Peers {
         why.clone_into(&mut state.trouble);
         let after = if state.links.is_empty() {
             state.since = self.env.mono();
+            self.wan.announcements.forget(peer);
             AfterDrop::Disconnected
         } else if (is_unused && !seeded_bug(Mutant::UnusedLinkFailsPuts))
             || state.has_replaced(id, self.env.mono())
@@ -380,9 +401,26 @@ impl Peers {
         self.slots[peer].changed.notified().await;
     }
 
+    /// Resolves once `peer` is connected.
+    pub(crate) async fn connected(&self, peer: NodeIndex) {
+        loop {
+            // Register before checking, so that no change is missed.
+            let changed = self.slots[peer].changed.notified();
+            if self.newest_link(peer).is_some() {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    /// Whether a connection from `peer` is in its handshake.
+    pub(crate) fn is_calling(&self, peer: NodeIndex) -> bool {
+        self.slots[peer].calling.load(Ordering::Relaxed) > 0
+    }
+
     /// Closes every link.
     pub fn close_all(&self) {
-        for (peer, _) in self.slots.iter() {
+        for (peer, _) in self.slots.used() {
             self.close(peer, &LinkClose::Shutdown);
         }
     }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use super::peer_state::QUIET_AFTER;
 use super::peers::Peers;
-use super::wan::OutageBacklog;
+use super::wan::{HeardBy, OutageBacklog};
 
 /// After an outage, the nodes of a datacenter reconnect within this time: a dial that times out, the pause, and a round of gossip.
 const RECONNECT_SPREAD: Duration = Duration::from_secs(6);
@@ -96,6 +96,22 @@ impl Peers {
             && self.liveness(relay) == Liveness::Alive
             && !self.is_quiet(relay, self.env.mono())
             && self.wan.announcements.hears(relay, target)
+    }
+
+    /// Whether this node reaches `target` through any peer that `is_relay`. That function must not call `Peers`.
+    pub(crate) fn has_relay(
+        &self,
+        target: NodeIndex,
+        is_relay: impl Fn(NodeIndex) -> bool,
+    ) -> bool {
+        let now = self.env.mono();
+        self.wan.announcements.is_heard(target, |peer| is_relay(peer) && !self.is_quiet(peer, now))
+    }
+
+    /// How many of the peers that this node hears report hearing `node`.
+    pub(crate) fn heard_by(&self, node: NodeIndex, now: MonoTime) -> HeardBy {
+        let is_heard = |peer| now.since(self.last_heard(peer)) <= QUIET_AFTER;
+        self.wan.announcements.heard_by(node, is_heard)
     }
 
     /// Whether `peer` is in another datacenter and some node is about to bring it the writes of an outage. Repair would send them

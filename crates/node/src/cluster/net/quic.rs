@@ -27,6 +27,9 @@ use crate::telemetry::audit::{Action, AuditLog, Caller};
 /// How `atoll_quic` describes the TLS alert `certificate_revoked`.
 const REVOKED_ALERT: &str = "the peer refused this side: the certificate is revoked";
 
+/// The reason that [`LinkClose::Replaced`] sends.
+pub(super) const REPLACED: &str = "a newer connection took its place";
+
 /// A bound QUIC endpoint as the transport of a node or of an application.
 pub struct QuicTransport {
     endpoint: Endpoint,
@@ -236,7 +239,7 @@ impl Link for QuicLink {
     fn close(&self, reason: LinkClose) {
         let (code, text) = match &reason {
             LinkClose::Shutdown => (CloseCode::ShuttingDown, "the node is shutting down"),
-            LinkClose::Replaced => (CloseCode::Done, "a newer connection took its place"),
+            LinkClose::Replaced => (CloseCode::Done, REPLACED),
             LinkClose::Protocol(text) => (CloseCode::Frame, text.as_str()),
             LinkClose::Denied(text) => (CloseCode::Identity, text.as_str()),
         };

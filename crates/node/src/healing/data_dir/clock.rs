@@ -1,5 +1,6 @@
 //! Keeps this node on the cluster's time ([`ClockAnchor`]), from the clock readings in introductions.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use atoll_protocol::clocks::{ClockAnchor, are_close, base};
@@ -24,19 +25,35 @@ impl Directory {
     pub(super) async fn watch_clock(self) {
         let env = &self.inner.deps.env;
         let mut compared = env.mono();
+        let mut period = self.introduction_period();
         loop {
             env.sleep(CHECK_INTERVAL).await;
             self.update_clock();
             let is_due = {
                 let anchor = self.inner.anchor.lock();
-                let interval =
-                    if anchor.is_disputed() { DISPUTE_INTERVAL } else { INTRODUCE_EVERY };
+                let interval = if anchor.is_disputed() { DISPUTE_INTERVAL } else { period };
                 anchor.stepped_at() > compared || env.mono().since(compared) > interval
             };
             if is_due {
                 compared = env.mono();
-                self.introduce_again().await;
+                period = self.introduction_period();
+                let mut round = pin!(self.introduce_again());
+                // A reading is fresh for a shorter time than a silent peer delays the round.
+                while env.until(env.mono().after(CHECK_INTERVAL), &mut round).await.is_none() {
+                    self.update_clock();
+                }
+                self.update_clock();
+                self.report_clocks();
             }
+        }
+    }
+
+    /// Random in a large cluster, whose nodes would otherwise all introduce themselves at once after starting together.
+    fn introduction_period(&self) -> Duration {
+        if self.is_large() {
+            self.inner.deps.env.jitter(INTRODUCE_EVERY * 2 / 3)
+        } else {
+            INTRODUCE_EVERY
         }
     }
 
@@ -50,8 +67,11 @@ impl Directory {
         {
             self.inner.clocks.note(&deps.env, (peer, name), wall);
         }
-        self.update_clock();
-        self.report_clocks();
+        // Both visit every clock, so a large cluster leaves them to the periodic checks.
+        if !self.is_large() {
+            self.update_clock();
+            self.report_clocks();
+        }
     }
 
     pub(super) fn update_clock(&self) {

@@ -9,7 +9,10 @@
 //! | unknown, and never started or declared lost | all; while it is connected, no newer message formats |
 //! | any other unknown one | those of the oldest release that it can run |
 
-use atoll_protocol::ids::{Name, NodeIndex};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use atoll_protocol::ids::{Epoch, Name, NodeIndex};
 use atoll_protocol::topology::{Edit, Topology};
 use atoll_protocol::wire::{Feature, Features, PeerReply, PeerRequest};
 use futures_util::future::join_all;
@@ -25,6 +28,26 @@ const MESSAGE_FORMATS: Features = Features::NONE
     .with(Feature::Wan)
     .with(Feature::Health)
     .with(Feature::ReadBatches);
+
+/// A reply lists every node, so a large cluster asks only this many peers at a time, and at most one new peer per interval.
+const ASKED_MAX: usize = 2;
+const ASK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The features that each peer allows, counted so that one peer's change does not visit the others.
+#[derive(Default)]
+pub(super) struct FeatureTally {
+    /// The epoch whose members are counted.
+    epoch: Option<Epoch>,
+    peers: BTreeMap<NodeIndex, Allowed>,
+    counts: BTreeMap<Allowed, usize>,
+}
+
+/// The bits of the features that a peer allows the cluster to use.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Allowed {
+    Announced(u64),
+    Assumed(u64),
+}
 
 impl Directory {
     /// Whether `feature` can be used with a peer: this node supports it, and the peer is known to.
@@ -78,6 +101,7 @@ impl Directory {
                 | Feature::Extensions
                 | Feature::Pipelines
                 | Feature::Feeds
+                | Feature::LargeClusters
                 | Feature::Wan => !member.never_came(),
                 _ => member.added.is_none(),
             };
@@ -92,8 +116,19 @@ impl Directory {
         node == self.inner.deps.cluster.own() || self.inner.others.is_known(node)
     }
 
-    /// Asks `peer` about the nodes that this one has never met.
-    pub(super) async fn ask_for_features(&self, peer: NodeIndex) {
+    /// Asks a peer that has just connected about the nodes that this one has never met.
+    pub(super) async fn ask_new_peer_for_features(&self, peer: NodeIndex) {
+        if self.is_large() {
+            let (mut asked, now) = (self.inner.features_asked.lock(), self.inner.deps.env.mono());
+            if asked.is_some_and(|asked| now.since(asked) < ASK_INTERVAL) {
+                return;
+            }
+            *asked = Some(now);
+        }
+        self.ask_for_features(peer).await;
+    }
+
+    async fn ask_for_features(&self, peer: NodeIndex) {
         let deps = &self.inner.deps;
         let mut others = deps.cluster.view().topology.node_indices();
         let has_unmet =
@@ -123,12 +158,11 @@ impl Directory {
             self.inner.others.note_reported(node, features);
         }
         self.note_features();
-        for (node, _) in reports {
-            // A connected node is about to introduce itself.
-            if !deps.peers.is_connected(node) {
-                self.inner.others.store_reported(deps, node).await;
-            }
-        }
+        // A connected node is about to introduce itself.
+        let absent = reports.into_iter().filter(|(node, _)| !deps.peers.is_connected(*node));
+        let stores =
+            Vec::from_iter(absent.map(|(node, _)| self.inner.others.store_reported(deps, node)));
+        join_all(stores).await;
     }
 
     /// Keeps the cluster's features current as nodes join and leave. Never returns.
@@ -136,43 +170,88 @@ impl Directory {
         let deps = &self.inner.deps;
         loop {
             let topology = deps.cluster.view().topology.clone();
+            let mut pause = INTRODUCE_EVERY;
             if topology
                 .node_indices()
                 .any(|node| !self.is_known(node) && !is_absent(&topology, node))
             {
-                let peers = topology.node_indices().filter(|node| deps.peers.is_connected(*node));
-                join_all(peers.map(|peer| self.ask_for_features(peer))).await;
+                let mut peers = Vec::from_iter(topology.node_indices());
+                peers.retain(|node| deps.peers.is_connected(*node));
+                if self.is_large() {
+                    peers.sort_by_cached_key(|_| deps.env.random_u64());
+                    peers.truncate(ASKED_MAX);
+                    pause = ASK_INTERVAL;
+                }
+                join_all(peers.into_iter().map(|peer| self.ask_for_features(peer))).await;
             }
             self.note_features();
-            let next = deps.env.mono().after(INTRODUCE_EVERY);
+            let next = deps.env.mono().after(pause);
             deps.env.until(next, deps.cluster.later_epoch(topology.epoch())).await;
         }
     }
 
     /// Publishes the features that the cluster can use.
     pub(super) fn note_features(&self) {
-        let _alone = self.inner.publishing.lock();
+        self.count_features(None);
+    }
+
+    /// The same after a change that concerns only `peer`.
+    pub(super) fn note_features_of(&self, peer: NodeIndex) {
+        self.count_features(Some(peer));
+    }
+
+    fn count_features(&self, only: Option<NodeIndex>) {
+        let mut tally = self.inner.features.lock();
         let deps = &self.inner.deps;
         let topology = &deps.cluster.view().topology;
+        let epoch = Some(topology.epoch());
+        if tally.epoch != epoch {
+            *tally = FeatureTally { epoch, ..FeatureTally::default() };
+        }
+        let changed = match only {
+            Some(peer) if !tally.peers.is_empty() => vec![peer],
+            _ => topology.node_indices().collect(),
+        };
+        for node in changed {
+            if node != deps.cluster.own() && topology.has(node) {
+                tally.set(node, self.allowed_by(topology, node));
+            }
+        }
         let mut announced = deps.env.features();
         let mut assumed = announced;
-        for node in topology.node_indices().filter(|node| *node != deps.cluster.own()) {
-            if seeded_bug(Mutant::ClusterFeaturesAssumed) {
-                break;
-            }
-            // In this order: the features of a known node are never the default.
-            let is_known = self.inner.others.is_known(node);
-            let features = self.inner.others.features(node);
-            if is_known {
-                announced = announced.common(features);
-            } else if !is_absent(topology, node) || seeded_bug(Mutant::AbsentNodeCountsAsOld) {
-                assumed = assumed.common(features);
-            } else if deps.peers.is_connected(node) {
-                assumed = assumed.common(Features(features.0 | !MESSAGE_FORMATS.0));
+        for allowed in tally.counts.keys().filter(|_| !seeded_bug(Mutant::ClusterFeaturesAssumed)) {
+            match *allowed {
+                Allowed::Announced(bits) => announced = announced.common(Features(bits)),
+                Allowed::Assumed(bits) => assumed = assumed.common(Features(bits)),
             }
         }
         deps.cluster.set_announced(announced);
         deps.cluster.set_common(announced.common(assumed));
+    }
+
+    fn allowed_by(&self, topology: &Topology, node: NodeIndex) -> Allowed {
+        // In this order: the features of a known node are never the default.
+        let is_known = self.inner.others.is_known(node);
+        let Features(bits) = self.inner.others.features(node);
+        if is_known {
+            Allowed::Announced(bits)
+        } else if !is_absent(topology, node) || seeded_bug(Mutant::AbsentNodeCountsAsOld) {
+            Allowed::Assumed(bits)
+        } else if self.inner.deps.peers.is_connected(node) {
+            Allowed::Assumed(bits | !MESSAGE_FORMATS.0)
+        } else {
+            Allowed::Assumed(u64::MAX)
+        }
+    }
+}
+
+impl FeatureTally {
+    fn set(&mut self, peer: NodeIndex, allowed: Allowed) {
+        *self.counts.entry(allowed).or_default() += 1;
+        if let Some(before) = self.peers.insert(peer, allowed) {
+            self.counts.entry(before).and_modify(|count| *count -= 1);
+            self.counts.retain(|_, count| *count > 0);
+        }
     }
 }
 

@@ -64,10 +64,16 @@ impl Directory {
                     return self.end_filling(caught_up).await;
                 }
             }
-            let deps = &self.inner.deps;
-            let again = deps.env.mono().after(deps.env.jitter(RETRY_DELAY));
-            // Retry after either a notification or the timeout.
-            let _ = deps.env.until(again, self.inner.changed.notified()).await;
+            self.await_change(env.jitter(RETRY_DELAY)).await;
+        }
+    }
+
+    /// Waits for a batch of introductions, or for `timeout`.
+    async fn await_change(&self, timeout: Duration) {
+        let env = &self.inner.deps.env;
+        let changed = env.until(env.mono().after(timeout), self.inner.changed.notified()).await;
+        if changed.is_some() && self.is_large() {
+            env.sleep(self.batching_pause()).await;
         }
     }
 
@@ -76,10 +82,7 @@ impl Directory {
         while !self.is_known_everywhere()
             && deps.env.mono().since(self.inner.started) < CONNECT_WAIT
         {
-            let _ = deps
-                .env
-                .until(deps.env.mono().after(RETRY_DELAY), self.inner.changed.notified())
-                .await;
+            self.await_change(RETRY_DELAY).await;
         }
         let transfer = |node| match self.inner.others.standing(node) {
             ServingState::Serving if deps.lives(node) => self.transfer_from(node),

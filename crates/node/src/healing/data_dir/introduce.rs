@@ -14,7 +14,7 @@ impl Directory {
     /// Sends this node's introduction on a new connection, and records the verdict.
     pub async fn introduce(&self, to: &PeerLink) {
         // A peer that did not count until now may run an older release.
-        self.note_features();
+        self.note_features_of(to.peer);
         while !to.link.is_closed() {
             let request = PeerRequest::Introduce(self.introduction());
             let asked = self.inner.deps.env.mono();
@@ -22,7 +22,7 @@ impl Directory {
             match self.inner.deps.peers.ask_on(to, &request, deadline).await {
                 Ok(answered) => {
                     self.take_reply(to.peer, asked, answered.reply).await;
-                    return self.ask_for_features(to.peer).await;
+                    return self.ask_new_peer_for_features(to.peer).await;
                 }
                 Err(CallError::Deadline) => {}
                 Err(CallError::NotSent | CallError::Lost | CallError::Malformed) => return,
@@ -70,7 +70,7 @@ impl Directory {
                 self.inner.others.take_opinion(from, Opinion::None, ServingState::Serving);
             }
         }
-        self.note_features();
+        self.note_features_of(from);
         self.inner.changed.notify_one();
     }
 

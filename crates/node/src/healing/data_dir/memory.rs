@@ -13,6 +13,7 @@ use atoll_protocol::wire::{Features, Introduction};
 use parking_lot::Mutex;
 
 use super::Directory;
+use super::group_commit::GroupCommit;
 use crate::cluster::net::PeerLink;
 use crate::cluster::state::Cluster;
 use crate::deps::Deps;
@@ -26,6 +27,7 @@ pub(super) struct Others {
     /// Serializes the checks of each peer's directory. A dead process and its successor may be checked concurrently, and the
     /// later verdict must see the result of the earlier one.
     judging: PerNode<tokio::sync::Mutex<()>>,
+    commits: GroupCommit<(Name, KnownNode)>,
 }
 
 struct Other {
@@ -76,7 +78,8 @@ impl Directory {
 
 impl Others {
     /// Initializes the state of each node in the topology from `stored`.
-    pub(super) fn new(cluster: &Arc<Cluster>, stored: BTreeMap<Name, KnownNode>) -> Self {
+    pub(super) fn new(cluster: &Arc<Cluster>, mut stored: BTreeMap<Name, KnownNode>) -> Self {
+        stored.retain(|name, _| cluster.view().topology.node_by_name(name).is_some());
         let (nodes, of) = (cluster.view().topology.nodes().len(), cluster.clone());
         let other = move |index| {
             let view = of.view();
@@ -97,7 +100,12 @@ impl Others {
             })
         };
         let judging = PerNode::new(nodes, |_| tokio::sync::Mutex::default());
-        Self { cluster: cluster.clone(), nodes: PerNode::new(nodes, other), judging }
+        Self {
+            cluster: cluster.clone(),
+            nodes: PerNode::new(nodes, other),
+            judging,
+            commits: GroupCommit::new(),
+        }
     }
 
     /// Each peer's verdict on this node's directory.
@@ -168,8 +176,15 @@ impl Others {
             other.known.features = features;
             (name, other.known)
         };
+        self.persist(deps, entry).await;
+    }
+
+    async fn persist(&self, deps: &Deps, entry: (Name, KnownNode)) {
         let meta = deps.meta.clone();
-        store(deps, deps.env.blocking(move || meta.store_known_nodes(&[entry])).await);
+        let write = |group: Vec<(Name, KnownNode)>| async move {
+            store(deps, deps.env.blocking(move || meta.store_known_nodes(&group)).await);
+        };
+        self.commits.commit(entry, write).await;
     }
 
     /// Records that the peer runs the first release, possibly after a downgrade.
@@ -215,8 +230,7 @@ impl Others {
         if let Some(name) = name
             && known != before
         {
-            let meta = deps.meta.clone();
-            store(deps, deps.env.blocking(move || meta.store_known_nodes(&[(name, known)])).await);
+            self.persist(deps, (name, known)).await;
         }
         deps.peers.reset_sequence(from, presented.progress.sequence);
         let mut other = other.lock();

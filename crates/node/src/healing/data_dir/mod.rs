@@ -24,6 +24,7 @@ mod fill;
 mod founding;
 mod introduce;
 mod memory;
+mod group_commit;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -43,12 +44,14 @@ use tokio::sync::Notify;
 
 use crate::cluster::clocks::Clocks;
 use crate::cluster::net::PeerLink;
+use crate::cluster::size::{batching_pause, is_large};
 use crate::deps::Deps;
 use crate::healing::repair::Repair;
 use crate::runtime::workers::{Next, Report, Worker};
 use crate::store::meta::{FirstStart, KnownNode, OwnDirectory};
 use crate::telemetry::conditions::ConditionKind;
 
+use features::FeatureTally;
 pub use founding::FOUNDING_WAIT;
 use founding::Hold;
 use memory::Others;
@@ -102,7 +105,9 @@ struct Inner {
     own: Mutex<Own>,
     others: Others,
     /// Held while the cluster's features are computed and published, so that an older result never replaces a newer one.
-    publishing: Mutex<()>,
+    features: Mutex<FeatureTally>,
+    /// When a new peer was last asked for the features of others.
+    features_asked: Mutex<Option<MonoTime>>,
     clocks: Clocks,
     anchor: Mutex<ClockAnchor>,
     /// Notified when a verdict arrives or a peer's state changes.
@@ -133,6 +138,7 @@ impl Worker for Watcher {
     async fn step(&mut self, _report: &Report) -> Next {
         let directory = &self.directory;
         let deps = &directory.inner.deps;
+        directory.note_features();
         directory.apply_verdicts();
         directory.store_confirmed().await;
         directory.resume().await;
@@ -159,7 +165,7 @@ impl Worker for Watcher {
 
     async fn woken(&mut self) -> Duration {
         self.directory.inner.changed.notified().await;
-        Duration::ZERO
+        self.directory.batching_pause()
     }
 }
 
@@ -189,7 +195,8 @@ impl Directory {
             first_start: Mutex::new(first_start),
             own,
             others,
-            publishing: Mutex::new(()),
+            features: Mutex::default(),
+            features_asked: Mutex::default(),
             clocks,
             anchor,
             changed,
@@ -228,7 +235,7 @@ impl Directory {
                 "the node has another data directory than before, or an older copy of it: it catches up before it is read"
             );
         }
-        self.note_features();
+        self.note_features_of(from.peer);
         self.inner.changed.notify_one();
         verdict
     }
@@ -292,6 +299,10 @@ impl Directory {
         }
         if next == now {
             return;
+        }
+        if self.is_large() {
+            // The node must not serve before it has applied the clock readings that came with the verdicts.
+            self.update_clock();
         }
         match next {
             ServingState::Filling => {
@@ -361,6 +372,15 @@ impl Directory {
             // Harmless: the node keeps the new incarnation.
             Err(error) => tracing::warn!(%error, "the last incarnation does not go on"),
         }
+    }
+
+    fn is_large(&self) -> bool {
+        is_large(&self.inner.deps.cluster.view().topology)
+    }
+
+    /// How long to collect further introductions before acting on one.
+    fn batching_pause(&self) -> Duration {
+        batching_pause(self.inner.deps.cluster.view().topology.node_indices().count())
     }
 
     fn memory(&self) -> atoll_protocol::directory::Memory {

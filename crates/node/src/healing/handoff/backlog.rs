@@ -39,11 +39,11 @@ pub(super) struct Backlog {
 
 impl Backlogs {
     pub(super) fn new(nodes: usize, found: BTreeMap<NodeIndex, Waiting>) -> Self {
-        let backlog = move |target| {
-            let waiting = Mutex::new(found.get(&target).copied().unwrap_or_default());
-            Backlog { waiting, ..Backlog::default() }
-        };
-        Self { targets: PerNode::new(nodes, backlog) }
+        let targets = PerNode::<Backlog>::of_defaults(nodes);
+        for (target, waiting) in found {
+            *targets[target].waiting.lock() = waiting;
+        }
+        Self { targets }
     }
 
     pub(super) fn of(&self, target: NodeIndex) -> &Backlog {
@@ -51,11 +51,11 @@ impl Backlogs {
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = (NodeIndex, &Backlog)> {
-        self.targets.iter()
+        self.targets.used()
     }
 
     pub(super) fn wake_all(&self) {
-        self.targets.values().for_each(|backlog| backlog.wake.notify_one());
+        self.all().for_each(|(_, backlog)| backlog.wake.notify_one());
     }
 }
 

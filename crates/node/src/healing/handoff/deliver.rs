@@ -53,6 +53,9 @@ const PAGE_TIME: Duration = Duration::from_secs(1);
 /// The pause after a page without deliverable hints.
 const PAUSE: Duration = Duration::from_millis(20);
 
+/// The longest sleep while the target is connected and has no hints. A hint or a change of its links ends it.
+const IDLE_INTERVAL: Duration = Duration::from_secs(30);
+
 /// Delivers to one target.
 pub(super) struct Deliverer {
     handoff: Handoff,
@@ -63,11 +66,20 @@ pub(super) struct Deliverer {
     failures: usize,
     /// The stamp at which the target connected.
     connected_since: Option<WallTime>,
+    /// Whether the last step found the target connected and without hints.
+    is_idle: bool,
 }
 
 impl Deliverer {
     pub(super) fn new(handoff: Handoff, target: NodeIndex) -> Self {
-        Self { handoff, target, pause: RETRY_FIRST, failures: 0, connected_since: None }
+        Self {
+            handoff,
+            target,
+            pause: RETRY_FIRST,
+            failures: 0,
+            connected_since: None,
+            is_idle: false,
+        }
     }
 
     /// Delivers the hints that exist now, until a page fails. Returns the worst result of a page.
@@ -180,13 +192,15 @@ impl Worker for Deliverer {
             .is_alive(target)
             .then(|| self.connected_since.unwrap_or_else(|| handoff.stamp()));
         let pause = std::mem::replace(&mut self.pause, RETRY_FIRST);
+        self.is_idle = waiting == 0 && self.connected_since.is_some();
         if waiting == 0 || !is_reachable {
             self.failures = 0;
             self.announce(OutageBacklog::Waiting);
             if waiting > 0 {
                 handoff.pass_on_oldest(target).await;
             }
-            return Next::Wait(inner.env.jitter(POLL_INTERVAL));
+            let interval = if self.is_idle { IDLE_INTERVAL } else { POLL_INTERVAL };
+            return Next::Wait(inner.env.jitter(interval));
         }
         let is_promising = pause == RETRY_FIRST && handoff.is_alive(target);
         self.announce(if is_promising {
@@ -212,12 +226,13 @@ impl Worker for Deliverer {
     /// A write was missed, an operator wants a delivery, or the target has connected.
     async fn woken(&mut self) -> Duration {
         let inner = &self.handoff.inner;
+        let awaits_hints = self.is_idle || self.handoff.is_reachable(self.target);
         tokio::select! {
-                    biased;
-                    // The introductions on a new connection take a round trip.
-        () = inner.peers.changed(self.target) => inner.peers.rtt(self.target).unwrap_or_default(),
-                    () = inner.backlogs.of(self.target).woken(), if self.handoff.is_reachable(self.target) => STRAGGLE,
-                }
+            biased;
+            // The introductions on a new connection take a round trip.
+            () = inner.peers.changed(self.target) => inner.peers.rtt(self.target).unwrap_or_default(),
+            () = inner.backlogs.of(self.target).woken(), if awaits_hints => STRAGGLE,
+        }
     }
 }
 

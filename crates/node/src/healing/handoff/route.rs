@@ -59,10 +59,9 @@ impl Handoff {
         let view = self.inner.cluster.view();
         self.is_alive(target)
             || self.uses_relays(target)
-                && view
-                    .topology
-                    .holders()
-                    .any(|relay| self.inner.peers.reaches_through(relay, target))
+                && self.inner.peers.has_relay(target, |relay| {
+                    view.topology.has(relay) && view.topology.holds_data(relay)
+                })
     }
 
     pub(super) fn uses_relays(&self, target: NodeIndex) -> bool {

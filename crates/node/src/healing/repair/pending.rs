@@ -105,7 +105,7 @@ impl PendingComparisons {
 
     /// The number of pending comparisons over all peers.
     pub(super) fn len(&self) -> u64 {
-        self.peers.values().map(|comparisons| comparisons.trees.lock().len() as u64).sum()
+        self.peers.used().map(|(_, comparisons)| comparisons.trees.lock().len() as u64).sum()
     }
 
     /// Resolves once a comparison has been added since the previous wait.

@@ -73,7 +73,7 @@ impl RepairProgress {
     }
 
     pub(super) fn pending(&self) -> u64 {
-        self.peers.values().map(|progress| progress.lock().pending as u64).sum()
+        self.peers.used().map(|(_, progress)| progress.lock().pending as u64).sum()
     }
 
     /// The time since the start of the last complete round, for the peer that is furthest behind; `None` if any of `peers` has

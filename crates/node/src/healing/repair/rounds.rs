@@ -101,7 +101,7 @@ impl Worker for PeerRepair {
             session.due.into_trees().for_each(|tree| schedule.pending.add(peer, tree));
             schedule.progress.note_pending(peer, 0);
         }
-        Next::Wait(POLL_INTERVAL)
+        Next::Wait(until_next_poll(env.mono()))
     }
 
     async fn woken(&mut self) -> Duration {
@@ -113,6 +113,12 @@ impl Worker for PeerRepair {
             Duration::ZERO
         }
     }
+}
+
+/// The workers of all peers poll at the same moment, so that an idle node wakes once for them.
+fn until_next_poll(now: MonoTime) -> Duration {
+    let interval = MonoTime::ZERO.after(POLL_INTERVAL).as_nanos();
+    Duration::from_nanos(interval - now.as_nanos() % interval)
 }
 
 impl Session {
@@ -159,7 +165,8 @@ impl Initiator {
         } else if env.mono() >= session.round.next_step {
             self.take_step(peer, &mut session.round, due).await;
         } else {
-            return Next::Wait(session.round.next_step.since(env.mono()).min(POLL_INTERVAL));
+            let now = env.mono();
+            return Next::Wait(session.round.next_step.since(now).min(until_next_poll(now)));
         }
         Next::Step
     }

@@ -99,6 +99,11 @@ impl Connection {
         sent.chain(self.queued_since(class)).min()
     }
 
+    /// Whether it has queued frames or a timer.
+    pub(super) fn is_active(&self) -> bool {
+        !self.flows.is_empty() || !self.in_flight.is_empty() || self.owes_receipts()
+    }
+
     pub(super) fn owes_receipts(&self) -> bool {
         debug_assert_eq!(
             self.receipts.is_empty(),

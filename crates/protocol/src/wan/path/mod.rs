@@ -15,7 +15,7 @@ mod flow;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::bandwidth::TokenBucket;
@@ -44,6 +44,8 @@ const PACKET_PAYLOAD_BYTES: usize = 1_400;
 #[derive(Debug, Default)]
 pub struct Path {
     connections: BTreeMap<u64, Connection>,
+    /// The connections that may have queued frames or a timer. Polling skips the idle ones.
+    active: BTreeSet<u64>,
     /// The queued frames and bytes of each class.
     queued: BTreeMap<Class, (usize, usize)>,
     bucket: TokenBucket,
@@ -148,6 +150,7 @@ impl Path {
             flow.served = self.sequence;
         }
         flow.push(now, frame, traffic.expires);
+        self.active.insert(connection);
         Ok(())
     }
 
@@ -165,7 +168,10 @@ impl Path {
         let mut wake_at = |at| wake = Some(wake.map_or(at, |earlier| earlier.min(at)));
         let mut best = None;
         let mut timer = None;
-        for (id, connection) in &self.connections {
+        self.active.retain(|id| self.connections.get(id).is_some_and(Connection::is_active));
+        for (id, connection) in
+            self.active.iter().filter_map(|id| self.connections.get_key_value(id))
+        {
             for (key, flow) in
                 connection.flows.iter().filter(|(key, _)| connection.has_window(key.queue))
             {
@@ -214,6 +220,7 @@ impl Path {
             Class::Replication | Class::Bulk => bytes * PRIORITY_WEIGHT,
         };
         if let (Some(connection), Some(channel)) = (self.connections.get_mut(&id), channel) {
+            self.active.insert(id);
             connection.on_sent(
                 now,
                 channel,
@@ -240,6 +247,7 @@ impl Path {
 
     /// Processes the receipts of a bundle from the peer, and schedules its own receipt.
     pub fn on_received(&mut self, now: MonoTime, connection: u64, bundle: &Bundle) {
+        self.active.insert(connection);
         if let Some(connection) = self.connections.get_mut(&connection) {
             connection.on_received(now, bundle);
         }

@@ -187,6 +187,17 @@ fn extensions_5_to_8_are_stable() {
     assert_eq!(PeerRequest::decode_meta(&meta).unwrap().extensions, extensions);
 }
 
+#[test]
+fn the_silence_digest_extension_is_stable() {
+    use crate::wire::{Extensions, Message, PeerRequest};
+
+    let extensions =
+        Extensions { silence_digest: std::num::NonZeroU64::new(7), ..Extensions::NONE };
+    let meta = PeerRequest::Status.encode_meta(&extensions).unwrap();
+    assert_eq!(meta[4..], [17, 0, 8, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0]);
+    assert_eq!(PeerRequest::decode_meta(&meta).unwrap().extensions, extensions);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 

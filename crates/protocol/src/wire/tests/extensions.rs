@@ -21,6 +21,7 @@ pub(super) const UNKNOWN_CRITICAL: &[u8] = &[0xff, 0xff, 2, 0, 0, 0, 1, 2];
 const TRACE: TraceContext = TraceContext::begin(TraceId(7));
 const ALL: Extensions = Extensions {
     accepts_extensions: true,
+    accepts_large_reply: false,
     trace: Some(TRACE),
     error_code: Some(ErrorCode::TypedValue),
     expected_epoch: Some(Epoch(9)),
@@ -32,6 +33,7 @@ const ALL: Extensions = Extensions {
     version_max: None,
     stored_digest: None,
     purge_after_ms: None,
+    silence_digest: None,
 };
 
 pub(super) fn call() -> Call {

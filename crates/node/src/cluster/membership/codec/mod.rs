@@ -1,4 +1,4 @@
-//! Encodes SWIM packets with Atoll's standard codec, and rejects packets that name nodes outside the pool.
+//! Encodes SWIM packets with Atoll's standard codec, and removes what they say about nodes outside the pool.
 //!
 //! ```text
 //! header    src 10, incarnation 2, dst 10, message 4 and up to 11 more      fixed-width bincode (protocol::codec)
@@ -6,23 +6,26 @@
 //! members   16 each: node 2, generation 8, incarnation 2, state 4
 //! ```
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
 use atoll_protocol::codec::{self, CodecError};
 use atoll_protocol::ids::NodeIndex;
-use bytes::{Buf, BufMut};
+use bytes::{Buf, BufMut, Bytes};
 use foca::{Codec, Header, Message};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::member::Member;
 
-/// Reads and writes the packets of one pool.
-#[derive(Clone, Debug)]
-pub(super) struct SwimCodec {
-    /// Pool membership, by node index.
-    pool: Arc<[bool]>,
-}
+/// The size of an encoded member.
+const MEMBER_BYTES: usize = 16;
+
+/// The members in the reply to an announcement. A node announces itself to every peer, so it learns of each one this often.
+const FEED_MEMBERS_MAX: usize = 8;
+
+/// Reads and writes packets.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SwimCodec;
 
 /// Why a packet cannot be read or written.
 #[derive(Debug, thiserror::Error)]
@@ -33,35 +36,53 @@ pub(super) enum PacketError {
     /// The packet names a node outside the pool.
     #[error("node {} is not of this pool", .0.0)]
     Stranger(NodeIndex),
+    /// The count of members does not match the length of the packet.
+    #[error("the count of members does not match the packet's length")]
+    Length,
     /// The buffer is too small by this many bytes.
     #[error("no room for {0} more bytes")]
     BufferTooSmall(usize),
 }
 
-impl SwimCodec {
-    pub(super) fn new(pool: Arc<[bool]>) -> Self {
-        Self { pool }
+/// Returns the sender of `packet`, and the packet with only the members of `pool`. Nodes learn of joins and removals at different
+/// times, and dropping the whole packet would fail a probe.
+pub(super) fn restrict(
+    packet: &[u8],
+    pool: &BTreeSet<NodeIndex>,
+) -> Result<(NodeIndex, Bytes), PacketError> {
+    let (header, used): (Header<Member>, _) = codec::decode_prefix(packet)?;
+    let third = match header.message {
+        Message::PingReq { target: other, .. }
+        | Message::IndirectPing { origin: other, .. }
+        | Message::IndirectAck { target: other, .. }
+        | Message::ForwardedAck { origin: other, .. } => Some(other),
+        Message::Ping(_)
+        | Message::Ack(_)
+        | Message::Announce
+        | Message::Feed
+        | Message::Gossip
+        | Message::Broadcast
+        | Message::TurnUndead => None,
+    };
+    let mut named = [header.src, header.dst].into_iter().chain(third);
+    if let Some(stranger) = named.find(|member| !pool.contains(&member.node)) {
+        return Err(PacketError::Stranger(stranger.node));
     }
-
-    /// The nodes of the pool.
-    pub(super) fn nodes(&self) -> impl Iterator<Item = NodeIndex> + '_ {
-        let all = (0..=u16::MAX).map(NodeIndex).zip(self.pool.iter());
-        all.filter_map(|(node, is_member)| is_member.then_some(node))
+    let (head, body) = packet.split_at(used);
+    let mut restricted = head.to_vec();
+    if !body.is_empty() {
+        let (count, members) = body.split_first_chunk().ok_or(PacketError::Length)?;
+        if members.len() != usize::from(u16::from_be_bytes(*count)) * MEMBER_BYTES {
+            return Err(PacketError::Length);
+        }
+        let limit = if header.message == Message::Feed { FEED_MEMBERS_MAX } else { usize::MAX };
+        let is_in_pool =
+            |member: &&[u8]| read::<NodeIndex>(*member).is_ok_and(|node| pool.contains(&node));
+        let kept = Vec::from_iter(members.chunks(MEMBER_BYTES).filter(is_in_pool).take(limit));
+        restricted.put_u16(u16::try_from(kept.len()).expect("at most the count"));
+        restricted.extend(kept.into_iter().flatten());
     }
-
-    /// Whether `node` belongs to the pool.
-    pub(super) fn has(&self, node: NodeIndex) -> bool {
-        self.pool.get(usize::from(node.0)).copied().unwrap_or(false)
-    }
-
-    /// The header at the beginning of `packet`.
-    pub(super) fn peek(&self, packet: &[u8]) -> Result<Header<Member>, PacketError> {
-        self.clone().decode_header(packet)
-    }
-
-    fn check(&self, member: &Member) -> Result<(), PacketError> {
-        if self.has(member.node) { Ok(()) } else { Err(PacketError::Stranger(member.node)) }
-    }
+    Ok((header.src.node, restricted.into()))
 }
 
 fn write(value: &impl Serialize, mut buf: impl BufMut) -> Result<(), PacketError> {
@@ -91,23 +112,7 @@ impl Codec<Member> for SwimCodec {
     }
 
     fn decode_header(&mut self, buf: impl Buf) -> Result<Header<Member>, PacketError> {
-        let header: Header<Member> = read(buf)?;
-        self.check(&header.src)?;
-        self.check(&header.dst)?;
-        match &header.message {
-            Message::PingReq { target: other, .. }
-            | Message::IndirectPing { origin: other, .. }
-            | Message::IndirectAck { target: other, .. }
-            | Message::ForwardedAck { origin: other, .. } => self.check(other)?,
-            Message::Ping(_)
-            | Message::Ack(_)
-            | Message::Announce
-            | Message::Feed
-            | Message::Gossip
-            | Message::Broadcast
-            | Message::TurnUndead => {}
-        }
-        Ok(header)
+        read(buf)
     }
 
     fn encode_member(
@@ -119,9 +124,7 @@ impl Codec<Member> for SwimCodec {
     }
 
     fn decode_member(&mut self, buf: impl Buf) -> Result<foca::Member<Member>, PacketError> {
-        let member: foca::Member<Member> = read(buf)?;
-        self.check(member.id())?;
-        Ok(member)
+        read(buf)
     }
 }
 

@@ -1,17 +1,16 @@
 //! Tests of the documented packet layout, and of invalid packets.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
 use atoll_protocol::ids::NodeIndex;
-use bytes::BytesMut;
+use bytes::{BufMut, BytesMut};
 use foca::{Codec, Header, Message, State};
 
-use super::{PacketError, SwimCodec};
+use super::{FEED_MEMBERS_MAX, PacketError, SwimCodec, restrict};
 use crate::cluster::membership::member::Member;
 
-fn codec() -> SwimCodec {
-    let pool: Arc<[bool]> = [true, true, false, true].into();
-    SwimCodec::new(pool)
+fn pool() -> BTreeSet<NodeIndex> {
+    [0, 1, 3].map(NodeIndex).into()
 }
 
 fn member(node: u16) -> Member {
@@ -24,7 +23,16 @@ fn header(src: u16, message: Message<Member>) -> Header<Member> {
 
 fn encoded(header: &Header<Member>) -> BytesMut {
     let mut bytes = BytesMut::new();
-    codec().encode_header(header, &mut bytes).unwrap();
+    SwimCodec.encode_header(header, &mut bytes).unwrap();
+    bytes
+}
+
+fn packet(message: Message<Member>, nodes: &[u16]) -> BytesMut {
+    let mut bytes = encoded(&header(0, message));
+    bytes.put_u16(nodes.len().try_into().unwrap());
+    for node in nodes {
+        SwimCodec.encode_member(&foca::Member::alive(member(*node)), &mut bytes).unwrap();
+    }
     bytes
 }
 
@@ -35,12 +43,12 @@ fn a_packet_is_what_is_drawn() {
     let bytes = encoded(&ping);
     let expected = b"\x03\0\x0b\x0a\0\0\0\0\0\0\x05\0\x01\0\x0b\x0a\0\0\0\0\0\0\0\0\0\0\x07";
     assert_eq!(bytes[..], expected[..]);
-    assert_eq!(codec().decode_header(&bytes[..]).unwrap(), ping);
+    assert_eq!(SwimCodec.decode_header(&bytes[..]).unwrap(), ping);
     let suspect = foca::Member::new(member(1), 9, State::Suspect);
     let mut bytes = BytesMut::new();
-    codec().encode_member(&suspect, &mut bytes).unwrap();
+    SwimCodec.encode_member(&suspect, &mut bytes).unwrap();
     assert_eq!(bytes[..], *b"\x01\0\x0b\x0a\0\0\0\0\0\0\x09\0\x01\0\0\0");
-    assert_eq!(codec().decode_member(&bytes[..]).unwrap(), suspect);
+    assert_eq!(SwimCodec.decode_member(&bytes[..]).unwrap(), suspect);
 }
 
 #[test]
@@ -53,24 +61,28 @@ fn only_nodes_of_the_pool_are_in_a_packet() {
             header(0, Message::ForwardedAck { origin: member(stranger), probe_number: 1 }),
         ];
         for header in &stands_in {
-            let refused = codec().decode_header(&encoded(header)[..]);
+            let refused = restrict(&encoded(header), &pool());
             assert!(
                 matches!(refused, Err(PacketError::Stranger(NodeIndex(node))) if node == stranger)
             );
         }
-        let mut bytes = BytesMut::new();
-        codec().encode_member(&foca::Member::alive(member(stranger)), &mut bytes).unwrap();
-        let refused = codec().decode_member(&bytes[..]);
-        assert!(matches!(refused, Err(PacketError::Stranger(_))));
+        let (_, kept) = restrict(&packet(Message::Ping(1), &[stranger, 3]), &pool()).unwrap();
+        assert_eq!(kept, packet(Message::Ping(1), &[3]));
     }
 }
 
 #[test]
+fn a_feed_is_short_and_a_truncated_packet_is_refused() {
+    let long = packet(Message::Feed, &[3; 60]);
+    assert_eq!(restrict(&long, &pool()).unwrap().1, packet(Message::Feed, &[3; FEED_MEMBERS_MAX]));
+    assert!(matches!(restrict(&long[..long.len() - 1], &pool()), Err(PacketError::Length)));
+}
+
+#[test]
 fn what_has_no_room_is_refused_and_writes_nothing() {
-    use bytes::BufMut;
     let mut room = [0_u8; 40];
     let mut bytes = (&mut room[..]).limit(15);
-    let refused = codec().encode_member(&foca::Member::alive(member(1)), &mut bytes);
+    let refused = SwimCodec.encode_member(&foca::Member::alive(member(1)), &mut bytes);
     assert!(matches!(refused, Err(PacketError::BufferTooSmall(1))), "{refused:?}");
     assert_eq!(bytes.remaining_mut(), 15);
 }

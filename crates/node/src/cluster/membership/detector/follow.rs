@@ -1,16 +1,61 @@
-//! Carries state over to the new detector when nodes join or leave.
+//! Adds and removes members as the topology changes. Probes, suspicions and generations of the others continue.
 
-use super::Detector;
+use std::collections::BTreeSet;
+
+use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::wire::Pool;
+
+use super::super::member::Member;
+use super::super::swim::Swim;
+use super::{Detector, OwnPlace, Subject, Timeout};
+use crate::cluster::net::{HeardBy, PeerHealth};
 
 impl Detector {
-    /// Takes over from `before`, the detector for the previous set of nodes. Keeps the published health, so that changes are
-    /// detected, and any grace period after a process pause.
-    pub(in crate::cluster::membership) fn follow(&mut self, before: Self) {
-        let counted_from = self.silence.counted_from().max(before.silence.counted_from());
-        self.silence.restart(counted_from);
-        for node in self.others().filter(|&node| before.has(node)) {
-            self.subjects[node] = before.subjects[node].clone();
+    /// Makes the nodes of `place` the members.
+    pub(in crate::cluster::membership) fn follow(
+        &mut self,
+        place: &OwnPlace,
+        (now, wall): (MonoTime, WallTime),
+        mut random: impl FnMut() -> u64,
+    ) {
+        let all = BTreeSet::from_iter(place.dcs.keys().copied());
+        let mut near = all.clone();
+        near.retain(|node| place.dcs.get(node) == place.dcs.get(&self.own));
+        self.follow_subjects(&all, &near, now);
+        let (has_lan, has_wan) = (near.len() > 1, near.len() < all.len());
+        for (pool, exists, nodes) in [(Pool::Lan, has_lan, near), (Pool::Wan, has_wan, all)] {
+            if exists {
+                let own = Member::starting(self.own, wall);
+                self.pools.entry(pool).or_insert_with(|| Swim::new(pool, own, random()));
+                // This sends no packets.
+                self.with_pool(now, pool, &mut Vec::new(), |swim, out| swim.set_nodes(nodes, out));
+            } else if self.pools.remove(&pool).is_some() {
+                self.timers
+                    .retain(|_, timeout| !matches!(timeout, Timeout::Swim(of, _) if *of == pool));
+            }
         }
-        self.published = before.published;
+        self.note_change(now);
+    }
+
+    fn follow_subjects(
+        &mut self,
+        all: &BTreeSet<NodeIndex>,
+        near: &BTreeSet<NodeIndex>,
+        now: MonoTime,
+    ) {
+        for (node, _) in self.subjects.extract_if(.., |node, _| !all.contains(node)) {
+            self.silence.forget(node);
+        }
+        for node in all.iter().filter(|node| **node != self.own) {
+            self.subjects.entry(*node).or_insert(Subject {
+                judge: if near.contains(node) { Pool::Lan } else { Pool::Wan },
+                added: now,
+                greeted: None,
+                marked_down: MonoTime::ZERO,
+                heard_by: HeardBy::Few,
+                health: PeerHealth::Up,
+            });
+        }
     }
 }

@@ -1,5 +1,6 @@
-//! Marks a suspect down once there are enough observers, unless it refutes the suspicion first.
+//! Marks a node down once there are enough observers: a suspect that has not refuted the suspicion, or a node that no peer hears.
 
+use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::Pool;
 use foca::{State, Timer};
@@ -8,6 +9,7 @@ use super::super::member::Member;
 use super::super::silence::observers_needed;
 use super::super::swim::MemberState;
 use super::{Detector, Effect};
+use crate::cluster::net::HeardBy;
 use crate::mutants::{Mutant, seeded_bug};
 
 impl Detector {
@@ -17,9 +19,7 @@ impl Detector {
             if self.suspect(pool, &timer).is_none() {
                 continue;
             }
-            let observers = self.silence.observers(node).len();
-            let is_enough = observers >= observers_needed(self.others().count() + 1);
-            if is_enough || seeded_bug(Mutant::OneObserverMarksDown) {
+            if self.may_mark_down(node) || seeded_bug(Mutant::OneObserverMarksDown) {
                 self.with_pool(now, pool, effects, |swim, out| swim.fire(timer, out));
             } else {
                 self.held.insert((pool, node), timer);
@@ -27,21 +27,35 @@ impl Detector {
         }
     }
 
-    /// Notifies every suspect directly. Gossip stops after a few packets, and the node that raised the suspicion may have died.
-    /// Replies to probes do not clear a suspicion, so it could otherwise last forever.
-    pub(super) fn notify_suspects(&mut self, now: MonoTime, effects: &mut Vec<Effect>) {
-        for pool in [Pool::Lan, Pool::Wan] {
-            for node in self.others() {
-                let member_state = self.pools.get(&pool).and_then(|swim| swim.member_state(node));
-                if let Some(suspect) =
-                    member_state.filter(|member_state| member_state.state == State::Suspect)
-                {
-                    self.with_pool(now, pool, effects, |swim, out| {
-                        swim.notify_suspect(suspect, out)
-                    });
-                }
-            }
-        }
+    /// Marks down the nodes that no peer has heard for too long. In a large pool, random probes find some of the nodes of a
+    /// failed rack late, and gossip misses some members.
+    pub(super) fn mark_unheard_down(
+        &mut self,
+        now: MonoTime,
+        pool: Pool,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Some(swim) = self.pools.get(&pool) else { return };
+        let mut unheard = self.silence.silent();
+        unheard.retain(|node| {
+            self.silence.silent_for(*node) >= Some(swim.timing().unheard)
+                && self.heard_by(*node) == Some(HeardBy::None)
+                && self.may_mark_down(*node)
+                && !seeded_bug(Mutant::UnheardNodeAwaitsProbe)
+        });
+        self.with_pool(now, pool, effects, |swim, out| {
+            unheard.into_iter().for_each(|node| swim.mark_down(node, out));
+        });
+    }
+
+    /// Two observers are always found while a large cluster connects, so they do not outweigh many peers that hear the node.
+    fn may_mark_down(&self, node: NodeIndex) -> bool {
+        self.silence.observers(node).len() >= observers_needed(self.subjects.len() + 1)
+            && self.heard_by(node) != Some(HeardBy::Many)
+    }
+
+    fn heard_by(&self, node: NodeIndex) -> Option<HeardBy> {
+        Some(self.subjects.get(&node)?.heard_by)
     }
 
     /// The suspect that `timer` would mark down; `None` if it has refuted the suspicion.

@@ -6,7 +6,7 @@
 //!    decides the state of local nodes, and the WAN pool that of remote ones.
 //! 2. A node that answers neither a direct nor an indirect probe becomes suspect, and has a few seconds to refute that.
 //! 3. It is then marked down, but only if several observers report it as silent (`silence.rs`). Until they do, the decision is
-//!    deferred and the suspect is notified.
+//!    deferred and the suspect is notified. A node that no peer hears is marked down without a probe (`mark_down.rs`).
 //! 4. A down node that sends on a new link immediately counts as up here. It is asked to join, learns that it was marked down,
 //!    and rejoins with its next generation.
 //! 5. *Pause guard*: if the detector wakes more than a second late, this process was paused, and missing messages say nothing
@@ -30,15 +30,14 @@ use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wire::{Datagram, Pool};
 use bytes::Bytes;
-use foca::{OwnedNotification, Timer};
+use foca::{OwnedNotification, State, Timer};
 
 use super::member::Member;
 use super::silence::SilenceReports;
 use super::suspicion::Suspicions;
 use super::swim::{Runtime, Swim};
-use crate::cluster::net::{LastContact, PeerHealth};
+use crate::cluster::net::{HeardBy, LastContact, PeerHealth};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::runtime::per_node::PerNode;
 
 /// The interval between checks for disconnected and silent peers.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -85,24 +84,26 @@ pub(super) enum Effect {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct OwnPlace {
     pub(super) own: NodeIndex,
-    /// The datacenter of every node; `None` if it was removed.
-    pub(super) dcs: Vec<Option<DcIndex>>,
+    /// The datacenter of every member.
+    pub(super) dcs: BTreeMap<NodeIndex, DcIndex>,
 }
 
 /// The failure detector of one node.
 pub(super) struct Detector {
     own: NodeIndex,
-    /// Whether each node belongs to the cluster.
-    members: Arc<[bool]>,
     pools: BTreeMap<Pool, Swim>,
     /// Keyed by due time, then by creation order.
     timers: BTreeMap<(MonoTime, u64), Timeout>,
     timers_set: u64,
     silence: SilenceReports,
-    subjects: PerNode<Subject>,
+    /// All other members.
+    subjects: BTreeMap<NodeIndex, Subject>,
     /// Suspects that are marked down once there are enough observers.
     held: BTreeMap<(Pool, NodeIndex), Timer<Member>>,
     published: Arc<Suspicions>,
+    published_at: MonoTime,
+    /// When the changes since then are published; `None` without any.
+    publish_at: Option<MonoTime>,
 }
 
 /// The kind of a timer.
@@ -118,6 +119,10 @@ enum Timeout {
 struct Subject {
     /// The pool that decides the peer's state.
     judge: Pool,
+    /// When it became a member. Its silence counts from then.
+    added: MonoTime,
+    /// How many peers hear it. Current only while it is silent or suspect.
+    heard_by: HeardBy,
     /// When the peer first sent on its current link; `None` without a link.
     greeted: Option<MonoTime>,
     /// When its pool last marked it down.
@@ -131,48 +136,29 @@ impl Detector {
     pub(super) fn new(
         place: &OwnPlace,
         (now, wall): (MonoTime, WallTime),
-        mut random: impl FnMut() -> u64,
+        random: impl FnMut() -> u64,
     ) -> Self {
-        let own = place.own;
-        let own_dc = place.dcs.get(usize::from(own.0)).copied().flatten();
-        let members: Arc<[bool]> = place.dcs.iter().map(Option::is_some).collect();
-        let is_near = |dc: &Option<DcIndex>| dc.is_some() && *dc == own_dc;
-        let is_near: Arc<[bool]> = place.dcs.iter().map(is_near).collect();
-        let [near, all] = [&is_near, &members].map(|of| of.iter().filter(|is_in| **is_in).count());
-        let mut pools = BTreeMap::new();
-        let member = Member::starting(own, wall);
-        if near > 1 {
-            pools.insert(Pool::Lan, Swim::new(Pool::Lan, member, is_near.clone(), random()));
-        }
-        if near < all {
-            pools.insert(Pool::Wan, Swim::new(Pool::Wan, member, members.clone(), random()));
-        }
-        let is_own_dc = move |node: NodeIndex| is_near.get(usize::from(node.0)) == Some(&true);
-        let subject = move |node| Subject {
-            judge: if is_own_dc(node) { Pool::Lan } else { Pool::Wan },
-            greeted: None,
-            marked_down: MonoTime::ZERO,
-            health: PeerHealth::Up,
-        };
-        let count = members.len();
         let mut detector = Self {
-            own,
-            members,
-            pools,
+            own: place.own,
+            pools: BTreeMap::new(),
             timers: BTreeMap::new(),
             timers_set: 0,
-            silence: SilenceReports::new(own, count, now),
-            subjects: PerNode::new(count, subject),
+            silence: SilenceReports::new(place.own, now),
+            subjects: BTreeMap::new(),
             held: BTreeMap::new(),
             published: Arc::default(),
+            published_at: now,
+            publish_at: None,
         };
-        detector.begin(now);
+        detector.set(now, Timeout::CheckPeers);
+        detector.follow(place, (now, wall), random);
         detector
     }
 
     /// When the next timer is due.
     pub(super) fn wake_at(&self) -> MonoTime {
-        self.timers.first_key_value().map_or(MonoTime::ZERO, |((at, _), _)| *at)
+        let timer = self.timers.keys().next().map(|(at, _)| *at);
+        timer.into_iter().chain(self.publish_at).min().unwrap_or_default()
     }
 
     /// Detects a pause of this process. The driver must call this first after every wake-up.
@@ -187,6 +173,7 @@ impl Detector {
             humantime::format_duration(GRACE_PERIOD)
         );
         self.silence.restart(now.after(GRACE_PERIOD));
+        self.publish_at = Some(now);
         let timers = std::mem::take(&mut self.timers);
         for ((at, number), timeout) in timers {
             let shifted = match timeout {
@@ -203,25 +190,27 @@ impl Detector {
             Input::Datagram { from, bytes } => self.on_datagram(now, from, bytes, effects),
             Input::Greeted(node) => self.on_greeted(now, node, effects),
             // Ignore reports from a removed node, which no longer hears any peer.
-            Input::Silence { from, .. } if !self.has(from) => {}
+            Input::Silence { from, .. } if !self.subjects.contains_key(&from) => {}
             Input::Silence { from, silent } => {
-                self.silence.report(from, &silent);
-                self.try_held(now, effects);
+                if self.silence.report(from, &silent) {
+                    self.note_change(now);
+                }
             }
         }
         self.publish(now, effects);
     }
 
-    /// Handles the timers that are due; `last_contact` tells when each node was heard last.
+    /// Handles the timers that are due; `last_contact` tells when each node was heard last, and `heard_by` who else hears it.
     pub(super) fn wake(
         &mut self,
         now: MonoTime,
         last_contact: impl Fn(NodeIndex) -> LastContact,
+        heard_by: impl Fn(NodeIndex) -> HeardBy,
         effects: &mut Vec<Effect>,
     ) {
         while let Some(due) = self.timers.first_entry().filter(|due| due.key().0 <= now) {
             match due.remove() {
-                Timeout::CheckPeers => self.check_peers(now, &last_contact, effects),
+                Timeout::CheckPeers => self.check_peers(now, &last_contact, &heard_by, effects),
                 Timeout::Gossip(pool) => {
                     self.with_pool(now, pool, effects, |swim, out| swim.gossip(out))
                 }
@@ -229,15 +218,6 @@ impl Detector {
             }
         }
         self.publish(now, effects);
-    }
-
-    fn begin(&mut self, now: MonoTime) {
-        self.set(now, Timeout::CheckPeers);
-        let pools: Vec<Pool> = self.pools.keys().copied().collect();
-        for pool in pools {
-            // No peer is connected yet, so outgoing packets are discarded.
-            self.with_pool(now, pool, &mut Vec::new(), |swim, out| swim.begin(out));
-        }
     }
 
     fn on_datagram(
@@ -258,21 +238,24 @@ impl Detector {
     }
 
     fn on_greeted(&mut self, now: MonoTime, node: NodeIndex, effects: &mut Vec<Effect>) {
-        let subject = &mut self.subjects[node];
+        let Some(subject) = self.subjects.get_mut(&node) else { return };
         subject.greeted = Some(now);
         // `Peers` has already set the node up, but the detector may have marked it down again before this input arrived.
         subject.health = PeerHealth::Up;
         effects.push(Effect::SetHealth { node, health: PeerHealth::Up });
         self.silence.hear(node);
+        self.note_change(now);
         for pool in [Pool::Lan, Pool::Wan] {
-            self.announce(now, pool, node, effects);
+            self.announce(now, pool, &[node], effects);
         }
     }
 
-    fn announce(&mut self, now: MonoTime, pool: Pool, node: NodeIndex, effects: &mut Vec<Effect>) {
+    fn announce(&mut self, now: MonoTime, pool: Pool, to: &[NodeIndex], effects: &mut Vec<Effect>) {
         self.with_pool(now, pool, effects, |swim, out| {
-            if swim.has(node) {
-                swim.announce(node, out);
+            for &node in to {
+                if swim.has(node) {
+                    swim.announce(node, out);
+                }
             }
         });
     }
@@ -282,22 +265,37 @@ impl Detector {
         &mut self,
         now: MonoTime,
         last_contact: impl Fn(NodeIndex) -> LastContact,
+        heard_by: impl Fn(NodeIndex) -> HeardBy,
         effects: &mut Vec<Effect>,
     ) {
         self.set(now.after(CHECK_INTERVAL), Timeout::CheckPeers);
-        for node in self.others() {
-            let last_contact = last_contact(node);
-            self.silence.listen(node, last_contact, now);
-            if !last_contact.is_linked {
-                self.subjects[node].greeted = None;
-                continue;
+        let mut linked = Vec::new();
+        for (&node, subject) in &mut self.subjects {
+            let contact = last_contact(node);
+            self.silence.listen(node, contact.heard.max(subject.added), now);
+            let mut states = self.pools.values().filter_map(|swim| swim.member_state(node));
+            if self.silence.silent_for(node).is_some()
+                || states.any(|known| known.state == State::Suspect)
+            {
+                subject.heard_by = heard_by(node);
             }
-            for pool in self.absent_from(node) {
-                self.announce(now, pool, node, effects);
+            if contact.is_linked {
+                linked.push(node);
+            } else {
+                subject.greeted = None;
             }
         }
-        self.try_held(now, effects);
-        self.notify_suspects(now, effects);
+        for pool in [Pool::Lan, Pool::Wan] {
+            let absent = linked.iter().filter(|node| self.absent_from(**node).contains(&pool));
+            let absent = Vec::from_iter(absent.copied());
+            self.announce(now, pool, &absent, effects);
+            self.mark_unheard_down(now, pool, effects);
+            // Gossip stops after a few packets, and the node that raised a suspicion may have died, so it could last forever.
+            self.with_pool(now, pool, effects, |swim, out| {
+                swim.notify_suspects(|node| linked.binary_search(&node).is_ok(), out);
+            });
+        }
+        self.publish_at = Some(now);
     }
 
     fn on_timer(
@@ -311,7 +309,7 @@ impl Detector {
             return self.with_pool(now, pool, effects, |swim, out| swim.fire(timer, out));
         };
         self.held.insert((pool, member_id.node), timer);
-        self.try_held(now, effects);
+        self.note_change(now);
     }
 
     /// Runs an operation on a pool, then handles the resulting notifications, packets and timers.
@@ -325,7 +323,9 @@ impl Detector {
         let Some(swim) = self.pools.get_mut(&pool) else { return };
         let mut out = Runtime::new();
         operation(swim, &mut out);
-        swim.update_states();
+        if swim.update_states() {
+            self.note_change(now);
+        }
         let mut has_returned = false;
         while let Some(notification) = out.to_notify() {
             match notification {
@@ -339,30 +339,29 @@ impl Detector {
             }
         }
         while let Some((to, packet)) = out.to_send() {
-            self.send(pool, to.node, packet, effects);
+            self.send(pool, to.node, &packet, effects);
         }
         while let Some((span, timer)) = out.to_schedule() {
             self.set(now.after(span), Timeout::Swim(pool, timer));
         }
         self.schedule_gossip(now, pool);
         if has_returned {
-            for node in self.others() {
-                self.announce(now, pool, node, effects);
-            }
+            let others = Vec::from_iter(self.subjects.keys().copied());
+            self.announce(now, pool, &others, effects);
         }
     }
 
-    fn send(&self, pool: Pool, to: NodeIndex, packet: Bytes, effects: &mut Vec<Effect>) {
+    fn send(&self, pool: Pool, to: NodeIndex, packet: &[u8], effects: &mut Vec<Effect>) {
         if to == self.own {
             return;
         }
-        if let Some(swim) = self.pools.get(&pool) {
-            effects.push(Effect::Send { to, datagram: swim.datagram(to, packet).encode() });
+        if let Some(datagram) = self.pools.get(&pool).and_then(|swim| swim.datagram(to, packet)) {
+            effects.push(Effect::Send { to, datagram: datagram.encode() });
         }
     }
 
     fn on_down(&mut self, now: MonoTime, pool: Pool, node: NodeIndex) {
-        let subject = &mut self.subjects[node];
+        let Some(subject) = self.subjects.get_mut(&node) else { return };
         if subject.judge == pool {
             subject.marked_down = now;
         }
@@ -383,15 +382,5 @@ impl Detector {
     fn set(&mut self, at: MonoTime, timeout: Timeout) {
         self.timers_set += 1;
         self.timers.insert((at, self.timers_set), timeout);
-    }
-
-    fn has(&self, node: NodeIndex) -> bool {
-        self.members.get(usize::from(node.0)) == Some(&true)
-    }
-
-    fn others(&self) -> impl Iterator<Item = NodeIndex> + use<> {
-        let (own, members) = (self.own, self.members.clone());
-        let all = (0..=u16::MAX).map(NodeIndex).take(members.len());
-        all.filter(move |node| *node != own && members.get(usize::from(node.0)) == Some(&true))
     }
 }

@@ -1,4 +1,4 @@
-//! Recomputes each peer's state from the pools and silence reports after every event, and publishes changes.
+//! Recomputes each peer's state from the pools and silence reports after a change, and publishes the result.
 
 use std::sync::Arc;
 
@@ -10,8 +10,9 @@ use foca::State;
 use super::super::member::Member;
 use super::super::suspicion::{Suspicion, Suspicions};
 use super::super::swim::Swim;
-use super::{Detector, Effect};
+use super::{Detector, Effect, Subject};
 use crate::cluster::net::PeerHealth;
+use crate::cluster::size::batching_pause;
 use crate::mutants::{Mutant, seeded_bug};
 
 impl Detector {
@@ -27,16 +28,30 @@ impl Detector {
         self.pools.iter().filter(|(_, swim)| is_absent(swim)).map(|(pool, _)| *pool).collect()
     }
 
-    /// Recomputes the suspicions, and emits an effect for each change.
+    /// Schedules [`Self::publish`]. That visits every node, so a large cluster batches the changes.
+    pub(super) fn note_change(&mut self, now: MonoTime) {
+        let earliest = self.published_at.after(batching_pause(self.subjects.len() + 1));
+        self.publish_at.get_or_insert(earliest.max(now));
+    }
+
+    /// If it is due, decides the held suspicions, recomputes all states, and emits an effect for each change.
     pub(super) fn publish(&mut self, now: MonoTime, effects: &mut Vec<Effect>) {
+        if self.publish_at.is_none_or(|due| now < due) {
+            return;
+        }
+        self.try_held(now, effects);
+        (self.publish_at, self.published_at) = (None, now);
         let mut next = Suspicions { silent: self.silence.silent(), ..Suspicions::default() };
-        for node in self.others() {
-            let (health, suspicion) = self.state_of(node, now);
+        let mut healths = Vec::with_capacity(self.subjects.len());
+        for (&node, subject) in &self.subjects {
+            let (health, suspicion) = self.state_of(node, subject, now);
+            healths.push(health);
             next.suspicions.extend(suspicion);
             if !self.absent_from(node).is_empty() {
                 next.absent.push(node);
             }
-            let subject = &mut self.subjects[node];
+        }
+        for ((&node, subject), health) in self.subjects.iter_mut().zip(healths) {
             if subject.health != health {
                 subject.health = health;
                 effects.push(Effect::SetHealth { node, health });
@@ -48,8 +63,12 @@ impl Detector {
         }
     }
 
-    fn state_of(&self, node: NodeIndex, now: MonoTime) -> (PeerHealth, Option<Suspicion>) {
-        let subject = &self.subjects[node];
+    fn state_of(
+        &self,
+        node: NodeIndex,
+        subject: &Subject,
+        now: MonoTime,
+    ) -> (PeerHealth, Option<Suspicion>) {
         let pool = self.pools.get(&subject.judge);
         let member_state = pool.and_then(|pool| pool.member_state(node)).map(|known| known.state);
         let is_overruled = subject.greeted.is_some_and(|greeted| greeted >= subject.marked_down)

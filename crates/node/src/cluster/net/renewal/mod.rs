@@ -33,6 +33,12 @@ impl Peers {
         }
     }
 
+    /// Whether `peer` is connected, and none of its links is outdated.
+    pub(crate) fn has_only_current_links(&self, peer: NodeIndex) -> bool {
+        self.is_connected(peer)
+            && self.slots[peer].state.read().links.iter().all(|open| !open.link.is_outdated())
+    }
+
     /// Whether `peer` is connected, but needs a new link to see this node's current certificate.
     pub fn needs_renewal(&self, peer: NodeIndex) -> bool {
         let state = self.slots[peer].state.read();

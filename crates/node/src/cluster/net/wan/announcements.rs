@@ -1,10 +1,17 @@
 //! The latest gossip of each peer about reachability, bandwidth and backlogs, and this node's own backlogs.
+//!
+//! Peers with the same silence report share one copy. A peer that sent only the digest of its report thereby gets the list from
+//! any other that sent it, and a question about one node visits each distinct report once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU64;
 
 use atoll_protocol::ids::{DcIndex, NodeIndex};
-use atoll_protocol::wire::WanGossip;
+use atoll_protocol::wire::{Extensions, WanGossip};
 use parking_lot::Mutex;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::cluster::size::SMALL_NODES_MAX;
 
 /// The state of the hints that a node has accumulated while their target was unreachable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -13,21 +20,76 @@ pub(crate) enum OutageBacklog {
     Delivering,
 }
 
+/// How many live peers hear a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum HeardBy {
+    /// No peer is known to.
+    None,
+    Few,
+    /// More than a small cluster has, counting those whose report is unknown.
+    Many,
+}
+
 #[derive(Default)]
 pub(crate) struct Announcements {
     own: Mutex<BTreeMap<NodeIndex, OutageBacklog>>,
-    peers: Mutex<BTreeMap<NodeIndex, Announced>>,
+    received: Mutex<Received>,
 }
 
+#[derive(Default)]
+struct Received {
+    peers: BTreeMap<NodeIndex, Announced>,
+    /// The silence reports, by digest.
+    reports: BTreeMap<NonZeroU64, SharedReport>,
+    /// By target and holder.
+    backlogs: BTreeMap<(NodeIndex, NodeIndex), OutageBacklog>,
+}
+
+#[derive(PartialEq)]
 struct Announced {
-    silent: Vec<NodeIndex>,
+    digest: NonZeroU64,
     wan: WanGossip,
+}
+
+#[derive(Default)]
+struct SharedReport {
+    /// `None` while only the digest is known.
+    silent: Option<BTreeSet<NodeIndex>>,
+    senders: BTreeSet<NodeIndex>,
+}
+
+/// The digest of a silence report.
+pub(crate) fn silence_digest(silent: &[NodeIndex]) -> NonZeroU64 {
+    let bytes = Vec::from_iter(silent.iter().flat_map(|node| node.0.to_le_bytes()));
+    NonZeroU64::new(xxh3_64(&bytes)).unwrap_or(NonZeroU64::MIN)
 }
 
 impl Announcements {
     /// Replaces what `peer` has announced.
-    pub(crate) fn receive(&self, peer: NodeIndex, silent: Vec<NodeIndex>, wan: WanGossip) {
-        self.peers.lock().insert(peer, Announced { silent, wan });
+    pub(crate) fn receive(&self, peer: NodeIndex, silent: &[NodeIndex], extensions: Extensions) {
+        let digest = extensions.silence_digest.unwrap_or_else(|| silence_digest(silent));
+        let announced =
+            Announced { digest, wan: extensions.wan.map(|wan| *wan).unwrap_or_default() };
+        let mut received = self.received.lock();
+        // Taken out, so that the list survives if `peer` is its only sender.
+        let mut report = received.reports.remove(&digest).unwrap_or_default();
+        if received.peers.get(&peer) != Some(&announced) {
+            received.remove(peer);
+            received
+                .backlogs
+                .extend(announced.backlogs().map(|(target, state)| ((target, peer), state)));
+            received.peers.insert(peer, announced);
+            report.senders.insert(peer);
+        }
+        if extensions.silence_digest.is_none() {
+            report.silent.get_or_insert_with(|| silent.iter().copied().collect());
+        }
+        received.reports.insert(digest, report);
+    }
+
+    /// Forgets a peer that has disconnected.
+    pub(crate) fn forget(&self, peer: NodeIndex) {
+        self.received.lock().remove(peer);
     }
 
     /// Sets the state of this node's backlog for `target`.
@@ -55,24 +117,100 @@ impl Announcements {
         target: NodeIndex,
     ) -> Vec<(Option<NodeIndex>, OutageBacklog)> {
         let mut backlogs = Vec::from_iter(self.own.lock().get(&target).map(|state| (None, *state)));
-        for (peer, Announced { wan, .. }) in &*self.peers.lock() {
-            if wan.delivering_to.contains(&target) {
-                backlogs.push((Some(*peer), OutageBacklog::Delivering));
-            } else if wan.waiting_for.contains(&target) {
-                backlogs.push((Some(*peer), OutageBacklog::Waiting));
-            }
-        }
+        let received = self.received.lock();
+        let held = received.backlogs.range((target, NodeIndex(0))..=(target, NodeIndex(u16::MAX)));
+        backlogs.extend(held.map(|((_, holder), state)| (Some(*holder), *state)));
         backlogs
     }
 
-    /// Whether `peer` heard `node` when it last reported.
+    /// Whether `peer` is known to have heard `node` when it last reported.
     pub(crate) fn hears(&self, peer: NodeIndex, node: NodeIndex) -> bool {
-        self.peers.lock().get(&peer).is_some_and(|announced| !announced.silent.contains(&node))
+        let received = self.received.lock();
+        let report = received.peers.get(&peer).and_then(|of| received.reports.get(&of.digest));
+        report.and_then(|report| report.hears(node)) == Some(true)
+    }
+
+    /// Whether a peer that `counts` is known to hear `node`. The function must take no lock of a peer.
+    pub(crate) fn is_heard(&self, node: NodeIndex, counts: impl Fn(NodeIndex) -> bool) -> bool {
+        self.received.lock().senders(node, Some(true)).any(counts)
+    }
+
+    /// How many of the peers that `counts` accepts hear `node`. The function must take no lock of a peer.
+    pub(crate) fn heard_by(&self, node: NodeIndex, counts: impl Fn(NodeIndex) -> bool) -> HeardBy {
+        let received = self.received.lock();
+        let [known, unknown] = [Some(true), None].map(|hears| {
+            received.senders(node, hears).filter(|peer| counts(*peer)).take(SMALL_NODES_MAX).count()
+        });
+        match known {
+            _ if known + unknown >= SMALL_NODES_MAX => HeardBy::Many,
+            0 => HeardBy::None,
+            _ => HeardBy::Few,
+        }
     }
 
     /// The bytes per second that `peer` wants to send to `dc`, if it has announced them.
     pub(crate) fn demand(&self, peer: NodeIndex, dc: DcIndex) -> Option<u64> {
-        let peers = self.peers.lock();
+        let peers = &self.received.lock().peers;
         peers.get(&peer)?.wan.demands.iter().find(|(of, _)| *of == dc).map(|(_, demand)| *demand)
+    }
+}
+
+impl Received {
+    fn remove(&mut self, peer: NodeIndex) {
+        let Some(announced) = self.peers.remove(&peer) else { return };
+        for (target, _) in announced.backlogs() {
+            self.backlogs.remove(&(target, peer));
+        }
+        if let Some(report) = self.reports.get_mut(&announced.digest)
+            && report.senders.remove(&peer)
+            && report.senders.is_empty()
+        {
+            self.reports.remove(&announced.digest);
+        }
+    }
+
+    /// The other peers whose reports give the answer `hears` for `node`.
+    fn senders(&self, node: NodeIndex, hears: Option<bool>) -> impl Iterator<Item = NodeIndex> {
+        let reports = self.reports.values().filter(move |report| report.hears(node) == hears);
+        reports.flat_map(|report| &report.senders).copied().filter(move |peer| *peer != node)
+    }
+}
+
+impl Announced {
+    fn backlogs(&self) -> impl Iterator<Item = (NodeIndex, OutageBacklog)> {
+        let waiting = self.wan.waiting_for.iter().map(|node| (*node, OutageBacklog::Waiting));
+        waiting.chain(self.wan.delivering_to.iter().map(|node| (*node, OutageBacklog::Delivering)))
+    }
+}
+
+impl SharedReport {
+    fn hears(&self, node: NodeIndex) -> Option<bool> {
+        Some(!self.silent.as_ref()?.contains(&node))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_digest_stands_for_the_list_that_another_peer_sent() {
+        let announcements = Announcements::default();
+        let [witnessed, dead, live] = [20, 21, 22].map(NodeIndex);
+        let mut abridged = Extensions::NONE;
+        abridged.silence_digest = Some(silence_digest(&[dead]));
+        (0..20).for_each(|peer| announcements.receive(NodeIndex(peer), &[], abridged.clone()));
+        assert!(!announcements.is_heard(live, |_| true), "an unknown report makes no relay");
+        assert_eq!(announcements.heard_by(dead, |_| true), HeardBy::Many);
+
+        announcements.receive(witnessed, &[dead], Extensions::NONE);
+        announcements.forget(witnessed);
+        assert_eq!([live, dead].map(|node| announcements.hears(NodeIndex(0), node)), [true, false]);
+        assert_eq!(announcements.heard_by(dead, |_| true), HeardBy::None);
+        announcements.receive(NodeIndex(0), &[], Extensions::NONE);
+        assert_eq!(announcements.heard_by(dead, |_| true), HeardBy::Few);
+
+        (0..20).for_each(|peer| announcements.forget(NodeIndex(peer)));
+        assert!(announcements.received.lock().reports.is_empty());
     }
 }

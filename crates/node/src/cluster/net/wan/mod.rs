@@ -5,6 +5,7 @@
 
 mod announcements;
 mod path;
+mod heartbeats;
 mod compression;
 
 use std::collections::BTreeMap;
@@ -22,7 +23,7 @@ use crate::runtime::env::Env;
 use crate::runtime::per_node::PerNode;
 use crate::runtime::tasks::Tasks;
 use announcements::Announcements;
-pub(crate) use announcements::OutageBacklog;
+pub(crate) use announcements::{HeardBy, OutageBacklog, silence_digest};
 use path::WanPath;
 
 /// The paths of one node.

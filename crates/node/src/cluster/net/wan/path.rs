@@ -1,6 +1,6 @@
 //! Drives the scheduler of one remote datacenter (`protocol::wan::Path`): one task compresses its bundles and sends them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
@@ -13,20 +13,14 @@ use atoll_protocol::wan::{
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
-use smallvec::SmallVec;
 use tokio::sync::Notify;
 
 use super::compression::{Compressor, decompress};
+use super::heartbeats::Heartbeats;
 use crate::cluster::net::rpc::LinkId;
 use crate::cluster::net::{Link, LinkClose, PeerLink, SendFailure};
 use crate::runtime::env::Env;
 use crate::runtime::tasks::Tasks;
-
-/// An idle connection gets a heartbeat after this time, instead of unchanged gossip. It is shorter than QUIC's keep-alive interval.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(980);
-
-/// When the peer is heard, a heartbeat that is due within this time is sent early, and shares a packet with QUIC's acknowledgement.
-const HEARTBEAT_ADVANCE: Duration = Duration::from_millis(480);
 
 /// Heartbeats are empty datagrams. After a packet loss they are bundles for this long, which QUIC retransmits.
 const LOSS_MEMORY: Duration = Duration::from_secs(10);
@@ -43,6 +37,9 @@ pub(crate) struct WanPath {
 struct State {
     path: Path,
     connections: BTreeMap<u64, Connection>,
+    /// The connections of each peer.
+    by_peer: BTreeSet<(NodeIndex, u64)>,
+    heartbeats: Heartbeats,
     is_uncompressed: bool,
     saved_bytes: u64,
     /// The demand that the neighbours know.
@@ -53,7 +50,6 @@ struct Connection {
     link: PeerLink,
     /// The peer has announced that it decodes bundles.
     has_bundles: bool,
-    heard: MonoTime,
     lost_packets: u64,
     lossy_until: MonoTime,
     reassembler: Arc<Mutex<Reassembler>>,
@@ -75,7 +71,6 @@ impl WanPath {
         let connection = Connection {
             link: link.clone(),
             has_bundles: false,
-            heard: MonoTime::ZERO,
             lost_packets: 0,
             lossy_until: MonoTime::ZERO,
             reassembler: Arc::default(),
@@ -83,6 +78,7 @@ impl WanPath {
         let mut state = self.state.lock();
         state.path.set_window(link.id.0, link.link.congestion_window());
         state.connections.insert(link.id.0, connection);
+        state.by_peer.insert((link.peer, link.id.0));
         drop(state);
         self.started.call_once(|| tasks.spawn_until_stopped("wan-path", self.clone().run()));
     }
@@ -91,14 +87,20 @@ impl WanPath {
     pub(in crate::cluster::net) fn detach(&self, id: LinkId) {
         let mut state = self.state.lock();
         state.path.close(id.0);
-        state.connections.remove(&id.0);
+        state.heartbeats.stop(id.0);
+        let Some(Connection { link, .. }) = state.connections.remove(&id.0) else { return };
+        state.by_peer.remove(&(link.peer, id.0));
+        state.choose_heartbeats(link.peer);
+        self.wake.notify_one();
     }
 
     /// Starts sending bundles on a connection.
     pub(crate) fn enable(&self, id: LinkId) {
-        if let Some(connection) = self.state.lock().connections.get_mut(&id.0) {
-            connection.has_bundles = true;
-        }
+        let mut state = self.state.lock();
+        let Some(connection) = state.connections.get_mut(&id.0) else { return };
+        connection.has_bundles = true;
+        let peer = connection.link.peer;
+        state.choose_heartbeats(peer);
         self.wake.notify_one();
     }
 
@@ -154,10 +156,9 @@ impl WanPath {
     }
 
     pub(in crate::cluster::net) fn on_heartbeat(&self, id: LinkId) {
-        if let Some(connection) = self.state.lock().connections.get_mut(&id.0) {
-            connection.heard = self.env.mono();
+        if self.state.lock().on_heard(id.0, self.env.mono()) {
+            self.wake.notify_one();
         }
-        self.wake.notify_one();
     }
 
     /// Returns the frames that a bundle completes, or why it is malformed.
@@ -170,9 +171,9 @@ impl WanPath {
         let window = from.link.congestion_window();
         let now = self.env.mono();
         let mut state = self.state.lock();
-        let Some(connection) = state.connections.get_mut(&from.id.0) else { return Ok(Vec::new()) };
-        connection.heard = now;
+        let Some(connection) = state.connections.get(&from.id.0) else { return Ok(Vec::new()) };
         let reassembler = connection.reassembler.clone();
+        state.on_heard(from.id.0, now);
         state.path.set_window(from.id.0, window);
         state.path.on_received(now, from.id.0, &bundle);
         drop(state);
@@ -190,8 +191,7 @@ impl WanPath {
         class: Class,
     ) -> Option<MonoTime> {
         let state = self.state.lock();
-        let connections = state.connections.iter().filter(|(_, of)| of.link.peer == peer);
-        connections.filter_map(|(id, _)| state.path.undelivered_since(*id, class)).min()
+        state.connections_of(peer).filter_map(|id| state.path.undelivered_since(id, class)).min()
     }
 
     pub(in crate::cluster::net) fn bulk_progress(&self, id: LinkId) -> Option<MonoTime> {
@@ -259,23 +259,31 @@ impl State {
 
     /// The next bundle or heartbeat, or when one is due.
     fn next(&mut self, now: MonoTime) -> Result<Outgoing, Option<MonoTime>> {
-        let heartbeat = self.next_heartbeat();
-        match heartbeat {
-            Some((due, id)) if due <= now => {
-                if self.needs_bundle(now, id) {
-                    return self.path.heartbeat(now, id).ok_or(None);
-                }
-                self.path.charge(now, id, 1);
-                if let Some(connection) = self.connections.get(&id) {
-                    let _ = connection.link.link.send_datagram(Bytes::new());
-                }
-                self.next(now)
+        loop {
+            let heartbeat = self.heartbeats.next(&self.path);
+            let Some((_, id)) = heartbeat.filter(|(due, _)| *due <= now) else {
+                let due = heartbeat.map(|(due, _)| due);
+                return self.path.poll(now).map_err(|wake| wake.into_iter().chain(due).min());
+            };
+            self.heartbeats.on_sent(id, now);
+            if self.needs_bundle(now, id) {
+                return self.path.heartbeat(now, id).ok_or(None);
             }
-            _ => self
-                .path
-                .poll(now)
-                .map_err(|wake| wake.into_iter().chain(heartbeat.map(|(due, _)| due)).min()),
+            self.path.charge(now, id, 1);
+            if let Some(connection) = self.connections.get(&id) {
+                let _ = connection.link.link.send_datagram(Bytes::new());
+            }
         }
+    }
+
+    /// Returns whether a heartbeat is due in reply.
+    fn on_heard(&mut self, id: u64, now: MonoTime) -> bool {
+        self.heartbeats.on_heard(&self.path, id, now)
+    }
+
+    /// The connections to `peer`, the newest last.
+    fn connections_of(&self, peer: NodeIndex) -> impl Iterator<Item = u64> {
+        self.by_peer.range((peer, 0)..=(peer, u64::MAX)).map(|(_, id)| *id)
     }
 
     /// Whether a heartbeat must be a bundle: after a loss, or to tell the peer that its transfer is queued.
@@ -289,17 +297,12 @@ impl State {
     }
 
     /// Only the newest connection to a peer has heartbeats, so that a replaced one falls silent and can be closed.
-    fn next_heartbeat(&self) -> Option<(MonoTime, u64)> {
-        let mut seen = SmallVec::<[NodeIndex; 16]>::new();
-        let enabled = self.connections.iter().rev().filter(|(_, of)| of.has_bundles);
-        let timers = enabled.filter_map(|(&id, &Connection { ref link, heard, .. })| {
-            if seen.contains(&link.peer) {
-                return None;
-            }
-            seen.push(link.peer);
-            let due = self.path.last_sent(id)?.after(HEARTBEAT_INTERVAL);
-            Some((if heard.after(HEARTBEAT_ADVANCE) >= due { heard.min(due) } else { due }, id))
-        });
-        timers.min()
+    fn choose_heartbeats(&mut self, peer: NodeIndex) {
+        let enabled = self.connections_of(peer).filter(|id| self.is_enabled(LinkId(*id)));
+        let enabled = Vec::from_iter(enabled);
+        if let Some((newest, older)) = enabled.split_last() {
+            older.iter().for_each(|id| self.heartbeats.stop(*id));
+            self.heartbeats.start(*newest);
+        }
     }
 }

@@ -128,6 +128,7 @@ impl Worker for RevocationSender {
             self.exchange(node, lists.clone()).await.map(|()| (node, news))
         });
         let sent = join_all(exchanges).await;
+        self.sent.retain(|node, _| view.topology.has(*node));
         self.sent.extend(sent.into_iter().flatten());
         Next::Wait(POLL_INTERVAL)
     }

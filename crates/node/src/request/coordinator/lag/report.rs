@@ -9,13 +9,19 @@ use super::Missing;
 use crate::cluster::state::View;
 use crate::request::coordinator::Coordinator;
 
+/// The number of live nodes, spread over the datacenters, whose gossip is searched for a path to an unreachable node. Searching
+/// that of all nodes would be cubic in a large outage.
+const RELAYS_MAX: usize = 64;
+
 impl Coordinator {
     /// The state of replication to each other datacenter.
     pub fn replication_links(&self) -> Vec<ReplicationLink> {
         let view = self.inner.cluster.view();
+        let sample = |dc| self.sample_relays(&view, view.topology.nodes_in(dc));
+        let relays = Vec::from_iter(view.topology.dc_indices().flat_map(sample));
         self.missing()
             .into_iter()
-            .filter_map(|(dc, missing)| self.link_report(&view, dc, missing))
+            .filter_map(|(dc, missing)| self.link_report(&view, dc, missing, &relays))
             .collect()
     }
 
@@ -33,19 +39,32 @@ impl Coordinator {
         {
             return None;
         }
-        let is_relay =
-            |relay| topology.holders_in(dc).any(|target| peers.reaches_through(relay, target));
+        let has_relay = |via| {
+            let relays = Vec::from_iter(topology.holders_in(via));
+            let is_relay = |node| relays.binary_search(&node).is_ok();
+            topology.holders_in(dc).any(|target| peers.has_relay(target, is_relay))
+        };
         let shares_data = |via| {
             view.in_use
                 .iter()
                 .any(|keyspace| [via, dc].iter().all(|dc| keyspace.replicas_in(topology, *dc) > 0))
         };
-        topology
-            .dc_indices()
-            .find(|via| topology.holders_in(*via).any(is_relay) && shares_data(*via))
+        topology.dc_indices().find(|via| has_relay(*via) && shares_data(*via))
     }
 
-    fn link_report(&self, view: &View, dc: DcIndex, missing: Missing) -> Option<ReplicationLink> {
+    /// The first live ones among the `nodes` of one datacenter.
+    fn sample_relays(&self, view: &View, nodes: impl Iterator<Item = NodeIndex>) -> Vec<NodeIndex> {
+        let live = nodes.filter(|node| self.inner.peers.liveness(*node) == Liveness::Alive);
+        live.take(RELAYS_MAX.div_ceil(view.topology.dcs().len().max(1))).collect()
+    }
+
+    fn link_report(
+        &self,
+        view: &View,
+        dc: DcIndex,
+        missing: Missing,
+        relays: &[NodeIndex],
+    ) -> Option<ReplicationLink> {
         let peers = &self.inner.peers;
         let bytes = peers.wan.path(dc).bytes();
         let mut link = ReplicationLink::new(view.dc_name(dc)?.clone());
@@ -66,7 +85,7 @@ impl Coordinator {
             view.topology.nodes_in(dc).filter(|node| peers.liveness(*node) != Liveness::Alive)
         {
             link.unreachable.extend(name(node));
-            if view.topology.node_indices().any(|relay| peers.reaches_through(relay, node)) {
+            if peers.has_relay(node, |relay| view.topology.has(relay)) {
                 link.reachable_elsewhere.extend(name(node));
             }
         }

@@ -5,16 +5,20 @@ use atoll_protocol::wire::{self, Envelope, Gossip};
 use bytes::Bytes;
 
 use super::PeerService;
-use crate::cluster::membership::Input;
+use crate::cluster::membership::{Input, LISTED_MAX};
 use crate::cluster::net::{Greeting, PeerLink};
+use crate::cluster::size::is_large;
 
 impl PeerService {
     /// Sends gossip on a new link immediately, rather than within a second. The peer learns this node's boot ID, so after a
     /// restart it closes the dead links instead of sending on them.
     pub(in crate::request::service) fn introduce(&self, to: &PeerLink) {
         let view = self.parts.deps.cluster.view();
-        let notice =
-            view.gossip(self.parts.facts.boot, self.parts.detection.suspicions().silent.clone());
+        // The peer's features are not known yet. It gets the rest of a long report with the next round.
+        let listed = if is_large(&view.topology) { LISTED_MAX } else { usize::MAX };
+        let silent =
+            self.parts.detection.suspicions().silent.iter().take(listed).copied().collect();
+        let notice = view.gossip(self.parts.facts.boot, silent);
         let envelope = Envelope { request: 0, epoch: view.topology.epoch(), budget: None };
         if let Ok(frame) = wire::to_frame(&notice, Bytes::new(), envelope) {
             // A link that is gone already needs no introduction.
@@ -29,14 +33,14 @@ impl PeerService {
             self.parts.detection.tell(Input::Greeted(peer));
         }
         let is_same_epoch = epoch == view.topology.epoch();
-        if is_same_epoch && gossip.topology != view.topology.founding_digest() {
+        if is_same_epoch && gossip.topology != view.founding_digest() {
             tracing::error!(
                 peer = %view.label(peer),
                 "other nodes hold data in the peer's topology; compare the files that both nodes were founded with"
             );
         }
         self.parts.detection.tell(Input::Silence { from: peer, silent: gossip.silent });
-        if gossip.keyspaces == view.keyspaces.digest() {
+        if gossip.keyspaces == view.keyspaces_digest() {
             return;
         }
         self.keyspaces.start_exchange(peer, gossip.keyspaces);

@@ -38,6 +38,7 @@ impl PeerService {
         let verdict = match self.parts.deps.peers.admit(from, boot).await {
             Admission::Admitted => {
                 let deps = &self.parts.deps;
+                deps.peers.learn_features(from.peer, from.id, theirs.features);
                 if theirs.features.common(deps.env.features()).has(Feature::Wan)
                     && let Some(path) = deps.peers.wan.path_to(from.peer)
                 {

@@ -12,7 +12,6 @@ mod cancelled;
 
 use std::sync::Arc;
 
-use atoll_protocol::topology::difference::KnownTopology;
 use atoll_protocol::codec::CodecError;
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::feed;
@@ -20,6 +19,7 @@ use atoll_protocol::frame::Frame;
 use atoll_protocol::get::batch;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::topology::difference::KnownTopology;
 use atoll_protocol::wan::{Class, Traffic};
 use atoll_protocol::wire::{
     self, ErrorCode, Extended, Extensions, Failure, Feature, HandoffRequest, Invalid, Kind,
@@ -36,8 +36,8 @@ use super::pubsub::PubSub;
 use super::put::{Forwarded, Origin, PutRouter};
 use super::reports::Reports;
 use crate::cluster::net::PeerLink;
-use crate::control::handover::{HANDOVER_METHOD, answer_handover};
 use crate::cluster::state::Audience;
+use crate::control::handover::{HANDOVER_METHOD, answer_handover};
 use crate::deps::Deps;
 use crate::healing::handoff::BARRIER_METHOD;
 use crate::healing::repair;
@@ -243,12 +243,8 @@ impl PeerService {
             }
             PeerNotice::Gossip(gossip) => {
                 self.parts.deps.peers.hear_health(from.peer, &extensions);
-                let wan = extensions.wan.map(|wan| *wan).unwrap_or_default();
-                self.parts.deps.peers.wan.announcements.receive(
-                    from.peer,
-                    gossip.silent.clone(),
-                    wan,
-                );
+                let announcements = &self.parts.deps.peers.wan.announcements;
+                announcements.receive(from.peer, &gossip.silent, extensions);
                 self.hear_gossip(from, epoch, gossip);
             }
             PeerNotice::Cancel { request } => self.cancelled.note(from.id, request),
@@ -464,7 +460,8 @@ impl PeerService {
         let Deps { env, cluster, .. } = &self.parts.deps;
         let view = cluster.view();
         let Some(known) = known else { return (PeerReply::Topology, view.document().clone()) };
-        let update = cluster.with_documents(env, Audience::Peer, move |of| of.for_peer(&view, *known));
+        let update =
+            cluster.with_documents(env, Audience::Peer, move |of| of.for_peer(&view, *known));
         (PeerReply::Topology, update.await)
     }
 }

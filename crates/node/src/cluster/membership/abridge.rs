@@ -1,0 +1,49 @@
+//! Bounds the lists in gossip. With a rack down, a list of its nodes for every peer would be quadratic in bytes.
+//!
+//! A long silence report goes to a few peers, its *witnesses*, and the others get its digest. Nodes that miss the same peers
+//! have the same report, so a receiver usually knows the list from another sender (`net/wan/announcements`).
+//!
+//! Invariant: if the live nodes agree on which are silent, each is a witness of about as many nodes as it has witnesses.
+
+use atoll_protocol::ids::NodeIndex;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::cluster::size::SMALL_NODES_MAX;
+
+/// The longest list that every peer of a large cluster gets. It is about as large as the extension with a digest.
+pub(crate) const LISTED_MAX: usize = 8;
+
+/// The witnesses of `own` among the nodes that it has `heard`, which are in order and include itself. They are evenly spaced,
+/// and thereby spread over the datacenters.
+pub(super) fn witnesses(own: NodeIndex, heard: &[NodeIndex]) -> Vec<NodeIndex> {
+    let stride = heard.len().div_ceil(SMALL_NODES_MAX).max(1);
+    let next = heard.partition_point(|node| *node <= own);
+    heard.iter().cycle().skip(next).take(heard.len()).step_by(stride).copied().collect()
+}
+
+/// Keeps a few of the `targets` of backlogs. One announcement defers repair with a target, and each node keeps other ones.
+pub(super) fn sample(own: NodeIndex, targets: &mut Vec<NodeIndex>) {
+    targets.sort_by_cached_key(|node| xxh3_64_with_seed(&node.0.to_le_bytes(), own.0.into()));
+    targets.truncate(LISTED_MAX);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_live_node_gets_several_reports_and_sends_few() {
+        for nodes in [5, 24, 26, 64, 256, 1_024] {
+            let live = Vec::from_iter((0..nodes).filter(|node| node % 3 != 0).map(NodeIndex));
+            let mut received = vec![0; usize::from(nodes)];
+            for own in &live {
+                let mut chosen = witnesses(*own, &live);
+                chosen.retain(|node| node != own);
+                assert!(chosen.len() <= SMALL_NODES_MAX);
+                chosen.iter().for_each(|node| received[usize::from(node.0)] += 1);
+            }
+            let fewest = live.iter().map(|node| received[usize::from(node.0)]).min();
+            assert!(fewest >= Some((live.len() - 1).min(8)), "{nodes}: {fewest:?}");
+        }
+    }
+}

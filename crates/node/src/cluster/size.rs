@@ -1,0 +1,21 @@
+//! What depends on the number of nodes: a small cluster reacts to every event at once, and a large one batches and paces.
+
+use std::time::Duration;
+
+use atoll_protocol::topology::Topology;
+
+/// The most nodes of a small cluster.
+pub(crate) const SMALL_NODES_MAX: usize = 16;
+
+/// The longest batching pause: half of the failure detector's check interval.
+const PAUSE_MILLIS_MAX: usize = 250;
+
+/// Whether the cluster has more than [`SMALL_NODES_MAX`] members.
+pub(crate) fn is_large(topology: &Topology) -> bool {
+    topology.node_indices().nth(SMALL_NODES_MAX).is_some()
+}
+
+/// The least time between two passes over all `nodes`. A pass for each peer's event would be quadratic.
+pub(crate) fn batching_pause(nodes: usize) -> Duration {
+    Duration::from_millis(nodes.saturating_sub(SMALL_NODES_MAX).min(PAUSE_MILLIS_MAX) as u64)
+}
