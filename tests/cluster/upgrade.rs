@@ -3,7 +3,8 @@
 use std::fs::File;
 
 use atoll_node::store::meta::Meta;
-use atoll_protocol::topology::Edit;
+use atoll_protocol::ballot::{Accepted, Ballot, Parent, Vote};
+use atoll_protocol::topology::{Edit, InternalEdit, Topology};
 use flate2::read::GzDecoder;
 use serde_json::{Value, json};
 
@@ -48,6 +49,62 @@ async fn an_upgrade_is_finalized_only_when_confirmed_and_all_members_run() {
     assert_eq!(cli.ok(&FINALIZE).await.expect_words(&["already finalized"]).json(), finalized);
     cli.run(&mistyped).await.expect_code(2);
     assert_eq!(cli.ok(&["get", "plain", "-o", "raw"]).await.text(), "new");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_change_that_blocked_an_older_release_completes() {
+    let _seat = Seats::one().await;
+    let folder = released_folder();
+    accept_oversized_change(&Meta::open(&folder.path("eu-0/meta.redb")).unwrap());
+    let mut node = start(&folder).await;
+    let cli = folder.cli();
+    until("the change completes", async || {
+        let report = cli.ok(&["upgrade", "status"]).await;
+        report
+            .text()
+            .contains("a rollback is no longer possible")
+            .then_some(())
+            .ok_or_else(|| report.to_string())
+    })
+    .await;
+    node.kill();
+    let _node = start(&folder).await;
+    cli.ok(&["password", "create", "web"]).await;
+    let address = free_address().to_string();
+    let add = ["topology", "add", "eu/r1/absent", &address, "--capacity", "0"];
+    cli.run(&add)
+        .await
+        .expect_code(2)
+        .expect_words(&["nothing was changed", "atoll upgrade finalize"]);
+    assert_eq!(cli.ok(&FINALIZE).await.json()["rollback_blocker"], Value::Null);
+    cli.ok(&add).await;
+}
+
+/// Stores a topology just below 1 MiB, and an accepted change that takes it above.
+fn accept_oversized_change(meta: &Meta) {
+    let node = name(&"n".repeat(48));
+    let add = Edit::Add {
+        node: node.clone(),
+        dc: name("eu"),
+        rack: node.clone(),
+        address: "n:1".to_owned(),
+        capacity: 0,
+    };
+    let mut edits = vec![Edit::Internal(InternalEdit::IgnoreRemoved)];
+    edits.extend([add, Edit::Remove { node }].into_iter().cycle().take(2_000));
+    let mut topology = meta.topology().unwrap().unwrap();
+    let fits = |next: &Topology| next.to_document().unwrap().len() < 1 << 20;
+    while let Some(next) = Some(topology.after(&edits).unwrap()).filter(fits) {
+        topology = next;
+    }
+    meta.store_topology(&topology).unwrap();
+    let (parent, ballot) = (
+        Parent { epoch: topology.epoch(), digest: topology.digest() },
+        Ballot { round: 1, nonce: 1 },
+    );
+    meta.store_vote(&Vote { parent, promised: ballot, accepted: Some(Accepted { ballot, edits }) })
+        .unwrap();
 }
 
 /// A node with the released data. Its stored address is replaced, because clients connect to it.

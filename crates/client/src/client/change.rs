@@ -55,13 +55,9 @@ impl Client {
     ) -> Result<(ChangeReport, Topology), Error> {
         let mut job = Job::control(Request::Change(change), Operation::Write, &self.profile);
         job.extensions.expected_epoch = expected;
-        let answer = self.dispatcher.run(&job).await?;
+        let (answer, last) = self.dispatcher.run_for_topology(job).await?;
         match &answer.reply {
-            Reply::Changed(Ok(report)) => {
-                let topology = Topology::from_document(&answer.payload)
-                    .map_err(|error| answer.malformed(&error.to_string()))?;
-                Ok((report.clone(), topology))
-            }
+            Reply::Changed(Ok(report)) => Ok((report.clone(), last.topology_in(&answer).await?)),
             Reply::Changed(Err(rejection)) => Err(Error::Rejected(rejection.clone())),
             _ => Err(answer.unexpected()),
         }

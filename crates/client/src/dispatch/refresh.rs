@@ -1,7 +1,7 @@
 //! Refreshes the cluster snapshot in the background.
 //!
 //! 1. Every [`REFRESH_INTERVAL`], and whenever a request met a newer epoch, an unknown keyspace or a node that does not
-//!    serve, ask any node for its view of the cluster.
+//!    serve, ask any node how its view of the cluster differs from the last one.
 //! 2. If no node of the topology can be reached, go back to the seeds (`rediscover.rs`).
 //! 3. Join the view into the snapshot and publish it.
 //!
@@ -15,7 +15,8 @@ use std::time::Duration;
 use atoll_protocol::wire::{ClusterClaim, ClusterMismatch, ClusterView, Request};
 use tokio::sync::Notify;
 
-use super::discovery::{claim_of, view_in};
+use super::discovery::claim_of;
+use super::last_view::LastView;
 use super::{Dispatcher, Job};
 use crate::cluster::Snapshot;
 use crate::error::{Error, Operation};
@@ -46,6 +47,7 @@ pub(super) async fn keep_fresh(dispatcher: Weak<Dispatcher>, stale: Arc<Notify>)
                 tracing::debug!(%error, "cannot refresh the view of the cluster");
             }
             dispatcher.refresh_local_addresses(None).await;
+            dispatcher.close_idle_links(runtime::now());
         }
         let is_moving = dispatcher
             .upgrade()
@@ -79,7 +81,11 @@ impl Dispatcher {
     async fn refresh_from_snapshot(&self) -> Result<ClusterView, Error> {
         let known = self.snapshot();
         let job = Job::control(Request::Cluster, Operation::Read, &Profile::new());
-        let view = view_in(self.run(&job).await?)?;
+        let (answer, last) = self.run_for_topology(job).await?;
+        let view = last.view_in(answer).await?;
+        if !last.equals(&view) {
+            self.last_view.store(Arc::new(LastView::new(view.clone())));
+        }
         let link = known.peer_by_name(&view.answered_by).and_then(|(_, peer)| peer.open_link());
         // The link was verified, but a cluster without an ID may have got one since.
         let claim = match link.filter(|_| known.claim().id().is_none()) {

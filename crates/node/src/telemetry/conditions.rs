@@ -53,6 +53,8 @@ pub enum ConditionKind {
     ReleaseTooOld,
     /// A peer belongs to another cluster with the same name.
     OtherCluster,
+    /// The voters have decided a topology change that this node cannot apply or store.
+    TopologyNotApplied,
 }
 
 /// The conditions of one node. Cheap to clone.
@@ -79,6 +81,7 @@ impl ConditionKind {
             Self::DiskStalled => "disk-stalled",
             Self::ReleaseTooOld => "release-too-old",
             Self::OtherCluster => "other-cluster",
+            Self::TopologyNotApplied => "topology-not-applied",
             Self::Filling => "filling",
             Self::DataMayBeLost => "data-may-be-lost",
             Self::DataLost => "data-lost",
@@ -106,6 +109,7 @@ impl ConditionKind {
             | Self::DiskStalled
             | Self::ReleaseTooOld
             | Self::OtherCluster
+            | Self::TopologyNotApplied
             | Self::Filling
             | Self::DataMayBeLost
             | Self::DataLost

@@ -9,9 +9,43 @@ use super::{Keyspace, KeyspaceErrors, KeyspaceMap};
 use crate::ids::Name;
 use crate::limits::{KEYSPACES_MAX, RECORD_BYTES_MAX_CEILING, REPLICATION_FACTOR_MAX};
 use crate::topology::problem::{Problems, fix_for_unknown};
-use crate::topology::{Dc, Topology};
+use crate::topology::{Dc, Factors, Refusal, Topology};
+
+/// The limit on all encoded definitions: a 1 MiB message, less 1,024 nodes with the longest names and addresses.
+const DEFINITIONS_BYTES_MAX: usize = 600 << 10;
+
+/// The encoded size of a definition, and of each of its datacenters, without their names.
+const DEFINITION_BYTES: usize = 53;
+const FACTOR_BYTES: usize = 9;
 
 impl KeyspaceMap {
+    /// Checks that the definitions, with `added` and the replication factors of `topology`, fit the metadata and a message.
+    ///
+    /// # Errors
+    /// There are too many keyspaces for this many datacenters.
+    #[doc(hidden)]
+    pub fn check_size(&self, added: Option<&Keyspace>, topology: &Topology) -> Result<(), Refusal> {
+        if self.encoded_bytes(topology) + added.map_or(0, |added| encoded_bytes(added, topology))
+            <= DEFINITIONS_BYTES_MAX
+        {
+            return Ok(());
+        }
+        let found = format!(
+            "the definitions of all keyspaces, erased ones included, would exceed {} KiB",
+            DEFINITIONS_BYTES_MAX >> 10
+        );
+        Err(Refusal::new(
+            found,
+            "put the keys into an existing keyspace, or name fewer datacenters",
+        ))
+    }
+
+    /// An upper bound for the encoded size, as defined and as changed by `topology`.
+    #[doc(hidden)]
+    pub fn encoded_bytes(&self, topology: &Topology) -> usize {
+        self.iter().map(|keyspace| encoded_bytes(keyspace, topology)).sum()
+    }
+
     /// Checks a new definition against the topology and the keyspace limit. Name conflicts are detected by [`Self::insert_new`].
     ///
     /// # Errors
@@ -22,6 +56,11 @@ impl KeyspaceMap {
         if present >= KEYSPACES_MAX && self.by_name(&wanted.name).is_none() {
             let found = format!("{present} keyspaces, the limit is {KEYSPACES_MAX}");
             problems.add("keyspace", found, "put the keys into an existing keyspace, or drop one");
+        }
+        if self.by_name(&wanted.name).is_none()
+            && let Err(Refusal { found, fix }) = self.check_size(Some(wanted), topology)
+        {
+            problems.add("keyspace", found, fix);
         }
         if wanted.replication_factor.is_empty() {
             let fix = "give a replication factor for at least one datacenter";
@@ -46,6 +85,17 @@ impl KeyspaceMap {
         }
         if problems.problems.is_empty() { Ok(()) } else { Err(problems) }
     }
+}
+
+fn encoded_bytes(keyspace: &Keyspace, topology: &Topology) -> usize {
+    let entry = |dc: &Name| FACTOR_BYTES + dc.as_str().len();
+    let changed = |factors: &Factors| -> usize {
+        factors.keys().filter_map(|dc| topology.dc(*dc)).map(|dc| entry(&dc.name)).sum()
+    };
+    let now = topology.factors_of(keyspace.id).map_or(0, changed);
+    let next = topology.next_factors(keyspace.id).map_or(0, |next| changed(&next.factors));
+    let defined: usize = keyspace.replication_factor.keys().map(entry).sum();
+    DEFINITION_BYTES + keyspace.name.as_str().len() + defined.max(now).max(next)
 }
 
 fn check_replicas(problems: &mut Problems, (dc, replicas): (&Name, u8), topology: &Topology) {

@@ -82,6 +82,7 @@ impl TopologyFile {
                 network: Arc::default(),
                 policy: Arc::default(),
                 finalization: None,
+                agreed: None,
             };
             topology.dcs.sort_by(|a, b| a.name.cmp(&b.name));
             topology.nodes = nodes
@@ -92,6 +93,7 @@ impl TopologyFile {
                 .collect();
             topology.nodes.sort_by(|a, b| (a.dc, &a.name).cmp(&(b.dc, &b.name)));
             topology.membership.members = vec![Member::default(); topology.nodes.len()];
+            topology.membership.reindex();
             topology.membership.voters = topology.choose_voters();
             topology.links =
                 links.into_iter().filter_map(|link| numbered(&topology, &link)).collect();

@@ -43,6 +43,24 @@ pub(super) struct Membership {
     pub(super) members: Vec<Member>,
     /// The nodes that vote on the next epoch.
     pub(super) voters: Vec<NodeIndex>,
+    /// The nodes that are not removed, ascending. Derived from `members`, so that walks skip retired nodes.
+    #[serde(skip)]
+    pub(super) present: Vec<NodeIndex>,
+}
+
+impl Membership {
+    /// Appends the record of a node that is not removed.
+    pub(super) fn push(&mut self, member: Member) {
+        self.present.extend(u16::try_from(self.members.len()).map(NodeIndex));
+        self.members.push(member);
+    }
+
+    /// Must be called after `members` was replaced.
+    pub(super) fn reindex(&mut self) {
+        let members = (0..=u16::MAX).map(NodeIndex).zip(&self.members);
+        self.present =
+            members.filter(|(_, of)| of.removed.is_none()).map(|(node, _)| node).collect();
+    }
 }
 
 impl Node {
@@ -82,12 +100,12 @@ impl Topology {
     /// The epoch in which the last node called `name` was removed; `None` if there was no such node.
     pub fn was_removed(&self, name: &Name) -> Option<Epoch> {
         let nodes = self.nodes.iter().zip(&self.membership.members).rev();
-        let mut removed = nodes.filter(|(node, _)| node.name == *name);
+        let mut removed = nodes.filter(|(node, of)| !of.is_placeholder() && node.name == *name);
         removed.find_map(|(_, member)| member.removed)
     }
 
     /// The nodes that belong to the cluster.
     pub(super) fn present(&self) -> impl Iterator<Item = (NodeIndex, &Node)> {
-        (0..).map(NodeIndex).zip(&self.nodes).filter(|(index, _)| self.has(*index))
+        self.membership.present.iter().filter_map(|&index| Some((index, self.node(index)?)))
     }
 }

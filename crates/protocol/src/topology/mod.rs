@@ -15,7 +15,7 @@
 //! - In epoch 1 every datacenter has a node and a replica. Its replication factor is at most its nodes, unless it is shrinking
 //!   (`intents.rs`).
 //! - Links join two different datacenters, lower index first, sorted, each pair once.
-//! - A node that was removed keeps its number. Its name may be given to another node.
+//! - A node that was removed keeps its number, in the end as a placeholder (`retired`). Its name may be given to another node.
 //!
 //! The topology also holds the autoscaling state ([`Scaling`]), which the node that makes scaling decisions needs, and keyspace
 //! changes (`keyspaces`), which a stale node must not revert.
@@ -34,6 +34,7 @@ use crate::scale::Scaling;
 use crate::token::{Partition, Partitions};
 
 mod weight_history;
+mod agreed;
 mod check;
 mod document;
 mod edit;
@@ -53,16 +54,21 @@ mod policy;
 mod databases;
 pub(crate) mod problem;
 mod raw;
+mod retired;
 mod scaling;
 mod section_edit;
 mod settings;
+mod size;
 mod spread;
 mod tables;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod testing;
 mod values;
 mod voters;
 
+use agreed::AgreedTables;
 use databases::Databases;
 use factors::FactorChanges;
 use finalization::Finalization;
@@ -76,10 +82,11 @@ use policy::Policy;
 use settings::StoredSettings;
 use weight_history::Aims;
 
+pub use agreed::{TableEdit, TableId};
 pub use check::Addresses;
 pub use databases::{AcrossKeys, Database, DatabaseEdit, DatabaseModes, IfAbsent};
-pub use document::DocumentError;
 pub(crate) use document::Part;
+pub use document::{DocumentError, difference};
 pub use edit::{Edit, Refusal};
 pub use factors::{Factors, NextFactors};
 pub use file::{DcEntry, LinkEntry, NodeEntry, TopologyFile};
@@ -132,6 +139,8 @@ pub struct Topology {
     network: Arc<Network>,
     policy: Arc<Policy>,
     finalization: Option<Box<Finalization>>,
+    /// `None` before cluster version 3.
+    agreed: Option<Arc<AgreedTables>>,
 }
 
 /// A datacenter.
@@ -224,7 +233,7 @@ impl Topology {
 
     /// The nodes that belong to the cluster, in index order.
     pub fn node_indices(&self) -> impl Iterator<Item = NodeIndex> + Clone + use<> {
-        self.present().map(|(index, _)| index).collect::<Vec<_>>().into_iter()
+        self.membership.present.clone().into_iter()
     }
 
     /// The node at `index`, even if it was removed.
@@ -320,7 +329,7 @@ impl Topology {
         self.describe(&mut canonical, self.epoch, &self.nodes.iter().collect::<Vec<_>>());
         self.owners.describe(&mut canonical);
         self.factors.describe(&mut canonical);
-        self.aims.describe(&mut canonical);
+        self.aims.describe(&mut canonical, self.cluster_version());
         self.describe_scaling(&mut canonical);
         self.describe_keyspaces(&mut canonical);
         self.intents.describe(&mut canonical);
@@ -332,8 +341,11 @@ impl Topology {
         if let Some(finalization) = &self.finalization {
             finalization.describe(&mut canonical);
         }
+        if let Some(agreed) = &self.agreed {
+            agreed.describe(&mut canonical);
+        }
         if self.epoch > Epoch(1) {
-            let Membership { parent, members, voters } = &*self.membership;
+            let Membership { parent, members, voters, .. } = &*self.membership;
             canonical.number(*parent).number(voters.len() as u64);
             for voter in voters {
                 canonical.number(u64::from(voter.0));

@@ -37,13 +37,13 @@ impl Topology {
             address: Some(address.to_owned()),
             capacity,
         });
-        self.membership.members.push(Member { added: Some(self.epoch), ..Member::default() });
+        self.membership.push(Member { added: Some(self.epoch), ..Member::default() });
         Ok(())
     }
 
     pub(super) fn remove(&mut self, name: &Name) -> Result<(), Refusal> {
         let Some((index, _)) = self.node_by_name(name) else {
-            let is_gone = self.nodes.iter().any(|node| node.name == *name);
+            let is_gone = self.was_removed(name).is_some();
             return if is_gone { Ok(()) } else { Err(self.unknown(name)) };
         };
         if self.holds_data(index) {
@@ -54,6 +54,7 @@ impl Topology {
         if let Some(member) = self.membership.members.get_mut(usize::from(index.0)) {
             member.removed = Some(self.epoch);
         }
+        self.membership.present.retain(|node| *node != index);
         self.end_retiring(index);
         self.remove_from_network(index);
         Ok(())

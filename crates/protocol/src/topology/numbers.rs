@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use super::edit::{Edit, Refusal};
-use super::{Dc, InternalEdit, Topology};
+use super::{ClusterVersion, Dc, InternalEdit, Topology};
 use crate::ids::{DcIndex, Name, NodeIndex};
 use crate::limits::{DCS_MAX, NODE_NUMBERS_MAX, NODES_MAX};
 use crate::scale::Stage;
@@ -41,7 +41,7 @@ impl Topology {
         if self.nodes.len() < NODES_MAX {
             return Ok(());
         }
-        if self.present().count() >= NODES_MAX {
+        if self.membership.present.len() >= NODES_MAX {
             return Err(Refusal::new(
                 format!("the cluster has {NODES_MAX} nodes, which is the limit"),
                 "remove one first",
@@ -60,7 +60,10 @@ impl Topology {
                 "start the new machine under the name of a present node, with an empty data directory",
             ));
         }
-        // Keeps the document small.
+        if self.cluster_version() >= ClusterVersion::V3 {
+            return Ok(());
+        }
+        // Keeps the document small. Version 3 has placeholders instead.
         for (node, member) in self.nodes.iter_mut().zip(&mut self.membership.members) {
             if member.removed.is_some() {
                 (node.address, member.directory) = (None, None);
@@ -115,6 +118,7 @@ impl Topology {
         };
         self.nodes = kept.iter().filter_map(|node| self.node(*node).cloned()).collect();
         self.membership.members = kept.iter().map(|node| self.member(*node)).collect();
+        self.membership.reindex();
         self.membership.voters.iter_mut().for_each(|voter| *voter = renumber(*voter));
         self.owners = Arc::new(self.owners.renumbered(self.partitions, renumber));
         Arc::make_mut(&mut self.aims).keep_only(&kept);

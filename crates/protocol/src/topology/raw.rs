@@ -40,15 +40,30 @@ pub(super) struct RawTopology {
 }
 
 impl From<Topology> for RawTopology {
+    fn from(topology: Topology) -> Self {
+        Self::holders_of(&topology)
+    }
+}
+
+impl Topology {
+    /// The topology that its `serde` form decodes to.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn holders_only(&self) -> Self {
+        RawTopology::holders_of(self).into_founders()
+    }
+}
+
+impl RawTopology {
     /// Builds the form that releases since commit `3dc9da8` expect: sorted by name, with a node and a replica in each datacenter,
     /// and no zero capacities. Its indices can differ from those of `topology`.
-    fn from(topology: Topology) -> Self {
+    fn holders_of(topology: &Topology) -> Self {
         let mut order: Vec<DcIndex> = topology.dc_indices().collect();
         let name_of = |dc: &DcIndex| topology.dc(*dc).map(|dc| dc.name.clone());
         order.sort_by_key(name_of);
         let place = |dc: DcIndex| order.iter().position(|of| *of == dc);
         let renumbered = |dc| DcIndex(place(dc).and_then(|at| u8::try_from(at).ok()).unwrap_or(0));
-        let mut raw = Self::whole(&topology);
+        let mut raw = Self::with_nodes(topology, Vec::new());
         raw.dcs = order.iter().filter_map(|dc| topology.dc(*dc).cloned()).collect();
         raw.dcs.iter_mut().for_each(|dc| dc.replication_factor = dc.replication_factor.max(1));
         let holders = topology.holders().filter_map(|index| topology.node(index));
@@ -71,6 +86,14 @@ impl From<Topology> for RawTopology {
         raw.links.sort_by_key(|link| link.between);
         raw
     }
+
+    /// Builds a topology in which every node is a founder, without validating it.
+    fn into_founders(self) -> Topology {
+        let members = vec![Member::default(); self.nodes.len()];
+        let mut topology = self.with(Membership { members, ..Membership::default() });
+        topology.membership.voters = topology.choose_voters();
+        topology
+    }
 }
 
 impl Node {
@@ -82,16 +105,24 @@ impl Node {
 }
 
 impl RawTopology {
-    /// Copies `topology` with all nodes, including removed ones.
-    pub(super) fn whole(topology: &Topology) -> Self {
-        let Topology { cluster, epoch, partitions, dcs, nodes, links, .. } = topology.clone();
-        Self { cluster, epoch, partitions, dcs, nodes, links }
+    /// Copies `topology` with the given list of nodes.
+    pub(super) fn with_nodes(topology: &Topology, nodes: Vec<Node>) -> Self {
+        let &Topology { epoch, partitions, ref cluster, ref dcs, ref links, .. } = topology;
+        Self {
+            cluster: cluster.clone(),
+            epoch,
+            partitions,
+            dcs: dcs.clone(),
+            nodes,
+            links: links.clone(),
+        }
     }
 
     /// Builds a topology without validating it.
     pub(super) fn with(self, membership: Membership) -> Topology {
         let Self { cluster, epoch, partitions, dcs, nodes, links } = self;
-        let membership = Box::new(membership);
+        let mut membership = Box::new(membership);
+        membership.reindex();
         let (owners, factors, aims) = (Arc::default(), Arc::default(), Arc::default());
         let (scaling, keyspaces) = (Arc::default(), Arc::default());
         Topology {
@@ -114,6 +145,7 @@ impl RawTopology {
             network: Arc::default(),
             policy: Arc::default(),
             finalization: None,
+            agreed: None,
         }
     }
 }
@@ -124,9 +156,7 @@ impl TryFrom<RawTopology> for Topology {
         if raw.nodes.len() > NODES_MAX {
             return Err(TopologyInvalid { rule: "too many nodes" });
         }
-        let members = vec![Member::default(); raw.nodes.len()];
-        let mut topology = raw.with(Membership { members, ..Membership::default() });
-        topology.membership.voters = topology.choose_voters();
+        let topology = raw.into_founders();
         match broken_rule(&topology) {
             None => Ok(topology),
             Some(rule) => Err(TopologyInvalid { rule }),
@@ -185,6 +215,7 @@ pub(super) fn broken_rule(topology: &Topology) -> Option<&'static str> {
         (topology.has_legal_owners(), "owners are nodes of their datacenter"),
         (topology.has_legal_factors(), "replication factors of keyspaces are within bounds"),
         (nodes.iter().all(|node| node.capacity <= CAPACITY_MAX), "capacities are in range"),
+        (topology.has_legal_tables(), "agreed placement tables are within bounds"),
         (topology.has_legal_intents(), "departing nodes and datacenters exist"),
         (topology.has_legal_passwords(), "the number of passwords is within its limits"),
         (topology.rate_limits().len() <= RATE_LIMITS_MAX, "too many rate limits"),

@@ -10,7 +10,9 @@ use std::num::NonZeroU32;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterVersion, DefaultAccess, Edit, InternalEdit, LinkChange, Refusal, Topology};
+use super::{
+    ClusterVersion, DefaultAccess, Edit, InternalEdit, LinkChange, Refusal, TableEdit, Topology,
+};
 use crate::ids::{KeyspaceId, Name};
 
 /// A change of one section.
@@ -46,6 +48,8 @@ pub enum SectionEdit {
         /// The new version.
         version: ClusterVersion,
     },
+    /// Changes the placement tables that the topology maintains.
+    Tables(TableEdit),
 }
 
 impl SectionEdit {
@@ -67,6 +71,7 @@ impl Topology {
     pub(super) fn change_section(&mut self, json: &str) -> Result<(), Refusal> {
         match SectionEdit::parse(json)? {
             SectionEdit::Finalize { version } => self.finalize(version),
+            SectionEdit::Tables(edit) => self.change_tables(edit),
             SectionEdit::Link(change) => self.change_link(&change),
             SectionEdit::DefaultAccess { access, existing } => {
                 self.set_default_access(access, &existing);

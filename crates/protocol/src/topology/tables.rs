@@ -37,6 +37,19 @@ impl Placement {
         placement
     }
 
+    /// The tables of `before` that were computed from its nodes, and are still valid in `after`. [`Self::extend`] adds the others.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn carried_over(&self, before: &Topology, after: &Topology) -> Self {
+        let mut tables = self.tables.clone();
+        tables.retain(|&(dc, factor), _| {
+            before.owners(dc, factor).or(after.owners(dc, factor)).is_none()
+                && before.partitions() == after.partitions()
+                && before.candidates(dc) == after.candidates(dc)
+        });
+        Self { tables }
+    }
+
     /// Adds the table of one pair unless it is there; a pair without nodes or replicas gets none.
     pub fn extend(&mut self, topology: &Topology, dc: DcIndex, replication_factor: u8) {
         if replication_factor == 0 || topology.nodes_in(dc).next().is_none() {
@@ -62,6 +75,11 @@ impl Placement {
     ) -> Option<&[NodeIndex]> {
         let row = self.table(dc, replication_factor)?.row(partition);
         (!row.is_empty()).then_some(row)
+    }
+
+    /// Whether `topology` has the table of this pair, so that nothing needs to be computed.
+    pub fn is_recorded(topology: &Topology, dc: DcIndex, replication_factor: u8) -> bool {
+        topology.owners(dc, replication_factor).is_some()
     }
 
     /// The table of one pair.

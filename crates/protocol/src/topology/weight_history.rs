@@ -3,13 +3,16 @@
 //! An *aim* is the list of all nodes' capacities. It determines placement, so reverting to an earlier aim moves data like any
 //! other capacity change.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::Topology;
 use super::digest::Canonical;
 use super::edit::Refusal;
+use super::{ClusterVersion, Topology};
+use crate::codec::{self, CodecError};
 use crate::ids::{Epoch, Name, NodeIndex};
 
 /// The maximum number of entries in the capacity history.
@@ -31,33 +34,91 @@ pub(super) enum Copying {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "DenseAim", into = "DenseAim")]
 struct Aim {
     /// The last epoch with these capacities.
     until: Epoch,
-    /// In hundredths, by node; 0 for one that was removed.
+    /// The number of node indices at that time.
+    indices: u16,
+    /// The nonzero capacities, in hundredths.
+    capacities: BTreeMap<NodeIndex, u32>,
+}
+
+/// The encoding before cluster version 3, with a capacity for every node index.
+#[derive(Serialize, Deserialize)]
+struct DenseAim {
+    until: Epoch,
     capacities: Vec<u32>,
+}
+
+impl From<DenseAim> for Aim {
+    fn from(DenseAim { until, capacities }: DenseAim) -> Self {
+        let indices = u16::try_from(capacities.len()).unwrap_or(u16::MAX);
+        let capacities = (0..indices).map(NodeIndex).zip(capacities);
+        Self { until, indices, capacities: capacities.filter(|(_, of)| *of > 0).collect() }
+    }
+}
+
+impl From<Aim> for DenseAim {
+    fn from(aim: Aim) -> Self {
+        Self { until: aim.until, capacities: aim.dense().collect() }
+    }
+}
+
+impl Aim {
+    fn capacity(&self, node: NodeIndex) -> u32 {
+        self.capacities.get(&node).copied().unwrap_or(0)
+    }
+
+    fn dense(&self) -> impl Iterator<Item = u32> {
+        (0..self.indices).map(|index| self.capacity(NodeIndex(index)))
+    }
 }
 
 impl Aims {
     /// Keeps the shares of these nodes only, in this order.
     pub(super) fn keep_only(&mut self, nodes: &[NodeIndex]) {
-        for Aim { capacities, .. } in &mut self.earlier {
-            let capacity = |node: &NodeIndex| capacities.get(usize::from(node.0)).copied();
-            *capacities = nodes.iter().map_while(capacity).collect();
+        for aim in &mut self.earlier {
+            let known = nodes.iter().take_while(|node| node.0 < aim.indices);
+            let capacities = known.map(|node| aim.capacity(*node)).collect();
+            *aim = DenseAim { until: aim.until, capacities }.into();
         }
     }
 
+    /// The nodes that have a capacity in any entry.
+    pub(super) fn nodes(&self) -> BTreeSet<NodeIndex> {
+        self.earlier.iter().flat_map(|aim| aim.capacities.keys().copied()).collect()
+    }
+
+    /// The encoding from cluster version 3.
+    pub(super) fn encode_sparse(&self) -> Result<Bytes, CodecError> {
+        let earlier = self.earlier.iter().map(|aim| (aim.until, aim.indices, &aim.capacities));
+        codec::encode_payload(&(self.copying, Vec::from_iter(earlier)))
+    }
+
+    pub(super) fn decode_sparse(section: &[u8]) -> Result<Self, CodecError> {
+        let (copying, earlier): (Copying, Vec<_>) = codec::decode_payload(section)?;
+        let aim = |(until, indices, capacities)| Aim { until, indices, capacities };
+        Ok(Self { copying, earlier: earlier.into_iter().map(aim).collect() })
+    }
+
     /// Adds this state to a digest. Adds nothing for the default, so that the digest matches that of older releases.
-    pub(super) fn describe(&self, canonical: &mut Canonical) {
+    pub(super) fn describe(&self, canonical: &mut Canonical, version: ClusterVersion) {
         if *self == Self::default() {
             return;
         }
         canonical
             .number(u64::from(self.copying == Copying::Paused))
             .number(self.earlier.len() as u64);
-        for Aim { until, capacities } in &self.earlier {
-            canonical.number(until.0).number(capacities.len() as u64);
-            capacities.iter().for_each(|capacity| _ = canonical.number(u64::from(*capacity)));
+        for aim in &self.earlier {
+            canonical.number(aim.until.0).number(aim.indices.into());
+            if version < ClusterVersion::V3 {
+                aim.dense().for_each(|capacity| _ = canonical.number(capacity.into()));
+                continue;
+            }
+            for (node, &capacity) in &aim.capacities {
+                canonical.number(node.0.into()).number(capacity.into());
+            }
         }
     }
 }
@@ -81,16 +142,16 @@ impl Topology {
 
     /// Appends the capacities of `before` to the history.
     pub(super) fn record_capacities(&mut self, before: &Self) {
-        let nodes = (0..).map(NodeIndex).zip(&before.nodes);
-        let capacities =
-            nodes.map(|(index, node)| if before.has(index) { node.capacity } else { 0 }).collect();
+        let holders = before.present().filter(|(_, node)| node.holds_data());
+        let capacities = holders.map(|(index, node)| (index, node.capacity)).collect();
+        let indices = u16::try_from(before.nodes.len()).unwrap_or(u16::MAX);
         let earlier = &mut Arc::make_mut(&mut self.aims).earlier;
-        earlier.push(Aim { until: before.epoch, capacities });
+        earlier.push(Aim { until: before.epoch, indices, capacities });
         let excess = earlier.len().saturating_sub(AIMS_MAX);
         earlier.drain(..excess);
         assert!(earlier.is_sorted_by(|a, b| a.until < b.until), "one epoch has one aim");
         assert!(
-            earlier.iter().all(|aim| aim.capacities.len() <= self.nodes.len()),
+            earlier.iter().all(|aim| usize::from(aim.indices) <= self.nodes.len()),
             "nodes are never forgotten"
         );
     }
@@ -106,7 +167,7 @@ impl Topology {
             let found = format!("epoch {to} is too long ago: {AIMS_MAX} earlier changes are kept");
             return Err(Refusal::new(found, "change the shares with `atoll topology weigh`"));
         }
-        let capacities = aim.capacities.into_iter().chain(std::iter::repeat(0));
+        let capacities = aim.dense().chain(std::iter::repeat(0));
         let mut wanted: Vec<(Name, u32)> = Vec::new();
         for ((index, node), capacity) in (0..).map(NodeIndex).zip(&self.nodes).zip(capacities) {
             if capacity > 0 && (!self.has(index) || self.is_lost(index)) {

@@ -118,7 +118,7 @@ impl Feature {
             SectionEdit::Link(_) | SectionEdit::LocalAddress { .. } => Self::Wan,
             SectionEdit::DefaultAccess { .. } | SectionEdit::RateLimit { .. } => Self::Policy,
             SectionEdit::Finalize { version: ClusterVersion::V2 } => Self::Finalization,
-            SectionEdit::Finalize { .. } => Self::LargeClusters,
+            SectionEdit::Finalize { .. } | SectionEdit::Tables(_) => Self::LargeClusters,
         }
     }
 }

@@ -24,6 +24,7 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::store::meta::{Meta, MetaError};
 
 mod admit;
+mod documents;
 mod quorums;
 mod replicas;
 mod removal;
@@ -35,6 +36,7 @@ mod health;
 mod tests;
 
 pub(crate) use admit::admit_peer;
+pub(crate) use documents::{Audience, DocumentForm, Documents};
 pub(crate) use health::{Impairment, OwnHealth};
 pub use quorums::count_lacking;
 pub use removal::removal_reason;
@@ -48,6 +50,7 @@ pub struct Cluster {
     own_dc: DcIndex,
     meta: Arc<Meta>,
     view: ArcSwap<View>,
+    documents: Documents,
     /// See [`Self::take_replaced_views`].
     replaced: Mutex<Vec<Arc<View>>>,
     /// The topology epoch, for outgoing frames. Updated before waiters are notified.
@@ -83,6 +86,8 @@ impl Cluster {
         let epoch_changed = Notify::new();
         let seals = Seals::of(&topology, own_dc);
         let view = ArcSwap::from_pointee(View::new(topology, keyspaces));
+        let documents = Documents::default();
+        documents.remember(&view.load());
         let (change, in_doubt, common) =
             (Mutex::new(()), AtomicBool::default(), AtomicU64::default());
         Self {
@@ -90,6 +95,7 @@ impl Cluster {
             own_dc,
             meta,
             view,
+            documents,
             replaced: Mutex::default(),
             epoch,
             epoch_changed,
@@ -108,6 +114,12 @@ impl Cluster {
     /// The current snapshot.
     pub fn view(&self) -> Arc<View> {
         self.view.load_full()
+    }
+
+    /// The current snapshot, unless the stored keyspaces may differ from it.
+    pub(crate) fn settled_view(&self) -> Option<Arc<View>> {
+        let _alone = self.change.try_lock()?;
+        (!self.in_doubt()).then(|| self.view())
     }
 
     /// A shared handle to the current epoch.
@@ -141,7 +153,8 @@ impl Cluster {
             return Ok(before);
         }
         self.meta.store_topology(&topology)?;
-        let view = Arc::new(before.with_topology(Arc::new(topology)));
+        let view = Arc::new(before.followed_by(Arc::new(topology), before.keyspaces.clone()));
+        self.documents.remember(&view);
         self.replace_view(&view);
         self.epoch.store(view.topology.epoch().0, Ordering::Release);
         self.epoch_changed.notify_waiters();
@@ -222,7 +235,7 @@ impl Cluster {
         if replicas.nodes.iter().all(|(node, _)| *node != self.own) {
             return !view.topology.newcomers(place).contains(&self.own);
         }
-        let factor = definition.replicas_in(&view.topology, self.own_dc);
+        let factor = view.factor_in(definition, self.own_dc);
         view.topology.has_handed_over(
             self.own,
             (place, factor),
@@ -236,7 +249,7 @@ impl Cluster {
             return None;
         }
         let keyspace = view.keyspaces.by_id(keyspace)?;
-        Some(keyspace.replicas_in(&view.topology, self.own_dc)).filter(|factor| *factor > 0)
+        Some(view.factor_in(keyspace, self.own_dc)).filter(|factor| *factor > 0)
     }
 
     /// Starts rejecting requests planned before epoch `since`, in which `keyspace` became joint.

@@ -83,7 +83,7 @@ impl View {
     pub fn replicas(&self, keyspace: &Keyspace, partition: Partition) -> Replicas {
         let mut counts = SmallVec::from_elem(0, self.topology.dcs().len());
         let (mut nodes, mut handovers) = (PerReplica::new(), Vec::new());
-        for (dc, factor) in keyspace.pairs(&self.topology) {
+        for &(dc, factor) in &*self.tables_of(keyspace) {
             let row = self.placement.replicas(partition, dc, factor).unwrap_or(&[]);
             if let Some(count) = counts.get_mut(usize::from(dc.0)) {
                 *count = u8::try_from(row.len()).unwrap_or(u8::MAX);

@@ -1,16 +1,24 @@
 //! A consistent snapshot of the cluster: topology, keyspaces and partition placement.
 //!
-//! Invariant: every keyspace of a view has its placement tables in the same view.
+//! Whatever takes a walk over nodes, keyspaces or partitions is computed once, when the view is built.
+//!
+//! Invariants
+//! - Every keyspace of a view has its placement tables in the same view.
+//! - Clients see a keyspace only once its tables are agreed. Its definition can arrive before that topology does.
 
-use std::collections::BTreeMap;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, Name, NodeIndex};
 use atoll_protocol::keyspace::{DEFAULT_KEYSPACE_ID, Keyspace, KeyspaceMap};
 use atoll_protocol::merkle::PlacementGroup;
-use atoll_protocol::topology::{Placement, Topology};
+use atoll_protocol::topology::{Placement, TableId, Topology};
 use atoll_protocol::wire::{Gossip, PeerNotice};
+use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
+
+use crate::mutants::{Mutant, seeded_bug};
 
 /// A consistent snapshot of the cluster.
 #[derive(Debug)]
@@ -26,12 +34,40 @@ pub struct View {
     sets_digest: u64,
     /// How often the placement groups have changed since this process started.
     regroupings: u64,
+    /// The first epoch in which this node had the current placement.
+    placed_in: Epoch,
+    /// The current tables of each keyspace. Omits IDs that different definitions share.
+    tables: BTreeMap<KeyspaceId, Vec<TableId>>,
+    tables_in_use: BTreeSet<TableId>,
+    /// The partitions of the default keyspace, by node index.
+    loads: Arc<[u32]>,
+    keyspaces_digest: u64,
+    encoded: EncodedTopology,
+}
+
+#[derive(Clone, Debug)]
+struct EncodedTopology {
+    document: Bytes,
+    digest: u64,
+    founding_digest: u64,
 }
 
 impl View {
     /// Builds the view of `keyspaces` on `topology`. Cost: computes every placement.
     pub(crate) fn new(topology: Arc<Topology>, keyspaces: KeyspaceMap) -> Self {
-        let placement = Placement::compute(&topology, keyspaces.pairs(&topology));
+        Self::build(topology, keyspaces, None)
+    }
+
+    /// The view that follows this one. It shares what has not changed.
+    pub(super) fn followed_by(&self, topology: Arc<Topology>, keyspaces: KeyspaceMap) -> Self {
+        Self::build(topology, keyspaces, Some(self))
+    }
+
+    fn build(topology: Arc<Topology>, keyspaces: KeyspaceMap, before: Option<&Self>) -> Self {
+        let tables_in_use = keyspaces.pairs(&topology);
+        let carried = before.map(|view| view.placement.carried_over(&view.topology, &topology));
+        let mut placement = carried.unwrap_or_default();
+        tables_in_use.iter().for_each(|&(dc, factor)| placement.extend(&topology, dc, factor));
         let sets_of = |keyspace: &Arc<Keyspace>| {
             let (now, next) = (keyspace.pairs(&topology), keyspace.next_pairs(&topology));
             (keyspace.id, PlacementGroup::of_change(now, next))
@@ -39,34 +75,88 @@ impl View {
         let groups: BTreeMap<_, _> = keyspaces.iter().map(sets_of).collect();
         let all = groups.iter().flat_map(|(id, group)| [id.0, group.0]);
         let bytes: Vec<u8> = all.flat_map(u64::to_le_bytes).collect();
-        let sets_digest = xxh3_64(&bytes) ^ keyspaces.digest();
-        let in_use = keyspaces.as_changed(&topology);
-        Self { topology, keyspaces, in_use, placement, groups, sets_digest, regroupings: 0 }
-    }
-
-    /// The view that follows this one. Cost: computes every placement.
-    pub(super) fn followed_by(&self, topology: Arc<Topology>, keyspaces: KeyspaceMap) -> Self {
-        let next = Self::new(topology, keyspaces);
-        Self { regroupings: self.regroupings + u64::from(next.groups != self.groups), ..next }
-    }
-
-    /// The same keyspaces on another topology. Cost: computes every placement if ownership may have changed.
-    pub(super) fn with_topology(&self, topology: Arc<Topology>) -> Self {
-        if topology.has_moved() || topology.founding_digest() != self.topology.founding_digest() {
-            return self.followed_by(topology, self.keyspaces.clone());
-        }
-        Self {
-            in_use: match topology.has_same_keyspaces(&self.topology) {
-                true => self.in_use.clone(),
-                false => self.keyspaces.as_changed(&topology),
+        let keyspaces_digest = keyspaces.digest();
+        let encoded = match before.filter(|view| Arc::ptr_eq(&view.topology, &topology)) {
+            Some(view) => view.encoded.clone(),
+            None => EncodedTopology {
+                document: topology.to_document().expect("a topology is stored before it is used"),
+                digest: topology.digest(),
+                founding_digest: topology.founding_digest(),
             },
+        };
+        let placed = before.filter(|view| view.topology.has_same_placement(&topology));
+        let mut view = Self {
+            in_use: keyspaces.as_changed(&topology),
+            sets_digest: xxh3_64(&bytes) ^ keyspaces_digest,
+            regroupings: before
+                .map_or(0, |view| view.regroupings + u64::from(view.groups != groups)),
+            placed_in: placed.map_or(topology.epoch(), |view| view.placed_in),
+            tables: tables_by_id(&keyspaces, &topology),
+            loads: Arc::default(),
+            tables_in_use,
+            keyspaces_digest,
+            encoded,
             topology,
-            keyspaces: self.keyspaces.clone(),
-            placement: self.placement.clone(),
-            groups: self.groups.clone(),
-            sets_digest: self.sets_digest,
-            regroupings: self.regroupings,
+            keyspaces,
+            placement,
+            groups,
+        };
+        let default = &DEFAULT_KEYSPACE_ID;
+        let same = placed.filter(|before| before.tables.get(default) == view.tables.get(default));
+        view.loads = same.map_or_else(|| view.count_loads(), |before| before.loads.clone());
+        if view.awaits_tables() {
+            let topology = &view.topology;
+            view.in_use =
+                view.in_use.only(|of| of.pairs(topology).all(|table| topology.is_agreed(table)));
         }
+        view
+    }
+
+    /// Whether some keyspace is hidden from clients until its tables are agreed. Its owners in this view may be wrong.
+    pub(crate) fn awaits_tables(&self) -> bool {
+        !self.tables_in_use.iter().all(|table| self.topology.is_agreed(*table))
+            && !seeded_bug(Mutant::KeyspaceBeforeItsTable)
+    }
+
+    /// The current and next tables of all keyspaces that are not erased.
+    pub(crate) fn tables_in_use(&self) -> &BTreeSet<TableId> {
+        &self.tables_in_use
+    }
+
+    /// [`Keyspace::pairs`], without resolving datacenter names.
+    pub(super) fn tables_of(&self, keyspace: &Keyspace) -> Cow<'_, [TableId]> {
+        let cached = self.tables.get(&keyspace.id);
+        cached.map_or_else(|| keyspace.pairs(&self.topology).collect(), Cow::from)
+    }
+
+    /// The replication factor of `keyspace` in `dc`.
+    pub(super) fn factor_in(&self, keyspace: &Keyspace, dc: DcIndex) -> u8 {
+        self.tables_of(keyspace).iter().find(|table| table.0 == dc).map_or(0, |table| table.1)
+    }
+
+    /// The whole topology, encoded.
+    pub(crate) fn document(&self) -> &Bytes {
+        &self.encoded.document
+    }
+
+    /// Whether the topology is too large for older releases, although the upgrade is not finalized.
+    pub(crate) fn prevents_rollback(&self) -> bool {
+        self.topology.prevents_rollback(self.document().len())
+    }
+
+    /// [`Topology::digest`].
+    pub fn topology_digest(&self) -> u64 {
+        self.encoded.digest
+    }
+
+    /// [`Topology::founding_digest`].
+    pub fn founding_digest(&self) -> u64 {
+        self.encoded.founding_digest
+    }
+
+    /// The digest of [`Self::keyspaces`].
+    pub fn keyspaces_digest(&self) -> u64 {
+        self.keyspaces_digest
     }
 
     /// Looks up a client-visible keyspace by name.
@@ -101,7 +191,7 @@ impl View {
 
     /// Equal for two views that place all keyspaces on the same nodes.
     pub(crate) fn placement_version(&self) -> (Epoch, u64) {
-        (self.topology.epoch(), self.sets_digest)
+        (self.placed_in, self.sets_digest)
     }
 
     /// Grows whenever a keyspace changes its placement group. Unlike [`Self::sets_digest`], it never returns to an earlier value.
@@ -132,7 +222,7 @@ impl View {
 
     /// Builds a gossip message: the topology and keyspace digests, the boot ID and the silence report.
     pub fn gossip(&self, boot: u64, silent: Vec<NodeIndex>) -> PeerNotice {
-        let (topology, keyspaces) = (self.topology.founding_digest(), self.keyspaces.digest());
+        let (topology, keyspaces) = (self.founding_digest(), self.keyspaces_digest);
         PeerNotice::Gossip(Gossip { boot, topology, keyspaces, silent })
     }
 
@@ -153,16 +243,37 @@ impl View {
 
     /// Share of its datacenter's partitions that `node` replicates in the default keyspace, in thousandths.
     pub fn owns_per_mille(&self, node: NodeIndex) -> u16 {
-        let Some(keyspace) = self.keyspaces.by_id(DEFAULT_KEYSPACE_ID) else {
-            return 0;
-        };
-        let partitions = self.topology.partitions();
-        let owned = partitions
-            .iter()
-            .filter(|&partition| {
-                self.replicas(keyspace, partition).nodes.iter().any(|(owner, _)| *owner == node)
-            })
-            .count();
-        u16::try_from(owned * 1_000 / partitions.count() as usize).unwrap_or(u16::MAX)
+        let owned = self.loads.get(usize::from(node.0)).copied().unwrap_or(0);
+        u16::try_from(owned * 1_000 / self.topology.partitions().count()).unwrap_or(u16::MAX)
     }
+
+    fn count_loads(&self) -> Arc<[u32]> {
+        let mut loads = vec![0; self.topology.nodes().len()];
+        let tables = self.tables.get(&DEFAULT_KEYSPACE_ID).into_iter().flatten();
+        for table in tables.filter_map(|&(dc, factor)| self.placement.table(dc, factor)) {
+            for node in table.partitions().iter().flat_map(|partition| table.row(partition)) {
+                if let Some(load) = loads.get_mut(usize::from(node.0)) {
+                    *load += 1;
+                }
+            }
+        }
+        loads.into()
+    }
+}
+
+fn tables_by_id(
+    keyspaces: &KeyspaceMap,
+    topology: &Topology,
+) -> BTreeMap<KeyspaceId, Vec<TableId>> {
+    let mut tables: BTreeMap<_, Vec<_>> =
+        keyspaces.iter().map(|of| (of.id, of.pairs(topology).collect())).collect();
+    for keyspace in keyspaces.iter() {
+        if keyspaces
+            .by_id(keyspace.id)
+            .is_some_and(|first| first.replication_factor != keyspace.replication_factor)
+        {
+            tables.remove(&keyspace.id);
+        }
+    }
+    tables
 }

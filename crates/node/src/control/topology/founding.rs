@@ -3,10 +3,11 @@
 //! Invariant: a cluster in which an older release has run is finalized only by an operator, so that it can be rolled back.
 
 use atoll_protocol::ids::NodeIndex;
-use atoll_protocol::topology::{ClusterVersion, Topology};
-use atoll_protocol::wire::Feature;
+use atoll_protocol::topology::{ClusterVersion, Edit, SectionEdit, Topology};
 use atoll_protocol::wire::methods::UpgradeStatus;
+use atoll_protocol::wire::{Feature, Features};
 
+use super::tables::keep_only;
 use super::{Epochs, Inner};
 use crate::mutants::{Mutant, seeded_bug};
 
@@ -27,6 +28,20 @@ impl Epochs {
             && topology.node_indices().filter(|node| *node != deps.cluster.own()).all(is_new)
     }
 
+    /// The edits that finalize a new cluster, at the newest version that all known founders support.
+    pub(super) fn founding_edits(&self) -> Vec<Edit> {
+        let Inner { deps, directory, hellos, .. } = &*self.inner;
+        let mut features = Vec::from_iter(hellos.lock().values().map(|hello| hello.features));
+        features.extend(directory.known_features().into_iter().map(|(_, features)| features));
+        let common = features.into_iter().fold(deps.env.features(), Features::common);
+        let version = common.cluster_version().max(ClusterVersion::V2);
+        let mut edits = vec![SectionEdit::Finalize { version }.to_edit()];
+        if version >= ClusterVersion::V3 {
+            edits.extend(keep_only(deps.cluster.view().tables_in_use().clone()));
+        }
+        edits
+    }
+
     /// Whether all voters have sent a hello since this node started. Until then, one of them may not be new.
     pub(super) fn have_voters_greeted(&self, topology: &Topology) -> bool {
         let (own, hellos) = (self.inner.deps.cluster.own(), self.inner.hellos.lock());
@@ -38,6 +53,10 @@ impl Epochs {
         let member = |node| Some((topology.node(node)?.name.clone(), self.supported_version(node)));
         let mut status = UpgradeStatus::new(topology, topology.node_indices().filter_map(member));
         status.is_founding = self.is_founding(topology);
+        let deps = &self.inner.deps;
+        status.latest = deps.env.features().cluster_version().max(ClusterVersion::V2);
+        status.rollback_blocker = (deps.cluster.view().prevents_rollback() && !status.is_finalized())
+            .then(|| "a change that had blocked the cluster has made the topology too large for older releases".to_owned());
         status
     }
 

@@ -23,10 +23,13 @@ mod force;
 mod founding;
 mod handshake;
 mod history;
+mod tables;
+mod unapplied;
 mod vote;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use atoll_protocol::ids::{Epoch, Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
@@ -42,6 +45,7 @@ use crate::store::meta::MetaError;
 use crate::telemetry::conditions::ConditionKind;
 
 use follow::Follower;
+use tables::TableKeeper;
 
 pub use decide::ChangeError;
 
@@ -78,6 +82,8 @@ struct Inner {
     /// A node that had a later epoch than this one, and that epoch.
     ahead: Mutex<Option<(NodeIndex, Epoch)>>,
     heard: Notify,
+    /// The last decided epoch that this node failed to apply.
+    unapplied: AtomicU64,
     /// The era of the topology, and when this node first saw it.
     era: Mutex<(u64, MonoTime)>,
     /// The hello of each peer's last admitted link.
@@ -99,10 +105,12 @@ impl Epochs {
             hellos: Mutex::default(),
             refused: Mutex::default(),
             heard: Notify::new(),
+            unapplied: AtomicU64::default(),
             era: Mutex::new((deps.cluster.view().topology.epoch().era(), deps.env.mono())),
         };
         let this = Self { inner: Arc::new(inner) };
         deps.workers.start(&deps.tasks, "topology", Follower::new(this.clone()));
+        deps.workers.start(&deps.tasks, "placement-tables", TableKeeper::new(this.clone()));
         this
     }
 
@@ -130,15 +138,20 @@ impl Epochs {
             env.blocking(move || meta.store_topology(&topology)).await?;
             env.exit(if is_renumbered { RENUMBERED } else { ADDED_AGAIN });
         }
-        if is_added_again {
-            // With this topology stored, the next start would serve the removed node's data as the new member.
+        if is_added_again || topology.member(cluster.own()).is_placeholder() {
+            // With this topology stored, the next start could serve the removed node's data as a new member.
             cluster.note_foreign(epoch);
             self.report_removal();
             return Ok(current);
         }
-        self.remember(&topology);
-        let changed: String = topology.changed_parts(&cluster.view().topology).join(", ");
-        let view = env.blocking(move || to.change_topology(topology)).await?;
+        let epochs = self.clone();
+        let store = move || {
+            epochs.remember(&topology);
+            (topology.changed_parts(&current.topology).join(", "), to.change_topology(topology))
+        };
+        let (changed, stored) = env.blocking(store).await;
+        let view = stored.inspect_err(|error| self.report_unapplied(epoch, error))?;
+        self.clear_unapplied();
         if view.topology.epoch() == epoch {
             tracing::info!(%epoch, changed, "cluster state updated");
         }

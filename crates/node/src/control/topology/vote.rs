@@ -15,10 +15,10 @@ impl Epochs {
     pub async fn vote(&self, request: BallotRequest) -> BallotReply {
         let Deps { env, cluster, meta, .. } = &self.inner.deps;
         let _alone = self.inner.voting.lock().await;
-        let topology = cluster.view().topology.clone();
-        let epoch = topology.epoch();
-        if request.parent() != (Parent { epoch, digest: topology.digest() })
-            || !self.may_vote(&topology)
+        let view = cluster.view();
+        let epoch = view.topology.epoch();
+        if request.parent() != (Parent { epoch, digest: view.topology_digest() })
+            || !self.may_vote(&view.topology)
         {
             return BallotReply::NoVote { epoch };
         }

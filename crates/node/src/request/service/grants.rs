@@ -102,9 +102,9 @@ pub(super) fn without_names(conditions: &mut Vec<Condition>) {
     }
 }
 
-/// `topology` as `identity` may see it: without the replication factors of keyspaces that it has no right to.
-pub(super) fn visible_to(topology: &Topology, identity: &Identity) -> Topology {
-    topology.without_factors_of(|keyspace| right_to(topology, keyspace, identity).is_none())
+/// Selects the keyspaces that `identity` has no right to.
+pub(super) fn hidden_from(identity: &Identity) -> impl Fn(&Topology, KeyspaceId) -> bool {
+    move |topology, keyspace| right_to(topology, keyspace, identity).is_none()
 }
 
 #[cfg(test)]

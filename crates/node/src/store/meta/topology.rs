@@ -10,9 +10,10 @@
 use atoll_protocol::ballot::Vote;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::topology::Topology;
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{Meta, MetaError};
+use super::{Meta, MetaError, fact};
 
 /// The key of the newest topology.
 const NEWEST: &str = "topology";
@@ -57,7 +58,7 @@ impl Meta {
     /// # Errors
     /// [`MetaError`].
     pub fn topology(&self) -> Result<Option<Topology>, MetaError> {
-        if let Some(document) = self.read::<Vec<u8>>(NEWEST)? {
+        if let Some(document) = self.read::<Bytes>(NEWEST)? {
             let topology = Topology::from_document(&document);
             return topology.map(Some).map_err(|error| damaged(&error));
         }
@@ -73,7 +74,8 @@ impl Meta {
     /// [`MetaError`].
     pub fn store_topology(&self, topology: &Topology) -> Result<(), MetaError> {
         let document = topology.to_document().map_err(|error| damaged(&error))?;
-        self.write(NEWEST, &document.to_vec())
+        let bytes = fact::encode_document(NEWEST, &document)?;
+        self.change(|table| table.insert(NEWEST, bytes.as_slice()).map(drop))
     }
 
     /// This node's last promise and accepted proposal as a voter.

@@ -12,6 +12,7 @@
 //! - Clients get no version above 2, and operators none above 3.
 //! - A decoded topology passes the same checks as one from a client's view (`raw.rs`).
 
+pub mod difference;
 mod released;
 mod parts;
 mod sections;
@@ -54,7 +55,7 @@ pub enum DocumentError {
     Invalid(#[from] TopologyInvalid),
 }
 
-/// The serialized form of the nodes and their membership.
+/// The serialized form of the nodes and their membership, without placeholders.
 #[derive(Serialize, Deserialize)]
 struct Document {
     topology: RawTopology,
@@ -63,7 +64,10 @@ struct Document {
 
 impl Document {
     fn of(topology: &Topology) -> Self {
-        Self { topology: RawTopology::whole(topology), membership: (*topology.membership).clone() }
+        let (nodes, members) = topology.full_entries();
+        let (parent, voters) = (topology.parent(), topology.voters().to_vec());
+        let membership = Membership { parent, members, voters, ..Membership::default() };
+        Self { topology: RawTopology::with_nodes(topology, nodes), membership }
     }
 }
 
@@ -112,6 +116,7 @@ impl Topology {
             network: Arc::default(),
             policy: Arc::default(),
             finalization: None,
+            agreed: None,
             ..self.clone()
         };
         for (index, dc) in
@@ -141,7 +146,7 @@ impl Topology {
             let mut holders = self.candidates(index).len();
             if holders == 0 {
                 nodes.nodes.push(Node::standing_for(dc, index));
-                nodes.membership.members.push(Member::default());
+                nodes.membership.push(Member::default());
                 holders = 1;
             }
             let most = u8::try_from(holders).unwrap_or(u8::MAX);

@@ -15,7 +15,9 @@ use crate::codec::{self, CodecError};
 use crate::limits::PAYLOAD_BYTES_MAX;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::tagged::{self, CRITICAL, Reader, Writer};
-use crate::topology::{Finalization, Network, Owners, Policy, StoredSettings, Topology};
+use crate::topology::{
+    Aims, ClusterVersion, Finalization, Network, Owners, Policy, StoredSettings, Topology,
+};
 
 pub(super) const VERSION: u8 = 8;
 
@@ -32,6 +34,9 @@ const SETTINGS: u16 = 10 | CRITICAL;
 const NETWORK: u16 = 11 | CRITICAL;
 const POLICY: u16 = 12 | CRITICAL;
 const FINALIZATION: u16 = 13 | CRITICAL;
+const AGREED_TABLES: u16 = 14 | CRITICAL;
+const PLACEHOLDERS: u16 = 15 | CRITICAL;
+const SPARSE_AIMS: u16 = 16 | CRITICAL;
 
 /// Whether `topology` has state that no older version can hold.
 pub(super) fn is_needed(topology: &Topology) -> bool {
@@ -39,6 +44,8 @@ pub(super) fn is_needed(topology: &Topology) -> bool {
         || !topology.network.is_empty()
         || !topology.policy.is_empty()
         || topology.finalization.is_some()
+        || topology.agreed.is_some()
+        || topology.has_placeholders()
 }
 
 pub(super) fn encode(topology: &Topology) -> Result<BytesMut, CodecError> {
@@ -51,7 +58,10 @@ pub(super) fn encode(topology: &Topology) -> Result<BytesMut, CodecError> {
         sections.put(OWNERS, &owners);
     }
     put(&mut sections, FACTORS, &*topology.factors)?;
-    put(&mut sections, AIMS, &*topology.aims)?;
+    let is_compact = topology.cluster_version() >= ClusterVersion::V3;
+    if !is_compact {
+        put(&mut sections, AIMS, &*topology.aims)?;
+    }
     put(&mut sections, SCALING, &*topology.scaling)?;
     put(&mut sections, KEYSPACES, &*topology.keyspaces)?;
     put(&mut sections, INTENTS, &*topology.intents)?;
@@ -68,6 +78,15 @@ pub(super) fn encode(topology: &Topology) -> Result<BytesMut, CodecError> {
     }
     if let Some(finalization) = &topology.finalization {
         sections.put(FINALIZATION, &codec::encode_payload(finalization)?);
+    }
+    if let Some(agreed) = &topology.agreed {
+        sections.put(AGREED_TABLES, &codec::encode_payload(agreed)?);
+    }
+    if topology.has_placeholders() {
+        sections.put(PLACEHOLDERS, &topology.placeholder_map());
+    }
+    if is_compact && *topology.aims != Aims::default() {
+        sections.put(SPARSE_AIMS, &topology.aims.encode_sparse()?);
     }
     match HEADER_BYTES + sections.as_bytes().len() {
         ..=PAYLOAD_BYTES_MAX => Ok(sections.as_bytes().into()),
@@ -97,6 +116,9 @@ pub(super) fn decode(body: &[u8]) -> Result<Topology, DocumentError> {
             NETWORK => topology.network = Arc::new(Network::decode(section)?),
             POLICY => topology.policy = Arc::new(Policy::decode(section)?),
             FINALIZATION => topology.finalization = Some(Finalization::decode(section)?.into()),
+            AGREED_TABLES => topology.agreed = Some(codec::decode_payload(section)?),
+            PLACEHOLDERS => topology.insert_placeholders(section).ok_or(DocumentError::Damaged)?,
+            SPARSE_AIMS => topology.aims = Arc::new(Aims::decode_sparse(section)?),
             unknown => tagged::skip(unknown)?,
         }
     }

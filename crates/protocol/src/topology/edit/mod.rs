@@ -178,8 +178,8 @@ impl Topology {
         self.after(&[edits, &added].concat())
     }
 
-    /// Applies `edits` and returns the next epoch. If placement changes, this costs as much as ten calls of
-    /// [`assign`](crate::placement::assign).
+    /// Applies `edits` and returns the next epoch. If placement changes, this costs up to two calls of
+    /// [`assign`](crate::placement::assign) for each agreed table.
     ///
     /// # Errors
     /// [`Refusal`] of the first edit that cannot be made.
@@ -187,6 +187,7 @@ impl Topology {
         let mut next = self.edited(edits)?;
         let is_scattered = edits.contains(&Edit::Scatter);
         next.plan_moves(self, if is_scattered { Handing::Scattered } else { Handing::Together });
+        next.forget_retired();
         let alive = edits.iter().find_map(|edit| match edit {
             Edit::Internal(InternalEdit::Electorate(alive)) => Some(alive.as_slice()),
             _ => None,
@@ -242,6 +243,17 @@ impl Topology {
             && self.network == other.network
             && self.policy == other.policy
             && self.finalization == other.finalization
+            && self.agreed == other.agreed
+    }
+
+    /// Whether `other` has the same members, owners, moves and replication factors.
+    #[doc(hidden)]
+    pub fn has_same_placement(&self, other: &Self) -> bool {
+        self.present().eq(other.present())
+            && self.dcs == other.dcs
+            && self.factors == other.factors
+            && self.agreed == other.agreed
+            && self.owners == other.owners
     }
 
     /// The names of the parts that differ from `before`, for the log.
@@ -259,7 +271,12 @@ impl Topology {
                 self.membership.members != before.membership.members
                     || self.voters() != before.voters(),
             ),
-            ("placement", self.owners != before.owners || self.is_paused() != before.is_paused()),
+            (
+                "placement",
+                self.owners != before.owners
+                    || self.agreed != before.agreed
+                    || self.is_paused() != before.is_paused(),
+            ),
             ("replication factors", self.factors != before.factors),
             ("scaling", self.scaling != before.scaling),
             ("keyspaces", !self.has_same_keyspaces(before)),

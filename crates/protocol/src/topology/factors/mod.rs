@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use super::edit::Refusal;
 use super::owners::MoveEnd;
-use super::{Move, Topology};
+use super::{Move, TableId, Topology};
 use crate::ids::{DEFAULT_KEYSPACE_ID, DcIndex, Epoch, KeyspaceId, Name};
 use crate::limits::REPLICATION_FACTOR_MAX;
 use crate::topology::digest::Canonical;
@@ -54,6 +54,15 @@ impl FactorChanges {
         self.0.is_empty()
     }
 
+    /// The placement tables of all current and next factors.
+    pub(super) fn tables(&self) -> impl Iterator<Item = TableId> {
+        let all = self
+            .0
+            .values()
+            .flat_map(|of| of.now.iter().chain(of.next.as_ref().map(|next| &next.factors)));
+        all.flatten().map(|(dc, factor)| (*dc, *factor))
+    }
+
     /// Adds the changes to a digest. Adds nothing if there are none, so that the digest matches that of older releases.
     pub(super) fn describe(&self, canonical: &mut Canonical) {
         let describe_factors = |canonical: &mut Canonical, factors: Option<&Factors>| {
@@ -76,6 +85,12 @@ impl Topology {
     /// Whether the replication factors of any keyspace were ever changed.
     pub fn has_changed_factors(&self) -> bool {
         !self.factors.is_empty()
+    }
+
+    /// The keyspaces whose replication factors were ever changed.
+    #[doc(hidden)]
+    pub fn keyspaces_with_factors(&self) -> impl Iterator<Item = KeyspaceId> {
+        self.factors.0.keys().copied()
     }
 
     /// The factors in effect for a keyspace, or `None` if those of its definition apply.
@@ -135,6 +150,7 @@ impl Topology {
             return Err(Refusal::new("the keyspace would have no replica", fix));
         }
         assert!(factors.values().all(|factor| *factor > 0), "no replica is no entry");
+        self.open_tables(factors.clone());
         let entry = Arc::make_mut(&mut self.factors).0.entry(keyspace).or_default();
         let is_same = entry.next.as_ref().is_some_and(|next| next.factors == factors);
         if entry.now.as_ref() == Some(&factors) {

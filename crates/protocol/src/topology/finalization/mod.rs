@@ -173,6 +173,9 @@ impl Topology {
             self.finalization =
                 Some(Finalization { version, id, id_since, first_addresses }.into());
         }
+        if version >= ClusterVersion::V3 && self.agreed.is_none() {
+            self.start_agreeing_tables();
+        }
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! The current and future owners of each partition, recorded once placement has changed.
 //!
 //! 1. While the initial placement applies, nothing is recorded: every node computes the owners from the topology (`tables.rs`).
-//! 2. The first edit that changes placement records the current owners for every possible replication factor, and a [`Move`] for
+//! 2. The first edit that changes placement records the current owners for every agreed table (`agreed`), and a [`Move`] for
 //!    each affected partition.
 //! 3. A partition is *copied* to its new owners, which do not count toward quorums yet. It then becomes *joint*: a request must
 //!    meet its consistency level among both the old and the new owners. Finally it is *settled*: only the new owners count. Until
@@ -23,7 +23,7 @@ use super::Topology;
 use crate::ids::{DcIndex, Epoch, NodeIndex};
 use crate::limits::REPLICATION_FACTOR_MAX;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::placement::{Handing, Table, assign, reassign};
+use crate::placement::{Handing, Table, assign, reassign, replan};
 use crate::token::Partition;
 
 /// A partition in one datacenter.
@@ -96,7 +96,15 @@ impl Owners {
     fn update_holders(&mut self) {
         let current = self.tables.values().flat_map(|table| table.nodes());
         let next = self.moves.values().flat_map(|next| next.rows.values().flatten().copied());
-        self.holders = current.chain(next).collect();
+        let mut is_holder = Vec::new();
+        for index in current.chain(next).map(|node| usize::from(node.0)) {
+            match is_holder.get_mut(index) {
+                Some(slot) => *slot = true,
+                None => is_holder.extend((is_holder.len()..=index).map(|at| at == index)),
+            }
+        }
+        let nodes = (0..=u16::MAX).map(NodeIndex).zip(is_holder);
+        self.holders = nodes.filter_map(|(node, holds)| holds.then_some(node)).collect();
         self.lost.retain(|node| self.holders.contains(node));
     }
 
@@ -127,7 +135,7 @@ impl Owners {
         self.moves.retain(|(of, _), _| *of != dc);
         let kept = if after.is_shrinking(dc) { REPLICATION_FACTOR_MAX } else { most(new.len()) };
         self.tables.retain(|(of, factor), _| *of != dc || *factor <= kept);
-        for factor in 1..=kept {
+        for factor in (1..=kept).filter(|factor| after.is_agreed((dc, *factor))) {
             if factor > most(old.len()) && !self.tables.contains_key(&(dc, factor)) {
                 continue;
             }
@@ -139,7 +147,10 @@ impl Owners {
             if factor > most(new.len()) {
                 continue;
             }
-            let wanted = reassign(&new, factor, table, handing);
+            let wanted = match after.agreed {
+                Some(_) => replan(&new, factor, table),
+                None => reassign(&new, factor, table, handing),
+            };
             for partition in partitions.iter() {
                 let (row, next) = (table.row(partition), wanted.row(partition));
                 if row == next {
@@ -221,6 +232,24 @@ impl Topology {
         let owners = Arc::make_mut(&mut self.owners);
         owners.tables.retain(|(of, factor), _| *of != dc || usize::from(*factor) <= nodes);
         owners.update_holders();
+    }
+
+    /// Drops the tables that are not agreed, with their rows in moves. A move that loses a row returns to the copy phase, because
+    /// other nodes may now be responsible for it.
+    pub(super) fn drop_unagreed_tables(&mut self) {
+        let mut owners = self.owners.as_ref().clone();
+        owners.tables.retain(|table, _| self.is_agreed(*table));
+        owners.moves.retain(|(dc, _), next| {
+            let rows = next.rows.len();
+            next.rows.retain(|factor, _| self.is_agreed((*dc, *factor)));
+            next.joint = next.joint.filter(|_| next.rows.len() == rows);
+            !next.rows.is_empty()
+        });
+        // A node that the same change declares lost owns no recorded row yet.
+        if owners.tables.len() < self.owners.tables.len() {
+            owners.update_holders();
+            self.owners = Arc::new(owners);
+        }
     }
 
     /// Clears an owner's lost mark.

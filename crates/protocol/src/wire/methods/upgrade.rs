@@ -29,6 +29,8 @@ pub struct UpgradeStatus {
     pub cluster_id: Option<String>,
     /// Whether the cluster is new, and finalizes itself once all voters run.
     pub is_founding: bool,
+    /// Why nodes cannot be rolled back, although the upgrade is not finalized.
+    pub rollback_blocker: Option<String>,
     /// All members.
     pub nodes: Vec<NodeUpgrade>,
 }
@@ -55,6 +57,7 @@ impl UpgradeStatus {
             latest: ClusterVersion::LATEST,
             cluster_id: topology.cluster_id().map(|id| id.to_string()),
             is_founding: false,
+            rollback_blocker: None,
             nodes: nodes.map(|(node, supports)| NodeUpgrade { node, supports }).collect(),
         }
     }

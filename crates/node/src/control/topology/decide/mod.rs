@@ -8,9 +8,7 @@ use atoll_protocol::change::{Reason, Rejection};
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::topology::{
-    ClusterVersion, Edit, InternalEdit, Refusal, SectionEdit, Topology,
-};
+use atoll_protocol::topology::{Edit, InternalEdit, Refusal, Topology};
 use atoll_protocol::wire::{Failure, Feature, Invalid, PeerReply, PeerRequest};
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -100,6 +98,15 @@ impl From<ChangeError> for Failure {
             ChangeError::NotStored(error) => Self::Storage { detail: error.to_string() },
         }
     }
+}
+
+/// Where the edits of a proposal come from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    /// No voter has accepted them, so they are checked first.
+    New,
+    /// A voter has accepted them. They may be decided already, and must be completed whatever their size.
+    Accepted,
 }
 
 /// How an attempt ended.
@@ -194,7 +201,7 @@ impl Epochs {
         edits: Vec<Edit>,
         deadline: MonoTime,
     ) -> Result<Arc<Topology>, ChangeError> {
-        self.decide(edits, deadline, |_| true).await
+        self.decide(edits, Source::New, deadline, |_| true).await
     }
 
     /// Commits `edits`, which were derived from `planned`. If another change is decided first, they may be stale and are silently
@@ -208,10 +215,30 @@ impl Epochs {
         edits: Vec<Edit>,
         deadline: MonoTime,
     ) -> Result<(), ChangeError> {
+        self.decide_planned(planned, edits, Source::New, deadline).await
+    }
+
+    /// Completes the `edits` of `planned` that this node has accepted as a voter.
+    pub(super) async fn complete_accepted(
+        &self,
+        planned: &Topology,
+        edits: Vec<Edit>,
+        deadline: MonoTime,
+    ) -> Result<(), ChangeError> {
+        self.decide_planned(planned, edits, Source::Accepted, deadline).await
+    }
+
+    async fn decide_planned(
+        &self,
+        planned: &Topology,
+        edits: Vec<Edit>,
+        source: Source,
+        deadline: MonoTime,
+    ) -> Result<(), ChangeError> {
         let is_present = |topology: &Topology| {
             topology.epoch() == planned.epoch() || seeded_bug(Mutant::OldPlanCounts)
         };
-        match self.decide(edits, deadline, is_present).await {
+        match self.decide(edits, source, deadline, is_present).await {
             Ok(_) | Err(ChangeError::Overtaken) => Ok(()),
             Err(error) => Err(error),
         }
@@ -227,7 +254,8 @@ impl Epochs {
         edits: Vec<Edit>,
         deadline: MonoTime,
     ) -> Result<Arc<Topology>, ChangeError> {
-        self.decide(edits, deadline, |topology| topology.epoch() == planned.epoch()).await
+        self.decide(edits, Source::New, deadline, |topology| topology.epoch() == planned.epoch())
+            .await
     }
 
     /// Commits `edits` only if the keyspaces are still as in `planned`.
@@ -240,13 +268,15 @@ impl Epochs {
         edits: Vec<Edit>,
         deadline: MonoTime,
     ) -> Result<Arc<Topology>, ChangeError> {
-        self.decide(edits, deadline, |topology| topology.has_same_keyspaces(planned)).await
+        self.decide(edits, Source::New, deadline, |topology| topology.has_same_keyspaces(planned))
+            .await
     }
 
     /// Commits `edits` if the current topology satisfies `may_change`. Returns the resulting topology.
     async fn decide(
         &self,
         edits: Vec<Edit>,
+        source: Source,
         deadline: MonoTime,
         may_change: impl Fn(&Topology) -> bool,
     ) -> Result<Arc<Topology>, ChangeError> {
@@ -267,7 +297,7 @@ impl Epochs {
                 return Err(ChangeError::Overtaken);
             }
             let edits = self.completed(&topology, asked.clone());
-            let wanted = self.after(&topology, edits.clone()).await?;
+            let wanted = self.after(&topology, edits.clone(), source).await?;
             let is_same = wanted.has_same_nodes(&topology) && wanted.voters() == topology.voters();
             if is_same && !always_needs_vote(&edits) {
                 return Ok(topology);
@@ -277,9 +307,9 @@ impl Epochs {
             let mut error = contended();
             match self.attempt(&topology, ballot, &edits, || proposed.add(&wanted)).await {
                 Attempt::Decided(decided) => {
-                    let next = match decided == edits {
+                    let next = match decided == edits && source == Source::New {
                         true => wanted,
-                        false => self.after(&topology, decided).await?,
+                        false => self.after_decided(&topology, decided).await?,
                     };
                     let is_stored = is_stored(self.install(next.clone()).await.map(drop));
                     if proposed.0.contains(&(next.epoch(), next.digest())) {
@@ -332,7 +362,7 @@ impl Epochs {
         {
             edits.insert(0, Edit::Directories(directories));
             if self.is_founding(topology) {
-                edits.push(SectionEdit::Finalize { version: ClusterVersion::LATEST }.to_edit());
+                edits.extend(self.founding_edits());
             }
         }
         if may_scatter(topology, &edits, |node| self.knows_scatter(node)) {
@@ -374,9 +404,37 @@ impl Epochs {
     }
 
     /// Computes the next topology on a blocking thread, because that takes seconds with many nodes and partitions.
-    async fn after(&self, topology: &Arc<Topology>, edits: Vec<Edit>) -> Result<Topology, Refusal> {
-        let topology = topology.clone();
-        self.inner.deps.env.blocking(move || topology.after(&edits)).await
+    async fn after(
+        &self,
+        topology: &Arc<Topology>,
+        edits: Vec<Edit>,
+        source: Source,
+    ) -> Result<Topology, Refusal> {
+        let (topology, view) = (topology.clone(), self.inner.deps.cluster.view());
+        let compute = move || {
+            let next = topology.after(&edits)?;
+            if source == Source::New {
+                next.check_size(&topology, &edits)?;
+                if view.keyspaces.encoded_bytes(&next) > view.keyspaces.encoded_bytes(&topology) {
+                    view.keyspaces.check_size(None, &next)?;
+                }
+            }
+            Ok(next)
+        };
+        self.inner.deps.env.blocking(compute).await
+    }
+
+    /// The result of `edits` that are decided, and that this node has not checked.
+    async fn after_decided(
+        &self,
+        topology: &Arc<Topology>,
+        edits: Vec<Edit>,
+    ) -> Result<Topology, Refusal> {
+        let next = async {
+            let next = self.after(topology, edits.clone(), Source::Accepted).await?;
+            self.check_decided(next, &edits).await
+        };
+        next.await.inspect_err(|why| self.report_unapplied(Epoch(topology.epoch().0 + 1), why))
     }
 
     /// Runs one ballot. Calls `on_offer` before the voters are asked to accept `edits`, which cannot be decided until then.

@@ -81,7 +81,7 @@ impl<'a> Exchange<'a> {
             };
             let request = request_in(&frame);
             if request == Some(PeerRequest::Topology) {
-                let document = cluster.view().topology.to_document().map_err(|e| e.to_string())?;
+                let document = cluster.view().document().clone();
                 self.send(&PeerReply::Topology, frame.request, document);
                 continue;
             }

@@ -12,7 +12,7 @@ mod refusals;
 
 use std::time::Duration;
 
-use atoll_protocol::identity::Role;
+use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::topology::Topology;
 use atoll_protocol::wire::{Feature, Features, Growth, Hello};
@@ -87,6 +87,9 @@ impl Epochs {
         if view.in_use.iter().any(|keyspace| keyspace.id.is_serial()) {
             hello.required = hello.required.with(Feature::Serial);
         }
+        if view.prevents_rollback() {
+            hello.required = hello.required.with(Feature::LargeClusters);
+        }
         let live = view.topology.voters().iter().filter(|voter| self.inner.deps.lives(**voter));
         if hello.growth == Growth::Grown && live.count() >= view.topology.votes_needed() {
             hello.growth = Growth::GrownAndLive;
@@ -99,7 +102,7 @@ impl Epochs {
     /// The peer's index, if both nodes are members.
     fn member(&self, link: &dyn Link, theirs: &Hello) -> Result<NodeIndex, String> {
         let cluster = &self.inner.deps.cluster;
-        let peer = admit_peer(cluster, link.identity())?;
+        let peer = self.admit(link.identity(), theirs)?;
         let (topology, name) = (&cluster.view().topology, link.identity().role.name());
         if let Some(index) = theirs.index.filter(|index| *index != peer) {
             let is_former = topology.node(index).is_some_and(|node| node.name == *name);
@@ -115,6 +118,21 @@ impl Epochs {
             return Err("the node at this address was removed from the cluster; its log says how it can return".to_owned());
         }
         Ok(peer)
+    }
+
+    /// [`admit_peer`], which also recognizes a retired node whose name is forgotten.
+    fn admit(&self, peer: &Identity, theirs: &Hello) -> Result<NodeIndex, String> {
+        let cluster = &self.inner.deps.cluster;
+        let (topology, name) = (&cluster.view().topology, peer.role.name());
+        let is_retired = match theirs.index {
+            Some(index) => topology.member(index).is_placeholder(),
+            None => topology.node_by_name(name).is_none() && topology.has_placeholders(),
+        };
+        if is_retired {
+            Err(removal_reason(name, topology.epoch()))
+        } else {
+            admit_peer(cluster, peer)
+        }
     }
 
     async fn learn_topology(
@@ -134,7 +152,9 @@ impl Epochs {
             return Ok(());
         }
         let name = |topology: &Topology| topology.node(cluster.own()).map(|node| node.name.clone());
-        if (is_stranger && name(&later) != name(&own)) || later.partitions() != own.partitions() {
+        let is_renamed =
+            name(&later) != name(&own) && !later.member(cluster.own()).is_placeholder();
+        if (is_stranger && is_renamed) || later.partitions() != own.partitions() {
             conditions.raise(ConditionKind::Removed, "", OTHER_FILE);
             cluster.note_foreign(later.epoch());
             return Ok(());

@@ -9,7 +9,6 @@ use atoll_protocol::topology::{DocumentError, Topology};
 use atoll_protocol::wire::{Feature, Hello, Incompatible};
 
 use crate::cluster::net::LinkClose;
-use crate::cluster::state::admit_peer;
 use crate::control::topology::Epochs;
 use crate::deps::Deps;
 use crate::telemetry::conditions::ConditionKind;
@@ -28,7 +27,7 @@ impl Epochs {
         let (name, checked) = (peer.role.name(), self.hello().check(theirs));
         if checked == Err(Incompatible::PeerTooOld) {
             // A removed node needs no upgrade, and this reason is its only way to learn that it must stop serving.
-            admit_peer(cluster, peer)?;
+            self.admit(peer, theirs)?;
         }
         let (kind, reason) = match checked {
             Ok(()) => return Ok(()),

@@ -1,6 +1,6 @@
 //! Creates a keyspace: checks the definition against the topology, stores it, and pushes it to every connected peer.
 //!
-//! Extended settings are stored afterwards, by a decision of the voters.
+//! A replication factor above 3 first needs an open placement table. Extended settings are stored afterwards, by a decision of the voters.
 //!
 //! If an earlier, different definition has the name, the client is told the name that its own keyspace got.
 
@@ -59,12 +59,21 @@ impl AdminService {
             wanted.id = wanted.derive_grouped_id(grouping).to_serial();
         }
         let wanted = self.definable(wanted, grouping)?;
+        self.open_tables(&wanted, deadline).await?;
+        let epochs = self.parts.epochs.clone();
         let (id, defined_as, own_name) = (wanted.id, wanted.name.clone(), wanted.own_name());
         let (cluster, called) = (self.parts.deps.cluster.clone(), name.clone());
         let changed = self.parts.deps.env.blocking(move || {
             cluster.change_keyspaces(|keyspaces| {
                 let topology = cluster.view().topology.clone();
                 keyspaces.check(&wanted, &topology).map_err(|error| error.to_string())?;
+                // Under the lock, so that this node cannot have confirmed that a table is unused.
+                if !epochs.tables_to_open(&wanted, &topology).is_empty() {
+                    return Err(
+                        "the topology has changed, and nothing was created; repeat the command"
+                            .to_owned(),
+                    );
+                }
                 let is_known = wanted.name != called
                     && keyspaces.by_name(&wanted.name).is_some_and(|known| known.id == wanted.id);
                 match is_known {
@@ -79,7 +88,7 @@ impl AdminService {
             Err(ChangeError::Meta(error)) => return Err(self.keyspaces.not_stored(&error)),
         }
         tracing::info!(keyspace = %name, "keyspace created");
-        let informed = self.keyspaces.exchange_with_all(deadline).await.len();
+        let informed = self.keyspaces.announce(id, deadline).await.len();
         let informed = u16::try_from(informed).unwrap_or(u16::MAX);
         if defined_as != name {
             self.name_keyspace(id, &name, deadline).await?;
@@ -96,6 +105,24 @@ impl AdminService {
             return Err(Invalid::Keyspace { detail }.into());
         }
         Ok((id, 1 + informed))
+    }
+
+    /// Has the voters open the placement tables of `wanted`, if it is valid and they are not open yet.
+    async fn open_tables(&self, wanted: &Keyspace, deadline: MonoTime) -> Result<(), Failure> {
+        let (view, now) = (self.parts.deps.cluster.view(), self.parts.deps.env.mono());
+        let checked = view.keyspaces.check(wanted, &view.topology);
+        checked.map_err(|error| Invalid::Keyspace { detail: error.to_string() })?;
+        // Leaves time to create the keyspace, or to say why it was not.
+        let until = now.after(deadline.since(now) / 2);
+        let opened = self.parts.epochs.open_tables(wanted, until).await.map_err(|error| {
+            let name = &wanted.name;
+            let detail = format!("keyspace `{name}` was not created, because a new replication factor above 3 needs a topology change: {error}");
+            Invalid::Keyspace { detail }
+        })?;
+        if let Some(topology) = opened {
+            self.spread(&topology, until).await;
+        }
+        Ok(())
     }
 
     /// The definition that a request asks for; datacenters that it does not name take the topology's default.

@@ -12,15 +12,19 @@ use bytes::Bytes;
 
 use super::AdminService;
 use super::alterations::Alteration;
+use crate::cluster::state::{Audience, DocumentForm};
 use crate::control::topology::ChangeError;
 use crate::deps::Deps;
-use crate::request::service::grants::visible_to;
+use crate::request::service::grants::hidden_from;
 use crate::request::service::reply::ReplyTo;
 
 impl AdminService {
     pub(super) fn send_topology(&self, form: Form, reply_to: ReplyTo) {
         let topology = self.parts.deps.cluster.view().topology.clone();
-        form.answer(Ok((ChangeReport::default(), topology)), reply_to);
+        let parts = self.parts.clone();
+        self.parts.deps.tasks.spawn("client-request", async move {
+            form.answer(&parts.deps, Ok((ChangeReport::default(), topology)), reply_to).await;
+        });
     }
 
     /// Carries out an operator's command, if the topology is at the `expected` epoch.
@@ -67,7 +71,7 @@ impl AdminService {
             {
                 service.spread(topology, deadline).await;
             }
-            form.answer(changed, reply_to);
+            form.answer(&service.parts.deps, changed, reply_to).await;
         });
     }
 
@@ -81,11 +85,11 @@ impl AdminService {
 
     /// Replaces the `lost` voters by force.
     pub(super) fn replace_voters(&self, lost: Vec<Name>, deadline: MonoTime, reply_to: ReplyTo) {
-        let epochs = self.parts.epochs.clone();
+        let parts = self.parts.clone();
         reply_to.in_turn(move |reply_to| async move {
-            let forced = epochs.replace_voters(&lost, deadline).await;
-            Form::Nodes
-                .answer(forced.map(|topology| (ChangeReport::default(), topology)), reply_to);
+            let forced = parts.epochs.replace_voters(&lost, deadline).await;
+            let forced = forced.map(|topology| (ChangeReport::default(), topology));
+            Form::Nodes.answer(&parts.deps, forced, reply_to).await;
         });
     }
 }
@@ -106,8 +110,9 @@ pub(in crate::request::service) enum Form {
 }
 
 impl Form {
-    fn answer(
+    async fn answer(
         self,
+        deps: &Deps,
         changed: Result<(ChangeReport, Arc<Topology>), ChangeError>,
         reply_to: ReplyTo,
     ) {
@@ -118,20 +123,24 @@ impl Form {
             }
             Err(error) => return reply_to.fail(error.into()),
         };
-        let visible = visible_to(&topology, reply_to.client());
+        let (client, known) = (reply_to.client().clone(), reply_to.known());
         // A node that joins stores what it gets here, and must have the same topology as the others.
-        let is_node = matches!(reply_to.client().role, Role::Node { .. });
-        let (reply, document) = match self {
+        let is_node = matches!(client.role, Role::Node { .. });
+        let (reply, form) = match self {
             Self::Keyspace => {
-                (Reply::Keyspaces(report.keyspace.into_iter().collect()), Ok(Bytes::new()))
+                return reply_to
+                    .send(&Reply::Keyspaces(report.keyspace.into_iter().collect()), Bytes::new());
             }
-            Self::Report => (Reply::Changed(Ok(report)), visible.to_operator_document()),
-            Self::WithScaling if is_node => (Reply::Topology, topology.to_document()),
-            Self::WithScaling => (Reply::Topology, visible.to_operator_document()),
-            Self::WithoutScaling => (Reply::Topology, visible.to_client_document()),
-            Self::Nodes => (Reply::Topology, visible.to_document_of_nodes()),
+            Self::Report => (Reply::Changed(Ok(report)), DocumentForm::Operator),
+            Self::WithScaling if is_node => (Reply::Topology, DocumentForm::Whole),
+            Self::WithScaling => (Reply::Topology, DocumentForm::Operator),
+            Self::WithoutScaling => (Reply::Topology, DocumentForm::Client),
+            Self::Nodes => (Reply::Topology, DocumentForm::Nodes),
         };
-        match document {
+        let document = deps.cluster.with_documents(&deps.env, Audience::Client, move |documents| {
+            documents.for_client(&topology, form, known, &hidden_from(&client))
+        });
+        match document.await {
             Ok(document) => reply_to.send(&reply, document),
             Err(error) => reply_to.fail(Failure::Internal { detail: error.to_string() }),
         }

@@ -1,0 +1,156 @@
+//! Size checks before a vote. Every later ballot must adopt an accepted change, so one that cannot be stored or sent would block
+//! the cluster.
+//!
+//! Invariant: a change that does not enlarge the topology is never refused, so moves finish and passwords can be revoked.
+
+#[cfg(test)]
+mod tests;
+
+use super::agreed::COMMON_FACTOR_MAX;
+use super::{ClusterVersion, Edit, Refusal, Topology};
+use crate::codec;
+use crate::ids::DcIndex;
+use crate::limits::{META_BYTES_MAX, PAYLOAD_BYTES_MAX};
+
+/// The longest document that releases without version 3 can store: a message, less its length prefix.
+const RELEASED_BYTES_MAX: usize = META_BYTES_MAX - 8;
+
+/// The longest document: a payload, less the keyspaces that accompany it to a client.
+const DOCUMENT_BYTES_MAX: usize = PAYLOAD_BYTES_MAX - META_BYTES_MAX;
+
+/// What placement may grow to. The rest of a document is for nodes, grants, passwords and settings.
+const PLACEMENT_BYTES_MAX: usize = 12 << 20;
+
+/// Space that a change of nodes must leave for small changes, such as new passwords.
+const HEADROOM_BYTES: usize = 16 << 10;
+
+/// The longest DNS name, and a port.
+const ADDRESS_BYTES_MAX: usize = 253 + 6;
+
+/// Encoded sizes (`owners/encoding.rs`): a node index, a move without its rows, a floor, and a node's data directory.
+const INDEX_BYTES: usize = 2;
+const MOVE_BYTES: usize = 14;
+const FLOOR_BYTES: usize = 13;
+const DIRECTORY_BYTES: usize = 16;
+
+impl Topology {
+    /// Whether a document of this length prevents a rollback although the upgrade is not finalized.
+    #[doc(hidden)]
+    pub fn prevents_rollback(&self, document_bytes: usize) -> bool {
+        self.cluster_version() < ClusterVersion::V3 && document_bytes > RELEASED_BYTES_MAX
+    }
+
+    /// Checks that `edits`, which turn `before` into this topology, can be voted on, stored and sent.
+    ///
+    /// # Errors
+    /// The limit that would be exceeded, and how to proceed.
+    #[doc(hidden)]
+    pub fn check_size(&self, before: &Self, edits: &[Edit]) -> Result<(), Refusal> {
+        check_edits(edits)?;
+        let is_compact = self.cluster_version() >= ClusterVersion::V3;
+        if before.agreed.is_some() && self.placement_bytes() > before.placement_bytes() {
+            self.check_placement_size()?;
+        }
+        let (bytes, bytes_before) = (self.eventual_bytes(), before.eventual_bytes());
+        let adds_nodes = self.nodes.len() > before.nodes.len();
+        // A cluster that was blocked cannot roll back anyway, and may need changes before it can be finalized.
+        let was_oversized = bytes_before > RELEASED_BYTES_MAX && !adds_nodes;
+        let limit =
+            if is_compact || was_oversized { DOCUMENT_BYTES_MAX } else { RELEASED_BYTES_MAX };
+        let replans = self.earlier_aims().next() != before.earlier_aims().next();
+        let limit = limit - if adds_nodes || replans { HEADROOM_BYTES } else { 0 };
+        if bytes > limit.max(bytes_before) {
+            let found = format!(
+                "the topology would exceed its limit of {} KiB, and nothing was changed",
+                limit >> 10
+            );
+            return Err(Refusal::new(found, self.fix_for_size()));
+        }
+        if self.nodes != before.nodes
+            || self.factors != before.factors
+            || self.scaling != before.scaling
+        {
+            self.to_operator_document().map_err(|error| {
+                let found = format!("clients could not fetch the topology: {error}");
+                Refusal::new(found, "use fewer nodes, or shorter names and addresses")
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Checks that nodes can be added, removed and lost in every datacenter, one datacenter at a time.
+    ///
+    /// # Errors
+    /// The partitions, datacenters and replication factors cannot be combined.
+    #[doc(hidden)]
+    pub fn check_placement_size(&self) -> Result<(), Refusal> {
+        let bytes = self.placement_bytes();
+        if bytes <= PLACEMENT_BYTES_MAX {
+            return Ok(());
+        }
+        let found = format!(
+            "the placement of {} partitions in {} datacenter(s) could grow to {} MiB with these replication factors, and the limit is {} MiB",
+            self.partitions.count(),
+            self.populated_dcs().count(),
+            bytes.div_ceil(1 << 20),
+            PLACEMENT_BYTES_MAX >> 20
+        );
+        let fix = "use fewer datacenters or fewer distinct replication factors above 3, or a new cluster with fewer partitions";
+        Err(Refusal::new(found, fix))
+    }
+
+    /// An upper bound for the open tables and the floors, while all partitions of one datacenter move.
+    fn placement_bytes(&self) -> usize {
+        let (mut settled, mut moving) = (0, 0);
+        for dc in self.populated_dcs() {
+            let open = self.optional_tables().filter(|table| table.0 == dc && self.is_open(*table));
+            let mut factors: Vec<u8> = (1..=COMMON_FACTOR_MAX).chain(open.map(|of| of.1)).collect();
+            let default = self.dc(dc).map(|dc| dc.replication_factor);
+            factors.extend(default.filter(|factor| *factor > 0 && !factors.contains(factor)));
+            let rows: usize = factors.iter().map(|factor| usize::from(*factor) * INDEX_BYTES).sum();
+            settled += rows + FLOOR_BYTES;
+            moving = moving.max(MOVE_BYTES + factors.len() + rows);
+        }
+        (settled + moving) * self.partitions.count() as usize
+    }
+
+    fn populated_dcs(&self) -> impl Iterator<Item = DcIndex> {
+        self.dc_indices().filter(|dc| self.present().any(|(_, node)| node.dc == *dc))
+    }
+
+    /// The length of the document once all nodes have recorded their data directories.
+    fn eventual_bytes(&self) -> usize {
+        let unknown = self.present().filter(|(node, _)| self.member(*node).directory.is_none());
+        let reserved = unknown.count() * DIRECTORY_BYTES;
+        self.to_document().map_or(usize::MAX, |document| document.len() + reserved)
+    }
+
+    fn fix_for_size(&self) -> &'static str {
+        if self.cluster_version() < ClusterVersion::V3 {
+            "upgrade all nodes, run `atoll upgrade finalize`, and repeat the change. If a node is permanently gone, first start an \
+             empty one under its name"
+        } else if self.optional_tables().any(|table| !self.is_open(table)) {
+            "start all nodes, so that unused placement tables are dropped, and repeat the change"
+        } else {
+            "wait until the current moves have finished, and change one datacenter at a time"
+        }
+    }
+}
+
+fn check_edits(edits: &[Edit]) -> Result<(), Refusal> {
+    if !codec::encode(&edits).is_ok_and(|bytes| bytes.len() <= META_BYTES_MAX - HEADROOM_BYTES) {
+        return Err(Refusal::new(
+            "the change is too large for one vote",
+            "split it into smaller ones",
+        ));
+    }
+    for edit in edits {
+        if let Edit::Add { node, address, .. } | Edit::Move { node, address } = edit
+            && address.len() > ADDRESS_BYTES_MAX
+        {
+            let found = format!("the address of `{node}` has {} characters", address.len());
+            return Err(Refusal::new(found, "use a host name of at most 253"));
+        }
+    }
+    Ok(())
+}
