@@ -500,6 +500,11 @@ atoll_seeded_bug::mutants! {
     PubSubGapIgnored = "pubsub-gap-ignored", "pubsub Atoll design", "P11", Cluster,
         "a published message is lost although nothing has failed";
 
+    /// A peer returns to its group without the changes that it still lacks (`protocol::pubsub`).
+    /// Circumstance: a subscription while a direct update is in flight.
+    PubSubRejoinSkipsChanges = "pubsub-rejoin-skips-changes", "pubsub Atoll design", "P11", Tests("atoll_protocol", "pubsub::"),
+        "a node never learns of a subscription";
+
     /// A batch of messages is delivered whatever its sequence number (`protocol::pubsub`).
     /// Circumstance: a duplicated or late frame.
     PubSubStaleBatchDelivered = "pubsub-stale-batch-delivered", "pubsub Atoll design", "P11", Cluster,
@@ -559,6 +564,11 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a cluster grows to three datacenters during an upgrade.
     VotersSpreadEarly = "voters-spread-early", "Atoll design", "P11", Tests("scenarios", "lifecycle::voters_spread"),
         "two releases compute different topologies";
+
+    /// Finalization drops the placement tables of uncommon factors at once (`topology/agreed`).
+    /// Circumstance: a keyspace with four replicas, in a cluster whose data has moved.
+    FinalizationDropsTables = "finalization-drops-tables", "Atoll design", "P1", Tests("atoll_protocol", "topology::agreed"),
+        "owners change, and no data moves";
 
     /// Voters are never spread (`topology/spread`).
     /// Circumstance: a cluster grows to three datacenters.

@@ -25,7 +25,7 @@ pub type Counts = BTreeMap<ScopedTopic, u64>;
 pub struct InterestUpdate {
     /// The sender's process.
     pub boot: u64,
-    /// The version that a delta applies to; `None` for a snapshot.
+    /// The oldest version that a delta applies to; `None` for a snapshot.
     pub base: Option<u64>,
     /// The resulting version.
     pub version: u64,
@@ -34,15 +34,15 @@ pub struct InterestUpdate {
 /// What one peer has yet to learn of this node's interest. Both sides start at version 0, which is empty.
 #[derive(Debug, Default)]
 pub struct Announcer {
-    changed: BTreeSet<ScopedTopic>,
-    needs_snapshot: bool,
-    confirmed: u64,
+    pub(super) changed: BTreeSet<ScopedTopic>,
+    pub(super) needs_snapshot: bool,
+    pub(super) confirmed: u64,
 }
 
 /// This node's copy of a peer's interest.
 #[derive(Debug, Default)]
 pub struct Interest {
-    boot: u64,
+    pub(super) boot: u64,
     version: u64,
     counts: Counts,
 }
@@ -65,6 +65,12 @@ impl Announcer {
         }
         if !self.needs_snapshot {
             self.changed.insert(topic.clone());
+        }
+    }
+
+    pub(super) fn on_all_changed<'a>(&mut self, topics: impl IntoIterator<Item = &'a ScopedTopic>) {
+        if !self.needs_snapshot {
+            topics.into_iter().for_each(|topic| self.on_changed(topic));
         }
     }
 
@@ -122,7 +128,8 @@ impl Interest {
         }
         match update.base {
             _ if update.version <= self.version => return true,
-            Some(base) if base != self.version => return false,
+            // Counts are absolute, so a delta may repeat changes that the copy has.
+            Some(base) if base > self.version => return false,
             Some(_) => {}
             None => self.counts.clear(),
         }

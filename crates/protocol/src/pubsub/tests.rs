@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use atoll_prng::Prng;
 use bytes::Bytes;
 
 use super::*;
 use crate::codec::encode_payload;
-use crate::ids::{KeyspaceId, NodeIndex};
+use crate::ids::{DcIndex, KeyspaceId, NodeIndex};
 use crate::wire::Call;
 
 const KEYSPACE: KeyspaceId = KeyspaceId(5);
@@ -120,6 +121,13 @@ fn the_wire_format_is_stable() {
         "0100000000000000 0500000000000000 00000000 010000000000000061 0300000000000000"
             .replace(' ', "")
     );
+    let delta = InterestUpdate { boot: BOOT, base: Some(1), version: 2 };
+    let relayed = Call::new(&RelayedInterest::new(NodeIndex(0), delta, vec![NodeIndex(3)]));
+    assert_eq!(relayed.method, "pubsub.relay_interest");
+    assert_eq!(
+        relayed.params,
+        r#"{"origin":0,"update":{"boot":7,"base":1,"version":2},"recipients":[3]}"#
+    );
     let batch = Call::new(&send(&mut Outbox::default(), 4, 1).unwrap());
     assert_eq!(batch.method, "pubsub.publish");
     assert_eq!(
@@ -130,4 +138,104 @@ fn the_wire_format_is_stable() {
         format!("{:x}", encode_payload(&vec![Publication::new(b"a", b"b").unwrap()]).unwrap()),
         "0100000000000000 010000000000000061 010000000000000062".replace(' ', "")
     );
+}
+
+#[test]
+fn a_subscription_takes_one_update_per_datacenter_and_one_for_a_peer_that_missed_it() {
+    let mut audience = Audience::default();
+    for (node, dc) in (1..1_024).zip((0..3).cycle()) {
+        audience.on_connected(NodeIndex(node), Some(DcIndex(dc)), 0);
+    }
+    let subscribers = BTreeMap::from([(channel("a"), BTreeSet::from([1]))]);
+    audience.on_changed(&[channel("a")]);
+    let mut round = |unconfirmed: BTreeSet<NodeIndex>| {
+        let mut sizes = Vec::new();
+        for to in audience.destinations() {
+            if let Some(sent) = audience.next(to, BOOT, 1, &subscribers) {
+                assert_eq!(sent.update.base, Some(0));
+                sizes.push(sent.recipients.len());
+                audience.on_finished(to, &sent, &unconfirmed);
+            }
+        }
+        (sizes, audience.lacking(1).count(), audience.destinations().len())
+    };
+    assert_eq!(round([NodeIndex(9)].into()), (vec![341; 3], 1, 4));
+    assert_eq!(round(BTreeSet::new()), (vec![1], 0, 3));
+}
+
+/// A node with subscribers, and its peers.
+#[derive(Default)]
+struct Model {
+    audience: Audience,
+    subscribers: BTreeMap<ScopedTopic, BTreeSet<u8>>,
+    version: u64,
+    in_flight: BTreeMap<Destination, (Announcement, Vec<ScopedTopic>)>,
+    peers: BTreeMap<NodeIndex, InterestIndex>,
+}
+
+impl Model {
+    /// Node 1 has an older release.
+    fn restart(&mut self, node: NodeIndex) {
+        self.peers.remove(&node);
+        self.peers.entry(node).or_default().on_connected(ORIGIN.node, BOOT);
+        self.audience.on_connected(node, (node.0 > 1).then_some(DcIndex(0)), self.version);
+    }
+
+    fn toggle(&mut self, topic: ScopedTopic) {
+        if self.subscribers.remove(&topic).is_none() {
+            self.subscribers.insert(topic.clone(), [1].into());
+        }
+        self.version += 1;
+        self.audience.on_changed(&[topic]);
+    }
+
+    /// Sends an update, or completes the one in flight.
+    fn step(&mut self, to: Destination, mut is_lost: impl FnMut() -> bool) {
+        let Some((sent, topics)) = self.in_flight.remove(&to) else {
+            let next = self.audience.next(to, BOOT, self.version, &self.subscribers);
+            let topics = self.subscribers.keys().cloned().collect();
+            return self.in_flight.extend(next.map(|sent| (to, (sent, topics))));
+        };
+        let mut unconfirmed = BTreeSet::new();
+        for node in &sent.recipients {
+            let peer = self.peers.get_mut(node).unwrap();
+            let before = peer.topics().clone();
+            if is_lost() || !peer.apply(ORIGIN.node, sent.update, sent.counts.clone()) || is_lost()
+            {
+                unconfirmed.insert(*node);
+            }
+            assert!(*peer.topics() == before || peer.topics().keys().eq(&topics));
+        }
+        self.audience.on_finished(to, &sent, &unconfirmed);
+    }
+}
+
+#[test]
+fn every_copy_is_one_version_through_losses_and_restarts() {
+    let nodes = [1, 2, 3, 4].map(NodeIndex);
+    for seed in 0..100 {
+        let mut prng = Prng::stream(seed, "interest");
+        let mut model = Model::default();
+        nodes.into_iter().for_each(|node| model.restart(node));
+        for _ in 0..150 {
+            match prng.below(20) {
+                0 => model.restart(nodes[prng.index(4)]),
+                1..5 => model.toggle(channel(["a", "b", "c", "d", "e"][prng.index(5)])),
+                _ => {
+                    let all = model.audience.destinations();
+                    model.step(all[prng.index(all.len())], || prng.per_mille(100));
+                }
+            }
+        }
+        for _ in 0..10 {
+            model.audience.destinations().into_iter().for_each(|to| model.step(to, || false));
+        }
+        assert_eq!(model.audience.lacking(model.version).count(), 0, "seed {seed}");
+        assert_eq!(model.audience.destinations().len(), 2, "seed {seed}");
+        for peer in model.peers.values_mut() {
+            assert!(peer.topics().keys().eq(model.subscribers.keys()), "seed {seed}");
+            peer.on_connected(ORIGIN.node, BOOT + 1);
+            assert!(peer.topics().is_empty());
+        }
+    }
 }

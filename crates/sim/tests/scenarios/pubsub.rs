@@ -44,3 +44,9 @@ fn an_older_node_is_left_out_until_it_is_upgraded() {
         .all_had(&["node upgraded"])
         .all_had(&DELIVERED);
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_node_that_cannot_relay_subscriptions_gets_them_directly() {
+    two_datacenters().old_node(2, Release::Sixth, None).run().all_had(&DELIVERED);
+}

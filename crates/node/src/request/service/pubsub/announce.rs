@@ -1,6 +1,6 @@
-//! Sends this node's interest to its peers, and receives theirs.
+//! Sends this node's interest to its peers.
 //!
-//! Invariant: a connected peer that lacks a change has exactly one task that sends updates to it.
+//! Invariant: a group or connected peer that lacks a change has exactly one task that sends updates to it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use atoll_protocol::codec;
 use atoll_protocol::ids::NodeIndex;
-use atoll_protocol::pubsub::{Counts, InterestUpdate};
-use atoll_protocol::wan::{Class, Scope, Traffic};
+use atoll_protocol::pubsub::{Announcement, Destination, RelayedInterest};
 use atoll_protocol::wire::{Feature, Features};
 
+use super::relay::{traffic_of, transfer_time};
 use super::{PubSub, State};
 use crate::cluster::net::PeerLink;
 use crate::mutants::{Mutant, seeded_bug};
@@ -19,10 +19,7 @@ use crate::mutants::{Mutant, seeded_bug};
 /// How long a subscription waits for the peers: several round trips between regions.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// An update has [`CONFIRM_TIMEOUT`], and the time that its payload takes at this rate.
-const BYTES_PER_SECOND_MIN: u64 = 32 << 10;
-
-/// The pause after a failed update. It doubles up to [`CONFIRM_TIMEOUT`].
+/// The pause after a failed direct update. It doubles up to [`CONFIRM_TIMEOUT`].
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(20);
 
 impl PubSub {
@@ -34,43 +31,29 @@ impl PubSub {
         features: Features,
     ) {
         let node = from.peer;
+        let features = features.common(self.deps.env.features());
+        let dc = self.deps.cluster.view().topology.node(node).map(|member| member.dc);
         self.update(|state| {
-            if !features.common(self.deps.env.features()).has(Feature::PubSub) {
-                state.peers.remove(&node);
-                return;
+            if !features.has(Feature::PubSub) {
+                return state.forget(node);
             }
-            let peer = state.peers.entry(node).or_default();
-            peer.interest.on_connected(boot);
-            let is_new = peer.link.replace(from.id) != Some(from.id);
-            if is_new && state.registry.version > 0 && !seeded_bug(Mutant::PubSubInterestNotResent)
-            {
-                peer.announcer.reset();
-                self.start_announcing(&mut state.announcing, node);
+            state.interest.on_connected(node, boot);
+            if state.peers.insert(node, from.id) != Some(from.id) {
+                let group = dc.filter(|_| features.has(Feature::LargeClusters));
+                let is_skipped = seeded_bug(Mutant::PubSubInterestNotResent);
+                let version = if is_skipped { 0 } else { state.registry.version };
+                state.audience.on_connected(node, group, version);
             }
+            self.start_announcing(state, [Destination::Node(node)]);
         });
-    }
-
-    pub(super) fn on_interest(
-        &self,
-        from: NodeIndex,
-        update: InterestUpdate,
-        counts: Counts,
-    ) -> bool {
-        self.state
-            .lock()
-            .peers
-            .get_mut(&from)
-            .is_some_and(|peer| peer.interest.apply(update, counts))
     }
 
     pub(super) fn announce_changes(self: &Arc<Self>, state: &mut State) {
         let changed = std::mem::take(&mut state.registry.changed);
-        if changed.is_empty() {
-            return;
-        }
-        for (node, peer) in &mut state.peers {
-            changed.iter().for_each(|topic| peer.announcer.on_changed(topic));
-            self.start_announcing(&mut state.announcing, *node);
+        if !changed.is_empty() {
+            state.audience.on_changed(&changed);
+            let all = state.audience.destinations();
+            self.start_announcing(state, all);
         }
     }
 
@@ -80,9 +63,8 @@ impl PubSub {
         let deadline = env.mono().after(CONFIRM_TIMEOUT);
         loop {
             let announced = self.announced.notified();
-            let is_confirmed = self.state.lock().peers.iter().all(|(node, peer)| {
-                peer.announcer.confirmed() >= version || !self.deps.lives(*node)
-            });
+            let is_confirmed =
+                !self.state.lock().audience.lacking(version).any(|node| self.deps.lives(node));
             if is_confirmed || env.mono() >= deadline {
                 return;
             }
@@ -90,30 +72,31 @@ impl PubSub {
         }
     }
 
-    fn start_announcing(self: &Arc<Self>, announcing: &mut BTreeSet<NodeIndex>, node: NodeIndex) {
-        if announcing.insert(node) {
-            self.deps.tasks.spawn_until_stopped("pubsub-interest", self.clone().announce_to(node));
+    fn start_announcing(
+        self: &Arc<Self>,
+        state: &mut State,
+        destinations: impl IntoIterator<Item = Destination>,
+    ) {
+        for to in destinations {
+            if state.audience.is_pending(to) && self.can_reach(to) && state.announcing.insert(to) {
+                self.deps
+                    .tasks
+                    .spawn_until_stopped("pubsub-interest", self.clone().announce_to(to));
+            }
         }
     }
 
-    async fn announce_to(self: Arc<Self>, node: NodeIndex) {
+    fn can_reach(&self, to: Destination) -> bool {
+        !matches!(to, Destination::Node(node) if !self.deps.peers.is_connected(node))
+    }
+
+    async fn announce_to(self: Arc<Self>, to: Destination) {
         let mut pause = RETRY_PAUSE_MIN;
-        while let Some((update, counts)) = self.next_update(node) {
-            let payload =
-                codec::encode_payload(&counts).expect("the registry's limit fits a frame");
-            let scope = Scope::of(counts.into_keys().map(|(keyspace, _)| Some(keyspace)));
-            let transfer = Duration::from_secs(payload.len() as u64 / BYTES_PER_SECOND_MIN);
-            let deadline = self.deps.env.mono().after(CONFIRM_TIMEOUT + transfer);
-            let mut traffic = Traffic::new(Class::Request, scope);
-            traffic.expires = Some(deadline);
-            let is_applied = self.call(node, &update, payload, traffic, deadline).await == Ok(true);
-            match self.state.lock().peers.get_mut(&node) {
-                Some(peer) if is_applied => peer.announcer.on_confirmed(update),
-                Some(peer) => peer.announcer.reset(),
-                None => {}
-            }
+        while let Some(sent) = self.next_update(to) {
+            let unconfirmed = self.send_update(to, &sent).await;
+            self.finish_update(to, &sent, &unconfirmed);
             self.announced.notify_waiters();
-            if !is_applied {
+            if matches!(to, Destination::Node(_)) && !unconfirmed.is_empty() {
                 self.deps.env.sleep(pause).await;
                 pause = CONFIRM_TIMEOUT.min(pause * 2);
             }
@@ -121,15 +104,48 @@ impl PubSub {
     }
 
     /// `None` ends the task. The next introduction of a disconnected peer starts another.
-    fn next_update(&self, node: NodeIndex) -> Option<(InterestUpdate, Counts)> {
-        let State { peers, registry, announcing, .. } = &mut *self.state.lock();
-        let peer = peers.get_mut(&node).filter(|_| self.deps.peers.is_connected(node));
-        let next = peer.and_then(|peer| {
-            peer.announcer.next_update(self.boot, registry.version, registry.topics())
-        });
+    fn next_update(&self, to: Destination) -> Option<Announcement> {
+        let State { audience, registry, announcing, .. } = &mut *self.state.lock();
+        let take = || audience.next(to, self.boot, registry.version, registry.topics());
+        let next = self.can_reach(to).then(take).flatten();
         if next.is_none() {
-            announcing.remove(&node);
+            announcing.remove(&to);
         }
         next
+    }
+
+    /// Returns the recipients that have not confirmed the update.
+    async fn send_update(&self, to: Destination, sent: &Announcement) -> BTreeSet<NodeIndex> {
+        let own = self.deps.cluster.own();
+        let payload =
+            codec::encode_payload(&sent.counts).expect("the registry's limit fits a frame");
+        if let Destination::Node(node) = to {
+            let deadline = self.deps.env.mono().after(CONFIRM_TIMEOUT + transfer_time(&payload));
+            let traffic = traffic_of(&sent.counts, deadline);
+            let reply = self.call(node, &sent.update, payload, traffic, deadline).await;
+            return BTreeSet::from_iter((reply != Ok(Some(true))).then_some(node));
+        }
+        let call = RelayedInterest::new(own, sent.update, sent.recipients.clone());
+        if to == Destination::Group(self.deps.cluster.own_dc()) {
+            return self.relay_interest(&call, &payload).await;
+        }
+        let reply = self.send_to_relay(&call, &sent.counts, payload).await;
+        reply.unwrap_or_else(|| BTreeSet::from_iter(call.recipients))
+    }
+
+    /// Records the outcome, and continues with the peers that have left or joined a group.
+    fn finish_update(
+        self: &Arc<Self>,
+        to: Destination,
+        sent: &Announcement,
+        unconfirmed: &BTreeSet<NodeIndex>,
+    ) {
+        let state = &mut *self.state.lock();
+        state.audience.on_finished(to, sent, unconfirmed);
+        let group = sent.recipients.first().and_then(|node| state.audience.group_of(*node));
+        self.start_announcing(
+            state,
+            unconfirmed.iter().copied().map(Destination::Node).chain(group),
+        );
     }
 }

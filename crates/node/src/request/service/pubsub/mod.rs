@@ -2,12 +2,13 @@
 //!
 //! Invariants
 //! - Until some client subscribes, nothing is sent, and no task or timer exists.
-//! - A peer is called only after it has announced `Feature::PubSub`.
+//! - A peer is called only after it has announced `Feature::PubSub`. Relayed interest also needs `Feature::LargeClusters`.
 //! - A subscriber gets no message once this node's topology has revoked its grant.
 
 mod subscriber;
 mod transfer;
 mod announce;
+mod relay;
 mod registry;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +17,8 @@ use std::sync::{Arc, Once};
 use atoll_protocol::codec;
 use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::pubsub::{
-    Announcer, Batch, Counts, Inbox, Interest, InterestUpdate, Outbox, Topic, topics_in,
+    Audience, Batch, Destination, Inbox, InterestIndex, InterestUpdate, Outbox, RelayedInterest,
+    Topic, topics_in,
 };
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wan::Traffic;
@@ -58,25 +60,21 @@ struct State {
     /// The topology that the subscribers and peers were last checked against.
     epoch: Epoch,
     registry: Registry,
-    /// The peers that support the feature.
-    peers: BTreeMap<NodeIndex, Peer>,
-    /// The peers that a task sends interest updates to.
-    announcing: BTreeSet<NodeIndex>,
+    /// The peers that support the feature, with the connection of their last introduction.
+    peers: BTreeMap<NodeIndex, LinkId>,
+    interest: InterestIndex,
+    audience: Audience,
+    /// The destinations that a task sends interest updates to.
+    announcing: BTreeSet<Destination>,
     outboxes: BTreeMap<Route, Outbox>,
+    /// The bytes in all outboxes.
+    outbox_bytes: usize,
     /// The outboxes that a task takes batches from.
     flushing: BTreeSet<Route>,
     /// The number of the latest batch of any outbox.
     sequence: u64,
     inbox: Inbox,
     totals: Totals,
-}
-
-#[derive(Default)]
-struct Peer {
-    /// The connection of its last introduction.
-    link: Option<LinkId>,
-    interest: Interest,
-    announcer: Announcer,
 }
 
 /// Counts of the messages that were published at this node.
@@ -111,7 +109,7 @@ impl PubSub {
 
     /// Whether `call` is for [`Self::answer`].
     pub(super) fn serves(call: &Call) -> bool {
-        [Batch::NAME, InterestUpdate::NAME].contains(&call.method.as_str())
+        [Batch::NAME, InterestUpdate::NAME, RelayedInterest::NAME].contains(&call.method.as_str())
     }
 
     /// Executes a peer's call.
@@ -124,13 +122,17 @@ impl PubSub {
     ) -> PeerReply {
         let result = async {
             Ok::<_, codec::CodecError>(if call.method == Batch::NAME {
-                self.on_batch(&from_json(&call.params)?, &payload, deadline).await
+                to_json(&self.on_batch(&from_json(&call.params)?, &payload, deadline).await)
+            } else if call.method == RelayedInterest::NAME {
+                to_json(&self.relay_interest(&from_json(&call.params)?, &payload).await)
             } else {
-                self.on_interest(from, from_json(&call.params)?, codec::decode_payload(&payload)?)
+                let update = from_json(&call.params)?;
+                let counts = codec::decode_payload(&payload)?;
+                to_json(&self.state.lock().interest.apply(from, update, counts))
             })
         };
         match result.await {
-            Ok(is_done) => PeerReply::Call(to_json(&is_done)),
+            Ok(json) => PeerReply::Call(json),
             Err(error) => PeerReply::Failed(Failure::unsupported(error.to_string())),
         }
     }
@@ -141,8 +143,8 @@ impl PubSub {
             let local = topics_in(state.registry.topics(), keyspace);
             let mut sums =
                 BTreeMap::from_iter(local.map(|(topic, all)| (topic.clone(), all.len() as u64)));
-            for (_, counts) in self.live_interest(state) {
-                for (topic, count) in topics_in(counts, keyspace) {
+            for (topic, nodes) in topics_in(state.interest.topics(), keyspace) {
+                for (_, count) in nodes.iter().filter(|(node, _)| self.deps.lives(**node)) {
                     *sums.entry(topic.clone()).or_default() += count;
                 }
             }
@@ -161,7 +163,7 @@ impl PubSub {
         Statistics {
             totals: state.totals.clone(),
             subscriptions: state.registry.topics().values().map(BTreeSet::len).sum(),
-            queued_bytes: state.registry.queued_bytes() + state.outbox_bytes(),
+            queued_bytes: state.registry.queued_bytes() + state.outbox_bytes,
             delivered: state.registry.delivered,
             slow_subscribers: state.registry.slow_subscribers,
         }
@@ -173,7 +175,9 @@ impl PubSub {
         let view = self.deps.cluster.view();
         let topology = &view.topology;
         if std::mem::replace(&mut state.epoch, topology.epoch()) != topology.epoch() {
-            state.peers.retain(|node, _| topology.has(*node));
+            let removed =
+                Vec::from_iter(state.peers.keys().copied().filter(|node| !topology.has(*node)));
+            removed.into_iter().for_each(|node| state.forget(node));
             state.inbox.retain(|node| topology.has(node));
             state.registry.close_if(|owner| self.reason_to_close(owner));
         }
@@ -196,22 +200,15 @@ impl PubSub {
         }
     }
 
-    fn live_interest<'a>(
-        &'a self,
-        state: &'a State,
-    ) -> impl Iterator<Item = (NodeIndex, &'a Counts)> {
-        let all = state.peers.iter().map(|(node, peer)| (*node, peer.interest.counts()));
-        all.filter(|(node, counts)| !counts.is_empty() && self.deps.lives(*node))
-    }
-
-    async fn call(
+    /// `None` if the peer has replied with an error.
+    async fn call<M: Method>(
         &self,
         to: NodeIndex,
-        params: &impl Method<Reply = bool>,
+        params: &M,
         payload: Bytes,
         traffic: Traffic,
         deadline: MonoTime,
-    ) -> Result<bool, CallError> {
+    ) -> Result<Option<M::Reply>, CallError> {
         let peers = &self.deps.peers;
         if !self.state.lock().peers.contains_key(&to) {
             return Err(CallError::NotSent);
@@ -219,12 +216,15 @@ impl PubSub {
         let request = PeerRequest::Call(Call::new(params));
         let answered =
             peers.call_as(to, peers.epoch(), (&request).into(), payload, traffic, deadline).await?;
-        Ok(matches!(answered.reply, PeerReply::Call(json) if from_json(&json).unwrap_or(false)))
+        let PeerReply::Call(json) = answered.reply else { return Ok(None) };
+        Ok(from_json(&json).ok())
     }
 }
 
 impl State {
-    fn outbox_bytes(&self) -> usize {
-        self.outboxes.values().map(Outbox::bytes).sum()
+    fn forget(&mut self, node: NodeIndex) {
+        self.peers.remove(&node);
+        self.interest.remove(node);
+        self.audience.remove(node);
     }
 }

@@ -5,7 +5,7 @@
 //!
 //! Invariant: a publish that fails has reached no subscriber.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,25 +47,29 @@ impl PubSub {
     ) -> Result<u64, Failure> {
         let view = self.deps.cluster.view();
         self.update(|state| {
-            let mut routes = BTreeMap::<Route, Vec<NodeIndex>>::new();
+            let mut routes = BTreeMap::<Route, BTreeSet<NodeIndex>>::new();
             let mut remote = 0;
-            for (node, counts) in self.live_interest(state) {
-                let count: u64 =
-                    matching(counts, keyspace, &publication.channel).map(|(_, count)| count).sum();
-                if let Some(member) = view.topology.node(node).filter(|_| count > 0) {
-                    routes.entry((member.dc, keyspace)).or_default().push(node);
+            let topics = matching(state.interest.topics(), keyspace, &publication.channel);
+            for (&node, count) in topics.flat_map(|(_, nodes)| nodes) {
+                if let Some(member) = view.topology.node(node).filter(|_| self.deps.lives(node)) {
+                    routes.entry((member.dc, keyspace)).or_default().insert(node);
                     remote += count;
                 }
             }
             let bytes = publication.charged_bytes();
             let mut outboxes = routes.keys().filter_map(|route| state.outboxes.get(route));
             if outboxes.any(|outbox| outbox.bytes() + bytes > OUTBOX_BYTES_MAX)
-                || state.outbox_bytes() + bytes * routes.len() > NODE_OUTBOX_BYTES_MAX
+                || state.outbox_bytes + bytes * routes.len() > NODE_OUTBOX_BYTES_MAX
             {
                 return Err(overloaded(Limit::OutboxFrames));
             }
             for (route, nodes) in routes {
-                state.outboxes.entry(route).or_default().push(publication.clone(), nodes);
+                state
+                    .outboxes
+                    .entry(route)
+                    .or_default()
+                    .push(publication.clone(), Vec::from_iter(nodes));
+                state.outbox_bytes += bytes;
                 self.start_flushing(state, route);
             }
             state.totals.published += 1;
@@ -136,8 +140,11 @@ impl PubSub {
                 *state.totals.unconfirmed.entry(dc).or_default() += count;
             }
             let outbox = state.outboxes.get_mut(&route).expect("it has a batch in flight");
+            let before = outbox.bytes();
             outbox.settle(batch.sequence);
-            if outbox.bytes() == 0 {
+            let left = outbox.bytes();
+            state.outbox_bytes -= before - left;
+            if left == 0 {
                 state.outboxes.remove(&route);
             }
             this.start_flushing(&mut state, route);
@@ -168,7 +175,7 @@ impl PubSub {
         while let Some(relay) = self.relay_for(batch).filter(|_| env.mono() < deadline) {
             match self.call(relay, batch, payload.clone(), traffic, deadline).await {
                 Err(CallError::NotSent) => env.sleep(RETRY_PAUSE).await,
-                result => return result == Ok(true),
+                result => return result == Ok(Some(true)),
             }
         }
         false

@@ -1,0 +1,94 @@
+//! Carries one interest update to all nodes of a datacenter. In its own datacenter, the subscribers' node is the relay.
+//!
+//! The timeouts are short, so that a subscription has time to call the nodes that were missed.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use atoll_protocol::codec;
+use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::pubsub::{Counts, RelayedInterest};
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::wan::{Class, Scope, Traffic};
+use bytes::Bytes;
+use futures_util::future::join_all;
+
+use super::PubSub;
+
+/// How long a relay waits for the nodes of its datacenter: an eighth of what a subscription waits.
+const FORWARD_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// Timeouts grow by the time that the payload takes at this rate.
+const BYTES_PER_SECOND_MIN: u64 = 32 << 10;
+
+/// How much faster a payload travels within a datacenter: 1 MiB/s.
+const LOCAL_SPEEDUP: u32 = 32;
+
+impl PubSub {
+    /// Has one recipient relay `call`. Returns those that have not confirmed it, or `None` if the relay has failed.
+    pub(super) async fn send_to_relay(
+        &self,
+        call: &RelayedInterest,
+        counts: &Counts,
+        payload: Bytes,
+    ) -> Option<BTreeSet<NodeIndex>> {
+        let peers = &self.deps.peers;
+        let now = self.deps.env.mono();
+        // Each origin prefers another relay.
+        let start = usize::from(call.origin.0).checked_rem(call.recipients.len())?;
+        let (before, after) = call.recipients.split_at(start);
+        let relay = after
+            .iter()
+            .chain(before)
+            .copied()
+            .filter(|node| self.accepts_relayed(*node))
+            .min_by_key(|node| (peers.is_quiet(*node, now), peers.is_impaired(*node, now)))?;
+        let expected = peers.rtt(relay).unwrap_or_default() + FORWARD_TIMEOUT;
+        let deadline = now.after(expected * 3 / 2 + transfer_time(&payload));
+        self.call(relay, call, payload, traffic_of(counts, deadline), deadline).await.ok()?
+    }
+
+    /// Gives each recipient its own copy, and returns those that have not confirmed it.
+    pub(super) async fn relay_interest(
+        &self,
+        call: &RelayedInterest,
+        payload: &Bytes,
+    ) -> BTreeSet<NodeIndex> {
+        let mut unconfirmed = BTreeSet::from_iter(call.recipients.iter().copied());
+        let Ok(counts) = codec::decode_payload::<Counts>(payload) else { return unconfirmed };
+        let deadline =
+            self.deps.env.mono().after(FORWARD_TIMEOUT + transfer_time(payload) / LOCAL_SPEEDUP);
+        let traffic = traffic_of(&counts, deadline);
+        let own = self.deps.cluster.own();
+        if unconfirmed.contains(&own)
+            && self.state.lock().interest.apply(call.origin, call.update, counts)
+        {
+            unconfirmed.remove(&own);
+        }
+        let copies = unconfirmed.into_iter().map(|node| async move {
+            if !self.accepts_relayed(node) {
+                return Some(node);
+            }
+            let copy = RelayedInterest::new(call.origin, call.update, vec![node]);
+            let reply = self.call(node, &copy, payload.clone(), traffic, deadline).await;
+            (reply != Ok(Some(BTreeSet::new()))).then_some(node)
+        });
+        join_all(copies).await.into_iter().flatten().collect()
+    }
+
+    /// Whether `node` is a live peer whose release has the call.
+    fn accepts_relayed(&self, node: NodeIndex) -> bool {
+        self.state.lock().audience.group_of(node).is_some() && self.deps.lives(node)
+    }
+}
+
+pub(super) fn transfer_time(payload: &Bytes) -> Duration {
+    Duration::from_secs(payload.len() as u64 / BYTES_PER_SECOND_MIN)
+}
+
+pub(super) fn traffic_of(counts: &Counts, deadline: MonoTime) -> Traffic {
+    let scope = Scope::of(counts.keys().map(|(keyspace, _)| Some(*keyspace)));
+    let mut traffic = Traffic::new(Class::Request, scope);
+    traffic.expires = Some(deadline);
+    traffic
+}
