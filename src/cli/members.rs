@@ -17,7 +17,7 @@ use super::files::{self, PUBLIC};
 /// The capacity of an ordinary node, in hundredths.
 pub(super) const DEFAULT_CAPACITY: u32 = 100;
 
-/// One for each of the usual three racks. A client dials all its seeds at once.
+/// One for each of the usual three racks.
 const SEEDS_PER_DC: usize = 3;
 
 /// A node of a topology.

@@ -13,8 +13,7 @@ use std::time::Duration;
 
 use atoll_client::{Client, Error as ClientError, ProfileFile, Role, find_profile};
 use atoll_node::server::config::RawNode;
-use atoll_node::server::node::load_topology;
-use atoll_protocol::ids::Name;
+use atoll_protocol::topology::TopologyFile;
 use serde::Deserialize;
 
 use super::common::ConnectArgs;
@@ -40,6 +39,26 @@ pub(super) struct Current {
 #[derive(Deserialize)]
 struct NodeSection {
     node: RawNode,
+}
+
+/// Reads the topology files of node folders. Most are equal and list all nodes, so parsing each would take quadratic time.
+#[derive(Default)]
+pub(super) struct TopologyReader {
+    text: String,
+    members: Vec<Member>,
+}
+
+impl TopologyReader {
+    /// The nodes in the file at `path`; none if it is unreadable or invalid.
+    pub(super) fn members(&mut self, path: &Path) -> &[Member] {
+        let text = atoll_quic::read_config_file(path).unwrap_or_default();
+        if text != self.text {
+            self.members =
+                TopologyFile::read(&text).map(|file| Member::all(&file)).unwrap_or_default();
+            self.text = text;
+        }
+        &self.members
+    }
 }
 
 impl Current {
@@ -136,13 +155,6 @@ pub(super) fn edit(dir: &Path, change: impl FnOnce(&mut Members)) -> Result<Memb
     Ok(members)
 }
 
-/// The node that a node folder was written for; `None` if its files are unreadable.
-pub(super) fn folder_member(folder: &Path) -> Option<Member> {
-    let node = node_section(folder)?;
-    let topology = load_topology(&folder.join(node.topology)).ok()?;
-    Member::of(&topology, topology.node_by_name(&Name::new(&node.id).ok()?)?.0)
-}
-
 /// The first line of an error's message.
 pub(super) fn cause(error: &Error) -> String {
     message(error).trim_start_matches("error: ").lines().next().unwrap_or_default().to_owned()
@@ -152,8 +164,15 @@ fn node_section(folder: &Path) -> Option<RawNode> {
     Some(toml::from_str::<NodeSection>(&files::read(&folder.join(CONFIG)).ok()?).ok()?.node)
 }
 
+/// The nodes that the folders were written for, as far as their files are readable.
 fn folder_members(dir: &Path) -> Result<Vec<Member>, Error> {
-    Ok(layout::node_dirs(dir)?.iter().filter_map(|folder| folder_member(folder)).collect())
+    let mut reader = TopologyReader::default();
+    let members = layout::node_dirs(dir)?.into_iter().filter_map(|folder| {
+        let node = node_section(&folder)?;
+        let listed = reader.members(&folder.join(&node.topology));
+        listed.iter().find(|member| member.name.as_str() == node.id).cloned()
+    });
+    Ok(members.collect())
 }
 
 async fn reach(profile: &ProfileFile, saved: &Members) -> Result<(Client, Members), Error> {
@@ -205,10 +224,11 @@ fn update_seeds(dir: &Path, members: &Members, console: &mut Console) -> Result<
     }
     let is_member = |id: &str| members.nodes.iter().any(|node| node.name.as_str() == id);
     let is_gone = |node: &Member| members.former_addresses.contains(&node.address);
+    let mut reader = TopologyReader::default();
     for folder in layout::node_dirs(dir)? {
         let path = folder.join(TOPOLOGY);
         if node_section(&folder).is_some_and(|node| node.join && is_member(&node.id))
-            && load_topology(&path).is_ok_and(|file| Member::all(&file).iter().any(is_gone))
+            && reader.members(&path).iter().any(is_gone)
             && let Ok(base) = files::read(&path)?.parse()
         {
             files::write(&path, topology_file(base, &members.nodes), PUBLIC)?;

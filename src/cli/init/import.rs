@@ -7,12 +7,12 @@ use atoll_node::control::pki::issue::{CertificateKind, PemCertificate};
 use atoll_node::server::config::{Config, ConfigFile};
 
 use super::node::check_name;
-use super::topology::Source;
 use crate::cli::cert::{REPLACED, ROTATION, archive};
 use crate::cli::exit::Error;
 use crate::cli::files::{self, PRIVATE, PUBLIC};
 use crate::cli::install::is_public;
 use crate::cli::layout::{self, APPS, CA, CA_KEY, CERTS, CONFIG, PROFILE};
+use crate::cli::source::TopologyReader;
 
 /// What remains of a cluster's files.
 #[derive(Default)]
@@ -22,6 +22,7 @@ pub(super) struct Remains {
     pub(super) ca_dir: Option<PathBuf>,
     nodes: Vec<(PathBuf, Config)>,
     apps: Vec<PathBuf>,
+    topologies: TopologyReader,
 }
 
 impl Remains {
@@ -95,8 +96,10 @@ impl Remains {
             ));
         }
         // A running node does not need its topology file.
-        let listed = Source::load(&config.topology).map(|file| file.members).unwrap_or_default();
-        self.seeds.extend(listed.into_iter().map(|node| node.address));
+        let listed = self.topologies.members(&config.topology);
+        self.seeds.extend(listed.iter().map(|node| node.address.clone()));
+        self.seeds.sort();
+        self.seeds.dedup();
         self.add_ca(&folder.join(CERTS));
         self.nodes.push((folder.to_owned(), config));
         Ok(())

@@ -96,6 +96,9 @@ pub(super) async fn init(args: &InitArgs, env: &Env, console: &mut Console) -> R
         source::current(out, console).await?.into_members().await
     };
     let is_first_run: bool = record.is_none();
+    if is_first_run {
+        wanted.topology.check_placement_size().map_err(|refusal| Error::usage(refusal.found, refusal.fix))?;
+    }
     let record: Record = record.unwrap_or_else(|| Record {
         topology: first.text.clone(),
         adopted: false,
@@ -119,7 +122,7 @@ pub(super) async fn init(args: &InitArgs, env: &Env, console: &mut Console) -> R
     if !out.join(PROFILE).exists() {
         let name: &Name = first.topology.cluster();
         issue::issue_missing(&ca_dir, name, vec![admin()], (now, Validity::of_leaf(now)))?;
-        let seeds = Vec::from_iter(first.members.iter().map(|member| member.address.clone()));
+        let seeds = Members::planned(first.members.clone()).seeds();
         let profile: ProfileFile = operator_profile(name, cluster.merge_seeds(&seeds));
         files::write_if_missing(&out.join(PROFILE), profile.to_toml())?;
     }
