@@ -4,7 +4,7 @@
 //! the current one.
 //!
 //! 1. Merge the view with the previous snapshot: the newer topology and the keyspaces of both.
-//! 2. Compute the placement for the (datacenter, replication factor) pairs in use.
+//! 2. Prepare the tables of the (datacenter, replication factor) pairs in use (`placement.rs`).
 //! 3. Reuse the peers and connections of unchanged nodes.
 //!
 //! Invariants
@@ -14,25 +14,42 @@
 //! During rebalancing, a request may reach a former replica, which forwards it at the cost of one
 //! hop.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use atoll_protocol::dispatch::Condition;
 use atoll_protocol::ids::{DcIndex, Epoch, Name, NodeIndex};
 use atoll_protocol::keyspace::{Conflict, Keyspace, KeyspaceMap};
 use atoll_protocol::token::Token;
-use atoll_protocol::topology::{Node, Placement, Topology};
+use atoll_protocol::topology::{Node, Topology};
 use atoll_protocol::wire::{ClusterClaim, ClusterView};
+use parking_lot::Mutex;
 
 use crate::link::{Link, Peer, Target};
+use crate::placement::Tables;
+use crate::runtime;
+
+/// The connected nodes that share the requests without a local replica.
+const NEIGHBOURS_MAX: usize = 16;
+
+/// How long they are used before they are chosen again.
+const NEIGHBOURS_LIFETIME: Duration = Duration::from_secs(1);
 
 /// The cluster at one moment.
 #[derive(Debug)]
 pub(crate) struct Snapshot {
     claim: Arc<ClusterClaim>,
-    topology: Topology,
+    topology: Arc<Topology>,
     keyspaces: KeyspaceMap,
-    placement: Placement,
+    placement: Tables,
     peers: Vec<Arc<Peer>>,
+    by_name: BTreeMap<Name, NodeIndex>,
     own_dc: Option<DcIndex>,
+    /// The nodes with data in that datacenter.
+    local: Vec<NodeIndex>,
+    /// Some of them that are connected, and when that list expires.
+    neighbours: Mutex<Option<(Vec<NodeIndex>, Instant)>>,
 }
 
 /// The key that a request is about.
@@ -47,8 +64,7 @@ pub(crate) struct Key<'a> {
 impl Snapshot {
     /// Merges `view` into `previous`, which must be of the same cluster. `own` is the local datacenter.
     ///
-    /// Run this on a blocking thread. Each new (datacenter, replication factor) pair costs about 1
-    /// ms with a few nodes and 1,024 partitions, and 1 s with hundreds of nodes and 65,536.
+    /// Run this on a blocking thread.
     pub(crate) fn new(
         view: ClusterView,
         mut claim: Arc<ClusterClaim>,
@@ -64,7 +80,7 @@ impl Snapshot {
             let mut earlier = known.keyspaces.clone();
             let is_same_epoch = known.epoch() == topology.epoch();
             if known.topology.epoch() > topology.epoch() {
-                topology = known.topology.clone();
+                topology = known.topology().clone();
                 std::mem::swap(&mut keyspaces, &mut earlier);
             }
             // Of one keyspace the later replication factors count. Within an epoch, which of two definitions has a name does not
@@ -76,15 +92,27 @@ impl Snapshot {
             let others: Vec<_> = earlier.iter().filter(is_other).cloned().collect();
             keyspaces.merge(&KeyspaceMap::from(others));
         }
-        let unchanged = previous.filter(|known| known.topology == topology);
-        let mut placement = unchanged.map(|known| known.placement.clone()).unwrap_or_default();
-        for (dc, replication_factor) in keyspaces.pairs(&topology) {
-            placement.extend(&topology, dc, replication_factor);
-        }
-        let old = previous.map_or(&[][..], |known| &known.peers);
-        let peers = topology.nodes().iter().map(|node| keep_peer(&topology, node, old)).collect();
+        let topology = Arc::new(topology);
+        let placement =
+            Tables::new(Arc::clone(&topology), &keyspaces, previous.map(|known| &known.placement));
+        let nodes = topology.nodes().iter().enumerate();
+        let peers =
+            nodes.map(|(index, node)| keep_peer(&topology, index, node, previous)).collect();
+        let named = |index| Some((topology.node(index)?.name.clone(), index));
+        let by_name = topology.node_indices().filter_map(named).collect();
         let own_dc = topology.dc_by_name(own).map(|(index, _)| index);
-        let snapshot = Self { claim, topology, keyspaces, placement, peers, own_dc };
+        let local = own_dc.into_iter().flat_map(|dc| topology.holders_in(dc)).collect();
+        let snapshot = Self {
+            claim,
+            topology,
+            keyspaces,
+            placement,
+            peers,
+            by_name,
+            own_dc,
+            local,
+            neighbours: Mutex::default(),
+        };
         debug_assert_eq!(snapshot.peers.len(), snapshot.topology.nodes().len());
         snapshot
     }
@@ -123,8 +151,31 @@ impl Snapshot {
 
     /// The peer called `name`.
     pub(crate) fn peer_by_name(&self, name: &Name) -> Option<(NodeIndex, &Arc<Peer>)> {
-        let (index, _) = self.topology.node_by_name(name)?;
+        let index = *self.by_name.get(name)?;
         Some((index, self.peer(index)?))
+    }
+
+    /// The connection states of all nodes, including removed ones.
+    pub(crate) fn peers(&self) -> &[Arc<Peer>] {
+        &self.peers
+    }
+
+    /// The nodes of a small local datacenter, or a random sample of the connected nodes of a large one.
+    pub(crate) fn neighbours(&self, now: Instant) -> Vec<NodeIndex> {
+        if self.local.len() <= NEIGHBOURS_MAX {
+            return self.local.clone();
+        }
+        let sample = || {
+            let condition = |node| self.peer(node).map(|peer| peer.condition(now));
+            let mut nodes = self.local.clone();
+            nodes.retain(|node| matches!(condition(*node), Some(Condition::Up { .. })));
+            runtime::shuffle(&mut nodes);
+            nodes.truncate(NEIGHBOURS_MAX);
+            (nodes, now + NEIGHBOURS_LIFETIME)
+        };
+        let mut known = self.neighbours.lock();
+        known.take_if(|(nodes, until)| nodes.is_empty() || now >= *until);
+        known.get_or_insert_with(sample).0.clone()
     }
 
     /// All nodes that hold data.
@@ -142,19 +193,24 @@ impl Snapshot {
         self.keyspaces.by_name(keyspace).is_some_and(|keyspace| keyspace.id.is_serial())
     }
 
-    /// The replicas of a key in one datacenter; none if the keyspace is unknown or has none there.
+    /// The replicas of a key in one datacenter; none if they are not known, or the keyspace has none there.
     pub(crate) fn replicas(&self, key: Key<'_>, dc: DcIndex) -> &[NodeIndex] {
         let Key { keyspace, key, token } = key;
         let Some(keyspace) = self.keyspaces.by_name(keyspace) else { return &[] };
         let token = token.unwrap_or_else(|| Token::of(keyspace.id, key));
         let partition = self.topology.partitions().partition_of(token);
         let replication_factor = keyspace.replicas_in(&self.topology, dc);
-        self.placement.replicas(partition, dc, replication_factor).unwrap_or_default()
+        self.placement.replicas(partition, dc, replication_factor)
     }
 }
 
 /// The peer that stands for `node`: the old one if nothing about it changed.
-fn keep_peer(topology: &Topology, node: &Node, old: &[Arc<Peer>]) -> Arc<Peer> {
+fn keep_peer(
+    topology: &Topology,
+    index: usize,
+    node: &Node,
+    previous: Option<&Snapshot>,
+) -> Arc<Peer> {
     let dc = topology.dc(node.dc).map_or(&node.rack, |dc| &dc.name);
     let target = Target {
         address: node.address.clone(),
@@ -162,6 +218,9 @@ fn keep_peer(topology: &Topology, node: &Node, old: &[Arc<Peer>]) -> Arc<Peer> {
         rack: node.rack.clone(),
         node: node.name.clone(),
     };
-    let kept = old.iter().find(|peer| *peer.target() == target);
+    // Indices differ between the short and the complete form of a topology.
+    let same_index = previous.and_then(|known| known.peers.get(index));
+    let same_name = previous.and_then(|known| Some(known.peer_by_name(&node.name)?.1));
+    let kept = same_name.into_iter().chain(same_index).find(|peer| *peer.target() == target);
     kept.map_or_else(|| Arc::new(Peer::new(target)), Arc::clone)
 }

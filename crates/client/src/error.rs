@@ -409,8 +409,13 @@ fn list(tried: &[Tried]) -> String {
     if tried.is_empty() {
         return "there is none to try".to_owned();
     }
-    let lines: Vec<String> =
-        tried.iter().map(|Tried { node, reason }| format!("{node}: {reason}")).collect();
+    /// Enough for the seeds of five datacenters.
+    const LISTED_MAX: usize = 15;
+    let line = |Tried { node, reason }: &Tried| format!("{node}: {reason}");
+    let mut lines = Vec::from_iter(tried.iter().take(LISTED_MAX).map(line));
+    if tried.len() > LISTED_MAX {
+        lines.push(format!("and {} more", tried.len() - LISTED_MAX));
+    }
     lines.join("; ")
 }
 

@@ -51,6 +51,7 @@ mod client;
 mod request;
 mod dispatch;
 mod cluster;
+mod placement;
 mod link;
 pub mod connection;
 mod profile;

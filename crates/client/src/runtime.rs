@@ -67,3 +67,9 @@ pub(crate) fn new_trace() -> TraceContext {
 pub(crate) fn prng() -> SplitMix64 {
     SplitMix64::new(RandomState::new().build_hasher().finish())
 }
+
+/// Puts `items` in a random order.
+pub(crate) fn shuffle<T>(items: &mut [T]) {
+    let prng = prng();
+    items.sort_by_cached_key(|_| prng.bits());
+}

@@ -2,7 +2,7 @@
 //!
 //! `job.rs` describes a request, `run.rs` is the retry loop, `attempt.rs` sends to one node and
 //! `refresh.rs` updates the snapshot. `connect.rs` bootstraps from a seed (`seeds.rs`), and
-//! `rediscover.rs` returns to the seeds.
+//! `rediscover.rs` returns to the seeds. `idle.rs` closes unused connections.
 //!
 //! `atoll_protocol::dispatch` makes the routing and retry decisions, from `view.rs`.
 //!
@@ -37,11 +37,14 @@ use crate::runtime;
 mod connect;
 mod feed;
 mod refresh;
+mod idle;
 mod rediscover;
 mod local_addresses;
+mod last_view;
 mod run;
 mod view;
 mod seeds;
+mod dials;
 mod discovery;
 mod attempt;
 mod encode;
@@ -60,6 +63,7 @@ pub(crate) struct Dispatcher {
     seeds: Vec<String>,
     own_dc: Name,
     snapshot: ArcSwap<Snapshot>,
+    last_view: ArcSwap<last_view::LastView>,
     budget: RetryBudget,
     counts: Counts,
     prng: SplitMix64,

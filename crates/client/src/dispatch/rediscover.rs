@@ -12,10 +12,9 @@ use std::sync::Arc;
 use atoll_protocol::ids::{Epoch, Name};
 use atoll_protocol::topology::ClusterId;
 use atoll_protocol::wire::{ClusterClaim, ClusterView};
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
 
 use super::Dispatcher;
+use super::dials::Dials;
 use super::discovery::{Discovery, claim_of};
 use crate::cluster::Snapshot;
 use crate::error::Error;
@@ -79,7 +78,7 @@ impl Survey {
         cluster: &ClusterClaim,
         dials: Vec<impl Future<Output = Result<Arc<Link>, Error>>>,
     ) -> Option<Arc<Link>> {
-        let mut answers: FuturesUnordered<_> = dials.into_iter().map(with_claim).collect();
+        let mut answers = Dials::new(dials.into_iter().map(with_claim).collect());
         while let Some(answer) = answers.next().await {
             match answer {
                 Ok((link, claim)) => {

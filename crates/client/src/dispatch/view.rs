@@ -56,6 +56,10 @@ impl Nodes for View<'_> {
         self.snapshot.peer(node).map_or(Condition::Down, |peer| peer.condition(self.now))
     }
 
+    fn neighbours(&self) -> Vec<NodeIndex> {
+        self.snapshot.neighbours(self.now)
+    }
+
     fn connect(&self, node: NodeIndex) {
         if let Some(peer) = self.snapshot.peer(node) {
             peer.warm(self.dialer);

@@ -29,6 +29,14 @@ impl Link {
         })
     }
 
+    /// The time since the last reply; zero while a request is in flight.
+    pub(crate) fn idle_time(&self, now: Instant) -> Duration {
+        match self.shared.pending.count() {
+            0 => self.health().silence(self.age(now)),
+            _ => Duration::ZERO,
+        }
+    }
+
     pub(crate) fn on_reply(&self, extensions: &Extensions, failure: Option<&Failure>) {
         if extensions.is_impaired {
             self.health().on_impaired();

@@ -4,7 +4,7 @@
 //! for [`Peer::link`].
 //!
 //! ```text
-//!   Idle ── asked for ──► Dialing ── admitted ──► Up ── ended ──► Idle
+//!   Idle ── asked for ──► Dialing ── admitted ──► Up ── ended or released ──► Idle
 //!                            │                      └─ ended and never heard, or rejected ──► Down
 //!                            └── failed ──► Down ── backoff over, asked for ──► Dialing
 //! ```
@@ -89,6 +89,14 @@ impl Peer {
         let mut slot = self.slot.lock();
         if slot.link().is_some_and(|current| Arc::ptr_eq(&current, link)) {
             slot.fail(runtime::now(), error);
+        }
+    }
+
+    /// Stops using `link`, which closes once no request holds it. The node does not count as failed.
+    pub(crate) fn release(&self, link: &Arc<Link>) {
+        let mut slot = self.slot.lock();
+        if slot.link().is_some_and(|current| Arc::ptr_eq(&current, link)) {
+            *slot = Slot { phase: Phase::Idle, failures: 0, last: Last::Fine };
         }
     }
 

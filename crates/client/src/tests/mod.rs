@@ -13,6 +13,7 @@ mod identity;
 mod pki;
 mod profile;
 mod requests;
+mod scale;
 mod sessions;
 mod traces;
 

@@ -188,7 +188,9 @@ impl Dispatch {
         // The last attempt is reserved for another datacenter, unless the node has blamed itself.
         let is_reserved = self.attempts + 1 == self.attempts_max
             && matches!(error, AttemptError::Failed(_))
-            && routing::all_candidates(nodes).iter().any(|other| dc_of(nodes, other.node) != dc);
+            && routing::reachable_dcs(nodes).any(|other| {
+                Some(other) != dc && nodes.topology().holders_in(other).next().is_some()
+            });
         !is_reserved
             && self.best(nodes, 0).is_some_and(|next| {
                 dc_of(nodes, next) == dc && nodes.condition(next).is_responsive()
@@ -219,9 +221,12 @@ impl Dispatch {
                 routing::choose(&near, random)
             };
         }
-        let mut all = routing::all_candidates(nodes);
-        all.retain(|candidate| is_open(candidate.node));
-        routing::choose(&all, random)
+        let choose = |mut candidates: Vec<routing::Candidate>| {
+            candidates.retain(|candidate| is_open(candidate.node));
+            routing::choose(&candidates, random)
+        };
+        choose(routing::connected_neighbours(nodes))
+            .or_else(|| choose(routing::all_candidates(nodes)))
     }
 }
 

@@ -78,9 +78,14 @@ impl NodeHealth {
         self.avoidance.is_active(now).then_some(Condition::Avoided)
     }
 
+    /// The time since the last reply, or since the connection was established.
+    pub fn silence(&self, now: MonoTime) -> Duration {
+        now.since(self.heard)
+    }
+
     /// Whether nothing recent is known about it.
     pub(super) fn is_idle(&self, now: MonoTime) -> bool {
-        now.since(self.heard) > IDLE_AFTER && !self.is_suspect(now)
+        self.silence(now) > IDLE_AFTER && !self.is_suspect(now)
     }
 
     fn is_suspect(&self, now: MonoTime) -> bool {

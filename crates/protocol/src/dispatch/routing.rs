@@ -99,6 +99,10 @@ pub trait Nodes {
     fn condition(&self, node: NodeIndex) -> Condition;
     /// Starts to connect to `node` in the background.
     fn connect(&self, node: NodeIndex);
+    /// Some nodes of the client's datacenter that were recently connected. They spare a search of all nodes.
+    fn neighbours(&self) -> Vec<NodeIndex> {
+        Vec::new()
+    }
 }
 
 /// A candidate's location. Lower is preferred.
@@ -203,36 +207,45 @@ pub(super) fn own_replicas(nodes: &impl Nodes) -> SmallVec<[Candidate; 3]> {
         .collect()
 }
 
-/// Every node that may be asked. Cost: reads all nodes; the shortcut for a healthy cluster is [`own_replicas`].
+/// The [neighbours](Nodes::neighbours) that are still connected. Only a healthy local replica is a better choice.
+pub(super) fn connected_neighbours(nodes: &impl Nodes) -> Vec<Candidate> {
+    let location = Location::Own(Holds::Nothing);
+    let candidate = |node| Candidate { node, location, condition: nodes.condition(node) };
+    let all = nodes.neighbours().into_iter().map(candidate);
+    all.filter(|candidate| matches!(candidate.condition, Condition::Up { .. })).collect()
+}
+
+/// Every node that may be asked, in index order. Cost: reads all of them; the shortcuts are [`own_replicas`] and
+/// [`connected_neighbours`].
 pub(super) fn all_candidates(nodes: &impl Nodes) -> Vec<Candidate> {
-    let own = nodes.own_dc();
-    let topology = nodes.topology();
-    let conditions: Vec<(NodeIndex, DcIndex, Condition)> = topology
-        .holders()
-        .filter_map(|node| Some((node, topology.node(node)?.dc, nodes.condition(node))))
-        .filter(|(_, dc, _)| nodes.reach() == Reach::AllDcs || own.is_none_or(|own| own == *dc))
-        .collect();
-    let candidate = |&(node, dc, condition): &(NodeIndex, DcIndex, Condition)| {
-        let holds =
-            if nodes.replicas(dc).contains(&node) { Holds::Replica } else { Holds::Nothing };
-        let location = match own {
-            Some(own) if own == dc => Location::Own(holds),
-            Some(_) | None => Location::Other(distance(nodes, dc, &conditions), holds),
-        };
+    let mut all = Vec::from_iter(reachable_dcs(nodes).flat_map(|dc| candidates_in(nodes, dc)));
+    all.sort_by_key(|candidate| candidate.node);
+    all
+}
+
+/// The datacenters that may serve the request.
+pub(super) fn reachable_dcs(nodes: &impl Nodes) -> impl Iterator<Item = DcIndex> {
+    let only = nodes.own_dc().filter(|_| nodes.reach() == Reach::OwnDc);
+    nodes.topology().dc_indices().filter(move |dc| only.is_none_or(|own| own == *dc))
+}
+
+fn candidates_in(nodes: &impl Nodes, dc: DcIndex) -> Vec<Candidate> {
+    let holders = nodes.topology().holders_in(dc);
+    let conditions = Vec::from_iter(holders.map(|node| (node, nodes.condition(node))));
+    let distance = (nodes.own_dc() != Some(dc)).then(|| distance(nodes, dc, &conditions));
+    let replicas = nodes.replicas(dc);
+    let candidate = |(node, condition): (NodeIndex, Condition)| {
+        let holds = if replicas.contains(&node) { Holds::Replica } else { Holds::Nothing };
+        let location = distance.map_or(Location::Own(holds), |rtt| Location::Other(rtt, holds));
         Candidate { node, location, condition }
     };
-    conditions.iter().map(candidate).collect()
+    conditions.into_iter().map(candidate).collect()
 }
 
 /// The round-trip time to `dc`: measured if possible, otherwise from the topology.
-fn distance(
-    nodes: &impl Nodes,
-    dc: DcIndex,
-    conditions: &[(NodeIndex, DcIndex, Condition)],
-) -> Duration {
+fn distance(nodes: &impl Nodes, dc: DcIndex, conditions: &[(NodeIndex, Condition)]) -> Duration {
     debug_assert_ne!(nodes.own_dc(), Some(dc), "only remote datacenters have a distance");
-    let measured = conditions.iter().filter(|(_, of, _)| *of == dc);
-    let measured = measured.filter_map(|(_, _, condition)| {
+    let measured = conditions.iter().filter_map(|(_, condition)| {
         if let Condition::Up { rtt, .. } = condition { Some(*rtt) } else { None }
     });
     let described = || nodes.own_dc().map(|own| nodes.topology().rtt(own, dc));

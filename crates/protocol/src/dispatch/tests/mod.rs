@@ -1,5 +1,6 @@
 //! The decisions, in tables. The SDK's tests and the simulator run whole requests.
 
+mod cost;
 mod retry;
 mod routing;
 
