@@ -13,6 +13,17 @@ const FINALIZE: &str = "atoll upgrade finalize --confirm upgrade";
 const EXIT_USAGE: i32 = 2;
 const EXIT_DEGRADED: i32 = 8;
 
+/// The cluster version of the new build.
+const NEW_VERSION: u32 = 3;
+
+/// A release that has `atoll upgrade` has finalized its new cluster at its own version. An older one cannot be finalized.
+pub(super) async fn check_all_old(cluster: &Cluster) -> Result<()> {
+    match cluster.atoll(Build::Old, "upgrade --help").await {
+        Ok(_) => check_status(cluster, "finalized", &[]).await,
+        Err(_) => check_blocked(cluster, &["n0", "n1", "n2"]).await,
+    }
+}
+
 /// Finalization must be refused because of the `old` nodes.
 pub(super) async fn check_blocked(cluster: &Cluster, old: &[&str]) -> Result<()> {
     let refused = cluster.programs(Build::New).run(&cluster.home, FINALIZE).await?;
@@ -29,6 +40,10 @@ pub(super) async fn check_ready(cluster: &Cluster) -> Result<()> {
 
 pub(super) async fn finalize(cluster: &Cluster) -> Result<()> {
     cluster.programs(Build::New).stdout(&cluster.home, FINALIZE).await?;
+    let status = status(cluster).await?;
+    if status.get("version") != Some(&json!(NEW_VERSION)) {
+        return Err(format!("expected cluster version {NEW_VERSION}: {status}").into());
+    }
     check_status(cluster, "finalized", &[]).await
 }
 
@@ -66,9 +81,12 @@ pub(super) async fn check_old_node_is_refused(
     Ok(())
 }
 
+async fn status(cluster: &Cluster) -> Result<Value> {
+    Ok(serde_json::from_str(&cluster.atoll(Build::New, "upgrade status -o json").await?)?)
+}
+
 async fn check_status(cluster: &Cluster, state: &str, blockers: &[&str]) -> Result<()> {
-    let status = cluster.atoll(Build::New, "upgrade status -o json").await?;
-    let status: Value = serde_json::from_str(&status)?;
+    let status = status(cluster).await?;
     if status.get("state") != Some(&json!(state))
         || status.get("blockers") != Some(&json!(blockers))
     {

@@ -3,7 +3,7 @@
 //! 1. Three old nodes start. The workloads and the old `loadgen` run until the end, and no data directory is emptied.
 //! 2. The nodes are upgraded one at a time, and a fourth one joins. Both builds use a backup repository with a change log.
 //! 3. All four are rolled back, and then upgraded again. The topology changes whenever the builds are mixed.
-//! 4. Finalization is refused until the last node is upgraded. Afterwards, the old build is refused.
+//! 4. Finalization is refused until the last node is upgraded. Afterwards, data moves by the new rules, and the old build is refused.
 //!
 //! Every acknowledged write is verified after each step. If the test fails, its directory is kept.
 
@@ -81,13 +81,14 @@ impl Upgrade<'_> {
         let cluster = self.cluster;
         join_all(self.writers.iter().map(Writer::progress)).await;
         commands::check(cluster, "old").await?;
-        finalization::check_blocked(cluster, &["n0", "n1", "n2"]).await?;
+        finalization::check_all_old(cluster).await?;
         self.verify("all nodes are old").await?;
         self.upgrade().await?;
         self.roll_back().await?;
         self.upgrade_again().await?;
         finalization::finalize(cluster).await?;
         self.verify("the upgrade is finalized").await?;
+        self.move_data(Build::Old, &format!("topology weigh n{FOUNDERS} 2")).await?;
         commands::check(cluster, "finalized").await?;
         finalization::check_old_node_is_refused(cluster, &mut self.nodes, 2).await?;
         self.restart(2, Build::New).await
@@ -98,6 +99,7 @@ impl Upgrade<'_> {
         let cluster = self.cluster;
         self.restart(0, Build::New).await?;
         commands::check(cluster, "n0").await?;
+        finalization::check_blocked(cluster, &["n1", "n2"]).await?;
         self.nodes.start(cluster, FOUNDERS, Build::New).await?;
         let add = format!("topology add eu/r{FOUNDERS}/n{FOUNDERS} {}", cluster.address(FOUNDERS));
         self.move_data(Build::New, &add).await?;
