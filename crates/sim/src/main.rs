@@ -1,9 +1,11 @@
-//! The command line of the simulator: `run`, `replay`, `shrink`, `enumerate`, `mutants`, `scale`.
+//! The command line of the simulator: `run`, `replay`, `shrink`, `enumerate`, `mutants`, `scale`, `large`, `scripted`.
 //!
 //! Results go to standard output, progress and traces to standard error. Exit codes: 0 no violation, 1 a violation or a run that
 //! could not be executed, 2 an invalid command line or file.
 
 #![forbid(unsafe_code)]
+
+mod sizes;
 
 mod single;
 mod commands;
@@ -53,6 +55,8 @@ fn execute(cli: Cli) -> Result<Verdict, Error> {
         Command::Enumerate(arguments) => single::enumerate(&arguments),
         Command::Mutants(arguments) => commands::mutants(&arguments),
         Command::Scale(arguments) => Ok(commands::scale(&arguments)),
+        Command::Large(arguments) => sizes::large(&arguments),
+        Command::Scripted(arguments) => Ok(sizes::scripted(&arguments)),
         Command::Worker => commands::work(),
     }
 }

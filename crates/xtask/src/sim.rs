@@ -9,7 +9,8 @@ use std::process::{Command, ExitCode};
 use crate::process::{exit_code, optimized};
 
 /// Commands of the simulator that are written out.
-const COMMANDS: [&str; 6] = ["run", "replay", "shrink", "enumerate", "mutants", "scale"];
+const COMMANDS: [&str; 8] =
+    ["run", "replay", "shrink", "enumerate", "mutants", "scale", "large", "scripted"];
 
 /// Runs the simulator; its exit code is ours. `None` if the arguments name no command.
 pub(crate) fn run(root: &Path, arguments: &[&str]) -> Option<ExitCode> {

@@ -46,6 +46,9 @@ impl Clock {
 
     /// The world's time at which the process's clock shows `at`, rounded up.
     pub(super) fn world(&self, at: MonoTime) -> u64 {
+        if self.drift_ppm == 0 {
+            return self.booted.saturating_add(at.as_nanos());
+        }
         let rate = MILLION + i128::from(self.drift_ppm);
         let nanos = (i128::from(at.as_nanos()) * MILLION + rate - 1) / rate.max(1);
         self.booted.saturating_add(u64::try_from(nanos).unwrap_or(u64::MAX))
@@ -57,6 +60,9 @@ impl Clock {
     }
 
     fn run(&self, nanos: u64) -> u64 {
+        if self.drift_ppm == 0 {
+            return nanos;
+        }
         let rate = MILLION + i128::from(self.drift_ppm);
         u64::try_from(i128::from(nanos) * rate / MILLION).unwrap_or(u64::MAX)
     }

@@ -1,5 +1,6 @@
 //! Starts, pauses, slows down and kills processes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,6 +29,7 @@ impl Exec {
             busy_until: 0,
             stall_nanos: 0,
             hung_until: 0,
+            tasks: BTreeMap::new(),
             parked_tasks: Vec::new(),
             parked_events: Vec::new(),
         });
@@ -72,20 +74,12 @@ impl Exec {
         process.is_paused = false;
         process.parked_tasks.clear();
         let parked = std::mem::take(&mut process.parked_events);
-        let mut dropped = Vec::new();
-        let ids: Vec<u64> = state
-            .tasks
-            .iter()
-            .filter(|(_, task)| task.owner.process == id)
-            .map(|(id, _)| *id)
-            .collect();
-        for id in ids {
-            dropped.extend(state.tasks.remove(&id));
-        }
+        let tasks = std::mem::take(&mut process.tasks);
         drop(state);
         // Destructors run simulated code, so no lock may be held. Ignore their panics: the process is already dead.
-        for task in dropped {
-            let _ = unwind::catch(move || drop(task));
+        for task in tasks.into_values() {
+            let future = task.future.lock().take();
+            let _ = unwind::catch(move || drop(future));
         }
         let _ = unwind::catch(move || drop(parked));
     }

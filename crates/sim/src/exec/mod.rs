@@ -18,6 +18,7 @@ mod lives;
 mod env;
 mod sleep;
 mod process;
+mod profile;
 mod clock;
 mod trace;
 mod unwind;
@@ -25,7 +26,7 @@ mod unwind;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll, Wake, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use atoll_node::runtime::env::BoxFuture;
@@ -35,9 +36,10 @@ use parking_lot::Mutex;
 
 pub use clock::ClockSetting;
 pub use process::{Death, Owner, ProcessId};
+pub(crate) use profile::{Profile, cpu_time};
 pub use trace::{Notes, Trace};
 
-use process::{Action, Event, Process};
+use process::{Action, Event, Process, Task, Woken};
 
 /// Virtual time of one poll.
 const POLL_COST_NANOS: u64 = 2_000;
@@ -51,7 +53,7 @@ pub struct Exec {
 struct Shared {
     state: Mutex<State>,
     /// Tasks woken since the last step. Locked separately, because wakers can be called from anywhere.
-    woken: Mutex<Vec<u64>>,
+    woken: Arc<Woken>,
     notes: Notes,
 }
 
@@ -59,45 +61,18 @@ struct State {
     now: u64,
     next: u64,
     pick: Prng,
-    tasks: BTreeMap<u64, Task>,
-    ready: Vec<u64>,
+    poll_nanos: u64,
+    /// The process whose CPU time is measured.
+    profile: Option<(ProcessId, Profile)>,
+    ready: Vec<Arc<Task>>,
     events: BTreeMap<(u64, u64), Event>,
     processes: Vec<Process>,
     deaths: Vec<Death>,
 }
 
-struct Task {
-    owner: Owner,
-    name: &'static str,
-    waker: Arc<TaskWaker>,
-    /// Taken out while it is being polled.
-    future: Option<BoxFuture<'static, ()>>,
-}
-
-struct TaskWaker {
-    id: u64,
-    is_queued: AtomicBool,
-    shared: std::sync::Weak<Shared>,
-}
-
-impl Wake for TaskWaker {
-    fn wake(self: Arc<Self>) {
-        if !self.is_queued.swap(true, Ordering::Relaxed)
-            && let Some(shared) = self.shared.upgrade()
-        {
-            shared.woken.lock().push(self.id);
-        }
-    }
-}
-
 /// The work chosen for a step.
 enum Work {
-    Poll {
-        id: u64,
-        owner: Owner,
-        future: BoxFuture<'static, ()>,
-        waker: Arc<TaskWaker>,
-    },
+    Poll(Arc<Task>),
     Act {
         owner: Option<Owner>,
         action: Action,
@@ -115,16 +90,28 @@ impl Exec {
             now: 0,
             next: 0,
             pick: Prng::stream(seed, "sched"),
-            tasks: BTreeMap::new(),
+            poll_nanos: POLL_COST_NANOS,
+            profile: None,
             ready: Vec::new(),
             events: BTreeMap::new(),
             processes: Vec::new(),
             deaths: Vec::new(),
         };
-        let woken = Mutex::new(Vec::new());
+        let woken = Arc::default();
         Self {
             shared: Arc::new(Shared { state: Mutex::new(state), woken, notes: Notes::new(trace) }),
         }
+    }
+
+    /// Divides the virtual time of a poll among `cores`. Hundreds of nodes would saturate the single core of a small world.
+    pub(crate) fn set_cores(&self, cores: u16) {
+        self.shared.state.lock().poll_nanos = POLL_COST_NANOS.div_ceil(cores.into());
+    }
+
+    /// Measures the real CPU time of `process` from now on, and returns what was measured until now. The schedule is not affected.
+    pub(crate) fn restart_profile(&self, process: ProcessId) -> Profile {
+        let before = self.shared.state.lock().profile.replace((process, Profile::default()));
+        before.map(|(_, profile)| profile).unwrap_or_default()
     }
 
     /// The world's time.
@@ -159,26 +146,44 @@ impl Exec {
             return;
         }
         let id = state.number();
-        let shared = Arc::downgrade(&self.shared);
-        let waker = Arc::new(TaskWaker { id, is_queued: AtomicBool::new(true), shared });
-        state.tasks.insert(id, Task { owner, name, waker, future: Some(future) });
-        state.ready.push(id);
+        let task = Arc::new(Task {
+            id,
+            owner,
+            name,
+            is_queued: AtomicBool::new(true),
+            woken: Arc::downgrade(&self.shared.woken),
+            future: Mutex::new(Some(future)),
+        });
+        if let Some(process) = state.processes.get_mut(owner.process.0) {
+            process.tasks.insert(id, task.clone());
+        }
+        state.ready.push(task);
     }
 
     /// Polls one task or runs one event. Returns false if neither remains.
     pub fn step(&self) -> bool {
-        let work = self.choose();
+        let mut state = self.shared.state.lock();
+        let work = self.choose(&mut state);
+        let measured = state.profile.as_ref().and_then(|(process, _)| work.name_in(*process));
+        drop(state);
+        let measured = measured.map(|name| (name, cpu_time()));
         if self.shared.notes.is_printed() {
             self.shared.notes.set_now(self.now().as_nanos());
         }
         match work {
-            Work::Poll { id, owner, future, waker } => self.poll(id, owner, future, waker),
+            Work::Poll(task) => self.poll(&task),
             Work::Act { owner, action } => {
-                let outcome = unwind::catch(action);
-                self.settle(owner, outcome.err());
+                if let Err(panic) = unwind::catch(action) {
+                    self.settle(owner, Some(panic));
+                }
             }
             Work::Again => {}
             Work::Nothing => return false,
+        }
+        if let Some((name, began)) = measured
+            && let Some((_, profile)) = &mut self.shared.state.lock().profile
+        {
+            profile.add(name, cpu_time().saturating_sub(began));
         }
         true
     }
@@ -210,78 +215,59 @@ impl Exec {
     pub fn tasks_of(&self, process: ProcessId) -> BTreeMap<&'static str, usize> {
         let state = self.shared.state.lock();
         let mut names = BTreeMap::new();
-        for task in state.tasks.values().filter(|task| task.owner.process == process) {
+        for task in state.processes.get(process.0).into_iter().flat_map(|of| of.tasks.values()) {
             *names.entry(task.name).or_default() += 1;
         }
         names
     }
 
-    fn choose(&self) -> Work {
-        let mut state = self.shared.state.lock();
-        let state = &mut *state;
+    fn choose(&self, state: &mut State) -> Work {
         state.ready.append(&mut self.shared.woken.lock());
         if state.ready.is_empty() {
             return state.next_event();
         }
         let picked = state.pick.index(state.ready.len());
-        let id = state.ready.swap_remove(picked);
-        let Some(task) = state.tasks.get_mut(&id) else {
+        let task = state.ready.swap_remove(picked);
+        if task.future.lock().is_none() {
             return Work::Again;
-        };
+        }
         let owner = task.owner;
         let Some(process) = state.processes.get_mut(owner.process.0) else {
             return Work::Again;
         };
         if process.is_paused {
-            process.parked_tasks.push(id);
+            process.parked_tasks.push(task);
             return Work::Again;
         }
         if process.busy_until > state.now {
-            let (at, shared) = (process.busy_until, task.waker.shared.clone());
-            let again = move || {
-                if let Some(shared) = shared.upgrade() {
-                    shared.woken.lock().push(id);
-                }
-            };
+            let at = process.busy_until;
+            let again = move || task.enqueue();
             state.schedule(at, Event { owner: Some(owner), action: Box::new(again) });
             return Work::Again;
         }
         let cost = POLL_COST_NANOS * u64::from(process.slowness.max(1));
         process.busy_until = state.now + cost - POLL_COST_NANOS;
-        state.now += POLL_COST_NANOS;
-        task.waker.is_queued.store(false, Ordering::Relaxed);
-        match task.future.take() {
-            Some(future) => Work::Poll { id, owner, future, waker: task.waker.clone() },
-            None => Work::Again,
-        }
+        state.now += state.poll_nanos;
+        task.is_queued.store(false, Ordering::Relaxed);
+        Work::Poll(task)
     }
 
-    fn poll(
-        &self,
-        id: u64,
-        owner: Owner,
-        mut future: BoxFuture<'static, ()>,
-        waker: Arc<TaskWaker>,
-    ) {
-        self.shared.notes.count(id);
-        let waker = Waker::from(waker);
+    fn poll(&self, task: &Arc<Task>) {
+        let Some(mut future) = task.future.lock().take() else { return };
+        self.shared.notes.count(task.id);
+        let waker = Waker::from(task.clone());
         let polled = unwind::catch(|| future.as_mut().poll(&mut Context::from_waker(&waker)));
         let mut state = self.shared.state.lock();
-        let (ended, trouble) = match polled {
-            Ok(Poll::Pending) => {
-                if let Some(task) = state.tasks.get_mut(&id) {
-                    task.future = Some(future);
-                    return self.settle_locked(&mut state, Some(owner), None);
-                }
-                // Killed meanwhile.
-                (None, None)
-            }
-            Ok(Poll::Ready(())) => (state.tasks.remove(&id), None),
-            Err(panic) => (state.tasks.remove(&id), Some(panic)),
-        };
-        self.settle_locked(&mut state, Some(owner), trouble);
+        if matches!(polled, Ok(Poll::Pending)) && state.is_alive(task.owner) {
+            *task.future.lock() = Some(future);
+            return;
+        }
+        if let Some(process) = state.processes.get_mut(task.owner.process.0) {
+            process.tasks.remove(&task.id);
+        }
+        self.settle_locked(&mut state, Some(task.owner), polled.err());
         drop(state);
-        drop((ended, future));
+        drop(future);
     }
 
     fn settle(&self, owner: Option<Owner>, panic: Option<unwind::Panic>) {
@@ -310,6 +296,19 @@ impl Exec {
                 .notes
                 .note("death", [owner.process.0 as u64, owner.life, 0, 0], || reason.clone());
             state.deaths.push(Death { owner: Some(owner), reason });
+        }
+    }
+}
+
+impl Work {
+    /// Its name in the profile of `process`; `None` if it belongs to another one.
+    fn name_in(&self, process: ProcessId) -> Option<&'static str> {
+        match self {
+            Self::Poll(task) if task.owner.process == process => Some(task.name),
+            Self::Act { owner: Some(owner), .. } if owner.process == process => {
+                Some(profile::EVENTS)
+            }
+            _ => None,
         }
     }
 }

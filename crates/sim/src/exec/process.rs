@@ -1,6 +1,13 @@
-//! A simulated process: its clock, its random number generator, and the work deferred while it is paused.
+//! A simulated process: its tasks, its clock, its random number generator, and the work deferred while it is paused.
 
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use std::task::Wake;
+
+use atoll_node::runtime::env::BoxFuture;
 use atoll_prng::Prng;
+use parking_lot::Mutex;
 
 use super::clock::Clock;
 
@@ -48,6 +55,37 @@ pub(super) struct Process {
     pub(super) stall_nanos: u64,
     /// Disk calls hang until this time.
     pub(super) hung_until: u64,
-    pub(super) parked_tasks: Vec<u64>,
+    pub(super) tasks: BTreeMap<u64, Arc<Task>>,
+    pub(super) parked_tasks: Vec<Arc<Task>>,
     pub(super) parked_events: Vec<Event>,
+}
+
+/// The queue of woken tasks.
+pub(super) type Woken = Mutex<Vec<Arc<Task>>>;
+
+/// A task, which is also its own waker.
+pub(super) struct Task {
+    pub(super) id: u64,
+    pub(super) owner: Owner,
+    pub(super) name: &'static str,
+    pub(super) is_queued: AtomicBool,
+    pub(super) woken: Weak<Woken>,
+    /// `None` while it is being polled, and after it has ended.
+    pub(super) future: Mutex<Option<BoxFuture<'static, ()>>>,
+}
+
+impl Task {
+    pub(super) fn enqueue(self: Arc<Self>) {
+        if let Some(woken) = self.woken.upgrade() {
+            woken.lock().push(self);
+        }
+    }
+}
+
+impl Wake for Task {
+    fn wake(self: Arc<Self>) {
+        if !self.is_queued.swap(true, Ordering::Relaxed) {
+            self.enqueue();
+        }
+    }
 }

@@ -71,7 +71,8 @@ pub(super) struct Conditions {
     dcs: Vec<usize>,
     rtt: Duration,
     troubles: BTreeMap<FaultId, Impairment>,
-    prng: BTreeMap<(usize, usize), Prng>,
+    /// By sender and receiver.
+    prng: Vec<Vec<Option<Prng>>>,
     /// When each throttled direction will have drained its queue, in nanoseconds.
     busy_until: BTreeMap<(usize, usize), u64>,
     pub(super) injected: BTreeMap<&'static str, u64>,
@@ -84,7 +85,7 @@ impl Conditions {
             dcs,
             rtt,
             troubles: BTreeMap::new(),
-            prng: BTreeMap::new(),
+            prng: Vec::new(),
             busy_until: BTreeMap::new(),
             injected: BTreeMap::new(),
         }
@@ -101,6 +102,10 @@ impl Conditions {
     pub(super) fn heal(&mut self) {
         self.troubles.clear();
         self.busy_until.clear();
+    }
+
+    pub(super) fn has_faults(&self) -> bool {
+        !self.troubles.is_empty()
     }
 
     pub(super) fn is_cut(&self, from: ProcessId, to: ProcessId) -> bool {
@@ -139,7 +144,8 @@ impl Conditions {
         let base = self.base(from, to);
         let seed = self.seed;
         let label = || format!("net/{}-{}", from.0, to.0);
-        let prng = self.prng.entry(direction).or_insert_with(|| Prng::stream(seed, &label()));
+        let prng = entry(entry(&mut self.prng, from), to)
+            .get_or_insert_with(|| Prng::stream(seed, &label()));
         let mut delay = prng.between(base.0, base.1);
         let (mut copies, mut is_lost, mut waits) = (1, false, 0);
         for effect in effects {
@@ -199,6 +205,13 @@ impl Conditions {
         let half = u64::try_from(self.rtt.as_nanos() / 2).unwrap_or(u64::MAX);
         (half, half + half * WAN_JITTER_PER_MILLE / 1_000 + LOCAL_NANOS.1)
     }
+}
+
+fn entry<T: Default>(table: &mut Vec<T>, process: ProcessId) -> &mut T {
+    if table.len() <= process.0 {
+        table.resize_with(process.0 + 1, T::default);
+    }
+    table.get_mut(process.0).expect("the table is long enough")
 }
 
 #[cfg(test)]

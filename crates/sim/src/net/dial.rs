@@ -84,9 +84,7 @@ impl Net {
         if protocol == Protocol::Client && self.shared.exec.is_paused(to) {
             return None;
         }
-        state.next += 1;
-        let id = state.next;
-        state.pairs.insert(id, Pair::new([End::new(owner, now), End::new(their_owner, now)]));
+        let id = state.pairs.insert(Pair::new([End::new(owner, now), End::new(their_owner, now)]));
         drop(state);
         self.watch(id);
         let link = |side, identity, other| {
@@ -162,8 +160,10 @@ impl Transport for NodeTransport {
         }
         let ends: Vec<EndId> = state
             .pairs
-            .iter()
-            .flat_map(|(id, pair)| pair.sides_of(self.owner).map(|side| EndId { pair: *id, side }))
+            .of(self.owner.process)
+            .flat_map(|(id, pair)| {
+                pair.sides_of(self.owner).map(move |side| EndId { pair: id, side })
+            })
             .collect();
         drop(state);
         if let Some(waker) = woken {

@@ -43,7 +43,7 @@ impl Net {
     pub(super) fn transmit(&self, end: EndId, frame: Frame) {
         let now = self.shared.exec.now().as_nanos();
         let mut state = self.shared.state.lock();
-        let Some(pair) = state.pairs.get_mut(&end.pair) else { return };
+        let Some(pair) = state.pairs.get_mut(end.pair) else { return };
         let (here, there) = pair.ends_from(end.side);
         let (from, to) = (here.owner.process, there.owner.process);
         let bytes = frame.encoded_len();
@@ -52,7 +52,8 @@ impl Net {
             Delivery::Cut => pair.hold(end.side, frame),
             Delivery::Lost => pair.lose(end.side),
             Delivery::Arrives(delays) => {
-                let copies = if may_arrive_twice(&frame) { delays.len() } else { 1 };
+                let copies =
+                    if delays.len() > 1 && may_arrive_twice(&frame) { delays.len() } else { 1 };
                 for (copy, mut delay) in delays.into_iter().take(copies).enumerate() {
                     if copy > 0 {
                         here_flies(pair, end.side);
@@ -71,7 +72,7 @@ impl Net {
     /// Sends a datagram from one end. Datagrams are unordered and are not buffered during a cut.
     fn transmit_datagram(&self, end: EndId, datagram: Bytes) {
         let mut state = self.shared.state.lock();
-        let Some(pair) = state.pairs.get_mut(&end.pair) else { return };
+        let Some(pair) = state.pairs.get_mut(end.pair) else { return };
         let (here, there) = pair.ends_from(end.side);
         let direction = (here.owner.process, there.owner.process);
         drop(state);
@@ -85,7 +86,7 @@ impl Net {
         let now = self.shared.exec.now();
         let numbers = [end.pair, end.side as u64, 0, datagram.len() as u64];
         let mut state = self.shared.state.lock();
-        let Some(pair) = state.pairs.get_mut(&end.pair) else { return };
+        let Some(pair) = state.pairs.get_mut(end.pair) else { return };
         let (here, there) = pair.ends_from(end.side);
         let direction = (there.owner.process.0, here.owner.process.0);
         self.shared
@@ -102,7 +103,7 @@ impl Net {
     /// Closes one end, and notifies the other if it is reachable.
     pub(super) fn close_end(&self, end: EndId, why: &str) {
         let mut state = self.shared.state.lock();
-        let Some(pair) = state.pairs.get_mut(&end.pair) else { return };
+        let Some(pair) = state.pairs.get_mut(end.pair) else { return };
         let Some(wakers) = pair.close(end.side, why) else { return };
         let (here, there) = pair.ends_from(end.side);
         let direction = (here.owner.process, there.owner.process);
@@ -117,7 +118,7 @@ impl Net {
         let numbers =
             [end.pair, end.side as u64, u64::from(frame.kind), frame.encoded_len() as u64];
         let mut state = self.shared.state.lock();
-        let Some(pair) = state.pairs.get_mut(&end.pair) else { return };
+        let Some(pair) = state.pairs.get_mut(end.pair) else { return };
         let (here, there) = pair.ends_from(end.side);
         let direction = (there.owner.process.0, here.owner.process.0);
         self.shared.exec.notes().note("deliver", numbers, || {
@@ -193,7 +194,7 @@ impl SimLink {
         act: impl FnOnce(&mut End) -> Result<(), SendFailure>,
     ) -> Result<(), SendFailure> {
         let mut state = self.net.shared.state.lock();
-        let Some(pair) = state.pairs.get_mut(&self.end.pair) else {
+        let Some(pair) = state.pairs.get_mut(self.end.pair) else {
             return Err(SendFailure::Closed);
         };
         let (here, _) = pair.ends_from(self.end.side);
@@ -210,7 +211,7 @@ impl SimLink {
     ) -> BoxFuture<'_, Option<T>> {
         Box::pin(std::future::poll_fn(move |context| {
             let mut state = self.net.shared.state.lock();
-            let Some(pair) = state.pairs.get_mut(&self.end.pair) else {
+            let Some(pair) = state.pairs.get_mut(self.end.pair) else {
                 return Poll::Ready(None);
             };
             match take(pair, self.end.side, context.waker()) {
@@ -249,7 +250,7 @@ impl Link for SimLink {
     fn room(&self) -> OutboxCapacity {
         let slots = self.net.shared.outbox_frames;
         let mut state = self.net.shared.state.lock();
-        let pair = state.pairs.get_mut(&self.end.pair);
+        let pair = state.pairs.get_mut(self.end.pair);
         let flying = pair.map_or(0, |pair| pair.ends_from(self.end.side).0.flying);
         OutboxCapacity { free: slots.saturating_sub(flying), slots }
     }
@@ -258,7 +259,7 @@ impl Link for SimLink {
         let slots = self.net.shared.outbox_frames;
         Box::pin(std::future::poll_fn(move |context| {
             let mut state = self.net.shared.state.lock();
-            let Some(pair) = state.pairs.get_mut(&self.end.pair) else { return Poll::Ready(()) };
+            let Some(pair) = state.pairs.get_mut(self.end.pair) else { return Poll::Ready(()) };
             let (here, _) = pair.ends_from(self.end.side);
             if !here.speaks() || here.flying + frames.min(slots) <= slots {
                 return Poll::Ready(());
@@ -288,7 +289,7 @@ impl Link for SimLink {
 
     fn rtt(&self) -> Duration {
         let mut state = self.net.shared.state.lock();
-        let Some(pair) = state.pairs.get_mut(&self.end.pair) else { return Duration::ZERO };
+        let Some(pair) = state.pairs.get_mut(self.end.pair) else { return Duration::ZERO };
         let (here, there) = pair.ends_from(self.end.side);
         let (here, there) = (here.owner.process, there.owner.process);
         drop(state);
@@ -297,7 +298,7 @@ impl Link for SimLink {
 
     fn is_closed(&self) -> bool {
         let mut state = self.net.shared.state.lock();
-        let pair = state.pairs.get_mut(&self.end.pair);
+        let pair = state.pairs.get_mut(self.end.pair);
         pair.is_none_or(|pair| pair.closed(self.end.side, None).is_some())
     }
 
@@ -313,7 +314,7 @@ impl Link for SimLink {
     fn closed(&self) -> BoxFuture<'_, String> {
         Box::pin(std::future::poll_fn(|context| {
             let mut state = self.net.shared.state.lock();
-            let Some(pair) = state.pairs.get_mut(&self.end.pair) else {
+            let Some(pair) = state.pairs.get_mut(self.end.pair) else {
                 return Poll::Ready("over".to_owned());
             };
             match pair.closed(self.end.side, Some(context.waker())) {
@@ -328,9 +329,9 @@ impl Drop for SimLink {
     fn drop(&mut self) {
         self.net.close_end(self.end, "dropped");
         let mut state = self.net.shared.state.lock();
-        let Some(pair) = state.pairs.get_mut(&self.end.pair) else { return };
+        let Some(pair) = state.pairs.get_mut(self.end.pair) else { return };
         pair.abandon(self.end.side);
-        let over = if pair.is_over() { state.pairs.remove(&self.end.pair) } else { None };
+        let over = if pair.is_over() { state.pairs.remove(self.end.pair) } else { None };
         drop(state);
         drop(over);
     }

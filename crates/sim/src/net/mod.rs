@@ -15,6 +15,7 @@
 mod dial;
 mod link;
 mod shared_link;
+mod pairs;
 mod pair;
 mod conditions;
 
@@ -35,7 +36,8 @@ pub use dial::NodeTransport;
 pub(crate) use shared_link::QUEUE as WAN_QUEUE;
 
 use conditions::{Conditions, Delivery};
-use pair::{EndId, Hearing, Pair};
+use pair::{EndId, Hearing};
+use pairs::Pairs;
 use shared_link::SharedLinks;
 
 /// The outbox capacity, as in the real transport.
@@ -64,8 +66,7 @@ struct Shared {
 
 #[derive(Default)]
 struct State {
-    next: u64,
-    pairs: BTreeMap<u64, Pair>,
+    pairs: Pairs,
     listeners: BTreeMap<ProcessId, Listener>,
 }
 
@@ -118,14 +119,16 @@ impl Net {
 
     /// The address of a process.
     pub fn address(process: ProcessId) -> String {
-        format!("10.0.0.{}:7400", process.0 + 1)
+        let host = process.0 + 1;
+        format!("10.0.{}.{}:7400", host / 256, host % 256)
     }
 
-    /// The process at an address.
+    /// The process at an address. Outside of `10.0.0.0/16` only the last byte counts, so a process has several addresses.
     pub fn process_at(address: &str) -> Option<ProcessId> {
         let host = address.split(':').next()?;
-        let last: usize = host.rsplit('.').next()?.parse().ok()?;
-        last.checked_sub(1).map(ProcessId)
+        let (network, last) = host.rsplit_once('.')?;
+        let high: usize = network.strip_prefix("10.0.").unwrap_or("0").parse().ok()?;
+        (high * 256 + last.parse::<usize>().ok()?).checked_sub(1).map(ProcessId)
     }
 
     /// Puts a fault in force.
@@ -150,12 +153,15 @@ impl Net {
         let mut state = self.shared.state.lock();
         let listener = state.listeners.remove(&process);
         let mut dropped = Vec::new();
-        for pair in state.pairs.values_mut() {
+        let mut over = Vec::new();
+        let ids: Vec<u64> = state.pairs.of(process).map(|(id, _)| id).collect();
+        for id in ids {
+            let Some(pair) = state.pairs.get_mut(id) else { continue };
             dropped.extend(pair.vanish(process));
+            if pair.is_over() {
+                over.push(state.pairs.remove(id));
+            }
         }
-        let over: Vec<u64> =
-            state.pairs.iter().filter(|(_, pair)| pair.is_over()).map(|(id, _)| *id).collect();
-        let over: Vec<_> = over.into_iter().map(|id| state.pairs.remove(&id)).collect();
         drop(state);
         drop((listener, over, dropped));
     }
@@ -163,10 +169,15 @@ impl Net {
     /// The number of nodes that have an open link with `process`, excluding clients.
     pub fn peers_of(&self, process: ProcessId) -> usize {
         let state = self.shared.state.lock();
-        let others = state.pairs.values().filter_map(|pair| pair.other_of(process));
+        let others = state.pairs.of(process).filter_map(|(_, pair)| pair.other_of(process));
         let peers: std::collections::BTreeSet<ProcessId> =
             others.filter(|other| state.listeners.contains_key(other)).collect();
         peers.len()
+    }
+
+    /// Whether any fault is in force.
+    pub(crate) fn has_faults(&self) -> bool {
+        self.shared.conditions.lock().has_faults()
     }
 
     /// Whether either direction between two processes is cut, very lossy or very slow.
@@ -224,7 +235,7 @@ impl Net {
     fn look(&self, id: u64) -> bool {
         let now = self.shared.exec.now();
         let mut state = self.shared.state.lock();
-        let Some(pair) = state.pairs.get_mut(&id) else { return false };
+        let Some(pair) = state.pairs.get_mut(id) else { return false };
         let mut wakers = Vec::new();
         for side in 0..2 {
             let (here, there) = pair.ends_from(side);
@@ -248,14 +259,14 @@ impl Net {
         {
             let mut state = self.shared.state.lock();
             let conditions = self.shared.conditions.lock();
-            for (id, pair) in &mut state.pairs {
+            for (id, pair) in state.pairs.iter_mut() {
                 for side in 0..2 {
                     let (here, there) = pair.ends_from(side);
                     if !conditions.is_cut(here.owner.process, there.owner.process) {
                         freed.extend(
                             pair.take_held(side)
                                 .into_iter()
-                                .map(|held| (EndId { pair: *id, side }, held)),
+                                .map(|held| (EndId { pair: id, side }, held)),
                         );
                     }
                 }

@@ -98,6 +98,10 @@ impl Pair {
         Self { ends }
     }
 
+    pub(super) fn processes(&self) -> [ProcessId; 2] {
+        self.ends.each_ref().map(|end| end.owner.process)
+    }
+
     /// The end of a side, and the other one.
     pub(super) fn ends_from(&mut self, side: usize) -> (&mut End, &mut End) {
         let [first, second] = &mut self.ends;

@@ -170,7 +170,7 @@ impl Net {
     /// The sender and the receiver of an end that is still open.
     fn ends_of(&self, end: EndId) -> Option<(ProcessId, ProcessId)> {
         let mut state = self.shared.state.lock();
-        let (here, there) = state.pairs.get_mut(&end.pair)?.ends_from(end.side);
+        let (here, there) = state.pairs.get_mut(end.pair)?.ends_from(end.side);
         here.speaks().then_some((here.owner.process, there.owner.process))
     }
 

@@ -172,3 +172,12 @@ fn the_dead_fall_silent_and_the_closed_say_goodbye() {
     world.run(Duration::from_secs(1));
     assert_eq!(world.ended.lock().as_deref(), Some("closed by the peer: dropped"));
 }
+
+#[test]
+fn every_process_has_its_own_valid_address() {
+    for process in (0..2_000).map(ProcessId) {
+        let address = Net::address(process);
+        assert!(address.parse::<std::net::SocketAddr>().is_ok(), "{address}");
+        assert_eq!(Net::process_at(&address), Some(process));
+    }
+}

@@ -122,6 +122,7 @@ impl Display for FaultKind {
             Self::DiskStall { node, stall_ms } => {
                 write!(f, "disk of n{node} stalls up to {stall_ms} ms")
             }
+            Self::Churn { node, count } => write!(f, "add and remove {count} nodes at n{node}"),
             Self::DiskHang { node } => write!(f, "disk of n{node} hangs"),
             Self::BitRot { node, bits } => write!(f, "{bits} bits rot at n{node}"),
             Self::Misdirect { node } => write!(f, "misdirected write at n{node}"),

@@ -9,6 +9,7 @@ mod check;
 mod describe;
 mod draw;
 mod file;
+mod large;
 mod parts;
 mod release;
 mod wan;
@@ -19,8 +20,8 @@ use serde::{Deserialize, Serialize};
 pub use check::{PlanError, Problem};
 pub use draw::{
     ALTERATIONS, BACKUPS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, FEEDS, HINTS_ALONE, LOSSY_READS,
-    LOST_DC, LOST_MACHINES, LOST_NODE, MIXED, MOVES, PUBSUB, PURGES, REDIS, REGROUPING, SCANS,
-    SERIAL, SICK, THREE_REGIONS, TOUCHES, WAN,
+    LOST_DC, LOST_MACHINES, LOST_NODE, MANY_PARTITIONS, MIXED, MOVES, PUBSUB, PURGES, REDIS,
+    REGROUPING, RETIRED_NODES, SCANS, SERIAL, SICK, THREE_REGIONS, TOUCHES, WAN,
 };
 pub use file::{FailureFile, FileError};
 pub use release::{OldNode, Release};
@@ -72,7 +73,7 @@ pub struct Shape {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DcShape {
-    /// Nodes, 1 to 5.
+    /// Nodes. Drawn plans have 1 to 5.
     pub nodes: u16,
     /// Racks, 1 to `nodes`.
     pub racks: u16,
@@ -396,6 +397,13 @@ pub enum FaultKind {
         node: u16,
         /// The signed size of the jump.
         by_ms: i64,
+    },
+    /// An administrator adds nodes that never run, and removes them at once. They remain in the topology as retired nodes.
+    Churn {
+        /// The node that is asked.
+        node: u16,
+        /// The number of nodes to retire.
+        count: u16,
     },
 }
 

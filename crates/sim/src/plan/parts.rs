@@ -41,6 +41,11 @@ impl Shape {
 }
 
 impl Plan {
+    /// Whether the cluster retires so many nodes that it may run out of the indices that older releases and clients accept.
+    pub(crate) fn has_churn(&self) -> bool {
+        self.faults.iter().any(|fault| matches!(fault.kind, FaultKind::Churn { .. }))
+    }
+
     /// Machines that may be lost so that each key keeps a replica. Changes of factors leave two replicas at least.
     pub(super) fn lost_machines_max(&self) -> u32 {
         let replicas: u32 = self.shape.replicas().into_iter().map(u32::from).sum();
@@ -153,6 +158,7 @@ impl FaultKind {
             Self::BitRot { .. } => "bit_rot",
             Self::Misdirect { .. } => "misdirect",
             Self::ClockJump { .. } => "clock_jump",
+            Self::Churn { .. } => "churn",
         }
     }
 
@@ -163,6 +169,7 @@ impl FaultKind {
             | Self::Slow { .. }
             | Self::Cut { .. }
             | Self::Degrade { .. }
+            | Self::Churn { .. }
             | Self::ClockJump { .. } => true,
             Self::Kill { .. }
             | Self::KillAtDiskCall { .. }
@@ -237,6 +244,7 @@ impl FaultKind {
             | Self::DiskHang { node }
             | Self::BitRot { node, .. }
             | Self::Misdirect { node }
+            | Self::Churn { node, .. }
             | Self::ClockJump { node, .. } => Target::Node(node),
             Self::Cut { from, to } | Self::Degrade { from, to, .. } => Target::Links { from, to },
         }

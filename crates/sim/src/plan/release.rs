@@ -2,6 +2,7 @@
 
 use std::fmt::{self, Display, Formatter};
 
+use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::wire::Features;
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +30,9 @@ pub enum Release {
     /// `40105c18`: publish and subscribe, change feeds, access policies and read batches.
     #[serde(rename = "40105c18")]
     Sixth,
+    /// `297eb6ba`: the handshake, and cluster version 2.
+    #[serde(rename = "297eb6ba")]
+    Seventh,
     /// This build.
     #[serde(rename = "current")]
     Current,
@@ -45,7 +49,7 @@ pub struct OldNode {
     pub release: Release,
     /// When the current release is installed. It takes effect at the node's next start. `None` means after the faults.
     pub upgrade_ms: Option<u64>,
-    /// When `40105c18` is installed after that. The node keeps its data.
+    /// When its initial release, but at least `40105c18`, is installed after that. The node keeps its data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollback_ms: Option<u64>,
 }
@@ -60,12 +64,27 @@ impl Release {
             Self::Fourth => Features(0x1_ffff),
             Self::Fifth => Features(0x7_ffff),
             Self::Sixth => Features(0xdff_ffff),
+            Self::Seventh => Features(0x1dff_ffff),
             Self::Current => Features::OWN,
         }
+    }
+
+    /// The newest cluster version that it supports.
+    pub(crate) fn cluster_version(self) -> ClusterVersion {
+        self.features().cluster_version()
     }
 }
 
 impl Knobs {
+    /// The cluster version that the founders reach without an operator.
+    pub(crate) fn founding_version(&self) -> ClusterVersion {
+        self.old_nodes
+            .iter()
+            .map(|old| old.release)
+            .fold(Release::Current, Release::min)
+            .cluster_version()
+    }
+
     /// Whether every node starts with `release` or a later one.
     pub(crate) fn all_run_at_least(&self, release: Release) -> bool {
         self.old_nodes.iter().all(|old| old.release >= release)
@@ -88,6 +107,7 @@ impl Display for Release {
             Self::Fourth => "6669a9dd",
             Self::Fifth => "ade2e992",
             Self::Sixth => "40105c18",
+            Self::Seventh => "297eb6ba",
             Self::Current => "the current release",
         })
     }

@@ -28,7 +28,9 @@ impl Plan {
                         (from.contains(&witness) && to.contains(&node))
                             || (from.contains(&node) && to.contains(&witness))
                     }
-                    FaultKind::Degrade { .. } | FaultKind::ClockJump { .. } => false,
+                    FaultKind::Degrade { .. }
+                    | FaultKind::ClockJump { .. }
+                    | FaultKind::Churn { .. } => false,
                     kind => kind.nodes().contains(&witness),
                 };
                 is_meanwhile && is_between

@@ -10,6 +10,7 @@
 mod tap;
 mod audited;
 mod crossings;
+mod documents;
 mod held;
 mod kept;
 mod owners;
@@ -18,6 +19,7 @@ mod releases;
 mod seals;
 mod unreplicated;
 mod state;
+mod traffic;
 mod values;
 
 use std::collections::BTreeMap;
@@ -43,6 +45,7 @@ use crate::history::{Key, KeyId, Op, OpId, Outcome, ValueId, Violation};
 pub(crate) use releases::REVERSIBLE;
 pub use state::State;
 pub use tap::TapTransport;
+pub(crate) use traffic::Volume;
 pub use values::{name_of, value_bytes};
 
 use values::NUMBER_BYTES;
@@ -139,6 +142,9 @@ impl Recorder {
     pub fn note_topology(&self, topology: &Topology) {
         let (epoch, seen) = (topology.epoch(), (topology.digest(), topology.parent()));
         let is_new = !self.state().topologies.contains_key(&epoch);
+        if is_new {
+            self.note_document(topology);
+        }
         if is_new
             && let Ok(reduced) =
                 topology.to_client_document().and_then(|bytes| Topology::from_document(&bytes))

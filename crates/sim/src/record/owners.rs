@@ -41,8 +41,10 @@ impl Recorder {
                 return;
             }
             state.latest = Some(topology.clone());
+            let tables = &mut Placement::default();
             let keys = (0..state.history.keys.len()).map(KeyId);
-            keys.filter_map(|key| Some((key, state.moves(key, topology)?))).collect::<Vec<_>>()
+            keys.filter_map(|key| Some((key, state.moves(key, topology, tables)?)))
+                .collect::<Vec<_>>()
         };
         for (key, Moved { came, has_left }) in moved {
             came.into_iter().for_each(|node| self.check_purged_stays_gone(key, node));
@@ -102,11 +104,11 @@ impl Recorder {
 
 impl State {
     /// Notes the owners of a key; how they have changed.
-    fn moves(&mut self, id: KeyId, topology: &Topology) -> Option<Moved> {
+    fn moves(&mut self, id: KeyId, topology: &Topology, tables: &mut Placement) -> Option<Moved> {
         let (keyspace, _, partition) = self.ids.get(&id)?;
         let key = self.history.keys.get_mut(id.0)?;
         note_counts(topology, *keyspace, key);
-        let now = owners(topology, *keyspace, key, Partition(*partition));
+        let now = owners(topology, tables, *keyspace, key, Partition(*partition));
         let before = std::mem::replace(&mut key.owners, now);
         let is_in = |all: &[(NodeIndex, DcIndex)], node| all.iter().any(|(of, _)| *of == node);
         let gone: Vec<_> =
@@ -142,19 +144,20 @@ fn note_counts(topology: &Topology, keyspace: KeyspaceId, key: &mut Key) {
 /// The nodes that count for a key; while one follows another, or their number changes, both.
 fn owners(
     topology: &Topology,
+    tables: &mut Placement,
     keyspace: KeyspaceId,
     key: &Key,
     partition: Partition,
 ) -> Vec<(NodeIndex, DcIndex)> {
     let mut owners = Vec::new();
     for (dc, factor) in present_factors(topology, key) {
-        owners.extend(replicas(topology, [(dc, factor)], partition));
+        owners.extend(replicas(topology, tables, [(dc, factor)], partition));
         let joint = topology.joint_handovers((dc, partition), factor);
         owners.extend(joint.into_iter().map(|handover| (handover.to, dc)));
     }
     let next = topology.next_factors(keyspace).filter(|next| next.joint.is_some());
     let next = next.into_iter().flat_map(|next| &next.factors).map(|(dc, factor)| (*dc, *factor));
-    let mut next = replicas(topology, next, partition);
+    let mut next = replicas(topology, tables, next, partition);
     next.retain(|node| !owners.contains(node));
     owners.extend(next);
     owners
@@ -166,16 +169,18 @@ pub(super) fn present_factors(topology: &Topology, key: &Key) -> Vec<(DcIndex, u
     factors.filter(|(_, factor)| *factor > 0).collect()
 }
 
-/// The replicas of a partition at these replication factors, without the nodes that follow them.
+/// The replicas of a partition at these replication factors, without the nodes that follow them. `tables` caches the
+/// placement of `topology`.
 pub(super) fn replicas(
     topology: &Topology,
+    tables: &mut Placement,
     factors: impl IntoIterator<Item = (DcIndex, u8)>,
     partition: Partition,
 ) -> Vec<(NodeIndex, DcIndex)> {
     let mut replicas = Vec::new();
     for (dc, factor) in factors {
-        let placement = Placement::compute(topology, [(dc, factor)]);
-        let row = placement.replicas(partition, dc, factor).unwrap_or(&[]);
+        tables.extend(topology, dc, factor);
+        let row = tables.replicas(partition, dc, factor).unwrap_or(&[]);
         replicas.extend(row.iter().map(|node| (*node, dc)));
     }
     replicas

@@ -21,6 +21,10 @@ impl Recorder {
             // It only asks whether the topology has changed.
             PurgeRequest::Cut { partitions } if partitions.is_empty() => {}
             PurgeRequest::Cut { partitions } => {
+                let cut = (self.exec.now(), partitions.clone());
+                if std::mem::replace(&mut self.state().purges.cut, cut.clone()) == cut {
+                    return;
+                }
                 let waiting =
                     self.hints_in(|_, partition| partitions.iter().any(|p| p.0 == partition));
                 self.state().purges.at_cut = waiting;
@@ -150,6 +154,9 @@ impl Recorder {
                 .filter_map(|(id, (_, stored, _))| Some((*id, stored.clone(), owners(id)?)))
                 .collect()
         };
+        if keys.is_empty() {
+            return BTreeSet::new();
+        }
         let mut stores = self.state().held.stores();
         // A node that was declared lost and came back delivers nothing once it is removed.
         let is_abandoned = |node: &NodeIndex| {

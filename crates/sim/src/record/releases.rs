@@ -5,11 +5,13 @@
 
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::{Epoch, NodeIndex};
+use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::wire::Kind;
 
 use super::Recorder;
 use crate::check::releases::{
-    DECODABLE, SDK_REQUEST_IDS, describe, is_after_fifth, is_probe, needs_wan, required_by,
+    DECODABLE, SDK_REQUEST_IDS, describe, has_ignored_payload, is_after_fifth, is_probe, needs_wan,
+    required_by,
 };
 use crate::plan::Release;
 
@@ -18,12 +20,18 @@ pub(crate) const REVERSIBLE: &str =
     "I46 an upgrade can be rolled back until an operator finalizes it";
 
 impl Recorder {
-    /// Checks that `node` may propose or store a finalization: an operator has asked for it, or the cluster is new.
-    pub(crate) fn check_may_finalize(&self, node: NodeIndex) {
+    /// Checks that `node` may propose or store `version`: an operator has asked for it, or all founders started with support for it.
+    pub(crate) fn check_may_finalize(&self, node: NodeIndex, version: ClusterVersion) {
+        if Some(version) <= self.state().founding_version {
+            return;
+        }
         let founders = std::mem::take(&mut self.state().reversible);
         // If all founders have lost their data, they found a new cluster.
         if founders.iter().any(|founder| !self.state().history.has_forgotten(*founder)) {
-            self.find(REVERSIBLE, format!("node {} finalizes without an operator", node.0));
+            self.find(
+                REVERSIBLE,
+                format!("node {} finalizes version {version} without an operator", node.0),
+            );
         }
     }
 
@@ -33,10 +41,13 @@ impl Recorder {
             // That release has a fixed topology. The current code would fetch a later one.
             frame.epoch = Epoch(1);
         }
+        if release < Release::Current && has_ignored_payload(frame) {
+            frame.payload.clear();
+        }
         let is_erased = frame.meta.is_empty();
         let is_known = match release {
             Release::Current => true,
-            Release::Fourth | Release::Fifth if required_by(frame) == Release::Current => false,
+            Release::Fourth | Release::Fifth if required_by(frame) > Release::Sixth => false,
             Release::Fifth => !is_after_fifth(frame),
             Release::Fourth => !needs_wan(frame) && !is_after_fifth(frame),
             _ => false,

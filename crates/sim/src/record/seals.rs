@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use atoll_protocol::ids::{Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::token::Partition;
-use atoll_protocol::topology::{Move, Topology};
+use atoll_protocol::topology::{Move, Placement, Topology};
 use atoll_protocol::version::Dot;
 use atoll_protocol::wire::{MoveReply, MoveRequest};
 
@@ -156,8 +156,11 @@ impl State {
             Change::Keyspace(keyspace) => {
                 let next = topology.next_factors(keyspace).filter(|of| of.joint == Some(since))?;
                 let factors = next.factors.iter().map(|(dc, factor)| (*dc, *factor));
-                replicas(topology, factors, partition).iter().find(|(of, _)| *of == node)?;
-                let present = replicas(topology, present_factors(topology, key), partition);
+                let tables = &mut Placement::default();
+                replicas(topology, tables, factors, partition)
+                    .iter()
+                    .find(|(of, _)| *of == node)?;
+                let present = replicas(topology, tables, present_factors(topology, key), partition);
                 present.into_iter().map(|(of, _)| of).filter(|of| *of != node).collect()
             }
         };

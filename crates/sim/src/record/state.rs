@@ -10,13 +10,16 @@ use atoll_protocol::ids::{DcIndex, Epoch, Incarnation, KeyspaceId, Name, NodeInd
 use atoll_protocol::keyspace::{Conflict, Keyspace};
 use atoll_protocol::record::{Cell, CellBody, Record};
 use atoll_protocol::time::{MonoTime, WallTime};
-use atoll_protocol::topology::Topology;
+use atoll_protocol::token::Partition;
+use atoll_protocol::topology::{ClusterVersion, Topology};
 use atoll_protocol::version::Dot;
 use atoll_storage::{Engine, Statistics};
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::documents::Documents;
 use super::seals::Seals;
+use super::traffic::Meter;
 use super::values::name_of;
 use crate::check::pubsub::MessageLog;
 use crate::disk::SimDisk;
@@ -41,6 +44,8 @@ pub struct State {
     pub(crate) pubsub: MessageLog,
     /// The founders of a cluster with older releases, until an operator tries to finalize it.
     pub(crate) reversible: Vec<NodeIndex>,
+    /// The cluster version that they may reach without an operator.
+    pub(crate) founding_version: Option<ClusterVersion>,
     /// By epoch, the digest of the part of the topology that clients get.
     pub(super) client_topologies: BTreeMap<Epoch, u64>,
     /// Replicas that acknowledged a put while their record was unreadable. A put that travels as a delta may not have been seen by then,
@@ -58,7 +63,10 @@ pub struct State {
     pub(super) latest: Option<Topology>,
     /// Its digest, and how many keys there were when their owners were noted.
     pub(super) noted: Option<(u64, usize)>,
+    pub(super) documents: Documents,
     pub(super) seals: Seals,
+    /// `None` unless traffic is measured.
+    pub(super) meter: Option<Meter>,
     pub(super) held: Held,
     pub(super) watched: Watched,
     pub(super) purges: Purges,
@@ -102,6 +110,8 @@ pub(super) struct Purges {
     pub(super) told: BTreeSet<(NodeIndex, KeyId)>,
     /// Hints for owners at the last cut that each leader asked for.
     pub(super) at_cut: BTreeSet<Waiting>,
+    /// When that cut was sent, and its partitions. It goes to many nodes in one instant.
+    pub(super) cut: (MonoTime, Vec<Partition>),
 }
 
 /// A hint that waits: holder, target and key, and since when. One that was delivered and noted again is another one.

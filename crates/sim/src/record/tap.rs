@@ -14,7 +14,6 @@ use atoll_protocol::get::batch;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::serial::Vote;
-use atoll_protocol::topology::Topology;
 use atoll_protocol::wan::Channel;
 use atoll_protocol::wire::{
     self, ApplyOutcome, Kind, PeerNotice, PeerReply, PeerRequest, Reply, Request,
@@ -25,9 +24,12 @@ use parking_lot::Mutex;
 
 use super::Recorder;
 use super::audited::Commands;
-use crate::check::releases::of_edits;
+use crate::check::releases::finalized_by;
 use crate::history::KeyId;
 use crate::plan::Release;
+
+/// The size of QUIC's first packet.
+const HANDSHAKE_BYTES: usize = 1_200;
 
 /// A node's transport, tapped.
 pub struct TapTransport {
@@ -44,6 +46,8 @@ struct TapLink {
     release: Release,
     /// Keys of the puts that this node was asked for on this link, by request id.
     asked: Mutex<BTreeMap<u64, KeyId>>,
+    /// The checksums that requests for the topology have named, by request id.
+    known_topologies: Mutex<BTreeMap<u64, u64>>,
     commands: Mutex<Commands>,
 }
 
@@ -66,6 +70,7 @@ impl TapTransport {
             node,
             release: self.release,
             asked: Mutex::default(),
+            known_topologies: Mutex::default(),
             commands: Mutex::default(),
         })
     }
@@ -73,6 +78,7 @@ impl TapTransport {
 
 impl Transport for TapTransport {
     fn connect(&self, to: PeerAddress) -> BoxFuture<'_, Result<Arc<dyn Link>, ConnectFailure>> {
+        self.recorder.count_other("connection attempt", HANDSHAKE_BYTES);
         Box::pin(async move { self.inner.connect(to).await.map(|link| self.tap(link)) })
     }
 
@@ -104,6 +110,14 @@ impl TapLink {
                     PeerRequest::Forward { request, .. }
                     | PeerRequest::TracedForward { request, .. },
                 ) => self.recorder.key_named(request.keyspace.as_str(), &request.key),
+                Ok(PeerRequest::Topology) => {
+                    let request = wire::from_extended_frame::<PeerRequest>(frame).ok();
+                    let known = request.and_then(|request| request.extensions.known_topology);
+                    self.known_topologies
+                        .lock()
+                        .extend(known.map(|of| (frame.request, of.checksum)));
+                    None
+                }
                 Ok(PeerRequest::Moves(request)) => {
                     self.recorder.on_move_request(self.node, &request);
                     None
@@ -174,9 +188,8 @@ impl TapLink {
                     self.recorder.reach("put forwarded to a replica");
                 }
                 Ok(PeerReply::Topology) => {
-                    if let Ok(topology) = Topology::from_document(&frame.payload) {
-                        self.recorder.note_topology(&topology);
-                    }
+                    let known = self.known_topologies.lock().remove(&frame.request);
+                    self.recorder.on_topology_sent(known, &frame.payload);
                 }
                 Ok(PeerReply::Moves(reply)) => self.recorder.on_move_reply(self.node, &reply),
                 Ok(PeerReply::Tree(wire::RepairReply::Piece { next })) => {
@@ -212,10 +225,10 @@ impl TapLink {
                     self.recorder.reach("read batch without a local replica");
                 }
             }
-            Ok(PeerRequest::Ballot(BallotRequest::Accept { accepted, .. }))
-                if of_edits(&accepted.edits) == Release::Current =>
-            {
-                self.recorder.check_may_finalize(self.node);
+            Ok(PeerRequest::Ballot(BallotRequest::Accept { accepted, .. })) => {
+                for version in accepted.edits.iter().filter_map(finalized_by) {
+                    self.recorder.check_may_finalize(self.node, version);
+                }
             }
             Ok(PeerRequest::Purge(request)) => {
                 self.recorder.on_purge_request(self.node, &request);
@@ -299,11 +312,15 @@ impl Link for TapLink {
         self.recorder.send_as(self.release, &mut frame);
         self.on_sent(&frame);
         self.inner.send(frame.clone())?;
+        if self.protocol() == Protocol::Peer {
+            self.recorder.count_frame(&frame);
+        }
         self.recorder.note_crossing(self.node, self.identity(), &frame);
         Ok(())
     }
 
     fn send_on(&self, channel: Channel, frame: Frame) -> Result<(), SendFailure> {
+        self.recorder.count_frame(&frame);
         self.inner.send_on(channel, frame)
     }
 
@@ -336,6 +353,8 @@ impl Link for TapLink {
     }
 
     fn send_datagram(&self, datagram: Bytes) -> Result<(), SendFailure> {
+        let name = if datagram.is_empty() { "heartbeat" } else { "SWIM" };
+        self.recorder.count_other(name, datagram.len());
         self.inner.send_datagram(datagram)
     }
 

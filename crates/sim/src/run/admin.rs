@@ -27,6 +27,7 @@ pub(super) struct Admin {
     /// Requests so far.
     pub(super) requests: u64,
     /// Whether what clients see of a topology is all of it but the cluster version. They are told nothing of scaling, or of changed keyspaces.
+    /// After many retirements, their nodes are renumbered.
     pub(super) sees_all: bool,
     pub(super) dial: Arc<dyn Dial>,
     link: Option<(usize, Arc<dyn Link>)>,
@@ -48,6 +49,7 @@ impl Admin {
             + workload.data.publish_burst
             + workload.data.feeds
             == 0
+            && !world.plan().has_churn()
             && world.plan().knobs.all_run_at_least(Release::Sixth);
         Some((Self { env, dial, prng, link: None, requests: 0, sees_all }, owner))
     }

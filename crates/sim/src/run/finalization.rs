@@ -1,5 +1,6 @@
 //! An operator who finalizes an upgrade. The world checks that this succeeds only if every member is upgraded (I46).
 
+use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::wire::methods::{FinalizeUpgrade, UpgradeStatus};
 use atoll_protocol::wire::{Call, Reply, Request, from_json};
 use bytes::Bytes;
@@ -52,5 +53,5 @@ async fn try_to_finalize(admin: &mut Admin, nodes: usize, recorder: &Recorder) -
     let Some((Reply::Call(reply), _)) = admin.ask(node, &request, Bytes::new()).await else {
         return false;
     };
-    from_json::<UpgradeStatus>(&reply).is_ok_and(|status| status.is_finalized())
+    from_json::<UpgradeStatus>(&reply).is_ok_and(|status| status.version == ClusterVersion::LATEST)
 }

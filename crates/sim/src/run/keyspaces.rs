@@ -18,6 +18,7 @@ use atoll_protocol::wire::{
     Failure, GetRequest, Invalid, KeyspaceRequest, PutBody, PutRequest, QuorumKind, Reply, Request,
 };
 use bytes::Bytes;
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 use crate::check::keyspaces::{
@@ -173,10 +174,12 @@ pub(super) fn check_keyspaces(world: &mut World, deeds: &Deeds) {
     let (said, count) = (Arc::new(Mutex::new(Said::default())), world.members().len());
     let (told, deposits) = (said.clone(), deeds.lock().deposits.clone());
     let work = async move {
-        for node in 0..count {
-            let view = admin.view(node).await;
-            told.lock().maps.push(view.map(|view| view.keyspaces));
-        }
+        let ask = |node, mut admin: Admin| async move {
+            admin.view(node).await.map(|view| view.keyspaces)
+        };
+        let asked: Vec<_> = (0..count).map(|node| ask(node, admin.sibling())).collect();
+        let maps = join_all(asked).await;
+        told.lock().maps = maps;
         let known = told.lock().maps.iter().flatten().next().cloned().unwrap_or_default();
         for deposit in deposits {
             for keyspace in known.iter().filter(|keyspace| deposit.may_be_in(&keyspace.name)) {

@@ -9,7 +9,11 @@
 //!
 //! Invariant: equal plans give equal reports, in every process.
 
+mod large;
+
 mod phases;
+
+mod churn;
 mod new_features;
 mod finalization;
 mod drills;
@@ -47,6 +51,7 @@ use crate::world::World;
 
 pub use crate::exec::Trace;
 pub use drills::Drill;
+pub use large::{Growth, Measurement, run_large, run_scripted};
 
 /// What came of a run.
 #[derive(Clone, Debug)]

@@ -10,7 +10,7 @@ use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::{Conflict, Keyspace};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::token::{Grouping, Token};
-use atoll_protocol::topology::Placement;
+use atoll_protocol::topology::{ClusterVersion, Placement};
 use atoll_protocol::wire::ClusterView;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -25,6 +25,7 @@ use crate::world::World;
 use super::alterations::{Altered, alter_keyspaces, check_altered};
 use super::backups::{Backups, check_backups, take_backups};
 use super::barrier::{Barrier, check_barrier, start_barrier};
+use super::churn::retire_nodes;
 use super::epochs::{Changes, RETRY_DELAY, change_topology, check_topology};
 use super::factors::{change_factors, check_dropped, check_factors};
 use super::feeds::{Feeds, check_feeds, start_feeds};
@@ -134,6 +135,12 @@ pub(super) fn warm_up(world: &mut World) -> Option<Vec<KeyId>> {
     let founding = if world.plan().shape.nodes() == 1 { FOUNDING_WAIT } else { Duration::ZERO };
     let settled = world.exec.now().after(Duration::from_secs(2) + founding);
     world.run_until(settled, |_| false);
+    // Before its first decision, a cluster of `297eb6ba` cannot be told from a new one, so upgrades begin after it.
+    if world.plan().knobs.founding_version() == ClusterVersion::V2 {
+        let is_founded =
+            |world: &World| world.topologies().iter().all(|of| of.cluster_id().is_some());
+        world.run_until(settled.after(WARM_UP), is_founded).then_some(())?;
+    }
     let view = view.lock().take()?;
     Some(add_keys(world, &view))
 }
@@ -185,11 +192,9 @@ fn add_key(world: &World, keyspace: &Keyspace, placement: &Placement, key: Bytes
     world.recorder.add_key(key, keyspace.id, partition.0)
 }
 
-/// Clients and faults; what administrators did meanwhile.
-fn safety(world: &mut World, keys: &[KeyId]) -> Done {
-    let workload = world.plan().workload.clone();
-    start_pubsub(world);
-    let serial = start_serial(world);
+/// Starts the clients of the workload.
+pub(super) fn start_clients(world: &World, keys: &[KeyId]) -> (Control, Draw) {
+    let workload = &world.plan().workload;
     let deadline = Duration::from_millis(workload.deadline_ms);
     let control = Control::new(workload.operations);
     let levels: Vec<Level> =
@@ -205,10 +210,33 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
         }
         clients::start(client, control.clone(), draw.clone());
     }
+    (control, draw)
+}
+
+/// Stops the clients, heals everything, and waits for the last operations.
+pub(super) fn stop_clients(world: &mut World, control: &Control) {
+    let deadline = Duration::from_millis(world.plan().workload.deadline_ms);
+    control.stop();
+    world.heal();
+    // Whatever a client does ends with its own patience.
+    let over = world.exec.now().after(deadline * 4 + Duration::from_secs(10));
+    if !world.run_until(over, |_| control.is_over()) {
+        world.recorder.find("I13 liveness", "a client's operation did not end".to_owned());
+    }
+}
+
+/// Clients and faults; what administrators did meanwhile.
+fn safety(world: &mut World, keys: &[KeyId]) -> Done {
+    let workload = world.plan().workload.clone();
+    start_pubsub(world);
+    let serial = start_serial(world);
+    let deadline = Duration::from_millis(workload.deadline_ms);
+    let (control, draw) = start_clients(world, keys);
     let deeds = create_keyspaces(world, &control, workload.keyspaces);
     let changes = change_topology(world, &control, workload.topology_changes);
     change_factors(world, &control, workload.factor_changes);
     steer_moves(world, &control);
+    retire_nodes(world);
     begin_scaling(world, &control);
     let span = Duration::from_millis(world.plan().safety_ms);
     if workload.data.scans > 0
@@ -227,13 +255,7 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     world.schedule_faults();
     let end = world.exec.now().after(span);
     world.run_until(end, |_| false);
-    control.stop();
-    world.heal();
-    // Whatever a client does ends with its own patience.
-    let over = world.exec.now().after(deadline * 4 + Duration::from_secs(10));
-    if !world.run_until(over, |_| control.is_over()) {
-        world.recorder.find("I13 liveness", "a client's operation did not end".to_owned());
-    }
+    stop_clients(world, &control);
     if let Some(load) = load {
         check_drains(world, &load);
     }
@@ -301,7 +323,7 @@ fn liveness(
 }
 
 /// Reads every key at `ALL` until that succeeds; false if time runs out.
-fn read_all(world: &mut World, keys: &[KeyId]) -> bool {
+pub(super) fn read_all(world: &mut World, keys: &[KeyId]) -> bool {
     let Some((mut client, owner)) = new_client(world, READ_DEADLINE) else { return false };
     let done: Arc<Mutex<bool>> = Arc::default();
     let (told, keys, env) = (done.clone(), keys.to_vec(), client.env.clone());
@@ -322,7 +344,7 @@ fn read_all(world: &mut World, keys: &[KeyId]) -> bool {
 }
 
 /// Writes down what every owner stores.
-fn write_finals(world: &World, keys: &[KeyId]) {
+pub(super) fn write_finals(world: &World, keys: &[KeyId]) {
     for &key in keys {
         let owners = match world.recorder.state().history.keys.get(key.0) {
             Some(key) => key.owners.clone(),

@@ -91,7 +91,11 @@ fn softer_kinds(kind: &FaultKind) -> Vec<FaultKind> {
         FaultKind::ClockJump { node, by_ms } if by_ms.abs() > 1 => {
             softer.push(FaultKind::ClockJump { node, by_ms: by_ms / 2 });
         }
-        FaultKind::Slow { .. }
+        FaultKind::Churn { node, count } if count > 1 => {
+            softer.push(FaultKind::Churn { node, count: count / 2 });
+        }
+        FaultKind::Churn { .. }
+        | FaultKind::Slow { .. }
         | FaultKind::DiskStall { .. }
         | FaultKind::DiskHang { .. }
         | FaultKind::BitRot { .. }

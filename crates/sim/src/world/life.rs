@@ -28,10 +28,12 @@ impl World {
     /// Starts every node within a second.
     pub fn boot_all(&mut self) {
         if !self.plan.knobs.old_nodes.is_empty() {
+            self.recorder.state().founding_version = Some(self.plan.knobs.founding_version());
             self.recorder.state().reversible = self.topology.node_indices().collect();
         }
+        let spacing_us = (1_000_000 / self.nodes.len()).min(50_000);
         for number in 0..self.nodes.len() {
-            self.boot_after(number, Duration::from_millis(50 * number as u64));
+            self.boot_after(number, Duration::from_micros((spacing_us * number) as u64));
         }
         self.watch_verdicts();
         self.watch_moves();

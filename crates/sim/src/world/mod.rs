@@ -22,6 +22,7 @@ mod lag;
 mod life;
 mod losses;
 mod pubsub;
+mod scripted;
 mod start;
 mod scripts;
 mod strikes;
@@ -38,7 +39,7 @@ mod observations;
 mod outages;
 mod shape;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -77,6 +78,9 @@ const CLIENTS_MAX: usize = 64;
 /// Pause of a supervisor before it starts a node that ended by itself.
 const RESTART_AFTER: Duration = Duration::from_millis(700);
 
+/// The most founders of a drawn plan. A larger world has a core for each, and evaluates conditions only periodically.
+const SMALL_NODES_MAX: u16 = 15;
+
 /// What became due, carried out between two steps.
 #[derive(Clone, Debug)]
 enum Command {
@@ -114,6 +118,12 @@ pub struct World {
     pub recorder: Recorder,
     /// The topology.
     pub topology: Arc<Topology>,
+    /// The topology of epoch 1.
+    founding: Arc<Topology>,
+    /// The time between two evaluations of a condition, which may look at every link.
+    condition_interval: Duration,
+    /// The nodes whose disks may halt by themselves.
+    halting: BTreeSet<usize>,
     plan: Plan,
     carrier: Carrier,
     nodes: Vec<Member>,
@@ -139,6 +149,10 @@ impl World {
     pub fn new(plan: &Plan, trace: Trace) -> Result<Self, String> {
         let topology = shape::topology(&plan.shape)?;
         let exec = Exec::new(plan.seed, trace);
+        let is_large = plan.shape.nodes() > SMALL_NODES_MAX;
+        if is_large {
+            exec.set_cores(plan.shape.nodes());
+        }
         let members = shape::members(&topology);
         let mut dcs: Vec<usize> = members.iter().map(|(_, dc)| usize::from(dc.0)).collect();
         // Every machine of a client stands in some datacenter; more of them come as the run goes on.
@@ -165,6 +179,9 @@ impl World {
             recorder: Recorder::new(exec.clone()),
             net,
             exec,
+            founding: topology.clone(),
+            condition_interval: if is_large { verdicts::LOOK } else { Duration::ZERO },
+            halting: BTreeSet::new(),
             topology,
             plan: plan.clone(),
             commands,
@@ -185,9 +202,13 @@ impl World {
 
     /// Lets the world run until `end`, or until `is_done` says so; false if it came to the end.
     pub fn run_until(&mut self, end: MonoTime, mut is_done: impl FnMut(&Self) -> bool) -> bool {
-        while self.exec.now() < end {
-            if is_done(self) {
-                return true;
+        let mut due = MonoTime::ZERO;
+        while let Some(now) = Some(self.exec.now()).filter(|now| *now < end) {
+            if now >= due {
+                if is_done(self) {
+                    return true;
+                }
+                due = now.after(self.condition_interval);
             }
             if !self.exec.step() {
                 return false;
@@ -347,16 +368,13 @@ impl World {
         for death in self.exec.take_deaths() {
             self.on_death(&death);
         }
-        for number in 0..self.nodes.len() {
-            let is_halted = self
-                .nodes
-                .get(number)
-                .is_some_and(|member| member.life.is_some() && member.disk.is_halted());
-            if is_halted {
-                self.count("kill at a disk call");
-                self.kill(number, crate::disk::Loss::PowerLost);
-                self.boot_after(number, Duration::from_millis(300));
-            }
+        let is_halted = |member: &Member| member.life.is_some() && member.disk.is_halted();
+        let halted = self.halting.iter().filter(|at| self.nodes.get(**at).is_some_and(is_halted));
+        let halted: Vec<usize> = halted.copied().collect();
+        for number in halted {
+            self.count("kill at a disk call");
+            self.kill(number, crate::disk::Loss::PowerLost);
+            self.boot_after(number, Duration::from_millis(300));
         }
         loop {
             let command = self.commands.lock().pop_front();

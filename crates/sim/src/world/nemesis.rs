@@ -91,6 +91,8 @@ impl World {
             FaultKind::Restore { node, stopped: true } => self.stop_and_copy(usize::from(*node)),
             FaultKind::Restore { node, stopped: false } => self.take_copy(usize::from(*node)),
             FaultKind::Clone { node } => self.begin_clone(usize::from(*node)),
+            // An administrator carries it out (`run/churn.rs`).
+            FaultKind::Churn { .. } => return false,
             FaultKind::Pause { node } => {
                 self.with(*node, "pause", |world, process| world.exec.pause(process));
             }
@@ -154,6 +156,7 @@ impl World {
             FaultKind::KillAtDiskCall { node, calls } => {
                 if let Some(member) = self.nodes.get(usize::from(*node)) {
                     member.disk.halt_after(u64::from(*calls));
+                    self.halting.insert(usize::from(*node));
                 }
                 return;
             }

@@ -1,9 +1,11 @@
 //! What the world remembers between two looks at the failure detectors.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::topology::{ClusterVersion, Topology};
 use atoll_protocol::wire::SuspicionState;
 
 /// Causes that the world saw, and what the nodes believed.
@@ -22,7 +24,9 @@ pub(super) struct Observations {
     /// When each node's last long pause ended; gone with its process.
     pub(super) woken: BTreeMap<NodeIndex, MonoTime>,
     /// What each node last believed of each other one.
-    pub(super) believed: BTreeMap<(NodeIndex, NodeIndex), SuspicionState>,
-    /// Whether a node has had a finalized topology.
-    pub(super) is_finalized: bool,
+    pub(super) believed: BTreeMap<NodeIndex, BTreeMap<NodeIndex, SuspicionState>>,
+    /// The topology that each node had at the last look.
+    pub(super) topologies: BTreeMap<NodeIndex, Arc<Topology>>,
+    /// The highest cluster version that a node has had.
+    pub(super) version: Option<ClusterVersion>,
 }

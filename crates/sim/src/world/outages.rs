@@ -39,7 +39,8 @@ impl World {
             ),
             FaultKind::Kill { .. }
             | FaultKind::KillAtDiskCall { .. }
-            | FaultKind::ClockJump { .. } => return,
+            | FaultKind::ClockJump { .. }
+            | FaultKind::Churn { .. } => return,
             _ => (
                 kind.nodes().iter().filter_map(index).map(Affected::Node).collect(),
                 Duration::ZERO,

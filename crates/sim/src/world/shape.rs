@@ -32,7 +32,7 @@ pub(super) fn topology(shape: &Shape) -> Result<Arc<Topology>, String> {
         for member in 0..members.nodes {
             let address = Net::address(ProcessId(file.node.len()));
             file.node.push(NodeEntry {
-                id: node_name(file.node.len()),
+                id: node_name(shape, file.node.len()),
                 dc: dc_name(dc),
                 rack: format!("r{}", member % members.racks.max(1)),
                 address: Some(address),
@@ -45,8 +45,11 @@ pub(super) fn topology(shape: &Shape) -> Result<Arc<Topology>, String> {
         }
     }
     let topology = file.check(Addresses::Required).map_err(|problems| problems.to_string())?;
-    let in_order =
-        topology.nodes().iter().enumerate().all(|(i, node)| node.name.as_str() == node_name(i));
+    let in_order = topology
+        .nodes()
+        .iter()
+        .enumerate()
+        .all(|(i, node)| node.name.as_str() == node_name(shape, i));
     if in_order {
         Ok(Arc::new(topology))
     } else {
@@ -80,9 +83,10 @@ pub(super) fn client_identity(topology: &Topology) -> Option<Identity> {
     Some(Identity { cluster: topology.cluster().clone(), role: Role::Admin { name } })
 }
 
-/// Two digits, so that names sort like numbers.
-fn node_name(node: usize) -> String {
-    format!("n{node:02}")
+/// Padded, so that names sort like numbers.
+fn node_name(shape: &Shape, node: usize) -> String {
+    let digits = if shape.nodes() > 100 { 4 } else { 2 };
+    format!("n{node:0digits$}")
 }
 
 fn dc_name(dc: usize) -> String {

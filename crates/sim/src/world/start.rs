@@ -60,7 +60,7 @@ impl World {
         if is_first_start
             && founders > 1
             && own.0.0 < founders
-            && member.release == Release::Current
+            && member.release >= Release::Seventh
         {
             data.meta.store_first_start(FirstStart::NewCluster)?;
         }
@@ -92,9 +92,9 @@ impl World {
         let (_, owner) = shape::identity_of(&self.topology, node)
             .expect("every node of the plan is in the topology");
         // A founder is configured with the founding file, however the cluster has changed.
-        let founding =
-            || shape::topology(&self.plan.shape).ok().filter(|_| node.0 < self.plan.shape.nodes());
-        let claim = Claim { owner, topology: founding().unwrap_or_else(|| self.topology.clone()) };
+        let topology =
+            if node.0 < self.plan.shape.nodes() { &self.founding } else { &self.topology };
+        let claim = Claim { owner, topology: topology.clone() };
         let places = DataDisks { root: Arc::new(disk.clone()), storage: Arc::new(disk.clone()) };
         let options = options(&self.plan.knobs);
         Data::open(env, places, options, |name: &str| open_meta(disk, name), claim)

@@ -11,9 +11,10 @@ impl World {
     /// Schedules the installations of the plan, counting from now.
     pub(super) fn schedule_upgrades(&self) {
         for old in &self.plan.knobs.old_nodes {
-            for (at_ms, release) in
-                [(old.upgrade_ms, Release::Current), (old.rollback_ms, Release::Sixth)]
-            {
+            for (at_ms, release) in [
+                (old.upgrade_ms, Release::Current),
+                (old.rollback_ms, old.release.max(Release::Sixth)),
+            ] {
                 let Some(at_ms) = at_ms else { continue };
                 self.later(
                     Duration::from_millis(at_ms),
@@ -41,21 +42,21 @@ impl World {
         self.present().all(|member| member.release == Release::Current)
     }
 
-    /// Checks the first finalized topology of the run (I46).
+    /// Checks the first topology of each cluster version (I46).
     pub(crate) fn check_finalization(&mut self) {
-        if self.observations.is_finalized {
-            return;
-        }
         let finalized = self.nodes.iter().find_map(|member| {
             let topology = member.life.as_ref()?.1.topology();
-            topology.cluster_id().map(|_| (member.own.0, topology))
+            let is_new = Some(topology.cluster_version()) > self.observations.version;
+            is_new.then_some((member.own.0, topology))
         });
         let Some((node, topology)) = finalized else { return };
-        self.observations.is_finalized = true;
-        self.recorder.check_may_finalize(node);
+        let version = topology.cluster_version();
+        self.observations.version = Some(version);
+        self.recorder.check_may_finalize(node, version);
         let mut members = self.nodes.iter().filter(|member| topology.has(member.own.0));
-        if let Some(old) = members.find(|member| member.release < Release::Current) {
-            let detail = format!("node {} runs {}", old.own.0.0, old.release);
+        if let Some(old) = members.find(|member| member.release.cluster_version() < version) {
+            let detail =
+                format!("node {} runs {} at cluster version {version}", old.own.0.0, old.release);
             self.recorder.find("I46 finalization needs every member upgraded", detail);
         }
     }

@@ -7,6 +7,8 @@
 //! 2. A node that stood still for long suspects no other one as soon as it goes on.
 //! 3. When everything has healed, no node suspects another one, and all are members of their pools.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_node::cluster::membership::Suspicions;
@@ -31,6 +33,9 @@ const PAUSE_SURE: Duration = Duration::from_secs(2);
 /// After a pause: when it has looked at the clock again for sure, and until when it judges no other node.
 const AFTER_PAUSE: (Duration, Duration) = (Duration::from_millis(600), Duration::from_secs(3));
 
+/// A description of distrust ends with the node that reaches this many entries.
+const DESCRIBED_MAX: usize = 30;
+
 /// How a node is, as the world knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Condition {
@@ -49,24 +54,37 @@ impl World {
     pub(super) fn look(&mut self) {
         let mut observed = std::mem::take(&mut self.observations);
         self.note_causes(&mut observed);
+        self.note_troubled_paths(&mut observed);
+        let members: BTreeSet<NodeIndex> = self.nodes.iter().map(|member| member.own.0).collect();
         for member in &self.nodes {
             if let Some(suspicions) = self.suspicions_of(member) {
-                self.compare(&mut observed, member.own.0, &suspicions);
+                self.compare(&mut observed, member.own.0, &suspicions, &members);
             } else {
-                observed.believed.retain(|(observer, _), _| *observer != member.own.0);
+                observed.believed.remove(&member.own.0);
             }
         }
         self.observations = observed;
-        let topologies = self.topologies();
-        topologies.iter().for_each(|topology| self.recorder.note_topology(topology));
-        for member in &self.nodes {
-            let had = member.life.as_ref().map(|(_, node)| (node.topology().epoch(), member.own.0));
-            self.recorder.state().epochs_had.extend(had);
-        }
+        self.note_topologies();
         self.sample_outages(LOOK);
         self.check_lag();
         self.check_finalization();
         self.watch_verdicts();
+    }
+
+    /// Shows the recorder the topologies that have changed, and always the newest one, because keys may have been added.
+    fn note_topologies(&mut self) {
+        for member in &self.nodes {
+            let Some((_, node)) = &member.life else { continue };
+            let topology = node.topology();
+            let before = self.observations.topologies.insert(member.own.0, topology.clone());
+            if before.is_none_or(|before| !Arc::ptr_eq(&before, &topology)) {
+                self.recorder.note_topology(&topology);
+                self.recorder.state().epochs_had.insert((topology.epoch(), member.own.0));
+            }
+        }
+        if let Some(newest) = self.topologies().iter().max_by_key(|topology| topology.epoch()) {
+            self.recorder.note_topology(newest);
+        }
     }
 
     /// Called when a pause ends. Two short pauses with a gap between two looks must not count as one long pause.
@@ -82,6 +100,9 @@ impl World {
     pub fn describe_distrust(&self) -> Option<String> {
         let mut distrust = Vec::new();
         for member in &self.nodes {
+            if distrust.len() >= DESCRIBED_MAX {
+                break;
+            }
             let Some(suspicions) = self.suspicions_of(member) else { continue };
             let node = member.own.0.0;
             distrust.extend(
@@ -97,7 +118,7 @@ impl World {
         (!distrust.is_empty()).then(|| distrust.join("; "))
     }
 
-    fn suspicions_of(&self, member: &Member) -> Option<std::sync::Arc<Suspicions>> {
+    fn suspicions_of(&self, member: &Member) -> Option<Arc<Suspicions>> {
         let (_, node) = member.life.as_ref()?;
         let is_running = self.condition(member) == Condition::Running;
         // The others refuse a node that was removed.
@@ -116,7 +137,7 @@ impl World {
 
     fn note_causes(&self, observed: &mut Observations) {
         let now = self.exec.now();
-        for (number, member) in self.nodes.iter().enumerate() {
+        for member in &self.nodes {
             let node = member.own.0;
             // A newcomer is in the topology before its machine starts, and is down until then.
             let is_newcomer = node.0 >= self.plan().shape.nodes();
@@ -148,16 +169,38 @@ impl World {
                     }
                 }
             }
-            for other in self.nodes.iter().skip(number + 1) {
-                let is_refused = refuses(member, other) || refuses(other, member);
-                if is_refused || self.net.is_troubled(member.process, other.process) {
+        }
+    }
+
+    fn note_troubled_paths(&self, observed: &mut Observations) {
+        let (now, has_faults) = (self.exec.now(), self.net.has_faults());
+        let last = self.nodes.iter().map(|member| usize::from(member.own.0.0)).max();
+        for member in &self.nodes {
+            // A node takes no connection from one that it has not heard of yet.
+            let known =
+                member.life.as_ref().map_or(usize::MAX, |(_, node)| node.topology().nodes().len());
+            if !has_faults && last < Some(known) {
+                continue;
+            }
+            let node = member.own.0;
+            for other in &self.nodes {
+                let is_refused = usize::from(other.own.0.0) >= known;
+                if is_refused
+                    || (node < other.own.0 && self.net.is_troubled(member.process, other.process))
+                {
                     observed.troubled.insert(pair(node, other.own.0), now);
                 }
             }
         }
     }
 
-    fn compare(&self, observed: &mut Observations, observer: NodeIndex, seen: &Suspicions) {
+    fn compare(
+        &self,
+        observed: &mut Observations,
+        observer: NodeIndex,
+        seen: &Suspicions,
+        members: &BTreeSet<NodeIndex>,
+    ) {
         let now = self.exec.now();
         let woken = observed.woken.get(&observer).map(|&woken| now.since(woken));
         let is_fresh = woken.is_some_and(|span| span >= AFTER_PAUSE.0 && span < AFTER_PAUSE.1);
@@ -170,13 +213,14 @@ impl World {
                 ),
             );
         }
-        for (node, _) in self.members() {
-            let state = seen.of(node).map(|suspicion| suspicion.state);
-            let before = match state {
-                Some(state) => observed.believed.insert((observer, node), state),
-                None => observed.believed.remove(&(observer, node)),
-            };
-            if before == state {
+        let suspicions = seen.suspicions.iter().filter(|of| members.contains(&of.node));
+        let believed: BTreeMap<_, _> = suspicions.map(|of| (of.node, of.state)).collect();
+        let before = observed.believed.remove(&observer).unwrap_or_default();
+        let cleared =
+            before.keys().filter(|node| members.contains(node) && !believed.contains_key(node));
+        for &node in believed.keys().chain(cleared) {
+            let state = believed.get(&node).copied();
+            if before.get(&node).copied() == state {
                 continue;
             }
             let verdict = Verdict { observer, node, state, at: now };
@@ -186,6 +230,7 @@ impl World {
                 self.judge_down(observed, (observer, node), seen);
             }
         }
+        observed.believed.insert(observer, believed);
     }
 
     fn judge_down(
@@ -216,12 +261,6 @@ impl World {
         let needed = if self.nodes.len() > 2 { 2 } else { 1 };
         is_recent(observed.disturbed.get(&node)) || troubled.count() >= needed
     }
-}
-
-/// Whether `member` has not heard yet that `other` has joined, and so takes no connection from it.
-fn refuses(member: &Member, other: &Member) -> bool {
-    let is_unknown = |nodes: usize| usize::from(other.own.0.0) >= nodes;
-    member.life.as_ref().is_some_and(|(_, node)| is_unknown(node.topology().nodes().len()))
 }
 
 fn pair(a: NodeIndex, b: NodeIndex) -> (NodeIndex, NodeIndex) {

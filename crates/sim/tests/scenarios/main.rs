@@ -24,6 +24,7 @@ mod purges;
 mod regressions;
 mod requests;
 mod scaling;
+mod tables;
 mod upgrades;
 mod wan;
 

@@ -8,7 +8,9 @@ use crate::trouble::kill;
 #[test]
 #[ignore = "slow"]
 fn a_rolling_upgrade_from_each_release_loses_no_write() {
-    for release in [Release::First, Release::Second, Release::Third, Release::Sixth] {
+    for release in
+        [Release::First, Release::Second, Release::Third, Release::Sixth, Release::Seventh]
+    {
         Scenario::nodes(3)
             .old_node(0, release, Some(500))
             .old_node(1, release, Some(2_500))
@@ -48,6 +50,23 @@ fn a_rolled_back_node_keeps_its_data_and_blocks_finalization() {
         .run()
         .all_had(&["node upgraded", "node rolled back", "finalization refused"])
         .nothing_was_lost();
+}
+
+/// Founders with two releases agree on the cluster version of the older one.
+#[test]
+#[ignore = "slow"]
+fn a_cluster_stays_at_version_2_while_data_moves_and_a_node_is_rolled_back() {
+    for old in [0, 2] {
+        Scenario::nodes(3)
+            .old_node(old, Release::Seventh, Some(0))
+            .adjusted(|plan| plan.knobs.old_nodes[0].rollback_ms = Some(6_000))
+            .at(6_000, FaultKind::Stop { node: old })
+            .nodes_join()
+            .seeds(1..=1)
+            .run()
+            .all_had(&["node rolled back", "key moved to other owners", "finalization refused"])
+            .nothing_was_lost();
+    }
 }
 
 /// The only voter restarts before the first decision, and the first release leaves no introduction in its metadata.

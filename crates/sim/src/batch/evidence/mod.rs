@@ -60,6 +60,8 @@ const WITNESSES: &[(&str, &str)] = &[
     ("old-peer-admitted", "I48 a release that is too old is refused"),
     ("unreadable-topology-ignored", "I48 a node that cannot read the topology serves no client"),
     ("voters-never-spread", "I49 administration survives the loss of one of three datacenters"),
+    ("keyspace-before-its-table", "I50/P1 owners change only by moves"),
+    ("table-dropped-unconfirmed", "I50/P1 owners change only by moves"),
 ];
 
 /// The invariant that `mutant` must violate; `None` if any failure counts.

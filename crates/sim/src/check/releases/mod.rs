@@ -11,7 +11,7 @@ use atoll_protocol::codec;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::keyspace::KeyspaceMap;
 use atoll_protocol::token::Grouping;
-use atoll_protocol::topology::{Edit, InternalEdit, SectionEdit};
+use atoll_protocol::topology::{ClusterVersion, Edit, InternalEdit, SectionEdit};
 use atoll_protocol::wan::BUNDLE_KIND;
 use atoll_protocol::wire::{
     self, Hello, Kind, PeerNotice, PeerReply, PeerRequest, RepairRequest, Reply,
@@ -30,6 +30,7 @@ pub(crate) const SDK_REQUEST_IDS: u64 = 1 << 48;
 /// The number of variants of an enum in each of [`RELEASES`].
 type Variants = [u32; 4];
 
+/// [`Release::Seventh`] has the same variants as the last of these.
 const RELEASES: [Release; 4] = [Release::First, Release::Second, Release::Third, Release::Sixth];
 const PEER_REQUESTS: Variants = [12, 28, 33, 34];
 const PEER_REPLIES: Variants = [16, 27, 31, 32];
@@ -74,6 +75,10 @@ const SIXTH_METHODS: &[&str] = &[
     "topology.digest",
 ];
 
+/// The methods that [`Release::Seventh`] added.
+const SEVENTH_METHODS: &[&str] =
+    &["node.certificates", "node.hello", "upgrade.finalize", "upgrade.status"];
+
 /// The bit of an extension's tag that forbids a receiver to skip it.
 const CRITICAL: u16 = 1 << 15;
 
@@ -81,13 +86,19 @@ const CRITICAL: u16 = 1 << 15;
 const EXPECTED_EPOCH: u16 = 4 | CRITICAL;
 const DELTA: u16 = 6 | CRITICAL;
 
+/// Replaces the silence report in gossip. A release would skip it, and conclude that no node is silent.
+const SILENCE_DIGEST: u16 = 17;
+
 /// The last critical section of a topology document in [`Release::Sixth`].
 const POLICY_SECTION: u16 = 12 | CRITICAL;
+
+/// The section that [`Release::Seventh`] added. It starts with the cluster version, which must be 2 there.
+const FINALIZATION_SECTION: u16 = 13 | CRITICAL;
 
 /// The size of a topology document's version and checksum.
 const DOCUMENT_HEADER_BYTES: usize = 9;
 
-/// The oldest of [`RELEASES`] that decodes `frame`, which a node has sent.
+/// The oldest release that decodes `frame`, which a node has sent.
 pub(crate) fn required_by(frame: &Frame) -> Release {
     let required = match Kind::from_byte(frame.kind) {
         Some(Kind::Reply) => of_frame(frame, of_client_reply),
@@ -123,6 +134,12 @@ pub(crate) fn is_after_fifth(frame: &Frame) -> bool {
     })
 }
 
+/// Whether `frame` is a request whose payload all releases ignore. The sender must notice that from the reply.
+pub(crate) fn has_ignored_payload(frame: &Frame) -> bool {
+    Kind::from_byte(frame.kind) == Some(Kind::PeerRequest)
+        && matches!(wire::from_frame(frame), Ok(PeerRequest::Range(_) | PeerRequest::Keyspaces(_)))
+}
+
 /// The method of a call between nodes.
 pub(crate) fn method_of(frame: &Frame) -> Option<String> {
     if Kind::from_byte(frame.kind) != Some(Kind::PeerRequest) {
@@ -144,6 +161,15 @@ pub(crate) fn is_probe(frame: &Frame) -> bool {
             PeerRequest::Call(call) => call.method == Hello::METHOD,
             _ => false,
         })
+}
+
+/// The cluster version that `edit` sets.
+pub(crate) fn finalized_by(edit: &Edit) -> Option<ClusterVersion> {
+    let Edit::Internal(InternalEdit::Section { json }) = edit else { return None };
+    match serde_json::from_str(json) {
+        Ok(SectionEdit::Finalize { version }) => Some(version),
+        _ => None,
+    }
 }
 
 /// The message of `frame`, for the report of a violation.
@@ -173,9 +199,10 @@ fn of_frame<M: DeserializeOwned>(
     let mut payload: &[u8] = &frame.payload;
     let oldest = if extensions.is_empty() { Release::First } else { Release::Sixth };
     while !extensions.is_empty() {
-        match take_field(&mut extensions)? {
+        match take_field(&mut extensions)?.0 {
             // The payload is not a record.
             DELTA => payload = &[],
+            SILENCE_DIGEST => return None,
             0..CRITICAL | EXPECTED_EPOCH => {}
             _ => return None,
         }
@@ -183,12 +210,13 @@ fn of_frame<M: DeserializeOwned>(
     Some(oldest.max(of_message(&message, payload)))
 }
 
-/// Removes the first tagged field, and returns its tag.
-fn take_field(fields: &mut &[u8]) -> Option<u16> {
+/// Removes the first tagged field, and returns its tag and value.
+fn take_field<'a>(fields: &mut &'a [u8]) -> Option<(u16, &'a [u8])> {
     let (tag, rest) = fields.split_first_chunk()?;
     let (length, rest) = rest.split_first_chunk()?;
-    *fields = rest.get(u32::from_le_bytes(*length) as usize..)?;
-    Some(u16::from_le_bytes(*tag))
+    let (value, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+    *fields = rest;
+    Some((u16::from_le_bytes(*tag), value))
 }
 
 fn of_client_reply(reply: &Reply, payload: &[u8]) -> Release {
@@ -205,6 +233,7 @@ fn of_request(request: &PeerRequest, payload: &[u8]) -> Release {
         PeerRequest::Forward { request, .. } | PeerRequest::TracedForward { request, .. } => {
             variant(&request.body, PUT_BODIES)
         }
+        PeerRequest::Call(call) if SEVENTH_METHODS.contains(&&*call.method) => Release::Seventh,
         PeerRequest::Call(call) if !SIXTH_METHODS.contains(&&*call.method) => Release::Current,
         PeerRequest::Keyspaces(keyspaces) => of_keyspaces(keyspaces),
         PeerRequest::Tree(request) => variant(request, REPAIR_REQUESTS),
@@ -231,8 +260,8 @@ fn of_notice(notice: &PeerNotice, payload: &[u8]) -> Release {
     variant(notice, PEER_NOTICES).max(of_record(payload))
 }
 
-/// The oldest of [`RELEASES`] that can apply `edits`.
-pub(crate) fn of_edits(edits: &[Edit]) -> Release {
+/// The oldest release that can apply `edits`.
+fn of_edits(edits: &[Edit]) -> Release {
     let required = |edit: &Edit| match edit {
         Edit::Internal(InternalEdit::Section { json }) => of_section_edit(json),
         Edit::Internal(internal) => variant(internal, INTERNAL_EDITS),
@@ -247,6 +276,7 @@ fn of_section_edit(json: &str) -> Release {
         Ok(Link(_) | LocalAddress { .. } | DefaultAccess { .. } | RateLimit { .. }) => {
             Release::Sixth
         }
+        Ok(SectionEdit::Finalize { version: ClusterVersion::V2 }) => Release::Seventh,
         _ => Release::Current,
     }
 }
@@ -268,11 +298,16 @@ fn of_keyspaces(keyspaces: &KeyspaceMap) -> Release {
 /// A topology document starts with its version.
 fn of_document(document: &[u8]) -> Release {
     let mut sections = document.get(DOCUMENT_HEADER_BYTES..).unwrap_or_default();
-    let mut tags = std::iter::from_fn(|| take_field(&mut sections));
+    let sections = std::iter::from_fn(|| take_field(&mut sections));
+    let required = sections.map(|section| match section {
+        (0..=POLICY_SECTION, _) => Release::Sixth,
+        (FINALIZATION_SECTION, [2, 0, 0, 0, ..]) => Release::Seventh,
+        _ => Release::Current,
+    });
     match document.first() {
         Some(1..=4) => Release::Second,
         Some(5..=7) => Release::Third,
-        Some(8) if tags.all(|tag| tag <= POLICY_SECTION) => Release::Sixth,
+        Some(8) => required.fold(Release::Sixth, Release::max),
         _ => Release::Current,
     }
 }

@@ -1,5 +1,4 @@
 use atoll_protocol::ids::{Epoch, NodeIndex};
-use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::wire::methods::GetBuild;
 use atoll_protocol::wire::{self, Call, Envelope, Message, RepairCommand};
 use bytes::Bytes;
@@ -70,13 +69,24 @@ fn the_sixth_release_decodes_bundles_but_no_later_method_or_critical_extension()
 }
 
 #[test]
-fn the_hello_is_a_probe_but_finalization_needs_the_current_release() {
+fn the_hello_is_a_probe_but_each_cluster_version_needs_its_release() {
     let hello = Hello::of_older_release(Epoch(1), Release::Current.features());
     assert!(is_probe(&frame(&hello.to_request(), &[])));
-    let finalize = SectionEdit::Finalize { version: ClusterVersion::V2 };
-    assert_eq!(of_edits(&[finalize.to_edit()]), Release::Current);
-    for (section, release) in [(12, Release::Sixth), (13, Release::Current)] {
-        let document = [&[8; DOCUMENT_HEADER_BYTES][..], &[section, 0x80, 0, 0, 0, 0]].concat();
+    for (version, release) in
+        [(ClusterVersion::V2, Release::Seventh), (ClusterVersion::V3, Release::Current)]
+    {
+        let edit = SectionEdit::Finalize { version }.to_edit();
+        assert_eq!((finalized_by(&edit), release.cluster_version()), (Some(version), version));
+        assert_eq!(of_edits(&[edit]), release);
+    }
+    for (section, version, release) in [
+        (12, 0, Release::Sixth),
+        (13, 2, Release::Seventh),
+        (13, 3, Release::Current),
+        (14, 2, Release::Current),
+    ] {
+        let field = [section, 0x80, 4, 0, 0, 0, version, 0, 0, 0];
+        let document = [&[8; DOCUMENT_HEADER_BYTES][..], &field].concat();
         assert_eq!(of_document(&document), release);
     }
 }

@@ -6,7 +6,7 @@
 use std::fmt::{self, Display, Formatter};
 use std::ops::RangeInclusive;
 
-use atoll_protocol::limits::RECORD_BYTES_MAX_DEFAULT;
+use atoll_protocol::limits::{NODES_MAX, RECORD_BYTES_MAX_DEFAULT};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::token::Partitions;
 use atoll_storage::Options;
@@ -121,10 +121,13 @@ impl Check {
         for (index, dc) in shape.dcs.iter().enumerate() {
             let field = |name: &str| format!("shape.dcs[{index}].{name}");
             let nodes = u64::from(dc.nodes);
-            self.range(&field("nodes"), nodes, 1..=5);
+            self.range(&field("nodes"), nodes, 1..=NODES_MAX as u64);
             self.range(&field("racks"), dc.racks, 1..=nodes.max(1));
             let replicas_max = nodes.clamp(1, 3);
             self.range(&field("replication_factor"), dc.replication_factor, 1..=replicas_max);
+        }
+        if usize::from(shape.nodes()) > NODES_MAX {
+            self.refuse("shape.dcs", format!("a cluster has at most {NODES_MAX} nodes"));
         }
         self.range("shape.rtt_ms", shape.rtt_ms, 0..=RTT_MS_MAX);
         if let Err(error) = Partitions::new(shape.partitions) {
@@ -260,6 +263,7 @@ impl Check {
             FaultKind::DiskErrors { per_mille, .. } => {
                 self.range(&field("per_mille"), *per_mille, 1..=1_000);
             }
+            FaultKind::Churn { count, .. } => self.range(&field("count"), *count, 1..=10_000),
             FaultKind::BitRot { bits, .. } => self.range(&field("bits"), *bits, 1..=1_000_000),
             FaultKind::Kill { .. }
             | FaultKind::KillAtDiskCall { .. }

@@ -16,8 +16,8 @@ const UPGRADED_PER_MILLE: u32 = 600;
 /// Share of the upgraded nodes that are rolled back.
 const ROLLED_BACK_PER_MILLE: u32 = 400;
 
-/// In one seed of this many, all old nodes run the latest release. It is odd, because only even seeds end with a power loss.
-const LATEST_RELEASE_EVERY: u64 = 3;
+/// The old nodes' releases repeat after this many seeds. It is odd, because only even seeds end with a power loss.
+const RELEASE_CYCLE: u64 = 9;
 
 impl Plan {
     pub(super) fn draw_mixed(&mut self) {
@@ -27,8 +27,11 @@ impl Plan {
         releases.retain(|release| *release >= self.oldest_release());
         // Otherwise nearly every large cluster would be limited to the features of the oldest release.
         releases.drain(..prng.index(releases.len()));
-        if self.seed % LATEST_RELEASE_EVERY == 1 {
-            releases = vec![Release::Sixth];
+        match self.seed % RELEASE_CYCLE {
+            1 | 7 => releases = vec![Release::Sixth],
+            4 => releases = vec![Release::Sixth, Release::Seventh],
+            2 | 5 => releases = vec![Release::Seventh],
+            _ => {}
         }
         let may_restart = self.knobs.healers == Healers::All && !self.has_clone();
         let always_old = prng.below(self.shape.nodes().into());
@@ -77,6 +80,7 @@ impl Plan {
         if data.serial_clients + data.redis_clients + data.publish_burst + data.feeds + data.backups
             > 0
             || workload.incident.is_some()
+            || self.has_churn()
         {
             return Release::Third;
         }

@@ -25,6 +25,7 @@ mod scene;
 mod serial;
 mod shape;
 mod sick;
+mod sizes;
 mod storage;
 mod wan;
 mod workload;
@@ -39,6 +40,7 @@ pub use lossy_reads::LOSSY_READS;
 pub use mixed::MIXED;
 pub use serial::{PUBSUB, REDIS, SERIAL};
 pub use sick::SICK;
+pub use sizes::{MANY_PARTITIONS, RETIRED_NODES};
 pub use wan::WAN;
 
 /// Runs of 1 000 with sloppy writes.
@@ -151,6 +153,8 @@ impl Plan {
                 SICK,
                 LOSSY_READS,
                 COLD_KEYS,
+                MANY_PARTITIONS,
+                RETIRED_NODES,
                 THREE_REGIONS,
                 LOST_NODE,
                 LOST_DC,
@@ -215,6 +219,8 @@ impl Plan {
         if share(SICK) == Share::All {
             plan.draw_sick();
         }
+        plan.draw_many_partitions(share(MANY_PARTITIONS));
+        plan.draw_retired_nodes(share(RETIRED_NODES));
         if share(MIXED) == Share::All {
             plan.draw_mixed();
         }

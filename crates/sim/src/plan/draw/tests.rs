@@ -59,7 +59,8 @@ fn mixed_plans_only_add_old_nodes_and_their_restarts() {
             Release::Third,
             Release::Fourth,
             Release::Fifth,
-            Release::Sixth
+            Release::Sixth,
+            Release::Seventh
         ]
         .into()
     );
@@ -75,6 +76,11 @@ fn shapes_are_small_but_not_only() {
     assert!((0.33..0.45).contains(&three), "{three}");
     assert!(share(&plans, |plan| plan.shape.nodes() > 9) < 0.05);
     assert!(share(&plans, |plan| plan.shape.dcs.len() == 3) > 0.1);
+
+    for large in [share(&plans, |plan| plan.shape.partitions > 64), share(&plans, Plan::has_churn)]
+    {
+        assert!((0.01..0.035).contains(&large), "{large}");
+    }
     assert!(share(&self::plans(Tier::Quic), |plan| plan.shape.nodes() <= 3) > 0.9);
 }
 

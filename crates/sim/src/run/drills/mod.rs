@@ -6,6 +6,7 @@ mod founders;
 mod newcomers;
 mod releases;
 mod steps;
+mod tables;
 mod voters;
 
 use super::phases::warm_up;
@@ -29,6 +30,10 @@ pub enum Drill {
     SlowNewcomers,
     /// Three nodes get twelve more at once.
     ManyNewcomers,
+    /// One of five nodes is cut off from the voters and asked for a keyspace with four replicas, while the cluster grows.
+    KeyspaceWithoutVoters,
+    /// The same with five replicas, in a cluster of `297eb6ba` whose upgrade is finalized just after the cut.
+    KeyspaceDuringFinalization,
 }
 
 impl Drill {
@@ -45,6 +50,8 @@ impl Drill {
             Self::OldRelease => releases::start_old_release,
             Self::UnreadableTopology => releases::start_without_feature,
             Self::FirstDatacenterLost => voters::lose_first_datacenter,
+            Self::KeyspaceWithoutVoters => tables::create_without_voters,
+            Self::KeyspaceDuringFinalization => tables::create_during_finalization,
             Self::SlowNewcomers => newcomers::start_slowly,
             Self::ManyNewcomers => newcomers::start_together,
         };

@@ -17,11 +17,15 @@ const FAILS_CLOSED: &str = "I48 a node that cannot read the topology serves no c
 const OLD: ProcessId = ProcessId(2);
 
 pub(super) fn start_old_release(world: &mut World) -> Option<()> {
+    [Release::Sixth, Release::Seventh].into_iter().try_for_each(|old| start_release(world, old))
+}
+
+fn start_release(world: &mut World, release: Release) -> Option<()> {
     switch_off(world, OLD);
     let links = world.admitted_links(FOUNDER);
-    world.install(OLD.0, Release::Sixth);
+    world.install(OLD.0, release);
     start_empty(world, OLD);
-    require(world, REFUSED, "a member admits it", |world| {
+    require(world, REFUSED, &format!("a member admits {release}"), |world| {
         !happens(world, |world| world.admitted_links(FOUNDER) > links)
     })?;
     world.upgrade_older_than(Release::Current);

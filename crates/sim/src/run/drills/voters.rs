@@ -14,7 +14,7 @@ pub(super) fn lose_first_datacenter(world: &mut World) -> Option<()> {
     grow(world, "second", "dc1")?;
     let before = newest(world);
     let third = grow(world, "third", "dc2")?;
-    if !world.is_upgraded() {
+    if before.cluster_id().is_none() {
         // Simulated old nodes run the current rules, so the digests of their topologies would not differ.
         require(
             world,

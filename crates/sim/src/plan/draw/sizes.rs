@@ -1,0 +1,58 @@
+//! Small clusters with large topologies: many partitions, or many retired nodes. Both are rare, because they cost CPU time.
+
+use atoll_prng::Prng;
+
+use super::Share;
+use crate::plan::{Fault, FaultKind, Incident, Knobs, Plan, Tier};
+
+/// The cluster has 256 to 4,096 partitions.
+pub const MANY_PARTITIONS: &str = "many_partitions";
+
+/// Hundreds of nodes are added and removed, if the plan changes the topology.
+pub const RETIRED_NODES: &str = "retired_nodes";
+
+/// The share of each among the plans that allow it.
+const MANY_PARTITIONS_PER_MILLE: u32 = 25;
+const RETIRED_NODES_PER_MILLE: u32 = 60;
+
+/// Moves, and the scans of older releases, take round trips for each partition, and must end within the time limits of a run.
+const RTT_MS_MAX: u64 = 10;
+
+impl Plan {
+    pub(super) fn draw_many_partitions(&mut self, share: Share) {
+        let mut prng = Prng::stream(self.seed, "plan/partitions");
+        let workload = &self.workload;
+        if !share.draws(&mut prng, MANY_PARTITIONS_PER_MILLE)
+            || !self.has_room_for_metadata()
+            || workload.incident == Some(Incident::Regrouping)
+        {
+            return;
+        }
+        let moves_data = workload.topology_changes + workload.elastic + workload.lost_machines > 0
+            || workload.incident.is_some();
+        self.shape.partitions = 256 << prng.below(if moves_data { 3 } else { 5 });
+        self.shape.rtt_ms = self.shape.rtt_ms.min(RTT_MS_MAX);
+    }
+
+    pub(super) fn draw_retired_nodes(&mut self, share: Share) {
+        let mut prng = Prng::stream(self.seed, "plan/retired");
+        if !share.draws(&mut prng, RETIRED_NODES_PER_MILLE)
+            || !self.has_room_for_metadata()
+            || self.workload.topology_changes == 0
+        {
+            return;
+        }
+        let node = u16::try_from(prng.below(self.shape.nodes().into())).unwrap_or(0);
+        // Placeholders begin beyond 1,024 nodes.
+        let kind = FaultKind::Churn { node, count: if prng.per_mille(250) { 300 } else { 1_200 } };
+        self.faults.push(Fault { at_ms: prng.below(self.safety_ms), for_ms: 0, kind });
+        self.faults.sort_by_key(|fault| fault.at_ms);
+    }
+
+    /// Tiny disks and limited links are sized for the workload alone.
+    fn has_room_for_metadata(&self) -> bool {
+        self.tier == Tier::Messages
+            && self.knobs.wan.is_none()
+            && self.knobs.disk_bytes >= Knobs::plain(0).disk_bytes
+    }
+}
