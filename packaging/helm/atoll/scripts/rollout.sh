@@ -29,8 +29,9 @@ replace_unready_pods() {
 # Adds all new nodes in one change, so that data moves only once.
 add_nodes() {
     local changes arguments
+    # shellcheck disable=SC2016 # a jq variable
     changes=$(query '[select(all(topology.nodes[]; .dc != env.DATACENTER)) | "--add-dc=\(env.DATACENTER)"]
-        + [nodes | select(.name | IN(members[]) | not) | "--add=\(env.DATACENTER)/\(.rack)/\(.name)=\(.address)"]') || return
+        + [members as $members | nodes | select(.name | IN($members[]) | not) | "--add=\(env.DATACENTER)/\(.rack)/\(.name)=\(.address)"]') || return
     [ -n "$changes" ] || return 0
     read -ra arguments <<<"$changes"
     atoll topology apply "${arguments[@]}" || {
@@ -42,7 +43,8 @@ add_nodes() {
 # Applies one change of the `external` values. The local address comes first, so local traffic never leaves Kubernetes.
 update_addresses() {
     local change arguments
-    change=$(query 'first(own_members | .wanted = INDEX(nodes; .name)[.node].address
+    # shellcheck disable=SC2016 # a jq variable
+    change=$(query 'INDEX(nodes; .name) as $nodes | first(own_members | .wanted = $nodes[.node].address
         | if .wanted != pod_address and .local_address != pod_address then ["local-address", .node, pod_address]
         elif .wanted != .address then ["address", .node, .wanted]
         elif .local_address == .address then ["local-address", .node, "none"]

@@ -1,5 +1,5 @@
 #!/bin/bash
-# The first part of both hooks: reads the state of Kubernetes and Atoll, and compares it with NODES.
+# The first part of both hooks: reads the state of Kubernetes and Atoll, and compares it with NODES, NODES_1, ….
 set -euo pipefail
 cd /tmp
 
@@ -55,7 +55,7 @@ query() {
         def sets: $sets[0].items[];
         def pods: $pods[0].items[] | select(.metadata.deletionTimestamp | not);
         def pod_names(test): [pods | select(test) | .metadata.name];
-        def nodes: env.NODES | fromjson[];
+        def nodes: env | .NODES, .["NODES_\(range(1; 16))"] | values | fromjson[];
         def wanted: [nodes.name];
         def deployed: [sets | "\(.metadata.name)-\(range(.spec.replicas))"];
         def pod_address: "\(.node).\(env.DOMAIN):7400";
@@ -68,7 +68,7 @@ query() {
         def running: pod_names(any(.status.containerStatuses[]?; .state.running));
         def started: pod_names(any(.status.containerStatuses[]?; .started));
         def ready: pod_names(any(.status.conditions[]?; .type == "Ready" and .status == "True"));
-        def outdated: pod_names((.metadata.name | IN(wanted[]))
+        def outdated: wanted as $wanted | pod_names((.metadata.name | IN($wanted[]))
             and (.metadata.labels["controller-revision-hash"] | IN(sets.status.updateRevision) | not));
         '"$1"' | if type == "array" then join(" ") else . end'
 }

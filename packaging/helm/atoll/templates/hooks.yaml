@@ -7,8 +7,11 @@
   "DOMAIN" (include "atoll.domain" .)
   "FIXED_VALUES" (include "atoll.fixedValues" .)
   "IGNORED_PROBLEMS" (prepend (.Values.rolloutIgnores | default list) "certificate-ended" | join ",")
-  "PROGRESS_DEADLINE" ($hooks.progressDeadlineSeconds | default 1800 | int)
-  "NODES" (include "atoll.nodes" .) }}
+  "PROGRESS_DEADLINE" ($hooks.progressDeadlineSeconds | default 1800 | int) }}
+{{- /* Linux limits an environment variable to 128 KiB. */}}
+{{- range $i, $nodes := include "atoll.nodes" . | fromJsonArray | chunk 128 }}
+{{- $_ := set $env (ternary "NODES" (printf "NODES_%d" $i) (eq $i 0)) (toJson $nodes) }}
+{{- end }}
 {{- range $name, $events := dict "drain" "pre-upgrade,pre-rollback" "rollout" "post-install,post-upgrade,post-rollback" }}
 {{- $script := print ($.Files.Get "scripts/state.sh") "\n" ($.Files.Get (printf "scripts/%s.sh" $name)) }}
 ---
