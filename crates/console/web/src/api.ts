@@ -34,7 +34,7 @@ export interface Routes {
 
   "GET /v1/keyspaces": { who: "login"; reply: { keyspaces: Keyspace[] } };
   /** Changes only with `Overview.epoch`. */
-  "GET /v1/admin/keyspaces/{keyspace}/ring": { who: "read"; reply: Ring };
+  "GET /v1/admin/keyspaces/{keyspace}/ring": { who: "read"; query: { limit?: number }; reply: Ring };
   /** Scans a sample of the keys, so do not poll it. */
   "GET /v1/admin/keyspaces/{keyspace}/usage": { who: "read"; reply: Usage };
   "GET /v1/admin/keyspaces/{keyspace}/replicas": { who: "read"; query: { key: string }; reply: Replicas };
@@ -125,6 +125,8 @@ export interface Overview {
   /** The worst first, and at most 50. */
   problems: ClusterProblem[];
   problems_omitted: number;
+  /** All problems, combined by code. Present with more than 64 nodes. */
+  problem_groups?: ClusterProblem[];
   requests: Requests | null;
   dcs: Dc[];
   /** One for each ordered pair of different datacenters. */
@@ -348,7 +350,7 @@ export interface Ring {
   epoch: number;
   /** `share` is the weight, and `leads` counts the partitions where the node is the first replica. */
   nodes: { dc: string; node: string; rack: string; capacity: number; share: number; partitions: number; leads: number }[];
-  /** Datacenters with replicas. `owners[partition]` has indices into `nodes`, and `moving` has partitions. */
+  /** Datacenters with replicas. `owners[partition]` has indices into `nodes`, and `moving` has partitions. `limit` truncates `owners`. */
   dcs: { dc: string; owners: number[][]; moving: number[] }[];
 }
 

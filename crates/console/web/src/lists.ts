@@ -10,3 +10,6 @@ export function highest<T>(items: T[], measure: (item: T) => number | null): T |
 export function oldestFirst<T extends { written_at: string }>(writes: Iterable<T>): T[] {
   return [...writes].sort((a, b) => Date.parse(a.written_at) - Date.parse(b.written_at));
 }
+
+/** Whether nodes are summarized by rack, as `atoll status` does. */
+export const isLarge = (nodes: unknown[]) => nodes.length > 64;

@@ -46,7 +46,7 @@ export function Stat({ label, value, note, tone }: { label: string; value: strin
   return (
     <div class={`stat ${tone ?? ""}`}>
       <span class="muted">{label}</span>
-      <strong>{value}</strong>
+      <strong class={value.length > 20 ? "long" : undefined}>{value}</strong>
       <span class="muted">{note && <Prose text={note} />}</span>
     </div>
   );

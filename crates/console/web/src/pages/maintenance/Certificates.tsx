@@ -1,6 +1,6 @@
 import type { Certificate } from "../../api";
 import { call } from "../../client";
-import { seconds, secondsUntil, timestamp } from "../../format";
+import { plural, seconds, secondsUntil, timestamp } from "../../format";
 import { useResource } from "../../hooks/useResource";
 import { Card } from "../../ui/Card";
 import { Prose } from "../../ui/feedback";
@@ -10,6 +10,9 @@ import { Report, type TopicProps } from "./Report";
 
 /** Nodes warn 30 days ahead too. */
 const WARNING_SECONDS = 30 * 86_400;
+
+/** Further warnings are collapsed. */
+const WARNINGS_MAX = 5;
 
 export function Certificates({ everyMs }: TopicProps) {
   const report = useResource(() => call("GET /v1/admin/certificates"), { everyMs });
@@ -21,13 +24,7 @@ export function Certificates({ everyMs }: TopicProps) {
       <Report<Certificate> from={report}>
         {(rows) => (
           <>
-            {rows.flatMap(({ node, warnings }) =>
-              warnings.map((warning) => (
-                <p key={node + warning} class="note warn">
-                  <Prose text={`${node}: ${warning}`} />
-                </p>
-              )),
-            )}
+            <Warnings all={rows.flatMap(({ node, warnings }) => warnings.map((warning) => `${node}: ${warning}`))} />
             <Table
               rows={rows.toSorted((a, b) => (a.expires_at ?? "").localeCompare(b.expires_at ?? ""))}
               id={(row) => row.node}
@@ -41,6 +38,25 @@ export function Certificates({ everyMs }: TopicProps) {
         )}
       </Report>
     </Card>
+  );
+}
+
+function Warnings({ all }: { all: string[] }) {
+  const notes = all.map((warning) => (
+    <p key={warning} class="note warn">
+      <Prose text={warning} />
+    </p>
+  ));
+  return (
+    <>
+      {notes.slice(0, WARNINGS_MAX)}
+      {notes.length > WARNINGS_MAX && (
+        <details>
+          <summary>{plural(notes.length - WARNINGS_MAX, "more warning")}</summary>
+          {notes.slice(WARNINGS_MAX)}
+        </details>
+      )}
+    </>
   );
 }
 

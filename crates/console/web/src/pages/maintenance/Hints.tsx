@@ -13,6 +13,9 @@ import { Report, reached, type TopicProps } from "./Report";
 
 type Backlog = [target: string, queues: Facts["waiting"]];
 
+/** In a large cluster, the sum of the targets that a node does not list. */
+const OTHER_TARGETS = "other-nodes";
+
 export function Hints({ admin, everyMs }: TopicProps) {
   const report = useResource(() => call("GET /v1/admin/hints"), { everyMs });
   const action = useAction();
@@ -24,15 +27,16 @@ export function Hints({ admin, everyMs }: TopicProps) {
   }
   const dropColumn: Column<Backlog> = {
     title: "Action",
-    cell: ([target]) => (
-      <Confirm
-        verb="Drop"
-        title={`Drop the hints for ${target}`}
-        name={target}
-        consequence="The node then gets its missed writes only through repair."
-        onConfirm={(typed) => drop(target, typed)}
-      />
-    ),
+    cell: ([target]) =>
+      target !== OTHER_TARGETS && (
+        <Confirm
+          verb="Drop"
+          title={`Drop the hints for ${target}`}
+          name={target}
+          consequence="The node then gets its missed writes only through repair."
+          onConfirm={(typed) => drop(target, typed)}
+        />
+      ),
   };
   return (
     <Card

@@ -6,7 +6,29 @@ import { layOut } from "./layout";
 
 const NARROW_PIXELS = 640;
 
-export function Diagram({ overview: { dcs, links, nodes } }: { overview: Overview }) {
+/** More datacenters have too many links to draw. */
+const LINKED_MAX = 8;
+
+export function Diagram({ overview }: { overview: Overview }) {
+  return overview.dcs.length > LINKED_MAX ? <Grid {...overview} /> : <Network {...overview} />;
+}
+
+function Grid({ dcs, nodes }: Overview) {
+  const members = Map.groupBy(nodes, ({ dc }) => dc);
+  return (
+    <div class="dc-grid">
+      {dcs
+        .toSorted((a, b) => a.up / a.nodes - b.up / b.nodes)
+        .map((dc) => (
+          <svg key={dc.dc} viewBox="-90 -90 180 180" role="img" aria-label={`${dc.dc}: ${dc.up} of ${dc.nodes} up`}>
+            <DcShape small dc={dc} nodes={members.get(dc.dc) ?? []} />
+          </svg>
+        ))}
+    </div>
+  );
+}
+
+function Network({ dcs, links, nodes }: Overview) {
   const { ref, width } = useSize();
   const layout = layOut(dcs.length, width < NARROW_PIXELS);
   const placed = dcs.map((dc, index) => ({ ...dc, at: layout.centres[index] ?? { x: 0, y: 0 } }));

@@ -23,7 +23,7 @@ export function Links({ overview: { links }, history }: PageProps) {
     <div class="halves">
       <Card title="Links" hint="Lag is how far the receiver is behind the sender's writes.">
         <Table
-          rows={links}
+          rows={links.toSorted((a, b) => Number(a.state === "up") - Number(b.state === "up"))}
           id={nameOf}
           columns={[
             {

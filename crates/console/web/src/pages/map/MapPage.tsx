@@ -1,10 +1,12 @@
 import type { PageProps } from "../../hooks/useCluster";
+import { isLarge } from "../../lists";
 import { Card } from "../../ui/Card";
 import { Health } from "../../ui/status";
 import { DevControls } from "./DevControls";
 import { Diagram } from "./Diagram";
 import { Links } from "./Links";
 import { Nodes } from "./Nodes";
+import { Racks } from "./Racks";
 import { Replication } from "./Replication";
 
 export function MapPage(props: PageProps) {
@@ -19,6 +21,7 @@ export function MapPage(props: PageProps) {
         </Card>
         {dev && <DevControls {...props} />}
       </div>
+      {isLarge(overview.nodes) && <Racks nodes={overview.nodes} />}
       <Links {...props} />
       <Replication links={overview.replication} />
       <Nodes nodes={overview.nodes} />

@@ -12,7 +12,7 @@ export function Nodes({ nodes }: { nodes: NodeOverview[] }) {
         rows={troubledFirst}
         id={(row) => row.node}
         columns={[
-          { title: "Node", cell: (row) => row.node },
+          { title: "Node", cell: (row) => row.node, long: nodes.some(({ node }) => node.length > 16) },
           { title: "State", cell: ({ state }) => <Badge tone={TONES[state]}>{state}</Badge> },
           { title: "Rack", cell: (row) => `${row.dc} / ${row.rack}` },
           { title: "Version", cell: ({ version, commit }) => (commit ? `${version}+${commit}` : (version ?? "–")) },

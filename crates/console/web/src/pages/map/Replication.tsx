@@ -4,18 +4,19 @@ import { Card } from "../../ui/Card";
 import { Badge } from "../../ui/status";
 import { Table } from "../../ui/Table";
 
-/** More nodes are only counted. */
-const NAMES_MAX = 3;
+/** A longer list of nodes is only counted. */
+const LIST_CHARS_MAX = 20;
 
 const nameOf = (link: DcReplication) => `${link.from} → ${link.to}`;
-const listed = (nodes: string[]) => (nodes.length > NAMES_MAX ? plural(nodes.length, "node") : nodes.join(", "));
+const listed = (nodes: string[]) =>
+  nodes.join(", ").length > LIST_CHARS_MAX ? plural(nodes.length, "node") : nodes.join(", ");
 
 export function Replication({ links }: { links: DcReplication[] }) {
   if (links.length === 0) return null;
   return (
     <Card title="Replication" hint="The backlog is queued bytes in memory and hints on disk.">
       <Table
-        rows={links}
+        rows={links.toSorted((a, b) => (b.backlog_hints ?? 0) - (a.backlog_hints ?? 0))}
         id={nameOf}
         columns={[
           { title: "Link", cell: nameOf },

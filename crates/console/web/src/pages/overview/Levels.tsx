@@ -16,31 +16,55 @@ const LEVELS: Row[] = [
   { level: "ALL", needs: "every replica" },
 ];
 
+/** With more datacenters, each gets a row instead of a column. */
+const COLUMNS_MAX = 6;
+
 export function Levels({ dcs }: { dcs: Dc[] }) {
+  const levels = dcs.some((dc) => dc.serial_share !== null) ? [...LEVELS, SERIAL] : LEVELS;
   return (
     <Card
       title="Consistency levels"
       hint="Can clients in each datacenter read and write at this level? LOCAL_QUORUM counts only the keyspaces stored there."
     >
-      <Table
-        rows={dcs.some((dc) => dc.serial_share !== null) ? [...LEVELS, SERIAL] : LEVELS}
-        id={(row) => row.level}
-        columns={[
-          {
-            title: "Level",
-            cell: ({ level, needs }) => (
-              <span class="level">
-                {level} <small>{needs}</small>
-              </span>
-            ),
-          },
-          ...dcs.map((dc) => ({
-            title: dc.dc,
-            cell: (row: Row) => <Share down={dc.up === 0} {...availability(dc, row)} />,
-          })),
-        ]}
-      />
+      {dcs.length > COLUMNS_MAX ? (
+        <ByDatacenter dcs={dcs} levels={levels} />
+      ) : (
+        <Table
+          rows={levels}
+          id={(row) => row.level}
+          columns={[
+            {
+              title: "Level",
+              cell: ({ level, needs }) => (
+                <span class="level">
+                  {level} <small>{needs}</small>
+                </span>
+              ),
+            },
+            ...dcs.map((dc) => ({
+              title: dc.dc,
+              cell: (row: Row) => <Share down={dc.up === 0} {...availability(dc, row)} />,
+            })),
+          ]}
+        />
+      )}
     </Card>
+  );
+}
+
+function ByDatacenter({ dcs, levels }: { dcs: Dc[]; levels: Row[] }) {
+  return (
+    <Table
+      rows={dcs.toSorted((a, b) => a.up / a.nodes - b.up / b.nodes)}
+      id={({ dc }) => dc}
+      columns={[
+        { title: "Datacenter", cell: ({ dc }) => dc },
+        ...levels.map((row) => ({
+          title: row.level,
+          cell: (dc: Dc) => <Share down={dc.up === 0} {...availability(dc, row)} />,
+        })),
+      ]}
+    />
   );
 }
 

@@ -5,7 +5,9 @@ import { Card } from "../../ui/Card";
 import { Prose } from "../../ui/feedback";
 import { Badge } from "../../ui/status";
 
-export function Problems({ overview: { problems, problems_omitted, moving, dcs } }: { overview: Overview }) {
+export function Problems({ overview }: { overview: Overview }) {
+  const { problem_groups, problems_omitted, moving, dcs } = overview;
+  const problems = problem_groups ?? overview.problems;
   return (
     <Card title="Problems" actions={moving > 0 && <a href={href("topology")}>{plural(moving, "partition")} moving</a>}>
       {problems.length === 0 ? (
@@ -29,7 +31,7 @@ export function Problems({ overview: { problems, problems_omitted, moving, dcs }
           ))}
         </ul>
       )}
-      {problems_omitted > 0 && (
+      {!problem_groups && problems_omitted > 0 && (
         <p>
           <code>atoll status</code> lists {count(problems_omitted)} more.
         </p>

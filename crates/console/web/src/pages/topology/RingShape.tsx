@@ -4,15 +4,21 @@ import { count, plural } from "../../format";
 import { sum } from "../../lists";
 import { onCircle } from "../map/layout";
 
+interface Props {
+  dc: Ring["dcs"][number];
+  nodes: { node: string; partitions: number }[];
+  partitions: number;
+}
+
 const RADIUS = 86;
 
 /** The golden angle gives every node its own hue, far from those of its neighbours. */
 export const hueOf = (index: number) => ({ "--hue": `oklch(0.66 0.12 ${215 + index * 137.5})` });
 
 /** One arc for each node's share of the replicas, and inside, one tick for each moving partition. */
-export function RingShape({ dc: { dc, owners, moving }, nodes }: { dc: Ring["dcs"][number]; nodes: Ring["nodes"] }) {
+export function RingShape({ dc: { dc, owners, moving }, nodes, partitions }: Props) {
   const total = sum(nodes, (node) => node.partitions) || 1;
-  const ticks = useMemo(() => moving.map((partition) => tick(partition / owners.length)).join(""), [moving]);
+  const ticks = useMemo(() => moving.map((partition) => tick(partition / partitions)).join(""), [moving]);
   return (
     <svg class="ring" viewBox="-100 -100 200 200" role="img" aria-label={`Ring of ${dc}`}>
       {nodes.map(({ node, partitions }, index) => (
@@ -30,7 +36,7 @@ export function RingShape({ dc: { dc, owners, moving }, nodes }: { dc: Ring["dcs
         {dc}
       </text>
       <text class="faint" y="6">
-        {plural(owners.length, "partition")}
+        {plural(partitions, "partition")}
       </text>
       <text class="faint" y="24">
         {moving.length > 0 ? `${count(moving.length)} moving` : `${plural(owners[0]?.length ?? 0, "replica")} each`}
