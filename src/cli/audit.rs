@@ -13,6 +13,7 @@ use super::common::ReachArgs;
 use super::context::connect;
 use super::exit::Error;
 use super::output::{Align, Columns, Console, NOTHING, ReportFormat, escape};
+use super::summary::warnings;
 
 #[derive(Debug, Args)]
 pub(super) struct AuditArgs {
@@ -68,11 +69,8 @@ pub(super) async fn audit(args: AuditArgs, console: &mut Console) -> Result<(), 
         ReportFormat::Table => console.data(table(&document.records).render(0))?,
     }
     console.flush()?;
-    for problem in &document.problems {
-        console.talk(format!(
-            "warning: records of {} may be missing: {}",
-            problem.node, problem.detail
-        ));
+    for (nodes, detail) in warnings(&document.problems) {
+        console.talk(format!("warning: records of {nodes} may be missing: {detail}"));
     }
     Ok(())
 }

@@ -61,6 +61,7 @@ mod sim;
 mod source;
 mod status;
 mod storage;
+mod summary;
 mod top;
 mod topology;
 mod upgrade;

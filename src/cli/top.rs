@@ -7,7 +7,8 @@ use clap::Args;
 use super::common::ReachArgs;
 use super::context::connect;
 use super::exit::Error;
-use super::output::{Align, Columns, Console, NOTHING, ReportFormat};
+use super::output::{Columns, Console, NOTHING, ReportFormat, columns};
+use super::summary::warnings;
 
 #[derive(Debug, Args)]
 pub(super) struct TopArgs {
@@ -22,8 +23,9 @@ pub(super) async fn top(args: TopArgs, console: &mut Console) -> Result<(), Erro
     let client: Client = connect(&args.reach.connect, Role::Admin).await?;
     let document: TopDocument = fetch(&client, args.limit.into()).await.map_err(Error::read)?;
     client.close().await;
-    for problem in &document.problems {
-        console.talk(format!("warning: {} is not included: {}", problem.node, problem.detail));
+    for (nodes, detail) in warnings(&document.problems) {
+        let verb = if nodes.contains(',') { "are" } else { "is" };
+        console.talk(format!("warning: {nodes} {verb} not included: {detail}"));
     }
     match args.reach.output.output {
         ReportFormat::Json => console.json(&document),
@@ -62,9 +64,4 @@ fn tables(document: TopDocument) -> [Columns; 3] {
         keys.row([row.keyspace, row.key, rate(row.requests_per_second)]);
     }
     [clients, keyspaces, keys]
-}
-
-fn columns(names: &[&str], numbers: &[&str]) -> Columns {
-    let names = names.iter().map(|title| (*title, Align::Left));
-    Columns::new(&Vec::from_iter(names.chain(numbers.iter().map(|title| (*title, Align::Right)))))
 }

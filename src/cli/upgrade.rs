@@ -4,8 +4,10 @@
 
 use std::collections::BTreeMap;
 
+use atoll_admin::text::listed;
 use atoll_client::{Client, Name, Role};
 use atoll_protocol::topology::ClusterVersion;
+use atoll_protocol::wire::large::is_large;
 use atoll_protocol::wire::methods::{Build, FinalizeUpgrade, GetBuild, GetUpgrade, UpgradeStatus};
 use atoll_protocol::wire::{NodeReport, NodeState};
 use clap::{Args, Subcommand};
@@ -16,7 +18,8 @@ use super::common::ReachArgs;
 use super::confirm::confirmed;
 use super::context::connect;
 use super::exit::Error;
-use super::output::{Align, Columns, Console, NOTHING, ReportFormat};
+use super::output::{Align, Columns, Console, NOTHING, ReportFormat, counted};
+use super::summary::{AllArg, group_by};
 
 /// The nodes that are asked at once, so that a few unreachable ones do not delay the search.
 const REQUESTS_IN_FLIGHT: usize = 8;
@@ -30,7 +33,12 @@ pub(super) struct UpgradeArgs {
 #[derive(Debug, Subcommand)]
 enum UpgradeCommand {
     /// Show the cluster version, the release of each node, and the next step
-    Status(ReachArgs),
+    Status {
+        #[command(flatten)]
+        all: AllArg,
+        #[command(flatten)]
+        reach: ReachArgs,
+    },
     /// Enable the formats and features of the new release; no node can be rolled back afterwards
     ///
     /// Every member must be running the new release. Asks for the cluster name, and needs the profile's admin certificate.
@@ -62,6 +70,7 @@ struct Report<'a> {
     version: Option<ClusterVersion>,
     latest: ClusterVersion,
     blockers: Vec<&'a str>,
+    rollback_blocker: Option<&'a str>,
     nodes: Vec<Row<'a>>,
 }
 
@@ -83,20 +92,20 @@ struct Row<'a> {
 }
 
 pub(super) async fn upgrade(args: UpgradeArgs, console: &mut Console) -> Result<(), Error> {
-    let (reach, role) = match &args.command {
-        UpgradeCommand::Status(reach) => (reach, Role::Client),
-        UpgradeCommand::Finalize { reach, .. } => (reach, Role::Admin),
+    let (reach, role, all) = match &args.command {
+        UpgradeCommand::Status { all, reach } => (reach, Role::Client, *all),
+        UpgradeCommand::Finalize { reach, .. } => (reach, Role::Admin, AllArg::default()),
     };
     let format = reach.output.output;
     let client = connect(&reach.connect, role).await?;
     let survey = match args.command {
-        UpgradeCommand::Status(_) => Survey::fetch(&client).await.map_err(Error::read),
+        UpgradeCommand::Status { .. } => Survey::fetch(&client).await.map_err(Error::read),
         UpgradeCommand::Finalize { confirm, .. } => finalize(&client, confirm, console).await,
     };
     client.close().await;
     match format {
         ReportFormat::Json => console.json(&survey?.report()),
-        ReportFormat::Table => console.data(survey?.report().text()),
+        ReportFormat::Table => console.data(survey?.report().text(all)),
     }
 }
 
@@ -147,6 +156,17 @@ impl Survey {
     async fn find_newest(&mut self, client: &Client) -> Result<(), atoll_client::Error> {
         let mut members = Vec::from_iter(&self.members);
         members.sort_by_key(|member| (release(member).is_none(), member.dc != *client.dc()));
+        if is_large(members.len()) {
+            // Nodes with the same build give the same answer.
+            let builds = client.builds().await.unwrap_or_default();
+            let mut asked = BTreeMap::<_, usize>::new();
+            members.retain(|&member| {
+                let commit = builds.get(&member.node).map(|build| &build.commit);
+                let count = asked.entry((release(member), commit)).or_default();
+                *count += 1;
+                *count <= REQUESTS_IN_FLIGHT
+            });
+        }
         let calls = members.into_iter().map(|member| async move {
             (member.node.clone(), client.call_node(&member.node, &GetUpgrade::default()).await)
         });
@@ -184,23 +204,28 @@ impl Survey {
             version: Some(status.version),
             latest: status.latest,
             blockers,
+            rollback_blocker: status.rollback_blocker.as_deref(),
             nodes: status.nodes.iter().map(|of| self.row(&of.node, of.supports)).collect(),
         }
     }
 
     fn report_of_older_nodes(&self) -> Report<'_> {
         let names = self.members.iter().map(|member| &member.node);
-        let supports = |node| self.older.contains(node).then_some(ClusterVersion::V1);
+        let supports = |member: &NodeReport| {
+            let is_like_those_asked = is_large(self.members.len()) && release(member).is_some();
+            (is_like_those_asked || self.older.contains(&member.node)).then_some(ClusterVersion::V1)
+        };
         // Otherwise, the missing nodes may have been finalized and refuse the ones that answered.
         let are_all_up = self.members.iter().all(|member| release(member).is_some());
         Report {
             cluster: &self.cluster,
             cluster_id: None,
             state: State::Blocked,
+            rollback_blocker: None,
             version: are_all_up.then_some(ClusterVersion::V1),
             latest: ClusterVersion::LATEST,
-            blockers: names.clone().map(Name::as_str).collect(),
-            nodes: names.map(|node| self.row(node, supports(node))).collect(),
+            blockers: names.map(Name::as_str).collect(),
+            nodes: self.members.iter().map(|of| self.row(&of.node, supports(of))).collect(),
         }
     }
 
@@ -217,16 +242,23 @@ impl Survey {
 }
 
 impl Report<'_> {
-    fn text(&self) -> String {
+    fn text(&self, all: AllArg) -> String {
         let Self { cluster, latest, .. } = self;
         let id = self.cluster_id.map(|id| format!(" (ID {id})")).unwrap_or_default();
         let version = self.version.map_or("unknown".to_owned(), |version| version.to_string());
         let mut table = Columns::new(
             &["NODE", "RELEASE", "COMMIT", "SUPPORTS"].map(|title| (title, Align::Left)),
         );
-        for Row { node, release, commit, supports } in &self.nodes {
+        let is_summary = all.summarizes(self.nodes.len());
+        let groups: Vec<Vec<&Row<'_>>> = if is_summary {
+            group_by(&self.nodes, |of| (of.supports, of.release, of.commit)).into_values().collect()
+        } else {
+            self.nodes.iter().map(|row| vec![row]).collect()
+        };
+        for group in groups {
+            let Some(Row { node, release, commit, supports }) = group.first() else { continue };
             table.row([
-                (*node).to_owned(),
+                if group.len() == 1 { (*node).to_owned() } else { counted(group.len(), "node") },
                 release.unwrap_or(NOTHING).to_owned(),
                 format!("{:.8}", commit.unwrap_or(NOTHING)),
                 supports.map_or("not connected".to_owned(), |version| format!("version {version}")),
@@ -238,15 +270,19 @@ impl Report<'_> {
             }
             State::Blocked => format!(
                 "before finalizing version {latest}, upgrade, start or remove: {}",
-                self.blockers.join(", ")
+                if is_summary { listed(&self.blockers) } else { self.blockers.join(", ") }
             ),
             State::Ready => format!(
                 "all nodes support version {latest}; once you no longer need a rollback, run `atoll upgrade finalize`"
             ),
             State::Finalized => format!("finalized: releases without version {latest} are refused"),
         };
+        let rollback = self
+            .rollback_blocker
+            .map(|why| format!("a rollback is no longer possible: {why}\n"))
+            .unwrap_or_default();
         format!(
-            "cluster {cluster}{id}: version {version}\n\n{}\n\n{next}",
+            "cluster {cluster}{id}: version {version}\n\n{}\n\n{rollback}{next}",
             table.render(0).trim_end()
         )
     }

@@ -14,6 +14,7 @@ use std::time::Duration;
 use atoll_client::{Client, ProfileFile, Role};
 use atoll_node::runtime::env::Env;
 use atoll_protocol::ids::Name;
+use atoll_protocol::wire::large::is_large;
 use atoll_protocol::wire::{NodeReport, NodeState as ReportedState, NodeStatus};
 
 use super::DevError;
@@ -115,8 +116,9 @@ pub(super) fn lacking(reports: &[NodeReport], expected: &[Name]) -> Lacking {
 /// The nodes of `up` to which the node called `name` says that it has no connection.
 fn unconnected(status: &NodeStatus, name: &Name, up: &[&Name]) -> Option<String> {
     let is_connected = |other: &Name| {
-        let mut peers = status.peers.iter();
-        peers.any(|peer| peer.node == *other && peer.rtt.is_some())
+        // A large cluster omits the connections that work.
+        let peer = status.peers.iter().find(|peer| peer.node == *other);
+        peer.map_or(is_large(up.len()), |peer| peer.rtt.is_some())
     };
     let missing: Vec<&str> = up
         .iter()

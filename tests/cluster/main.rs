@@ -31,6 +31,7 @@
 //! | `topology` | nodes join, move and leave while the others serve |
 //! | `lost_machines` | they are replaced, and one that comes back serves nothing |
 //! | `founders` | a reinstalled one joins, or is refused by nodes and clients |
+//! | `maximums` | a node stores, sends and reports the largest documented clusters |
 //! | `operator` | commands are checked as a whole, lose no data silently, and lead out of every state |
 //! | `storage` | `atoll storage` verifies and shows a store, and changes nothing |
 //! | `released_data` | a data directory of a release opens |
@@ -39,6 +40,7 @@
 //! | `admin` | health and metrics over HTTP, whatever port there is |
 //! | `metrics` | each is defined, and a collector gets them |
 //! | `lag` | grows while a link is cut, with and without writes, and goes when it is healed |
+//! | `large_reports` | the reports of the largest cluster fit a frame, and keep its problems; without processes |
 //! | `dev` | a local cluster of processes that comes back, and goes |
 //! | `scaling` | servers come with the traffic and leave after it, and no data goes with them |
 //! | `bursts` | more requests than the queues hold: each is answered, and says what is true (P9, P11) |
@@ -81,6 +83,7 @@ mod certificates;
 mod topology;
 mod lost_machines;
 mod founders;
+mod maximums;
 mod divergence;
 mod faults;
 
@@ -96,6 +99,7 @@ mod unwritable_log;
 
 mod admin;
 mod lag;
+mod large_reports;
 mod network;
 mod metrics;
 mod dev;

@@ -3,8 +3,6 @@
 use atoll_node::runtime::env::RealEnv;
 
 /// Runs a long computation without holding up other tasks: admin routes share their threads with a node's requests.
-pub(crate) async fn on_blocking_thread<T: Send + 'static>(
-    job: impl FnOnce() -> T + Send + 'static,
-) -> T {
+pub async fn on_blocking_thread<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> T {
     RealEnv::create().blocking(job).await
 }

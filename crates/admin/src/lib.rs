@@ -17,7 +17,7 @@ pub mod documents;
 pub mod operator;
 pub mod retry;
 pub mod text;
-mod blocking;
+pub mod blocking;
 mod error;
 
 pub use error::Error;

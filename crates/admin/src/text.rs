@@ -22,7 +22,7 @@ pub fn counted(count: impl TryInto<u8> + std::fmt::Display + Copy, noun: &str) -
 }
 
 /// Joins names with commas. Those beyond a limit are only counted.
-pub(crate) fn listed(names: impl IntoIterator<Item = impl ToString>) -> String {
+pub fn listed(names: impl IntoIterator<Item = impl ToString>) -> String {
     let mut names = names.into_iter();
     let list =
         Vec::from_iter(names.by_ref().take(NAMES_MAX).map(|name| name.to_string())).join(", ");

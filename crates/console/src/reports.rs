@@ -1,5 +1,6 @@
 //! Routes for keyspaces and maintenance.
 
+use atoll_admin::blocking::on_blocking_thread;
 use atoll_admin::documents::explain::KeyReplicas;
 use atoll_admin::documents::per_node::{NodeList, NodeResult};
 use atoll_admin::documents::{hints, repair, ring, storage, tombstones, usage};
@@ -20,6 +21,13 @@ struct DropHints {
     confirm: String,
 }
 
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct RingQuery {
+    /// List the owners of only this many partitions. The default is all.
+    limit: Option<usize>,
+}
+
 pub(super) fn keyspace_routes() -> Vec<Route> {
     vec![
         get(
@@ -27,7 +35,8 @@ pub(super) fn keyspace_routes() -> Vec<Route> {
             "ring",
             "Show partition ownership, like `atoll ring`",
             ring,
-        ),
+        )
+        .with_query::<RingQuery>(),
         get(
             "/v1/admin/keyspaces/{keyspace}/usage",
             "usage",
@@ -82,7 +91,8 @@ pub(super) fn maintenance_routes() -> Vec<Route> {
 }
 
 async fn ring(call: Call) -> Reply<ring::Ownership> {
-    Ok(ring::ownership(&call.client, name(&call.keyspace)?).await?)
+    let limit = call.query::<RingQuery>()?.limit.unwrap_or(usize::MAX);
+    Ok(ring::ownership_of_first(&call.client, name(&call.keyspace)?, limit).await?)
 }
 
 async fn usage(call: Call) -> Reply<usage::Usage> {
@@ -114,5 +124,6 @@ async fn tombstones(call: Call) -> Reply<Vec<NodeResult<tombstones::Tombstones>>
 
 async fn storage(call: Call) -> Reply<NodeList<storage::Storage>> {
     let reports = call.client.storage().await?;
-    Ok(storage::document_with_values(&reports, &call.client.activity().await?))
+    let activity = call.client.activity().await?;
+    Ok(on_blocking_thread(move || storage::document_with_values(&reports, &activity)).await)
 }

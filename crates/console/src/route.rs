@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use atoll_admin::blocking::on_blocking_thread;
 use atoll_client::Name;
 use atoll_gateway::console::{Call, Route, RouteError, RouteResult};
 use futures_util::FutureExt;
@@ -15,7 +16,7 @@ pub(super) type Reply<T> = Result<T, RouteError>;
 
 /// A route for any login.
 pub(super) fn get<
-    T: Serialize + JsonSchema + 'static,
+    T: Serialize + JsonSchema + Send + 'static,
     F: Future<Output = Reply<T>> + Send + 'static,
 >(
     path: &'static str,
@@ -23,12 +24,12 @@ pub(super) fn get<
     summary: &'static str,
     handler: impl Fn(Call) -> F + Send + Sync + 'static,
 ) -> Route {
-    Route::get(path, name, summary, move |call| handler(call).map(encode)).with_reply::<T>()
+    Route::get(path, name, summary, move |call| handler(call).then(encode)).with_reply::<T>()
 }
 
 /// A route for admins.
 pub(super) fn post<
-    T: Serialize + JsonSchema + 'static,
+    T: Serialize + JsonSchema + Send + 'static,
     F: Future<Output = Reply<T>> + Send + 'static,
 >(
     path: &'static str,
@@ -36,7 +37,7 @@ pub(super) fn post<
     summary: &'static str,
     handler: impl Fn(Call) -> F + Send + Sync + 'static,
 ) -> Route {
-    Route::post(path, name, summary, move |call| handler(call).map(encode)).with_reply::<T>()
+    Route::post(path, name, summary, move |call| handler(call).then(encode)).with_reply::<T>()
 }
 
 /// A handler that also gets `state`.
@@ -60,6 +61,9 @@ pub(super) fn check_confirmation(confirm: &str, object: &Name) -> Result<(), Rou
     Err(RouteError::Invalid(format!("the request is not confirmed; set `confirm` to `{object}`")))
 }
 
-fn encode<T: Serialize>(reply: Reply<T>) -> RouteResult {
-    Ok(serde_json::to_vec(&reply?).expect("all maps in documents have text keys"))
+/// The documents of a large cluster have many megabytes.
+async fn encode<T: Serialize + Send + 'static>(reply: Reply<T>) -> RouteResult {
+    let document = reply?;
+    let json = on_blocking_thread(move || serde_json::to_vec(&document)).await;
+    Ok(json.expect("all maps in documents have text keys"))
 }

@@ -148,6 +148,12 @@ impl Mark {
     }
 }
 
+/// A table with left-aligned `names`, followed by right-aligned `numbers`.
+pub(super) fn columns(names: &[&str], numbers: &[&str]) -> Columns {
+    let names = names.iter().map(|title| (*title, Align::Left));
+    Columns::new(&Vec::from_iter(names.chain(numbers.iter().map(|title| (*title, Align::Right)))))
+}
+
 /// Like [`escape`], but keeps line breaks.
 fn escape_lines(text: &str) -> String {
     text.split('\n').map(escape).collect::<Vec<_>>().join("\n")

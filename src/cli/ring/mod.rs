@@ -18,7 +18,8 @@ use clap::Args;
 use super::common::{ConnectArgs, KeyspaceArg, ReportArg, key_bytes};
 use super::context::connect_for;
 use super::exit::Error;
-use super::output::{Align, Columns, Console, NOTHING, ReportFormat, brief};
+use super::output::{Align, Columns, Console, NOTHING, ReportFormat, brief, columns};
+use super::summary::{AllArg, HINT, Rack, WORST_MAX, by_rack};
 
 #[cfg(test)]
 mod tests;
@@ -31,6 +32,8 @@ pub(super) struct RingArgs {
     #[command(flatten)]
     keyspace: KeyspaceArg,
     #[command(flatten)]
+    all: AllArg,
+    #[command(flatten)]
     output: ReportArg,
     #[command(flatten)]
     connect: ConnectArgs,
@@ -38,7 +41,7 @@ pub(super) struct RingArgs {
 
 /// `atoll ring`.
 pub(super) async fn ring(args: RingArgs, console: &mut Console) -> Result<(), Error> {
-    let RingArgs { key, keyspace, output, connect: connection } = args;
+    let RingArgs { key, keyspace, all, output, connect: connection } = args;
     let key = key.map(key_bytes);
     key.as_deref().map_or(Ok(()), check_key)?;
     let client = connect_for(&connection, &keyspace.keyspace).await?;
@@ -48,11 +51,19 @@ pub(super) async fn ring(args: RingArgs, console: &mut Console) -> Result<(), Er
         let invalid = Invalid::UnknownKeyspace { name: keyspace.keyspace };
         return Err(Error::read(ClientError::Invalid(invalid)));
     };
+    let is_summary = output.output == ReportFormat::Table
+        && all.summarizes(view.topology.node_indices().count());
     match key {
+        None if is_summary => console.data(summary(&Ring::of(&view, definition))),
         None => print_ring(&Ring::of(&view, definition), output.output, console),
         Some(key) => {
             let location = Location::of(&view, definition, &key);
             match location {
+                Some(mut location) if is_summary => {
+                    location.dcs.iter_mut().for_each(|dc| dc.fallbacks.truncate(WORST_MAX));
+                    print_location(&location, &key, output.output, console)?;
+                    console.data(HINT)
+                }
                 Some(location) => print_location(&location, &key, output.output, console),
                 None => {
                     Err(Error::usage("the token has no partition", "this is a defect of atoll"))
@@ -102,6 +113,27 @@ fn print_ring(ring: &Ring, output: ReportFormat, console: &mut Console) -> Resul
         ]);
     }
     console.data(table.render(0))
+}
+
+/// A row for each rack. `FEWEST` and `MOST` are partitions per node.
+fn summary(Ring { keyspace, partitions, epoch, nodes }: &Ring) -> String {
+    let numbers = ["NODES", "CAPACITY", "PARTITIONS", "FEWEST", "MOST", "LEADS"];
+    let mut table = columns(&["DC", "RACK"], &numbers);
+    for Rack { dc, label, nodes } in by_rack(nodes, |share| (&share.dc, &share.rack)) {
+        let owned = || nodes.iter().map(|share| share.partitions);
+        table.row([
+            dc.to_string(),
+            label,
+            nodes.len().to_string(),
+            format!("{:.2}", nodes.iter().map(|share| share.share).sum::<f64>()),
+            owned().sum::<u32>().to_string(),
+            owned().min().unwrap_or(0).to_string(),
+            owned().max().unwrap_or(0).to_string(),
+            nodes.iter().map(|share| share.leads).sum::<u32>().to_string(),
+        ]);
+    }
+    let table = table.render(0);
+    format!("keyspace {keyspace}   {partitions} partitions   epoch {epoch}\n{table}\n{HINT}")
 }
 
 fn print_location(

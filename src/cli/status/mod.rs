@@ -1,7 +1,8 @@
 //! `atoll status`: prints the nodes and problems of the cluster (`nodes.rs`), the storage engines (`storage.rs`), or the background
-//! workers and counters (`activity.rs`).
+//! workers and counters (`activity.rs`). `large.rs` summarizes each of them for a large cluster.
 
 mod activity;
+mod large;
 mod nodes;
 mod replication;
 mod storage;
@@ -16,6 +17,7 @@ use super::context::{connect_as_admin_if_possible, connect_for_reports};
 use super::exit::Error;
 use super::flags::flag;
 use super::output::{Console, ReportFormat};
+use super::summary::{AllArg, WORST_MAX};
 
 #[cfg(test)]
 mod tests;
@@ -38,6 +40,8 @@ pub(super) struct StatusArgs {
     /// Show all counters of each node since it started
     #[arg(long, action = ArgAction::SetTrue, conflicts_with = "check", value_parser = flag(Subject::Nodes, Subject::Counters))]
     counters: Subject,
+    #[command(flatten)]
+    all: AllArg,
     #[command(flatten)]
     output: ReportArg,
     #[command(flatten)]
@@ -66,6 +70,9 @@ pub(super) async fn status(args: StatusArgs, console: &mut Console) -> Result<()
         let activity = client.activity().await.unwrap_or_default();
         client.close().await;
         return match args.output.output {
+            ReportFormat::Table if args.all.summarizes(reports.len()) => {
+                console.data(large::storage(&reports))
+            }
             ReportFormat::Table => console.data(storage::lines(&reports, &activity).join("\n")),
             ReportFormat::Json => {
                 console.json(&documents::storage::document_with_values(&reports, &activity))
@@ -78,6 +85,10 @@ pub(super) async fn status(args: StatusArgs, console: &mut Console) -> Result<()
         let is_of_workers = args.workers == Subject::Workers;
         let table = if is_of_workers { activity::workers } else { activity::counters };
         return match args.output.output {
+            ReportFormat::Table if args.all.summarizes(reports.len()) => {
+                let summary = if is_of_workers { large::workers } else { large::counters };
+                console.data(summary(&reports))
+            }
             ReportFormat::Table => {
                 console.data(table(&reports).lines(0).collect::<Vec<_>>().join("\n"))
             }
@@ -90,11 +101,17 @@ pub(super) async fn status(args: StatusArgs, console: &mut Console) -> Result<()
     };
     let status = Box::pin(Status::fetch(&client, connect_to)).await.map_err(Error::read)?;
     client.close().await;
+    let is_summary = args.all.summarizes(status.report.nodes.len());
     match args.output.output {
+        ReportFormat::Table if is_summary => console.marked(large::nodes(&status))?,
         ReportFormat::Table => console.marked(nodes::lines(&status))?,
         ReportFormat::Json => console.json(&status.document())?,
     }
-    let problems = status.degraded_except(&args.ignore);
+    let mut problems = status.degraded_except(&args.ignore);
+    if is_summary && problems.len() > WORST_MAX {
+        let more = problems.split_off(WORST_MAX).len();
+        problems.push(format!("and {more} more; --all lists them"));
+    }
     if args.check && !problems.is_empty() {
         return Err(Error::Degraded { problems });
     }

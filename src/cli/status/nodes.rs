@@ -51,7 +51,7 @@ pub(super) fn reference(cluster: &Status) -> Option<&NodeReport> {
     asked.or_else(|| up.next())
 }
 
-fn title(cluster: &Status) -> String {
+pub(super) fn title(cluster: &Status) -> String {
     let topology = &cluster.report.topology;
     let mut title = format!(
         "cluster {}   epoch {}   {}  {}",
@@ -98,7 +98,7 @@ fn table(cluster: &Status) -> Columns {
 }
 
 /// The line above the nodes of a datacenter.
-fn heading(dc: &DcReplicas) -> String {
+pub(super) fn heading(dc: &DcReplicas) -> String {
     let total = f64::from(dc.partitions);
     let describe = |share: f64| match share < 1.0 {
         true => format!("{:.0}/{total} partitions", share * total),
@@ -140,7 +140,7 @@ fn row(
 }
 
 /// The round-trip time from the node with `status` to `reference`.
-fn rtt_to(status: &NodeStatus, reference: &NodeReport) -> Option<std::time::Duration> {
+pub(super) fn rtt_to(status: &NodeStatus, reference: &NodeReport) -> Option<std::time::Duration> {
     status.peers.iter().find(|peer| peer.node == reference.node)?.rtt
 }
 
@@ -172,7 +172,7 @@ fn distrust(suspicion: &SuspicionStatus) -> String {
 }
 
 /// One line per change in progress.
-fn changes(cluster: &Status) -> impl Iterator<Item = String> {
+pub(super) fn changes(cluster: &Status) -> impl Iterator<Item = String> {
     let moving = cluster.report.topology.moves().len();
     let moving = (moving > 0)
         .then(|| format!("{} moving: atoll topology show", counted(moving, "partition")));

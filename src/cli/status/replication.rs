@@ -31,7 +31,8 @@ pub(super) fn lines(links: &[DcReplication]) -> Vec<String> {
     let mut lines = vec![String::new(), "Replication".to_owned()];
     lines.extend(table.lines(2));
     let unknown = BTreeSet::from_iter(links.iter().flat_map(|link| &link.unknown_nodes).cloned());
-    lines.extend(listed(&unknown).map(|nodes| {
+    lines.extend((!unknown.is_empty()).then(|| {
+        let nodes = atoll_admin::text::listed(&unknown);
         format!("  the share of {nodes} is unknown (no answer, or an older release)")
     }));
     lines

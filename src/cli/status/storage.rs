@@ -172,7 +172,7 @@ fn spans(spans: SyncSpans) -> [String; 4] {
 }
 
 /// Warnings for the operator.
-fn note(status: &StorageStatus) -> String {
+pub(super) fn note(status: &StorageStatus) -> String {
     let findings = [
         (status.scrub.damaged, "damaged file(s)"),
         (status.scrub.unmendable, "damaged file(s) that no other replica can repair"),

@@ -575,3 +575,26 @@ fn a_peer_that_many_nodes_refuse_is_named_once() {
     assert_eq!(listed(&status, "release-too-old", "subject"), ["us-1", "eu-1", "eu-2"]);
     assert_eq!(listed(&status, "other-cluster", "subject"), ["us-9"]);
 }
+
+#[test]
+fn a_large_cluster_is_summarized_with_its_problems_first() {
+    let mut text = "cluster = 'large'\npartitions = 64\n".to_owned();
+    for dc in ["eu", "us"] {
+        text += &format!("[[dc]]\nname = '{dc}'\nreplication_factor = 3\n");
+        let node = |n| format!("[[node]]\nid = '{dc}-{n}'\ndc = '{dc}'\nrack = 'r{}'\n", n / 12);
+        text.extend((0..36).map(node));
+    }
+    let topology = TopologyFile::parse(&text).unwrap().check(Addresses::Optional).unwrap();
+    let view = ClusterView { keyspaces: KeyspaceMap::new(&topology), topology, ..view() };
+    let down = Vec::from_iter((12..24).map(|n| format!("us-{n}")).chain(["eu-7".to_owned()]));
+    let status = status_of(&view, &Vec::from_iter(down.iter().map(String::as_str)));
+    let words = |(_, line): (Mark, String)| Vec::from_iter(line.split_whitespace()).join(" ");
+    let lines = Vec::from_iter(large::nodes(&status).into_iter().map(words));
+    assert_eq!(lines[3], "node-down (13 nodes): Unreachable: all 12 nodes in rack us/r1, eu-7.");
+    assert!(lines[4].ends_with("`atoll topology lost NODE`."), "{lines:#?}");
+    let first = lines.iter().position(|line| line.starts_with("DC ")).unwrap();
+    assert!(lines[first].starts_with("DC us 24/36 up"), "{lines:#?}");
+    assert_eq!(lines[first + 3], "r1 - 0/12 - - -");
+    assert!(lines.len() < 30, "{lines:#?}");
+    assert_eq!(status.degraded().len(), 13, "JSON and --all name every node");
+}

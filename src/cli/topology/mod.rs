@@ -17,6 +17,7 @@ use super::flags::flag;
 use super::meter::Meter;
 use super::output::Console;
 use super::source;
+use super::summary::AllArg;
 
 mod datacenter;
 mod factor;
@@ -89,6 +90,8 @@ struct ShowArgs {
     /// Wait until all data has moved, reporting how much remains
     #[arg(long, action = ArgAction::SetTrue, value_parser = flag(Moment::Now, Moment::Settled))]
     wait: Moment,
+    #[command(flatten)]
+    all: AllArg,
     #[command(flatten)]
     reach: ReachArgs,
 }
@@ -313,7 +316,10 @@ pub(super) async fn topology(args: TopologyArgs, console: &mut Console) -> Resul
 }
 
 /// `atoll topology show`.
-async fn show(ShowArgs { wait, reach }: &ShowArgs, console: &mut Console) -> Result<(), Error> {
+async fn show(
+    ShowArgs { wait, all, reach }: &ShowArgs,
+    console: &mut Console,
+) -> Result<(), Error> {
     let client = connect_for_reports(&reach.connect).await?;
     let topology = match wait {
         Moment::Now => client.topology().await,
@@ -323,7 +329,7 @@ async fn show(ShowArgs { wait, reach }: &ShowArgs, console: &mut Console) -> Res
         }
     };
     let topology = topology.map_err(Error::read)?;
-    show::print(client, &topology, Vec::new(), reach.output.output, console).await
+    show::print_with(client, &topology, Vec::new(), *all, reach.output.output, console).await
 }
 
 /// `atoll topology force`.

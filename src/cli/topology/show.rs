@@ -4,13 +4,26 @@ use atoll_admin::documents::topology::TopologyDocument;
 use atoll_client::{Action, Client, Topology};
 
 use crate::cli::exit::Error;
-use crate::cli::output::{Align, Columns, Console, NOTHING, ReportFormat};
+use crate::cli::output::{Align, Columns, Console, NOTHING, ReportFormat, columns};
+use crate::cli::summary::{AllArg, Rack, by_rack};
 
 /// Prints `topology` with the `actions` of the command, and closes `client`.
 pub(super) async fn print(
     client: Client,
     topology: &Topology,
     actions: Vec<Action>,
+    output: ReportFormat,
+    console: &mut Console,
+) -> Result<(), Error> {
+    print_with(client, topology, actions, AllArg::default(), output, console).await
+}
+
+/// The same, for a command that has `--all`.
+pub(super) async fn print_with(
+    client: Client,
+    topology: &Topology,
+    actions: Vec<Action>,
+    all: AllArg,
     output: ReportFormat,
     console: &mut Console,
 ) -> Result<(), Error> {
@@ -31,7 +44,26 @@ pub(super) async fn print(
     if document.paused {
         console.data("no data is copied until `atoll topology resume`")?;
     }
+    if all.summarizes(document.nodes.len()) {
+        console.data(summary(&document).render(0))?;
+        return console.data("this is a summary; `atoll topology show --all` lists every node");
+    }
     console.data(table(&document).render(0))
+}
+
+fn summary(document: &TopologyDocument) -> Columns {
+    let mut table = columns(&["DC", "RACK", "VOTERS"], &["NODES", "CAPACITY"]);
+    for Rack { dc, label, nodes } in by_rack(&document.nodes, |node| (&node.dc, &node.rack)) {
+        let voters = Vec::from_iter(nodes.iter().filter(|of| of.voter).map(|of| of.node.as_str()));
+        table.row([
+            dc.to_string(),
+            label,
+            if voters.is_empty() { NOTHING.to_owned() } else { voters.join(",") },
+            nodes.len().to_string(),
+            format!("{:.2}", nodes.iter().map(|node| node.capacity).sum::<f64>()),
+        ]);
+    }
+    table
 }
 
 fn table(document: &TopologyDocument) -> Columns {

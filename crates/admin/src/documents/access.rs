@@ -56,10 +56,11 @@ struct ClientPassword {
 
 /// Needs an admin certificate: other callers cannot tell an open keyspace from one whose grants are hidden.
 pub async fn fetch(client: &Client) -> Result<AccessDocument, Error> {
-    let (mut keyspaces, passwords, policy) =
+    let (mut keyspaces, mut passwords, policy) =
         tokio::try_join!(client.keyspace_reports(), client.passwords(), policy(client))?;
     keyspaces.retain(|report| report.dropped_until.is_none());
     keyspaces.sort_by(|a, b| a.definition.name.cmp(&b.definition.name));
+    passwords.sort_by(|a, b| a.name.cmp(&b.name));
     let grants = keyspaces.iter().filter_map(|report| report.grants.as_ref());
     let mut names: BTreeSet<&Name> = grants.flat_map(BTreeMap::keys).collect();
     names.extend(passwords.iter().map(|password| &password.name));
@@ -90,8 +91,10 @@ fn keyspace_access(report: &KeyspaceReport) -> KeyspaceAccess {
     }
 }
 
+/// `passwords` are sorted by name.
 fn client_access(name: &Name, passwords: &[PasswordReport], policy: &ClientPolicy) -> ClientAccess {
-    let own = passwords.iter().filter(|password| password.name == *name);
+    let first = passwords.partition_point(|password| password.name < *name);
+    let own = passwords.iter().skip(first).take_while(|password| password.name == *name);
     ClientAccess {
         name: name.to_string(),
         passwords: own

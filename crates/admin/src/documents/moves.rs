@@ -2,10 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use atoll_client::{Client, Error, Name};
+use atoll_client::{Client, Error, Name, Topology};
+use atoll_protocol::ids::DcIndex;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::blocking::on_blocking_thread;
 use crate::operator::MoveBacklog;
 
 /// The partitions that are changing owners.
@@ -38,6 +40,11 @@ pub async fn fetch(client: &Client) -> Result<Moves, Error> {
     }
     let backlog = MoveBacklog::of(client, &topology).await;
     let factors = client.cluster().await?.keyspaces.pairs(&topology);
+    let transfers = on_blocking_thread(move || transfers(&topology, &factors)).await;
+    Ok(Moves { remaining: backlog.partitions, paused, obstacle: backlog.obstacle, transfers })
+}
+
+fn transfers(topology: &Topology, factors: &BTreeSet<(DcIndex, u8)>) -> Vec<Transfer> {
     let mut counts = BTreeMap::<_, (u32, u32)>::new();
     for (place, state) in topology.moves() {
         let here = factors.iter().filter(|(dc, _)| *dc == place.0);
@@ -59,10 +66,5 @@ pub async fn fetch(client: &Client) -> Result<Moves, Error> {
             switching,
         })
     });
-    Ok(Moves {
-        remaining: backlog.partitions,
-        paused,
-        obstacle: backlog.obstacle,
-        transfers: transfers.collect(),
-    })
+    transfers.collect()
 }

@@ -99,24 +99,30 @@ impl Ring {
     pub fn of(view: &ClusterView, keyspace: &KeyspaceDefinition) -> Self {
         let topology = &view.topology;
         let placement = Placement::compute(topology, keyspace.pairs(topology));
-        let owned = |dc: DcIndex, node: NodeIndex, is_counted: &dyn Fn(&[NodeIndex]) -> bool| {
-            let factor = keyspace.replicas_in(topology, dc);
-            let Some(table) = placement.table(dc, factor) else { return 0 };
-            debug_assert!(topology.node(node).is_some_and(|found| found.dc == dc));
-            let partitions = topology.partitions().iter();
-            let count = partitions.filter(|&partition| is_counted(table.row(partition))).count();
-            u32::try_from(count).unwrap_or(u32::MAX)
-        };
+        // By node index: the partitions that it replicates, and those that it leads.
+        let mut counts = vec![(0, 0); topology.nodes().len()];
+        for table in keyspace.pairs(topology).filter_map(|(dc, factor)| placement.table(dc, factor))
+        {
+            for partition in topology.partitions().iter() {
+                for (rank, node) in table.row(partition).iter().enumerate() {
+                    if let Some((partitions, leads)) = counts.get_mut(usize::from(node.0)) {
+                        *partitions += 1;
+                        *leads += u32::from(rank == 0);
+                    }
+                }
+            }
+        }
         let nodes = topology.node_indices().filter_map(|index| {
             let node = topology.node(index)?;
+            let (partitions, leads) = *counts.get(usize::from(index.0))?;
             Some(Share {
                 dc: topology.dc(node.dc)?.name.clone(),
                 node: node.name.clone(),
                 rack: node.rack.clone(),
                 capacity: node.capacity,
                 share: f64::from(node.capacity) / 100.0,
-                partitions: owned(node.dc, index, &|row| row.contains(&index)),
-                leads: owned(node.dc, index, &|row| row.first() == Some(&index)),
+                partitions,
+                leads,
             })
         });
         Self {
@@ -153,17 +159,26 @@ impl Location {
 
 /// Fetches the topology, and computes the owners in keyspace `name`.
 pub async fn ownership(client: &Client, name: Name) -> Result<Ownership, Error> {
+    ownership_of_first(client, name, usize::MAX).await
+}
+
+/// The same, but lists the owners of only the first `limit` partitions.
+pub async fn ownership_of_first(
+    client: &Client,
+    name: Name,
+    limit: usize,
+) -> Result<Ownership, Error> {
     let view = client.cluster().await?;
     let keyspace =
         view.keyspaces.by_name(&name).cloned().ok_or(Invalid::UnknownKeyspace { name })?;
     Ok(on_blocking_thread(move || Ownership {
         ring: Ring::of(&view, &keyspace),
-        dcs: owners(&view, &keyspace),
+        dcs: owners(&view, &keyspace, limit),
     })
     .await)
 }
 
-fn owners(view: &ClusterView, keyspace: &KeyspaceDefinition) -> Vec<DcOwners> {
+fn owners(view: &ClusterView, keyspace: &KeyspaceDefinition, limit: usize) -> Vec<DcOwners> {
     let topology = &view.topology;
     let placement = Placement::compute(topology, keyspace.pairs(topology));
     let positions: BTreeMap<_, usize> = topology.node_indices().zip(0..).collect();
@@ -178,7 +193,7 @@ fn owners(view: &ClusterView, keyspace: &KeyspaceDefinition) -> Vec<DcOwners> {
             .filter(|partition| !topology.handovers((dc, *partition), factor).is_empty());
         Some(DcOwners {
             dc: topology.dc(dc)?.name.clone(),
-            owners: topology.partitions().iter().map(row).collect(),
+            owners: topology.partitions().iter().take(limit).map(row).collect(),
             moving: moving.map(|partition| partition.0).collect(),
         })
     };

@@ -17,8 +17,13 @@ pub(super) struct Row {
     pub(super) copies: Vec<(NodeIndex, NodeIndex)>,
 }
 
-/// The rows of all partitions and keyspaces; those of keyspaces with equal replicas are the same, and counted once.
-pub(super) fn rows(topology: &Topology, next: &Topology, view: &ClusterView) -> Vec<Row> {
+/// Visits the rows of all partitions and keyspaces; those of keyspaces with equal replicas are the same, and counted once.
+pub(super) fn visit_rows(
+    topology: &Topology,
+    next: &Topology,
+    view: &ClusterView,
+    mut visit: impl FnMut(Row),
+) {
     let mut groups = BTreeSet::<(Factors, Factors)>::new();
     for keyspace in view.keyspaces.iter() {
         let before: Factors = keyspace.pairs(topology).collect();
@@ -27,7 +32,6 @@ pub(super) fn rows(topology: &Topology, next: &Topology, view: &ClusterView) -> 
     let pairs = |factors: &Factors| factors.clone().into_iter().collect::<Vec<_>>();
     let now = Placement::compute(topology, groups.iter().flat_map(|(before, _)| pairs(before)));
     let then = Placement::compute(next, groups.iter().flat_map(|(_, after)| pairs(after)));
-    let mut rows = Vec::new();
     for (before, after) in &groups {
         for partition in topology.partitions().iter() {
             let old = |dc| present(&now, partition, (dc, before));
@@ -55,11 +59,10 @@ pub(super) fn rows(topology: &Topology, next: &Topology, view: &ClusterView) -> 
                 };
                 let new = after_row.iter().filter(|node| !before_row.contains(node));
                 let copies = new.filter_map(|node| source(*node)).collect();
-                rows.push(Row { dc, before: before_row, after: after_row, copies });
+                visit(Row { dc, before: before_row, after: after_row, copies });
             }
         }
     }
-    rows
 }
 
 /// The replication factors of `keyspace` once any change in progress is complete.
@@ -77,31 +80,22 @@ fn present(
     placement.replicas(partition, dc, factor).map_or_else(Vec::new, <[NodeIndex]>::to_vec)
 }
 
-/// How many nodes, and how many racks, a datacenter can lose at worst so that a majority of the replicas is left of each row.
-pub(super) fn survives<'a>(
-    topology: &Topology,
-    rows: impl Iterator<Item = &'a [NodeIndex]>,
-) -> Option<Survives> {
-    let of_row = |row: &[NodeIndex]| {
-        let spare = (row.len() - 1) / 2;
-        let mut by_rack = BTreeMap::<_, usize>::new();
-        for node in row.iter().filter_map(|node| topology.node(*node)) {
-            *by_rack.entry(&node.rack).or_default() += 1;
-        }
-        let mut largest: Vec<usize> = by_rack.into_values().collect();
-        largest.sort_unstable_by(|left, right| right.cmp(left));
-        let mut lost = 0;
-        let racks = largest.into_iter().take_while(|count| {
-            lost += count;
-            lost <= spare
-        });
-        Survives { nodes: spare, racks: racks.count() }
-    };
-    let least = |all: Survives, row: Survives| Survives {
-        nodes: all.nodes.min(row.nodes),
-        racks: all.racks.min(row.racks),
-    };
-    rows.filter(|row| !row.is_empty()).map(of_row).reduce(least)
+/// Lowers `worst` to the numbers of nodes and racks that can be lost while `row` keeps a majority.
+pub(super) fn include_row(worst: &mut Option<Survives>, topology: &Topology, row: &[NodeIndex]) {
+    let Some(others) = row.len().checked_sub(1) else { return };
+    let spare = others / 2;
+    let mut racks = Vec::from_iter(row.iter().filter_map(|node| Some(&topology.node(*node)?.rack)));
+    racks.sort_unstable();
+    let mut sizes = Vec::from_iter(racks.chunk_by(|one, next| one == next).map(<[_]>::len));
+    sizes.sort_unstable();
+    let mut lost = 0;
+    let racks = sizes.into_iter().rev().take_while(|count| {
+        lost += count;
+        lost <= spare
+    });
+    let racks = racks.count();
+    let known = worst.unwrap_or(Survives { nodes: spare, racks });
+    *worst = Some(Survives { nodes: known.nodes.min(spare), racks: known.racks.min(racks) });
 }
 
 /// What `LOCAL_QUORUM` survives.

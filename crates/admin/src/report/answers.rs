@@ -1,6 +1,6 @@
 //! The full status of all nodes, fetched through the SDK.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use atoll_client::{Client, Condition, Error, ErrorKind, Name, NodeReport, NodeState, Topology};
 use atoll_node::cluster::net::CallError;
@@ -50,11 +50,12 @@ impl Answers {
 
     /// The state of each member of `topology`. One without a status counts as down.
     pub fn nodes(&self, topology: &Topology) -> Vec<NodeHealth> {
+        let (states, witnesses) = (self.states(), self.witnesses());
         let member = |index| {
             let mut node = NodeHealth::down(topology, &topology.node(index)?.name)?;
             node.conditions = self.conditions.get(&node.name).cloned().unwrap_or_default();
             node.replication = self.replication.get(&node.name).cloned();
-            match self.state_of(&node.name) {
+            match states.get(&node.name).copied() {
                 Some(NodeState::Up(status)) => {
                     let missing = status.peers.iter().filter(|peer| peer.rtt.is_none());
                     let missing = missing.map(|peer| peer.node.clone()).collect();
@@ -71,7 +72,7 @@ impl Answers {
                 }
                 Some(NodeState::Down { silent_for, .. }) => {
                     node.silent_for = *silent_for;
-                    node.heard_by = self.witness(&node.name).cloned();
+                    node.heard_by = witnesses.get(&node.name).copied().cloned();
                 }
                 None => {}
             }
@@ -80,28 +81,34 @@ impl Answers {
         topology.node_indices().filter_map(member).collect()
     }
 
-    /// A node that still hears `node` although another one does not. If all heard it, it has failed since they answered.
-    fn witness(&self, node: &Name) -> Option<&Name> {
-        let mut views = self.statuses.iter().filter_map(|report| {
-            let NodeState::Up(status) = &report.state else { return None };
-            let path = status.peers.iter().find(|peer| peer.node == *node)?.path;
-            Some(path.filter(|path| path.silent_for < DETECTION_MAX / 2).map(|_| &report.node))
-        });
-        let witness = views.clone().flatten().next()?;
-        views.any(|view| view.is_none()).then_some(witness)
+    /// For each node, one that still hears it although another one does not. If all heard it, it has failed since they answered.
+    fn witnesses(&self) -> BTreeMap<&Name, &Name> {
+        let (mut witnesses, mut unheard) = (BTreeMap::new(), BTreeSet::new());
+        for report in &self.statuses {
+            let NodeState::Up(status) = &report.state else { continue };
+            for peer in &status.peers {
+                if peer.path.is_some_and(|path| path.silent_for < DETECTION_MAX / 2) {
+                    witnesses.entry(&peer.node).or_insert(&report.node);
+                } else {
+                    unheard.insert(&peer.node);
+                }
+            }
+        }
+        witnesses.retain(|node, _| unheard.contains(node));
+        witnesses
     }
 
-    pub(crate) fn state_of(&self, node: &Name) -> Option<&NodeState> {
-        self.statuses.iter().find(|status| status.node == *node).map(|status| &status.state)
+    pub(crate) fn states(&self) -> BTreeMap<&Name, &NodeState> {
+        self.statuses.iter().map(|status| (&status.node, &status.state)).collect()
     }
 
     /// Takes from `other` the nodes that are up there, but down here.
     pub(crate) fn merge(&mut self, mut other: Self) {
         let is_up = |status: &NodeReport| matches!(status.state, NodeState::Up(_));
-        for status in other.statuses.into_iter().filter(is_up) {
-            if let Some(own) =
-                self.statuses.iter_mut().find(|own| own.node == status.node && !is_up(own))
-            {
+        let up = other.statuses.into_iter().filter(is_up);
+        let mut up = BTreeMap::from_iter(up.map(|status| (status.node.clone(), status)));
+        for own in self.statuses.iter_mut().filter(|own| !is_up(own)) {
+            if let Some(status) = up.remove(&own.node) {
                 self.conditions.extend(other.conditions.remove_entry(&status.node));
                 self.commits.extend(other.commits.remove_entry(&status.node));
                 self.replication.extend(other.replication.remove_entry(&status.node));

@@ -2,7 +2,8 @@
 //!
 //! A report is built from one of two sources:
 //!
-//! - [`Answers`] have the full status of each node, and name every connection.
+//! - [`Answers`] have the full status of each node, and name every connection. In a large cluster they name only some
+//!   that are unexpected, and the replication reports tell whether a whole link is down.
 //! - Summaries ([`NodeHealth::from_summary`]) only count connections by datacenter, and are small enough to poll.
 //!
 //! Invariant: sources supply facts. Only `problems` decides what is a problem, and how severe it is.
@@ -28,7 +29,7 @@ pub use answers::Answers;
 pub(crate) use answers::optional;
 pub use node::{Connections, Liveness, NodeHealth};
 pub(crate) use problems::{Cause, name_keyspaces};
-pub use problems::{ClusterProblem, ProblemSeverity};
+pub use problems::{ClusterProblem, ProblemGroup, ProblemSeverity};
 pub(crate) use reachability::cut_off_nodes;
 pub use replication::DcReplication;
 
@@ -188,27 +189,38 @@ impl ClusterReport {
 impl DcHealth<'_> {
     /// Combines the connections of all nodes here to those of `to`.
     pub fn link_to(&self, to: &Self) -> LinkState {
-        let running = Vec::from_iter(to.nodes.iter().filter(|node| node.connections.is_some()));
+        let targets =
+            BTreeMap::from_iter(to.nodes.iter().map(|of| (&of.name, of.connections.is_some())));
+        let running = targets.values().filter(|is_running| **is_running).count();
         let sources =
             Vec::from_iter(self.nodes.iter().filter_map(|node| node.connections.as_ref()));
         let reaches_none = |source: &&Connections| match source {
-            Connections::Missing(peers) => to.nodes.iter().all(|node| peers.contains(&node.name)),
+            Connections::Missing(peers) => {
+                peers.iter().filter(|peer| targets.contains_key(peer)).count() == targets.len()
+            }
             Connections::Counts(counts) => counts.get(to.name) == Some(&0),
         };
         let misses_some = |source: &&Connections| match source {
-            Connections::Missing(peers) => running.iter().any(|node| peers.contains(&node.name)),
+            Connections::Missing(peers) => peers.iter().any(|of| targets.get(of) == Some(&true)),
             Connections::Counts(counts) => {
-                counts.get(to.name).is_some_and(|count| *count < running.len())
+                counts.get(to.name).is_some_and(|count| *count < running)
             }
         };
         if sources.is_empty() {
             LinkState::Unknown
-        } else if sources.iter().all(reaches_none) {
+        } else if sources.iter().all(reaches_none) || self.counts_none_reachable(to) {
             LinkState::Down
         } else if sources.iter().any(misses_some) {
             LinkState::Partial
         } else {
             LinkState::Up
         }
+    }
+
+    /// Whether the replication reports of a large cluster say that no node here reaches `to`.
+    fn counts_none_reachable(&self, to: &Self) -> bool {
+        let links = || self.nodes.iter().filter_map(|node| replication::link_of(node, to.name));
+        links().all(|of| of.reachable_nodes == Some(0) || of.unreachable.len() == to.nodes.len())
+            && links().any(|link| link.reachable_nodes.is_some())
     }
 }

@@ -8,7 +8,7 @@ use atoll_protocol::wire::methods::ReplicationLink;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::{ClusterReport, DcHealth, NodeHealth};
+use super::{ClusterReport, DcHealth, Liveness, NodeHealth};
 use crate::text::millis;
 
 /// Replication from one datacenter to another. The figures cover the nodes that have reported, and are null if none has.
@@ -60,21 +60,34 @@ impl ClusterReport {
             return Vec::new();
         }
         let dcs = self.dcs();
-        let pairs = dcs.iter().flat_map(|from| dcs.iter().map(move |to| (from, to.name)));
+        let pairs = dcs.iter().flat_map(|from| dcs.iter().map(move |to| (from, to)));
         pairs
-            .filter(|(from, to)| from.name != *to)
+            .filter(|(from, to)| from.name != to.name)
             .map(|(from, to)| self.replication_between(from, to))
             .collect()
     }
 
-    pub(super) fn replication_between(&self, from: &DcHealth<'_>, to: &Name) -> DcReplication {
+    pub(super) fn replication_between(
+        &self,
+        from: &DcHealth<'_>,
+        target: &DcHealth<'_>,
+    ) -> DcReplication {
+        let to = target.name;
         let links = Vec::from_iter(from.nodes.iter().filter_map(|node| link_of(node, to)));
         let sum = |figure: fn(&ReplicationLink) -> u64| {
             links.iter().copied().map(figure).reduce(u64::saturating_add)
         };
         let lag = links.iter().map(|link| link.lag).max();
         let measured = links.iter().filter(|link| !link.is_upper_bound).map(|link| link.lag).max();
-
+        let mut unreachable = BTreeSet::from_iter(links.iter().flat_map(|link| &link.unreachable));
+        if links.iter().any(|link| link.reachable_nodes.is_some()) {
+            // The lists are truncated.
+            let is_cut = from.counts_none_reachable(target);
+            let missing = target.nodes.iter().filter(|node| {
+                is_cut || (node.liveness == Liveness::Down && !self.cut_off.contains(&node.name))
+            });
+            unreachable.extend(missing.map(|node| &node.name));
+        }
         let unknown = from.nodes.iter().filter(|node| node.replication.is_none());
         DcReplication {
             from: from.name.clone(),
@@ -89,7 +102,7 @@ impl ClusterReport {
             bytes_per_second_max: self.network.link(from.name, to).settings.bytes_per_second_max,
             catch_up_ms: catch_up_ms(&links),
             detours: links.iter().filter_map(|link| link.detour.clone()).collect(),
-            unreachable_nodes: links.iter().flat_map(|link| &link.unreachable).cloned().collect(),
+            unreachable_nodes: unreachable.into_iter().cloned().collect(),
             unknown_nodes: unknown.map(|node| node.name.clone()).collect(),
             measured_lag: measured.unwrap_or_default(),
         }
@@ -106,6 +119,6 @@ fn catch_up_ms(links: &[&ReplicationLink]) -> Option<u64> {
     backlog.saturating_mul(60_000).checked_div(trend.min(0).unsigned_abs())
 }
 
-fn link_of<'a>(node: &'a NodeHealth, to: &Name) -> Option<&'a ReplicationLink> {
+pub(super) fn link_of<'a>(node: &'a NodeHealth, to: &Name) -> Option<&'a ReplicationLink> {
     node.replication.as_ref()?.iter().find(|link| link.peer_dc == *to)
 }

@@ -63,6 +63,8 @@ struct UpJson<'a> {
     tables: u32,
     clients: u32,
     peers: Vec<PeerJson<'a>>,
+    /// The number of members that `peers` leaves out.
+    peers_omitted: usize,
     suspicions: Vec<SuspicionJson<'a>>,
     operations: u32,
     puts: u64,
@@ -143,9 +145,11 @@ impl Status {
 fn node<'a>(report: &'a NodeReport, cluster: &'a Status) -> NodeJson<'a> {
     let sockets = || cluster.listeners.get(&report.node).into_iter().flatten();
     let state = match &report.state {
-        NodeState::Up(status) => {
-            StateJson::Up(up(status, cluster.answers.commits.get(&report.node)))
-        }
+        NodeState::Up(status) => StateJson::Up(up(
+            status,
+            cluster.answers.commits.get(&report.node),
+            cluster.answers.statuses.len(),
+        )),
         NodeState::Down { silent_for, reason } => StateJson::Down {
             silent_for_ms: silent_for.map(millis),
             reason,
@@ -164,7 +168,7 @@ fn node<'a>(report: &'a NodeReport, cluster: &'a Status) -> NodeJson<'a> {
     }
 }
 
-fn up<'a>(status: &'a NodeStatus, commit: Option<&'a String>) -> UpJson<'a> {
+fn up<'a>(status: &'a NodeStatus, commit: Option<&'a String>, members: usize) -> UpJson<'a> {
     let peers = status.peers.iter().map(|peer| PeerJson {
         node: peer.node.as_str(),
         rtt_us: peer.rtt.map(micros),
@@ -199,6 +203,7 @@ fn up<'a>(status: &'a NodeStatus, commit: Option<&'a String>) -> UpJson<'a> {
         tables: status.tables,
         clients: status.clients,
         peers: peers.collect(),
+        peers_omitted: members.saturating_sub(1 + status.peers.len()),
         suspicions: suspicions.collect(),
         operations: status.operations,
         puts: status.puts,

@@ -2,16 +2,20 @@
 //!
 //! Invariant: every problem has at least one line.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use atoll_client::{Condition, Level, Name, NodeState};
+use atoll_protocol::wire::large::is_large;
 
 use super::{DcReplicas, Status};
-use crate::report::{Cause, ClusterProblem, Liveness, NodeHealth, name_keyspaces};
+use crate::report::{Cause, ClusterProblem, Liveness, name_keyspaces};
 use crate::text::{counted, span};
 
 /// Connections that are named for a pair of datacenters. The rest are counted.
 const LINKS_NAMED_MAX: usize = 6;
+
+/// The line for each node that has not answered.
+type Outages<'a> = BTreeMap<&'a Name, String>;
 
 impl Status {
     /// The problems that make the cluster unhealthy: nodes, then links, quorums and conditions.
@@ -23,18 +27,20 @@ impl Status {
     pub fn degraded_except(&self, codes: &[String]) -> Vec<String> {
         let mut problems = Vec::from_iter(self.problems.iter().filter(|of| of.is_degraded()));
         problems.retain(|problem| !codes.contains(&problem.code));
-        let nodes = &self.report.nodes;
+        let positions = BTreeMap::from_iter(self.report.nodes.iter().map(|of| &of.name).zip(0..));
         problems.sort_by_cached_key(|problem| match &problem.cause {
-            Cause::Nodes(names) => nodes.iter().position(|node| names.contains(&node.name)),
-            _ => Some(nodes.len()),
+            Cause::Nodes(names) => names.iter().filter_map(|of| positions.get(of).copied()).min(),
+            _ => Some(positions.len()),
         });
-        problems.into_iter().flat_map(|problem| self.describe(problem)).collect()
+        let outages = self.describe_outages();
+        problems.into_iter().flat_map(|problem| self.describe(problem, &outages)).collect()
     }
 
     /// The other problems.
     pub fn notices(&self) -> Vec<String> {
         let notices = self.problems.iter().filter(|problem| !problem.is_degraded());
-        notices.flat_map(|problem| self.describe(problem)).collect()
+        let outages = self.describe_outages();
+        notices.flat_map(|problem| self.describe(problem, &outages)).collect()
     }
 
     /// The health in one line.
@@ -92,12 +98,9 @@ impl Status {
         parts
     }
 
-    fn describe(&self, problem: &ClusterProblem) -> Vec<String> {
+    fn describe(&self, problem: &ClusterProblem, outages: &Outages<'_>) -> Vec<String> {
         let lines = match &problem.cause {
-            Cause::Nodes(names) => {
-                let nodes = self.report.nodes.iter().filter(|node| names.contains(&node.name));
-                nodes.map(|node| self.describe_outage(node)).collect()
-            }
+            Cause::Nodes(names) => names.iter().filter_map(|of| outages.get(of).cloned()).collect(),
             Cause::Link(one, other) => self.describe_links(one.min(other), one.max(other)),
             Cause::Quorum(dc) => {
                 let caveat = if self.report.is_state_unknown(dc) {
@@ -124,40 +127,46 @@ impl Status {
         if lines.is_empty() { vec![problem.detail.clone()] } else { lines }
     }
 
-    fn describe_outage(&self, node: &NodeHealth) -> String {
-        let origin = || self.report.unreachable_from(&node.dc);
-        let state = if node.liveness == Liveness::Silent {
-            "connected, but slow to answer".to_owned()
-        } else if self.report.cut_off.contains(&node.name) {
-            format!("running, but unreachable from {}", origin())
-        } else if self.report.is_state_unknown(&node.dc) {
-            format!("down or unreachable from {}", origin())
-        } else {
-            "down".to_owned()
-        };
-        let mut line = format!("node {} of {} is {state}", node.name, node.dc);
-        line.extend(node.silent_for.map(|silent| format!(", silent for {}", span(silent))));
-        if let Some(NodeState::Down { reason, .. }) = self.answers.state_of(&node.name) {
-            line.extend([": ", reason]);
+    fn describe_outages(&self) -> Outages<'_> {
+        let (report, states) = (&self.report, self.answers.states());
+        let mut outages = Outages::new();
+        for dc in report.dcs() {
+            let origin = report.unreachable_from(dc.name);
+            let is_unknown = report.is_state_unknown(dc.name);
+            for node in dc.nodes.into_iter().filter(|node| node.liveness != Liveness::Up) {
+                let state = if node.liveness == Liveness::Silent {
+                    "connected, but slow to answer".to_owned()
+                } else if report.cut_off.contains(&node.name) {
+                    format!("running, but unreachable from {origin}")
+                } else if is_unknown {
+                    format!("down or unreachable from {origin}")
+                } else {
+                    "down".to_owned()
+                };
+                let mut line = format!("node {} of {} is {state}", node.name, node.dc);
+                line.extend(node.silent_for.map(|silent| format!(", silent for {}", span(silent))));
+                if let Some(NodeState::Down { reason, .. }) = states.get(&node.name) {
+                    line.extend([": ", reason]);
+                }
+                outages.insert(&node.name, line);
+            }
         }
-        line
+        outages
     }
 
     fn describe_links(&self, one: &Name, other: &Name) -> Vec<String> {
         let running = |dc: &Name| {
             let nodes = self.report.nodes.iter().filter(|node| node.dc == *dc);
-            Vec::from_iter(nodes.filter(|node| node.liveness == Liveness::Up))
+            let nodes = nodes.filter(|node| node.liveness == Liveness::Up);
+            BTreeMap::from_iter(nodes.map(|node| (&node.name, node.disconnected_from())))
         };
         let here = running(one);
         let there = running(other);
         let mut cut = BTreeSet::new();
-        for a in &here {
-            for b in &there {
-                if a.disconnected_from().contains(&b.name)
-                    || b.disconnected_from().contains(&a.name)
-                {
-                    cut.insert(((&a.name).min(&b.name), (&a.name).max(&b.name)));
-                }
+        for (sources, targets) in [(&here, &there), (&there, &here)] {
+            for (&a, missing) in sources {
+                let missing = missing.iter().filter(|b| targets.contains_key(b));
+                cut.extend(missing.map(|b| (a.min(b), a.max(b))));
             }
         }
         if cut.len() == here.len() * there.len() {
@@ -166,7 +175,8 @@ impl Status {
         let named =
             cut.iter().take(LINKS_NAMED_MAX).map(|(a, b)| format!("no link between {a} and {b}"));
         let more = cut.len().saturating_sub(LINKS_NAMED_MAX);
-        named.chain((more > 0).then(|| format!("{more} more links are cut"))).collect()
+        let bound = if is_large(self.report.nodes.len()) { "at least " } else { "" };
+        named.chain((more > 0).then(|| format!("{bound}{more} more links are cut"))).collect()
     }
 
     fn describe_quorums(&self, replicas: &DcReplicas) -> Vec<String> {

@@ -4,21 +4,27 @@ mod document;
 mod lines;
 mod replicas;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use atoll_client::{Client, ClusterView, Error, ListenerStatus, Name, NodeState, Topology};
 use atoll_node::request::service::ClusterAvailability;
 use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::wire::large::is_large;
 use atoll_protocol::wire::methods::{GetNetwork, GetUpgrade, UpgradeStatus};
 use futures_util::future::join_all;
 
 use crate::operator::{PendingFactors, pending_factors};
-use crate::report::{Answers, ClusterProblem, ClusterReport, Liveness, cut_off_nodes, optional};
+use crate::report::{
+    Answers, ClusterProblem, ClusterReport, Liveness, ProblemGroup, cut_off_nodes, optional,
+};
 pub use replicas::DcReplicas;
 
 /// Timeout for querying another datacenter directly: a handshake and three requests across an ocean.
 const DIRECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The most datacenters of a large cluster that are queried directly. Each query goes to all nodes again.
+const DIRECT_QUERIES_MAX: usize = 2;
 
 /// The detailed status of a cluster.
 pub struct Status {
@@ -77,7 +83,8 @@ impl Status {
 
     /// Evaluates `answers` for the members of `topology` and the keyspaces of `view`.
     pub fn new(view: &ClusterView, topology: &Topology, answers: Answers) -> Self {
-        let states = view.topology.nodes().iter().map(|node| answers.state_of(&node.name));
+        let states = answers.states();
+        let states = view.topology.nodes().iter().map(|node| states.get(&node.name));
         let up = Vec::from_iter(states.map(|state| matches!(state, Some(NodeState::Up(_)))));
         let is_up = |node: NodeIndex| up.get(usize::from(node.0)) == Some(&true);
         let nodes = answers.nodes(topology);
@@ -88,10 +95,9 @@ impl Status {
                 .filter(|node| node.liveness != Liveness::Down)
                 .map(|node| node.name.clone()),
         );
-        let running = BTreeSet::from_iter(
-            running.iter().filter_map(|name| Some(view.topology.node_by_name(name)?.0)),
-        );
-        let is_running = |node| running.contains(&node);
+        let running =
+            Vec::from_iter(view.topology.nodes().iter().map(|node| running.contains(&node.name)));
+        let is_running = |node: NodeIndex| running.get(usize::from(node.0)) == Some(&true);
         let report = ClusterReport::with_serial(
             topology.clone().into(),
             view.answered_by.clone(),
@@ -114,6 +120,11 @@ impl Status {
         self.problems = self.report.problems();
     }
 
+    /// The problems combined by code, the worst first.
+    pub fn problem_groups(&self) -> Vec<ProblemGroup> {
+        self.report.group_problems(&self.problems)
+    }
+
     /// Whether `node` has not answered, but is still connected to some other node.
     pub fn is_heard(&self, node: &Name) -> bool {
         self.report.cut_off.contains(node)
@@ -130,14 +141,20 @@ impl Status {
     ) -> Vec<Answers> {
         let observer = self.report.nodes.iter().find(|node| node.name == self.report.observer);
         let remote = self.dcs.iter().filter(|dc| observer.is_none_or(|node| node.dc != dc.dc));
-        let unreachable = remote.filter(|dc| dc.without_quorum > 0 || dc.up * 2 < dc.nodes);
+        let mut unreachable =
+            Vec::from_iter(remote.filter(|dc| dc.without_quorum > 0 || dc.up * 2 < dc.nodes));
+        if is_large(self.report.nodes.len()) {
+            unreachable.sort_by_key(|dc| dc.up * 1_000 / dc.nodes);
+            unreachable.truncate(DIRECT_QUERIES_MAX);
+        }
         let query = async |dc: &Name| {
             let client = connect(dc).await?;
             let answers = Answers::fetch(&client).await;
             client.close().await;
             answers.ok()
         };
-        let queries = unreachable.map(|dc| tokio::time::timeout(DIRECT_TIMEOUT, query(&dc.dc)));
+        let queries =
+            unreachable.into_iter().map(|dc| tokio::time::timeout(DIRECT_TIMEOUT, query(&dc.dc)));
         join_all(queries).await.into_iter().flatten().flatten().collect()
     }
 }

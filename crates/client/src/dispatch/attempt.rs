@@ -104,11 +104,13 @@ pub(super) fn read(link: &Link, job: &Job, frame: Frame) -> Result<Answer, Box<U
         }
         Ok(Extended { message: reply, ref extensions, .. }) => {
             link.on_reply(extensions, None);
+            let (reply, payload) = wire::large::unpack(reply, frame.payload)
+                .map_err(|error| malformed(error.to_string()))?;
             Ok(Answer {
                 node: link.node().clone(),
                 operation,
                 reply,
-                payload: frame.payload,
+                payload,
                 version_max: extensions.version_max,
             })
         }

@@ -2,7 +2,7 @@
 
 use atoll_protocol::codec::CodecError;
 use atoll_protocol::frame::Frame;
-use atoll_protocol::wire::{Envelope, Extended, Feature, Features, Request};
+use atoll_protocol::wire::{Envelope, Extended, Feature, Features, Request, large};
 
 use super::Job;
 
@@ -23,6 +23,9 @@ impl Job {
         if features.has(Feature::Extensions) {
             request.extensions = self.extensions.clone();
             request.extensions.accepts_extensions = true;
+            request.extensions.known_topology.take_if(|_| !features.has(Feature::LargeClusters));
+            request.extensions.accepts_large_reply =
+                large::may_overflow(&self.request) && features.has(Feature::LargeClusters);
         } else if self.extensions.trace.is_some() {
             let older =
                 Extended::for_receiver(self.request.clone(), self.extensions.clone(), features);

@@ -3,11 +3,12 @@
 //! Invariant: member names are stable: scripts depend on them.
 
 use atoll_admin::report::{
-    ClusterProblem, ClusterReport, DcHealth, DcReplication, Liveness, NodeHealth,
+    ClusterProblem, ClusterReport, DcHealth, DcReplication, Liveness, NodeHealth, ProblemGroup,
 };
 use atoll_admin::text::{counted, millis};
 use atoll_client::{Level, Name};
 use atoll_node::request::service::Availability;
+use atoll_protocol::wire::large::is_large;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -17,6 +18,9 @@ use super::sample::Sample;
 
 /// Further problems are only counted.
 const PROBLEMS_MAX: usize = 50;
+
+/// The summary only counts a longer list of datacenters.
+const DCS_NAMED_MAX: usize = 6;
 
 #[derive(Serialize, JsonSchema)]
 pub(super) struct Overview {
@@ -32,6 +36,9 @@ pub(super) struct Overview {
     summary: String,
     problems: Vec<ClusterProblem>,
     problems_omitted: usize,
+    /// All problems, combined by code. Present with more than 64 nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    problem_groups: Option<Vec<ProblemGroup>>,
     requests: Option<Requests>,
     dcs: Vec<DcOverview>,
     links: Vec<Link>,
@@ -118,6 +125,7 @@ pub(super) fn of(sample: &Sample, report: &ClusterReport) -> Overview {
         interval_ms: millis(sample.interval()),
         health,
         summary,
+        problem_groups: is_large(report.nodes.len()).then(|| report.group_problems(&problems)),
         problems_omitted: problems.len().saturating_sub(PROBLEMS_MAX),
         problems: problems.into_iter().take(PROBLEMS_MAX).collect(),
         requests: requests(sample, report.nodes.iter()),
@@ -191,6 +199,7 @@ fn verdict(
 
 fn listed(names: &[&str]) -> String {
     match names {
+        _ if names.len() > DCS_NAMED_MAX => counted(names.len(), "datacenter"),
         [others @ .., last] if !others.is_empty() => format!("{} and {last}", others.join(", ")),
         _ => names.concat(),
     }

@@ -57,9 +57,13 @@ pub(super) fn routes(host: &GatewayHost) -> Vec<Route> {
 
 async fn overview(sampler: Arc<Sampler>, call: Call) -> Reply<Overview> {
     let sample = sampler.current(&call.client).await;
-    let mut visible = sample.report.clone();
-    visible.redact(&sampler.host, &call.role);
-    Ok(document::of(&sample, &visible))
+    let (host, role) = (sampler.host.clone(), call.role.clone());
+    let describe = move || {
+        let mut visible = sample.report.clone();
+        visible.redact(&host, &role);
+        document::of(&sample, &visible)
+    };
+    Ok(sampler.host.env().blocking(describe).await)
 }
 
 async fn certificates(sampler: Arc<Sampler>, call: Call) -> Reply<Vec<NodeResult<Certificate>>> {

@@ -18,6 +18,9 @@ use super::rates::Rates;
 /// The wait for a node's summary: over twice the longest round trip on Earth.
 pub(super) const TIMEOUT: Duration = Duration::from_millis(900);
 
+/// Large clusters need longer to deliver all answers: 3 s for 1,000 nodes.
+const TIMEOUT_PER_NODE: Duration = Duration::from_millis(3);
+
 /// The time between samples of up to 50 nodes.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 
@@ -53,7 +56,7 @@ impl Sampler {
         if let Some((sample, _)) = last.as_ref().filter(|(_, due)| env.mono() < *due) {
             return sample.clone();
         }
-        let previous = last.as_ref().map(|(sample, _)| sample.as_ref());
+        let previous = last.as_ref().map(|(sample, _)| sample.clone());
         let mut sample = self.take(previous).await;
         self.commits.lock().await.add_to(&mut sample, client).await;
         let sample = Arc::new(sample);
@@ -61,19 +64,25 @@ impl Sampler {
         sample
     }
 
-    async fn take(&self, previous: Option<&Sample>) -> Sample {
+    async fn take(&self, previous: Option<Arc<Sample>>) -> Sample {
         let at = self.host.env().wall();
-        let deadline = self.host.env().mono().after(TIMEOUT);
+        let nodes = self.host.topology().0.node_indices().count();
+        let timeout = TIMEOUT.max(TIMEOUT_PER_NODE * u32::try_from(nodes).unwrap_or(u32::MAX));
+        let deadline = self.host.env().mono().after(timeout);
         let (answers, mut replication) =
             tokio::join!(self.host.summaries(deadline), self.host.replication(deadline));
-        let report = ClusterReport::at_node(&self.host, |topology| {
-            answers
-                .iter()
-                .filter_map(|(node, answer)| NodeHealth::from_summary(topology, node, answer))
-                .map(|node| NodeHealth { replication: replication.remove(&node.name), ..node })
-                .collect()
-        });
-        Sample::new(at, report, answers, previous)
+        let host = self.host.clone();
+        let evaluate = move || {
+            let report = ClusterReport::at_node(&host, |topology| {
+                answers
+                    .iter()
+                    .filter_map(|(node, answer)| NodeHealth::from_summary(topology, node, answer))
+                    .map(|node| NodeHealth { replication: replication.remove(&node.name), ..node })
+                    .collect()
+            });
+            Sample::new(at, report, answers, previous.as_deref())
+        };
+        self.host.env().blocking(evaluate).await
     }
 }
 

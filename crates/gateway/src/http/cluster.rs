@@ -66,7 +66,7 @@ struct Node {
     version: Option<String>,
     /// The commit of its build; null if unknown.
     commit: Option<String>,
-    /// The nodes that it has no connection to.
+    /// The nodes that it has no connection to. A large cluster lists only some, and omits those that are down.
     disconnected_from: Vec<String>,
     conditions: Vec<Condition>,
 }
@@ -109,6 +109,12 @@ pub(super) async fn status(
     role: &Role,
 ) -> Result<Reply, Problem> {
     let answers = Answers::fetch(client).await?;
+    let (shared, role, dc) = (host.clone(), role.clone(), client.dc().to_string());
+    Ok(host.env().blocking(move || Reply::json(&evaluate(&shared, &answers, &role, dc))).await)
+}
+
+/// Visits every partition, so it must not run on a request thread.
+fn evaluate(host: &GatewayHost, answers: &Answers, role: &Role, dc: String) -> Status {
     let mut report = ClusterReport::at_node(host, |topology| answers.nodes(topology));
     report.redact(host, role);
     let problems = report.problems();
@@ -126,14 +132,14 @@ pub(super) async fn status(
             detail: of.detail.clone(),
         })),
     };
-    Ok(Reply::json(&Status {
+    Status {
         cluster: report.topology.cluster().to_string(),
-        dc: client.dc().to_string(),
+        dc,
         healthy: !problems.iter().any(ClusterProblem::is_degraded),
         problems,
         nodes: report.nodes.iter().map(node).collect(),
         replication: report.replication(),
-    }))
+    }
 }
 
 async fn visible_keyspaces(

@@ -203,14 +203,14 @@ impl Extensions {
         if let Some(millis) = purge_after_ms {
             fields.put(PURGE_AFTER, &millis.get().to_le_bytes());
         }
+        if let Some(digest) = silence_digest {
+            fields.put(SILENCE_DIGEST, &digest.get().to_le_bytes());
+        }
         if *accepts_large_reply {
             fields.put(ACCEPTS_LARGE_REPLY, &[]);
         }
         if let Some(known) = known_topology {
             fields.put(KNOWN_TOPOLOGY, &codec::encode(known)?);
-        }
-        if let Some(digest) = silence_digest {
-            fields.put(SILENCE_DIGEST, &digest.get().to_le_bytes());
         }
         Ok(())
     }

@@ -16,6 +16,7 @@
 //! - No message identifies its sender: identity comes from the certificate.
 //! - A `NodeIndex` is interpreted under the epoch in the frame header.
 
+pub mod large;
 pub mod methods;
 mod claim;
 mod hello;

@@ -15,6 +15,7 @@ use crate::cli::flags::flag;
 use crate::cli::meter::Meter;
 use crate::cli::output::Console;
 use crate::cli::source;
+use crate::cli::summary::AllArg;
 use print::print;
 
 /// Show what changes would move; with --apply, make them. That needs the profile's admin certificate
@@ -39,6 +40,8 @@ pub(super) struct Changes {
     /// Price per GiB of cross-datacenter traffic, used to estimate the cost of the changes
     #[arg(long, value_name = "PRICE", value_parser = parse_price)]
     price: Option<f64>,
+    #[command(flatten)]
+    all: AllArg,
     #[command(flatten)]
     reach: ReachArgs,
 }
@@ -94,7 +97,7 @@ pub(super) async fn plan(
         ));
     }
     let proposal = Proposal::new(&client, &changes).await?;
-    print(&proposal.plan, args.price, args.reach.output.output, console)?;
+    print(&proposal.plan, args.price, args.all, args.reach.output.output, console)?;
     if purpose == Purpose::Apply {
         proposal.apply(&client).await?;
         let mut meter = Meter::new(console, args.reach.output.output);

@@ -1,14 +1,18 @@
 //! Prints a plan.
 
-use atoll_admin::plan::Plan;
+use std::cmp::Reverse;
+
+use atoll_admin::plan::{Plan, PlannedNode};
 
 use crate::cli::exit::Error;
 use crate::cli::output::{Align, Columns, Console, NOTHING, ReportFormat, size};
+use crate::cli::summary::{AllArg, WORST_MAX};
 
 /// Prints `plan`; `price` is that of a GiB between datacenters.
 pub(super) fn print(
     plan: &Plan,
     price: Option<f64>,
+    all: AllArg,
     output: ReportFormat,
     console: &mut Console,
 ) -> Result<(), Error> {
@@ -18,6 +22,22 @@ pub(super) fn print(
     for line in plan.summary(price) {
         console.data(line)?;
     }
+    let mut nodes = Vec::from_iter(&plan.nodes);
+    if !all.summarizes(nodes.len()) {
+        return console.data(table(&nodes).render(0));
+    }
+    let shift = |node: &PlannedNode| node.partitions.abs_diff(node.partitions_after);
+    nodes.retain(|node| shift(node) > 0);
+    let (changed, total) = (nodes.len(), plan.nodes.len());
+    nodes.sort_by_key(|node| Reverse(shift(node)));
+    nodes.truncate(WORST_MAX);
+    console.data(table(&nodes).render(0))?;
+    console.data(format!(
+        "{changed} of {total} nodes change their share, and the largest changes are shown; --all lists every node"
+    ))
+}
+
+fn table(nodes: &[&PlannedNode]) -> Columns {
     let mut table = Columns::new(&[
         ("DC", Align::Left),
         ("NODE", Align::Left),
@@ -30,7 +50,7 @@ pub(super) fn print(
         ("BUSY", Align::Right),
         ("MOST", Align::Right),
     ]);
-    for node in &plan.nodes {
+    for node in nodes {
         table.row([
             node.dc.to_string(),
             node.node.to_string(),
@@ -44,7 +64,7 @@ pub(super) fn print(
             percent(node.busy_percent_most),
         ]);
     }
-    console.data(table.render(0))
+    table
 }
 
 fn percent(share: Option<u64>) -> String {

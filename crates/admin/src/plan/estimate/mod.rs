@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::nodes::{Measured, Rates, Resting};
-use super::rows::{Row, Survives, rows, survives};
+use super::rows::{Row, Survives, include_row, visit_rows};
 
 /// From the last copy to the end: the new owners are counted beside the old ones for some seconds.
 const SWITCH: Duration = Duration::from_secs(4);
@@ -96,6 +96,18 @@ pub(super) struct FaultTolerance {
 
 /// Replicas of partitions by node.
 type Loads = BTreeMap<NodeIndex, usize>;
+
+/// Sums over all rows. A large cluster has millions, so they are not kept.
+#[derive(Default)]
+struct Totals {
+    before: Loads,
+    after: Loads,
+    gained: Loads,
+    /// Copies by source and destination.
+    links: BTreeMap<(NodeIndex, NodeIndex), usize>,
+    /// Before and after the change.
+    survives: BTreeMap<DcIndex, (Option<Survives>, Option<Survives>)>,
+}
 
 /// What is known of the nodes, by their numbers.
 struct Known<'a> {
@@ -217,17 +229,12 @@ impl Plan {
         view: &ClusterView,
         measured: &BTreeMap<Name, Measured>,
     ) -> Self {
-        let rows = rows(topology, next, view);
-        let (mut before, mut after) = (Loads::new(), Loads::new());
-        let (mut gained, mut links) = (Loads::new(), BTreeMap::<_, usize>::new());
-        for row in &rows {
-            row.before.iter().for_each(|node| *before.entry(*node).or_default() += 1);
-            row.after.iter().for_each(|node| *after.entry(*node).or_default() += 1);
-            for (from, to) in &row.copies {
-                *gained.entry(*to).or_default() += 1;
-                *links.entry((*from, *to)).or_default() += 1;
-            }
-        }
+        let mut totals = Totals::default();
+        visit_rows(topology, next, view, |row| totals.add(&row, topology, next));
+        let survives = totals.tolerance(next);
+        let Totals { before, after, gained, links, .. } = totals;
+        let mut sources = BTreeMap::<NodeIndex, Vec<NodeIndex>>::new();
+        links.keys().for_each(|(from, to)| sources.entry(*to).or_default().push(*from));
         let known = Known::new(next, measured, before);
         let bytes = |node, partitions| known.copied_bytes(node, partitions);
         let name = |node| next.node(node).map(|node| node.name.clone());
@@ -257,7 +264,7 @@ impl Plan {
         let dc = |node| next.node(node).map(|node| node.dc);
         let far = links.iter().filter(|((from, to), _)| dc(*from) != dc(*to));
         let took = gained.iter().map(|(node, partitions)| {
-            let sources = links.keys().filter(|(_, to)| to == node).map(|(from, _)| *from);
+            let sources = sources.get(node).into_iter().flatten().copied();
             known.copy_time((*node, *partitions), sources) + SWITCH
         });
         let unsorted = links.iter().map(|((from, _), count)| known.unsorted_time(*from, *count));
@@ -271,7 +278,7 @@ impl Plan {
             seconds: took.max().into_iter().chain(unsorted.max()).sum::<Duration>().as_secs(),
             speed_is_known: known.rates != Rates::default(),
             links: links.iter().filter_map(link).collect(),
-            survives: survival(topology, next, &rows),
+            survives,
             nodes,
         }
     }
@@ -293,14 +300,26 @@ impl Plan {
     }
 }
 
-fn survival(topology: &Topology, next: &Topology, rows: &[Row]) -> Vec<FaultTolerance> {
-    let of = |dc: DcIndex| {
-        let here = || rows.iter().filter(move |row| row.dc == dc);
-        let now = survives(topology, here().map(|row| row.before.as_slice()));
-        let after = survives(next, here().map(|row| row.after.as_slice()));
-        Some(FaultTolerance { dc: next.dc(dc)?.name.clone(), now, after })
-    };
-    next.dc_indices().filter_map(of).collect()
+impl Totals {
+    fn add(&mut self, row: &Row, topology: &Topology, next: &Topology) {
+        row.before.iter().for_each(|node| *self.before.entry(*node).or_default() += 1);
+        row.after.iter().for_each(|node| *self.after.entry(*node).or_default() += 1);
+        for (from, to) in &row.copies {
+            *self.gained.entry(*to).or_default() += 1;
+            *self.links.entry((*from, *to)).or_default() += 1;
+        }
+        let (now, after) = self.survives.entry(row.dc).or_default();
+        include_row(now, topology, &row.before);
+        include_row(after, next, &row.after);
+    }
+
+    fn tolerance(&self, next: &Topology) -> Vec<FaultTolerance> {
+        let of = |dc: DcIndex| {
+            let (now, after) = self.survives.get(&dc).copied().unwrap_or_default();
+            Some(FaultTolerance { dc: next.dc(dc)?.name.clone(), now, after })
+        };
+        next.dc_indices().filter_map(of).collect()
+    }
 }
 
 #[cfg(test)]

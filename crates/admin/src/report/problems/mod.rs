@@ -2,6 +2,7 @@
 
 mod administration;
 mod conditions;
+mod groups;
 mod keyspaces;
 
 use std::time::Duration;
@@ -14,6 +15,7 @@ use serde::Serialize;
 use super::reachability::DETECTION_MAX;
 use super::{ClusterReport, DcHealth, LinkState, Liveness, NodeHealth};
 use crate::text::{counted, millis, span};
+pub use groups::ProblemGroup;
 pub(crate) use keyspaces::name_keyspaces;
 
 /// More replication lag is a problem. A burst of writes or the restart of a node stays below it.
@@ -157,7 +159,7 @@ impl ClusterReport {
     }
 
     fn lag(&self, from: &DcHealth<'_>, to: &DcHealth<'_>) -> Option<ClusterProblem> {
-        let link = self.replication_between(from, to.name);
+        let link = self.replication_between(from, to);
         let lag = Duration::from_millis(link.lag_ms?);
         if lag <= LAG_MAX || !to.nodes.iter().any(|node| node.holds_data) {
             return None;

@@ -16,6 +16,34 @@ impl View {
             pairs.filter_map(|(of, factor)| self.placement.table(of, factor)).collect();
         count_lacking(tables.into_iter(), self.topology.partitions(), is_up)
     }
+
+    /// Evaluates `is_up` once per member, for a caller that asks once per partition.
+    pub(crate) fn snapshot_liveness(
+        &self,
+        is_up: impl Fn(NodeIndex) -> bool,
+    ) -> impl Fn(NodeIndex) -> bool {
+        let mut up = vec![false; self.topology.nodes().len()];
+        for node in self.topology.node_indices() {
+            if let Some(up) = up.get_mut(usize::from(node.0)) {
+                *up = is_up(node);
+            }
+        }
+        move |node| up.get(usize::from(node.0)) == Some(&true)
+    }
+
+    /// The number of replicas that a partition has in `dc` at this factor, and how many of them are up in each partition.
+    pub(crate) fn live_replicas(
+        &self,
+        dc: DcIndex,
+        factor: u8,
+        is_up: impl Fn(NodeIndex) -> bool,
+    ) -> Option<(u8, Vec<u8>)> {
+        let table = self.placement.table(dc, factor)?;
+        let partitions = self.topology.partitions();
+        let all = u8::try_from(table.row(partitions.iter().next()?).len()).ok()?;
+        let up = |of| table.row(of).iter().map(|node| u8::from(is_up(*node))).sum::<u8>();
+        (all > 0).then(|| (all, partitions.iter().map(up).collect()))
+    }
 }
 
 /// Returns how many partitions lack a live majority in one of `tables`, and how many have any replica down.
@@ -28,9 +56,11 @@ pub fn count_lacking<'a>(
     for partition in partitions.iter() {
         let rows = tables.clone().map(|table| table.row(partition)).filter(|row| !row.is_empty());
         let counts = rows.map(|row| (row.iter().filter(|&&node| is_up(node)).count(), row.len()));
-        let counts: Vec<(usize, usize)> = counts.collect();
-        without_quorum += u32::from(counts.iter().any(|&(up, all)| up < all / 2 + 1));
-        without_all += u32::from(counts.iter().any(|&(up, all)| up < all));
+        let (lacks_quorum, lacks_one) = counts.fold((false, false), |(quorum, one), (up, all)| {
+            (quorum || up <= all / 2, one || up < all)
+        });
+        without_quorum += u32::from(lacks_quorum);
+        without_all += u32::from(lacks_one);
     }
     assert!(without_quorum <= without_all, "a majority is not more than all");
     (without_quorum, without_all)

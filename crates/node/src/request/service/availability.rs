@@ -1,8 +1,7 @@
 //! Which consistency levels are available. The node's status page and the cluster report of `atoll-admin` share this rule.
 //!
-//! 1. For each partition of each keyspace, count the total and live replicas per datacenter. There are few distinct patterns, so
-//!    partitions are grouped by pattern.
-//! 2. Evaluate each level on each pattern with [`QuorumSpec`], as requests do.
+//! 1. Count the live replicas of each partition, once per datacenter and replication factor.
+//! 2. For each placement group, add up the datacenters that clients reach. Datacenters that reach the same ones share the result.
 //! 3. Serial keyspaces need `QUORUM` whatever the level of the request, so they are also reported separately.
 
 use std::collections::BTreeMap;
@@ -11,7 +10,7 @@ use std::time::Duration;
 
 use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
 use atoll_protocol::keyspace::Keyspace;
-use atoll_protocol::quorum::{Level, QuorumSpec, Tally, Verdict};
+use atoll_protocol::quorum::Level;
 use atoll_protocol::wire::{ClusterView, Condition};
 
 use super::Service;
@@ -87,13 +86,26 @@ pub struct NodeOverview {
     pub round_trip: Option<Duration>,
 }
 
-/// The number of partitions for each pattern of (total, live) replicas per datacenter.
-type Patterns = BTreeMap<Vec<(u8, u8)>, u32>;
+/// The replicas in one datacenter at one replication factor.
+struct DcReplicas {
+    all: u8,
+    /// By partition.
+    up: Vec<u8>,
+}
+
+/// The replicas of a placement group, in the datacenters that have any.
+type GroupReplicas<'a> = BTreeMap<DcIndex, &'a DcReplicas>;
 
 impl Service {
     /// The cluster as this node sees it.
     pub fn overview(&self) -> Overview {
         self.overview_with_cuts(&|_, _| false)
+    }
+
+    /// Computes the overview on a blocking thread, because it visits every partition.
+    pub(crate) async fn compute_overview(&self) -> Overview {
+        let service = self.clone();
+        self.parts.deps.env.blocking(move || service.overview()).await
     }
 
     /// The overview under network partitions: `is_cut` tells whether one datacenter is cut off from another.
@@ -168,16 +180,27 @@ fn availability(
     is_up: &dyn Fn(NodeIndex) -> bool,
     is_cut: &dyn Fn(&Name, &Name) -> bool,
 ) -> ClusterAvailability {
+    let topology = &view.topology;
+    let is_up = view.snapshot_liveness(is_up);
+    let tables = view.keyspaces.pairs(topology).into_iter().filter_map(|(dc, factor)| {
+        let (all, up) = view.live_replicas(dc, factor, &is_up)?;
+        Some(((dc, factor), DcReplicas { all, up }))
+    });
+    let tables = BTreeMap::from_iter(tables);
     let mut groups = Vec::new();
-    for (group, representative) in view.representatives() {
-        let ids = view.keyspaces_of(group).into_iter();
-        let keyspaces = Vec::from_iter(ids.filter_map(|id| view.in_use.by_id(id).cloned()));
-        if keyspaces.is_empty() {
-            continue;
-        }
-        let patterns = count_patterns(view, representative, is_up);
-        let levels = tabulate(view, &LEVELS, |level, index, dc| {
-            share(&without_cut_dcs(view, &patterns, |other| is_cut(dc, other)), level, index)
+    for members in view.keyspaces_by_sets().into_values() {
+        let keyspaces =
+            Vec::from_iter(members.iter().filter_map(|of| view.in_use.by_id(of.id).cloned()));
+        let Some(first) = members.first().filter(|_| !keyspaces.is_empty()) else { continue };
+        let replicas: GroupReplicas<'_> =
+            first.pairs(topology).filter_map(|pair| Some((pair.0, tables.get(&pair)?))).collect();
+        let mut known = BTreeMap::new();
+        let levels = tabulate(view, &LEVELS, |level, local, name| {
+            let mut cut = Vec::from_iter(replicas.keys().copied());
+            cut.retain(|dc| view.dc_name(*dc).is_some_and(|other| is_cut(name, other)));
+            let position = LEVELS.iter().position(|of| *of == level);
+            let key = (position, level.is_local().then_some(local), cut);
+            *known.entry(key).or_insert_with_key(|(_, _, cut)| share(&replicas, cut, level, local))
         });
         groups.push(GroupAvailability { keyspaces, levels });
     }
@@ -197,7 +220,7 @@ fn availability(
 fn tabulate(
     view: &View,
     levels: &[Level],
-    share: impl Fn(Level, DcIndex, &Name) -> Option<f64>,
+    mut share: impl FnMut(Level, DcIndex, &Name) -> Option<f64>,
 ) -> Vec<Availability> {
     let mut dcs = Vec::from_iter(view.topology.dc_indices().zip(view.topology.dcs()));
     dcs.retain(|(index, _)| view.topology.nodes_in(*index).next().is_some());
@@ -212,63 +235,72 @@ fn tabulate(
     table
 }
 
-fn count_patterns(view: &View, keyspace: &Keyspace, is_up: &dyn Fn(NodeIndex) -> bool) -> Patterns {
-    let mut patterns = Patterns::new();
-    for partition in view.topology.partitions().iter() {
-        let replicas = view.replicas(keyspace, partition);
-        let mut pattern: Vec<_> = replicas.counts.iter().map(|&all| (all, 0)).collect();
-        for (node, dc) in replicas.complete() {
-            if let Some((_, up)) = pattern.get_mut(usize::from(dc.0)) {
-                *up += u8::from(is_up(node));
+/// The share of partitions that one of [`LEVELS`] can serve for clients in `local`, who cannot reach the `cut` datacenters.
+fn share(
+    replicas: &GroupReplicas<'_>,
+    cut: &[DcIndex],
+    level: Level,
+    local: DcIndex,
+) -> Option<f64> {
+    debug_assert!(LEVELS.contains(&level), "other levels have other rules");
+    let counted = || replicas.iter().filter(|(dc, _)| !level.is_local() || **dc == local);
+    let mut votes = vec![0_u16; counted().next()?.1.up.len()];
+    let mut all = 0;
+    // At EACH_QUORUM a datacenter has one vote. Otherwise each replica has one.
+    let is_per_dc = level == Level::EachQuorum;
+    for (dc, of) in counted() {
+        all += if is_per_dc { 1 } else { u16::from(of.all) };
+        if !cut.contains(dc) {
+            for (votes, &up) in votes.iter_mut().zip(&of.up) {
+                *votes += if is_per_dc { u16::from(up > of.all / 2) } else { u16::from(up) };
             }
         }
-        *patterns.entry(pattern).or_default() += 1;
     }
-    patterns
-}
-
-/// Counts the replicas in unreachable datacenters as down.
-fn without_cut_dcs(view: &View, patterns: &Patterns, is_cut: impl Fn(&Name) -> bool) -> Patterns {
-    let mut seen = Patterns::new();
-    for (pattern, count) in patterns {
-        let dcs = pattern.iter().zip(view.topology.dcs());
-        let reachable = dcs.map(|(&(all, up), dc)| (all, if is_cut(&dc.name) { 0 } else { up }));
-        *seen.entry(reachable.collect()).or_default() += count;
-    }
-    seen
-}
-
-/// The share of `patterns` that `level` can serve for clients in `local`.
-fn share(patterns: &Patterns, level: Level, local: DcIndex) -> Option<f64> {
-    let (mut served, mut all) = (0, 0);
-    for (pattern, count) in patterns {
-        let replicas: Vec<u8> = pattern.iter().map(|(all, _)| *all).collect();
-        let spec = QuorumSpec::new(level, &replicas, local).ok()?;
-        let mut tally = Tally::new(&spec);
-        for (dc, (all, up)) in (0..).map(DcIndex).zip(pattern) {
-            (*up..*all).for_each(|_| tally.fail(dc));
-        }
-        all += count;
-        served += if tally.verdict(&spec) == Verdict::Unreachable { 0 } else { *count };
-    }
-    assert!(served <= all, "a part is not more than all");
-    Some(f64::from(served) / f64::from(all.max(1)))
+    let needed = match level {
+        Level::One => 1,
+        Level::Quorum | Level::LocalQuorum => all / 2 + 1,
+        _ => all,
+    };
+    Some(votes.iter().filter(|votes| **votes >= needed).count() as f64 / votes.len() as f64)
 }
 
 #[cfg(test)]
 mod tests {
+    use atoll_protocol::quorum::{QuorumSpec, Tally, Verdict};
+
     use super::*;
 
     #[test]
     fn levels_serve_what_their_replicas_allow() {
-        // Three local replicas and one remote. Half the partitions have lost two local ones, and all have lost the remote one.
-        let patterns = Patterns::from([(vec![(3, 3), (1, 0)], 8), (vec![(3, 1), (1, 0)], 8)]);
-        let shares = |local| LEVELS.map(|level| share(&patterns, level, DcIndex(local)));
+        // Three local replicas and one remote. Half the partitions have lost two local ones, and the remote one is cut off.
+        let dcs = [DcReplicas { all: 3, up: vec![3, 1] }, DcReplicas { all: 1, up: vec![1, 1] }];
+        let replicas = (0..).map(DcIndex).zip(&dcs).collect();
+        let shares = |dc| LEVELS.map(|level| share(&replicas, &[DcIndex(1)], level, DcIndex(dc)));
         assert_eq!(shares(0), [1.0, 0.5, 0.5, 0.0, 0.0].map(Some));
         assert_eq!(shares(1), [1.0, 0.0, 0.5, 0.0, 0.0].map(Some));
-        let no_replica_here = Patterns::from([(vec![(3, 3), (0, 0)], 1)]);
-        assert_eq!(share(&no_replica_here, Level::LocalQuorum, DcIndex(1)), None);
-        let none_in_first_dc = Patterns::from([(vec![(0, 0), (3, 1)], 1)]);
-        assert_eq!(share(&none_in_first_dc, Level::LocalQuorum, DcIndex(1)), Some(0.0));
+    }
+
+    #[test]
+    fn a_level_is_available_exactly_when_a_request_can_meet_it() {
+        let counts = || (0..=4_u8).flat_map(|all| (0..=all).map(move |up| (all, up)));
+        for pattern in counts().flat_map(|one| counts().map(move |other| [one, other])) {
+            let dcs = pattern.map(|(all, up)| DcReplicas { all, up: vec![up] });
+            let replicas = (0..).map(DcIndex).zip(&dcs).filter(|(_, of)| of.all > 0).collect();
+            for level in LEVELS {
+                let spec = QuorumSpec::new(level, &pattern.map(|(all, _)| all), DcIndex(1));
+                let expected = spec.ok().map(|spec| {
+                    let mut tally = Tally::new(&spec);
+                    for (dc, (all, up)) in (0..).map(DcIndex).zip(pattern) {
+                        (up..all).for_each(|_| tally.fail(dc));
+                    }
+                    f64::from(tally.verdict(&spec) != Verdict::Unreachable)
+                });
+                assert_eq!(
+                    share(&replicas, &[], level, DcIndex(1)),
+                    expected,
+                    "{level} {pattern:?}"
+                );
+            }
+        }
     }
 }

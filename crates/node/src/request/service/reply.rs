@@ -15,7 +15,9 @@ use atoll_protocol::limits::Limit;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::PIECE_BYTES_MAX;
 use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::topology::difference::KnownTopology;
 use atoll_protocol::version::Context;
+use atoll_protocol::wire::large::{ReplySpace, pack};
 use atoll_protocol::wire::{
     self, Acknowledged, ClusterClaim, Envelope, Extended, Failure, Feature, Reply,
 };
@@ -52,8 +54,12 @@ pub(super) struct ReplyTo {
     context: Arc<ReplyContext>,
     /// Whether the reply may have extensions.
     pub(super) accepts_extensions: bool,
+    /// Where the client can receive a report.
+    pub(super) space: ReplySpace,
     /// The value of the reply's `version_max` extension.
     pub(super) version_max: Option<NonZeroU64>,
+    /// The topology that the client already has.
+    pub(super) known_topology: Option<Box<KnownTopology>>,
     /// Held by a data request that was admitted.
     pub(super) slot: Option<Slot>,
     /// Completed before the reply is sent.
@@ -67,7 +73,9 @@ impl ReplyTo {
             request,
             context,
             accepts_extensions: false,
+            space: ReplySpace::Meta,
             version_max: None,
+            known_topology: None,
             slot: None,
             audit: None,
         }
@@ -76,6 +84,10 @@ impl ReplyTo {
     /// The identity of the requesting client.
     pub(super) fn client(&self) -> &Identity {
         self.link().identity()
+    }
+
+    pub(super) fn known(&self) -> Option<KnownTopology> {
+        self.known_topology.as_deref().copied()
     }
 
     pub(super) fn link(&self) -> &Arc<dyn Link> {
@@ -96,6 +108,12 @@ impl ReplyTo {
             entry.finish(outcome_of(&reply)).await;
             self.answer(&reply, payload);
         });
+    }
+
+    /// Sends a list that may exceed the meta part of a frame.
+    pub(super) fn send_list(self, reply: Reply) {
+        let (reply, payload) = pack(reply, self.space);
+        self.send(&reply, payload);
     }
 
     pub(super) fn fail(self, failure: Failure) {
@@ -180,7 +198,10 @@ impl ReplyTo {
         let env = self.context.parts.deps.env.clone();
         self.in_turn(move |reply_to| async move {
             let reply = env.until(deadline.after(GATHER_GRACE), reply).await;
-            reply_to.send(&reply.unwrap_or(Reply::Failed(late)), Bytes::new());
+            let (reply, space) = (reply.unwrap_or(Reply::Failed(late)), reply_to.space);
+            let reports = reply_to.context.reports.clone();
+            let (reply, payload) = reports.compute(move || pack(reply, space)).await;
+            reply_to.send(&reply, payload);
         });
     }
 

@@ -37,7 +37,9 @@ pub(super) async fn answer<B>(service: &Service, request: &Request<B>) -> Respon
         "/metrics" => {
             page(StatusCode::OK, PROMETHEUS_CONTENT_TYPE, service.metrics().await.to_prometheus())
         }
-        "/status" | "/" => page(StatusCode::OK, HTML, status::page(&service.overview())),
+        "/status" | "/" => {
+            page(StatusCode::OK, HTML, status::page(&service.compute_overview().await))
+        }
         _ => page(StatusCode::NOT_FOUND, TEXT, PATHS),
     }
 }

@@ -42,6 +42,9 @@ pub struct ReplicationLink {
     pub unreachable: Vec<Name>,
     /// Those of them that some live peer still hears.
     pub reachable_elsewhere: Vec<Name>,
+    /// The number of nodes of `peer_dc` that it reaches. Present in a large cluster, where the two lists are truncated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reachable_nodes: Option<usize>,
 }
 
 impl ReplicationLink {
@@ -61,6 +64,7 @@ impl ReplicationLink {
             detour: None,
             unreachable: Vec::new(),
             reachable_elsewhere: Vec::new(),
+            reachable_nodes: None,
         }
     }
 }

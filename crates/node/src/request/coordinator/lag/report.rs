@@ -9,19 +9,13 @@ use super::Missing;
 use crate::cluster::state::View;
 use crate::request::coordinator::Coordinator;
 
-/// The number of live nodes, spread over the datacenters, whose gossip is searched for a path to an unreachable node. Searching
-/// that of all nodes would be cubic in a large outage.
-const RELAYS_MAX: usize = 64;
-
 impl Coordinator {
     /// The state of replication to each other datacenter.
     pub fn replication_links(&self) -> Vec<ReplicationLink> {
         let view = self.inner.cluster.view();
-        let sample = |dc| self.sample_relays(&view, view.topology.nodes_in(dc));
-        let relays = Vec::from_iter(view.topology.dc_indices().flat_map(sample));
         self.missing()
             .into_iter()
-            .filter_map(|(dc, missing)| self.link_report(&view, dc, missing, &relays))
+            .filter_map(|(dc, missing)| self.link_report(&view, dc, missing))
             .collect()
     }
 
@@ -52,19 +46,7 @@ impl Coordinator {
         topology.dc_indices().find(|via| has_relay(*via) && shares_data(*via))
     }
 
-    /// The first live ones among the `nodes` of one datacenter.
-    fn sample_relays(&self, view: &View, nodes: impl Iterator<Item = NodeIndex>) -> Vec<NodeIndex> {
-        let live = nodes.filter(|node| self.inner.peers.liveness(*node) == Liveness::Alive);
-        live.take(RELAYS_MAX.div_ceil(view.topology.dcs().len().max(1))).collect()
-    }
-
-    fn link_report(
-        &self,
-        view: &View,
-        dc: DcIndex,
-        missing: Missing,
-        relays: &[NodeIndex],
-    ) -> Option<ReplicationLink> {
+    fn link_report(&self, view: &View, dc: DcIndex, missing: Missing) -> Option<ReplicationLink> {
         let peers = &self.inner.peers;
         let bytes = peers.wan.path(dc).bytes();
         let mut link = ReplicationLink::new(view.dc_name(dc)?.clone());

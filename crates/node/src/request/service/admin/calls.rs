@@ -2,7 +2,7 @@
 //!
 //! A call is decoded before admission, because its authorization rule may depend on its parameters.
 //!
-//! Invariant: a peer can call only a [`NodeMethod`], and the call is not forwarded further.
+//! Invariant: a peer can call only a [`NodeMethod`] or a [`ShortReport`], and the call is not forwarded further.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use super::topology::rejected;
 use super::{AdminService, late, unknown};
 use crate::control::topology::ChangeError;
 use crate::request::service::reply::ReplyTo;
-use crate::request::service::reports::{NodeAnswer, Reports};
+use crate::request::service::reports::{NodeAnswer, Reports, ShortReport};
 use crate::runtime::env::BoxFuture;
 
 /// The context passed to a handler.
@@ -38,7 +38,7 @@ pub(super) trait Handler: Method {
 }
 
 /// Executes this node's part of a method that runs on every node.
-pub(super) trait NodeHandler: NodeMethod {
+pub(super) trait NodeHandler: NodeMethod + Clone {
     fn handle_locally(
         &self,
         reports: &Reports,
@@ -53,6 +53,9 @@ pub(super) trait NodeHandler: NodeMethod {
     ) -> impl Future<Output = Vec<NodeReply<Self::Report>>> + Send {
         async { Vec::new() }
     }
+
+    /// Merges the results of a large cluster, so that they fit one message. Runs on a blocking thread.
+    fn merge(&self, _reports: &Reports, _replies: &mut [NodeReply<Self::Report>]) {}
 }
 
 /// A decoded call of any method.
@@ -120,6 +123,12 @@ pub(in crate::request::service) async fn serve_peer_call(
     call: &Call,
     deadline: MonoTime,
 ) -> PeerReply {
+    if call.method == ShortReport::NAME {
+        return match call_params(call) {
+            Ok(report) => reports.own_short(report).await,
+            Err(failure) => PeerReply::Failed(failure),
+        };
+    }
     match route(call).and_then(|route| route.serve_peer) {
         Some(serve) => {
             serve(reports, call, deadline).await.map_or_else(PeerReply::Failed, PeerReply::Call)
@@ -150,18 +159,28 @@ impl<M: NodeHandler> Handler for M {
     async fn handle(&self, context: &Context) -> Result<Self::Reply, ChangeError> {
         let reports = &context.admin.reports;
         let request = PeerRequest::Call(Call::new(self));
-        let own = self.handle_locally(reports, context.deadline);
+        let deadline = reports.gather_deadline(context.deadline);
+        let own = self.handle_locally(reports, deadline);
         let read = |reply| match reply {
             PeerReply::Call(json) => from_json(&json).ok(),
             _ => None,
         };
-        let answers = reports.everyone(&request, context.deadline, own, read);
-        let (answers, removed) = join(answers, self.removed_nodes(reports, context.deadline)).await;
-        Ok(answers
+        let answers = reports.everyone(&request, deadline, own, read);
+        let (answers, removed) = join(answers, self.removed_nodes(reports, deadline)).await;
+        let mut replies: Vec<_> = answers
             .into_iter()
             .map(|NodeAnswer { node, dc, told }| NodeReply::new(node, dc, told))
             .chain(removed)
-            .collect())
+            .collect();
+        if !reports.is_large() {
+            return Ok(replies);
+        }
+        let (method, shared) = (self.clone(), reports.clone());
+        let merge = move || {
+            method.merge(&shared, &mut replies);
+            replies
+        };
+        Ok(reports.compute(merge).await)
     }
 }
 

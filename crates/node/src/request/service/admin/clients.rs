@@ -6,6 +6,7 @@ use atoll_protocol::limits::META_BYTES_MAX;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{SectionEdit, Topology};
+use atoll_protocol::wire::large::{merge_audit, merge_traffic};
 use atoll_protocol::wire::methods::{
     AuditPage, ClientPolicy, GetAudit, GetPolicy, GetTraffic, SetDefaultAccess, SetRateLimit,
     Traffic,
@@ -19,6 +20,9 @@ use crate::request::service::ServiceParts;
 use crate::request::service::audit_gaps::Gaps;
 use crate::request::service::grants::right_to;
 use crate::request::service::reports::Reports;
+
+/// The size of a node's report in a large cluster: the ten rows that `atoll top` shows, or about 30 audit records.
+const MERGED_REPORT_BYTES: usize = 10_000;
 
 impl Handler for GetPolicy {
     async fn handle(&self, context: &Context) -> Result<ClientPolicy, ChangeError> {
@@ -52,6 +56,10 @@ impl NodeHandler for GetTraffic {
     async fn handle_locally(&self, reports: &Reports, _deadline: MonoTime) -> Traffic {
         reports.accounts.recent(reports.parts.deps.env.mono(), report_bytes_max(reports))
     }
+
+    fn merge(&self, _reports: &Reports, replies: &mut [NodeReply<Traffic>]) {
+        merge_traffic(replies);
+    }
 }
 
 impl NodeHandler for GetAudit {
@@ -72,6 +80,10 @@ impl NodeHandler for GetAudit {
         })
     }
 
+    fn merge(&self, _reports: &Reports, replies: &mut [NodeReply<AuditPage>]) {
+        merge_audit(replies, self.limit);
+    }
+
     async fn removed_nodes(
         &self,
         reports: &Reports,
@@ -83,8 +95,11 @@ impl NodeHandler for GetAudit {
     }
 }
 
-/// The reports of all nodes must fit one message.
+/// The reports of all nodes must fit one message, unless the coordinator is sure to merge them.
 fn report_bytes_max(reports: &Reports) -> usize {
+    if reports.is_large() && reports.parts.deps.cluster.all_know(Feature::LargeClusters) {
+        return MERGED_REPORT_BYTES;
+    }
     META_BYTES_MAX / 2 / reports.parts.deps.cluster.view().topology.node_indices().count().max(1)
 }
 

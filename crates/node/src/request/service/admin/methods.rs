@@ -2,11 +2,13 @@
 
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::LinkChange;
+use atoll_protocol::wire::NodeReply;
+use atoll_protocol::wire::large::{merge_replication, shorten_links};
 use atoll_protocol::wire::methods::{
     AddNode, AlterKeyspace, Build, ClusterIdentity, CreateKeyspace, FinalizeUpgrade, GetAudit,
     GetBuild, GetCertificates, GetClusterIdentity, GetEpochDigest, GetKeyspaceSettings, GetNetwork,
-    GetPolicy, GetReplication, GetTraffic, GetUpgrade, KeyspaceCreated, LimitRate, PollSync,
-    SetDefaultAccess, SetLocalAddress, SetRateLimit, StartSync,
+    GetPolicy, GetReplication, GetTablesInUse, GetTraffic, GetUpgrade, KeyspaceCreated, LimitRate,
+    PollSync, SetDefaultAccess, SetLocalAddress, SetRateLimit, StartSync,
 };
 
 use super::alterations::Alteration;
@@ -39,6 +41,7 @@ pub(super) const METHODS: &[Route] = &[
     Route::on_every_node::<GetBuild>(),
     Route::on_every_node::<GetCertificates>(),
     Route::on_every_node::<GetEpochDigest>(),
+    Route::on_every_node::<GetTablesInUse>(),
     Route::on_every_node::<GetReplication>(),
     Route::on_every_node::<UseToken>(),
 ];
@@ -102,7 +105,20 @@ impl NodeHandler for GetCertificates {
 
 impl NodeHandler for GetReplication {
     async fn handle_locally(&self, reports: &Reports, _deadline: MonoTime) -> Self::Report {
-        reports.parts.coordinator.replication_links()
+        let mut links = reports.parts.coordinator.replication_links();
+        if reports.is_large() {
+            shorten_links(&mut links, &reports.parts.deps.cluster.view().topology);
+        }
+        links
+    }
+
+    fn merge(&self, reports: &Reports, replies: &mut [NodeReply<Self::Report>]) {
+        let parts = &reports.parts;
+        // The coordinator's complete lists tell which of the missing nodes are only cut off.
+        if let Some(own) = replies.iter_mut().find(|reply| reply.node == parts.facts.node) {
+            own.result = Ok(parts.coordinator.replication_links());
+        }
+        merge_replication(replies, &parts.facts.node, &parts.deps.cluster.view().topology);
     }
 }
 
@@ -115,5 +131,11 @@ impl NodeHandler for UseToken {
 impl NodeHandler for GetEpochDigest {
     async fn handle_locally(&self, reports: &Reports, _deadline: MonoTime) -> Self::Report {
         reports.parts.epochs.remembered_digest(self.epoch)
+    }
+}
+
+impl NodeHandler for GetTablesInUse {
+    async fn handle_locally(&self, reports: &Reports, _deadline: MonoTime) -> Self::Report {
+        reports.parts.epochs.tables_in_use(self.epoch)
     }
 }

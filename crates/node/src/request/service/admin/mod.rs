@@ -9,6 +9,7 @@ mod sync;
 mod upgrade;
 mod calls;
 mod catalog;
+mod cluster_view;
 mod create;
 mod topology;
 mod alterations;
@@ -19,15 +20,15 @@ use atoll_protocol::change::Change;
 use atoll_protocol::ids::{Epoch, Name};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::topology::{PasswordHash, Topology};
+use atoll_protocol::topology::PasswordHash;
 use atoll_protocol::wire::methods::CreateKeyspace;
-use atoll_protocol::wire::{ClusterView, DatabaseReport, Failure, FaultCommand, Invalid, Reply};
+use atoll_protocol::wire::{DatabaseReport, Failure, FaultCommand, Invalid, Reply};
 use bytes::Bytes;
 
 use super::ServiceParts;
 use super::audited::caller_of;
 use super::console_links::{ConsoleLinks, LINK_LIFETIME};
-use super::grants::{hides_keyspaces, right_to, visible_to, without_names};
+use super::grants::{hides_keyspaces, right_to, without_names};
 use super::keyspace_sync::KeyspaceSync;
 use super::reply::ReplyTo;
 use super::reports::{Report, Reports};
@@ -132,40 +133,12 @@ impl AdminService {
                 })
             })
             .collect();
-        reply_to.send(&Reply::Databases(reports), Bytes::new());
-    }
-
-    /// Sends the cluster view. Once data has moved, or nodes or datacenters were added, that view no longer determines key
-    /// ownership, so the full topology is attached as the payload.
-    fn send_cluster(&self, reply_to: ReplyTo) {
-        let (view, client) = (self.parts.deps.cluster.view(), reply_to.client());
-        let reply = Reply::Cluster(ClusterView {
-            topology: view.topology.as_ref().clone(),
-            keyspaces: match hides_keyspaces(&view.topology, client) {
-                true => view.in_use.only(|of| right_to(&view.topology, of.id, client).is_some()),
-                false => view.in_use.clone(),
-            },
-            answered_by: self.parts.facts.node.clone(),
-        });
-        let is_enough = |topology: &Topology| {
-            let is_founder = |node| topology.member(node).added.is_none();
-            let has_nodes = |dc| topology.holders_in(dc).next().is_some();
-            !topology.has_moved()
-                // The gateways of a node without data must find it.
-                && topology.holders().any(|node| node == self.parts.deps.cluster.own())
-                && topology.holders().all(is_founder)
-                && topology.dc_indices().all(has_nodes)
-        };
-        let topology = Some(&view.topology).filter(|topology| !is_enough(topology));
-        // If encoding fails, the client may pick a non-replica, which forwards its requests.
-        let document =
-            topology.and_then(|topology| visible_to(topology, client).to_client_document().ok());
-        reply_to.send(&reply, document.unwrap_or_default());
+        reply_to.send_list(Reply::Databases(reports));
     }
 
     fn send_keyspace_reports(&self, reply_to: ReplyTo) {
         let reply = self.keyspaces_for(reply_to.client());
-        reply_to.send(&reply, Bytes::new());
+        reply_to.send_list(reply);
     }
 
     /// Asks all nodes for the report that `request` names.

@@ -60,6 +60,10 @@ pub(super) fn decode(frame: &Frame, reply_to: &mut ReplyTo) -> Result<ClientRequ
     let malformed = |error: CodecError| Failure::unsupported(error.to_string());
     let mut request = wire::from_extended_frame::<Request>(frame).map_err(malformed)?;
     reply_to.accepts_extensions = request.extensions.accepts_extensions;
+    if request.extensions.accepts_large_reply {
+        reply_to.space = wire::large::ReplySpace::Payload;
+    }
+    reply_to.known_topology = request.extensions.known_topology.take();
     let is_change = matches!(request.message, Request::Change(_));
     let expected = request.extensions.expected_epoch.take_if(|_| is_change);
     let request = request.refuse_critical().map_err(malformed)?;

@@ -1,11 +1,12 @@
 //! Runs hinted handoff commands on all nodes, and gathers their status.
 
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::wire::large::{HINT_TARGETS_MAX, shorten_hints};
 use atoll_protocol::wire::{
-    Failure, HintsCommand, HintsReport, Invalid, PeerReply, PeerRequest, Reply,
+    Call, Failure, HintsCommand, HintsReport, Invalid, PeerReply, PeerRequest, Reply,
 };
 
-use super::{NodeAnswer, Reports};
+use super::{NodeAnswer, Reports, ShortReport};
 
 impl Reports {
     /// Runs `command` on every node.
@@ -19,11 +20,17 @@ impl Reports {
             return Reply::Failed(Failure::from(Invalid::Message { detail }));
         }
         let read = |reply| match reply {
-            PeerReply::Hints(status) => Some(status),
+            PeerReply::Hints(mut status) => {
+                shorten_hints(&mut status, HINT_TARGETS_MAX);
+                Some(status)
+            }
             _ => None,
         };
         let own = self.parts.handoff.command(command.clone());
-        let told = self.everyone(&PeerRequest::Hints(command.clone()), deadline, own, read).await;
+        let request = PeerRequest::Hints(command.clone());
+        let short = ShortReport::Hints(command.clone());
+        let short = self.is_large().then(|| PeerRequest::Call(Call::new(&short)));
+        let told = self.everyone_short(&request, short.as_ref(), deadline, own, read).await;
         let report = |NodeAnswer { node, dc, told }| HintsReport { node, dc, told };
         Reply::Hints(told.into_iter().map(report).collect())
     }

@@ -13,12 +13,14 @@ mod status;
 mod storage;
 mod summary;
 mod tombstones;
+mod short;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::wire::large::is_large;
 use atoll_protocol::wire::{Feature, HintsCommand, PeerReply, PeerRequest, RepairCommand, Reply};
 use futures_util::future::{join, join_all};
 
@@ -30,6 +32,7 @@ use crate::telemetry::audit::AuditLog;
 use crate::telemetry::protocols::Protocols;
 
 pub use metrics::metric_definitions;
+pub(super) use short::ShortReport;
 pub use summary::SummaryAnswer;
 
 /// Reports on this node, and gathers those of others.
@@ -67,6 +70,7 @@ pub(super) struct NodeAnswer<T> {
 impl Reports {
     /// Gathers the reports that `request` is for.
     pub(super) async fn gather(&self, request: Report, deadline: MonoTime) -> Reply {
+        let deadline = self.gather_deadline(deadline);
         match request {
             Report::Repair(command) => self.repair(command, deadline).await,
             Report::Hints(command) => self.hints(&command, deadline).await,
@@ -81,6 +85,25 @@ impl Reports {
         }
     }
 
+    /// Whether the cluster has so many nodes that its reports are summarized.
+    pub(super) fn is_large(&self) -> bool {
+        is_large(self.parts.deps.cluster.view().topology.node_indices().count())
+    }
+
+    /// When to stop waiting for peers. A large cluster keeps a quarter of the time to assemble and send the report.
+    pub(super) fn gather_deadline(&self, deadline: MonoTime) -> MonoTime {
+        let now = self.parts.deps.env.mono();
+        if self.is_large() { now.after(deadline.since(now) * 3 / 4) } else { deadline }
+    }
+
+    /// Runs `job`, whose cost grows with the cluster. In a large cluster, it runs on a blocking thread.
+    pub(super) async fn compute<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        if self.is_large() { self.parts.deps.env.blocking(job).await } else { job() }
+    }
+
     /// Sends `request` to all peers, and awaits `own` for this node. Returns the results in topology order.
     pub(super) async fn everyone<T>(
         &self,
@@ -89,11 +112,26 @@ impl Reports {
         own: impl Future<Output = T>,
         read: impl Fn(PeerReply) -> Option<T>,
     ) -> Vec<NodeAnswer<T>> {
+        self.everyone_short(request, None, deadline, own, read).await
+    }
+
+    /// The same, but the peers that support it are sent `short` instead.
+    async fn everyone_short<T>(
+        &self,
+        request: &PeerRequest,
+        short: Option<&PeerRequest>,
+        deadline: MonoTime,
+        own: impl Future<Output = T>,
+        read: impl Fn(PeerReply) -> Option<T>,
+    ) -> Vec<NodeAnswer<T>> {
         let view = self.parts.deps.cluster.view();
         let (own_index, peers) = (self.parts.deps.cluster.own(), &self.parts.deps.peers);
         let others = view.topology.node_indices().filter(|&index| index != own_index);
         let asked = others.map(async |index| match self.check_supports(index, request) {
-            Ok(()) => (index, peers.query(index, request, deadline, &read).await),
+            Ok(()) => {
+                let request = if self.shortens(index) { short.unwrap_or(request) } else { request };
+                (index, peers.query(index, request, deadline, &read).await)
+            }
             Err(reason) => (index, Err(reason)),
         });
         let (own, mut told) = join(own, join_all(asked)).await;
@@ -104,6 +142,10 @@ impl Reports {
             Some(NodeAnswer { node: node.name.clone(), dc: view.dc_name(node.dc)?.clone(), told })
         };
         told.into_iter().filter_map(named).collect()
+    }
+
+    fn shortens(&self, node: NodeIndex) -> bool {
+        self.parts.directory.knows(node, Feature::LargeClusters)
     }
 
     /// Checks that a call is sent only to a node that decodes it.

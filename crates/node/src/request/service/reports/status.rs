@@ -1,22 +1,28 @@
 //! Reports the status of all nodes, and the state of one key on its replicas.
+//!
+//! Invariant: every node lists all its peers if that fits one message. Otherwise only the coordinator does.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use atoll_protocol::ids::{Name, NodeIndex};
+use atoll_protocol::limits::META_BYTES_MAX;
 use atoll_protocol::put::Liveness;
 use atoll_protocol::record::Record;
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::wire::large::{fits_meta, shorten_status};
 use atoll_protocol::wire::{
-    Explanation, Failure, NodeReport, NodeState, NodeStatus, PathStatus, PeerReply, PeerRequest,
-    PeerStatus, ReplicaReport, ReplicaState, Reply, SpeculationStatus, SuspicionStatus,
-    VersionSummary,
+    Call, Explanation, Failure, NodeReport, NodeState, NodeStatus, PathStatus, PeerReply,
+    PeerRequest, PeerStatus, ReplicaReport, ReplicaState, Reply, SpeculationStatus,
+    SuspicionStatus, VersionSummary,
 };
 use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::super::check::check_key;
 use super::Reports;
+use super::short::{ShortReport, names};
 use crate::cluster::membership::Suspicion;
 use crate::cluster::state::View;
 use crate::request::coordinator::Target;
@@ -25,31 +31,69 @@ use crate::telemetry::counters::Counter;
 /// The maximum number of observers listed per suspicion: enough to show that several agree.
 const OBSERVERS_SHOWN_MAX: usize = 8;
 
+/// The encoded size of a disconnected peer, without its name.
+const PEER_BYTES: usize = 22;
+
+/// Half of what a connection adds to that, because the nodes that are up may not all be connected.
+const CONNECTION_BYTES: usize = 28;
+
+/// How the coordinator gets short statuses.
+struct Shortening {
+    request: PeerRequest,
+    coordinator: Name,
+    down: BTreeSet<Name>,
+}
+
 impl Reports {
     /// Gathers the status of every node.
     pub(super) async fn status(&self, deadline: MonoTime) -> Reply {
         let view = self.parts.deps.cluster.view();
-        let reports = view.topology.node_indices().map(|node| self.report(&view, node, deadline));
-        Reply::Status(join_all(reports).await.into_iter().flatten().collect())
+        let (up, down): (Vec<_>, Vec<_>) =
+            view.topology.node_indices().partition(|node| self.parts.deps.lives(*node));
+        let coordinator = self.parts.facts.node.clone();
+        let shortening = Shortening {
+            down: names(&view, &down),
+            coordinator: coordinator.clone(),
+            request: PeerRequest::Call(Call::new(&ShortReport::Status { coordinator, down })),
+        };
+        let short = (!may_fit(&view, up.len())).then_some(&shortening);
+        let reports =
+            view.topology.node_indices().map(|node| self.report(&view, node, short, deadline));
+        let reports = Vec::from_iter(join_all(reports).await.into_iter().flatten());
+        self.compute(move || {
+            let mut reply = Reply::Status(reports);
+            if !fits_meta(&reply)
+                && let Reply::Status(reports) = &mut reply
+            {
+                reports.iter_mut().for_each(|of| shortening.apply(&of.node, &mut of.state));
+            }
+            reply
+        })
+        .await
     }
 
     async fn report(
         &self,
         view: &View,
         index: NodeIndex,
+        short: Option<&Shortening>,
         deadline: MonoTime,
     ) -> Option<NodeReport> {
         let node = view.topology.node(index)?;
-        let state = if index == self.parts.deps.cluster.own() {
+        let mut state = if index == self.parts.deps.cluster.own() {
             NodeState::Up(self.own_status())
         } else {
-            let request = PeerRequest::Status;
-            match self.parts.deps.peers.call(index, &request, Bytes::new(), deadline).await {
+            let full = PeerRequest::Status;
+            let request = short.filter(|_| self.shortens(index)).map_or(&full, |of| &of.request);
+            match self.parts.deps.peers.call(index, request, Bytes::new(), deadline).await {
                 Ok((PeerReply::Status(status), _)) => NodeState::Up(status),
                 Ok(_) => self.down(index, "it answered something else"),
                 Err(error) => self.down(index, &error.to_string()),
             }
         };
+        if let Some(short) = short {
+            short.apply(&node.name, &mut state);
+        }
         Some(NodeReport {
             node: node.name.clone(),
             dc: view.dc_name(node.dc)?.clone(),
@@ -220,6 +264,23 @@ impl Reports {
             Err(error) => unreachable(error.to_string()),
         }
     }
+}
+
+impl Shortening {
+    fn apply(&self, node: &Name, state: &mut NodeState) {
+        if let NodeState::Up(status) = state
+            && *node != self.coordinator
+        {
+            shorten_status(status, &self.coordinator, &self.down);
+        }
+    }
+}
+
+/// Whether the full statuses of `up` nodes could fit one message. The estimate is low.
+fn may_fit(view: &View, up: usize) -> bool {
+    let names = view.topology.node_indices().filter_map(|node| view.node_name(node));
+    let peers: usize = names.map(|name| PEER_BYTES + name.as_str().len()).sum();
+    up * (peers + up * CONNECTION_BYTES) <= META_BYTES_MAX
 }
 
 fn replica_state(record: Option<&Record>) -> ReplicaState {

@@ -65,11 +65,16 @@ impl Service {
         let facts = &self.parts.facts;
         let view = self.parts.deps.cluster.view();
         let mut families = self.of_node();
-        let env = self.parts.deps.env.clone();
-        families.extend(self.parts.deps.env.blocking(move || of_process(&env)).await);
-        families.extend(self.of_cluster(&view));
-        families.extend(self.of_peers(&view));
-        families.extend(self.of_replication(&view));
+        let (service, shared) = (self.clone(), view.clone());
+        // These read files, or visit every partition or peer.
+        let slow = move || {
+            let mut families = Vec::from_iter(of_process(&service.parts.deps.env));
+            families.extend(service.of_cluster(&shared));
+            families.extend(service.of_peers(&shared));
+            families.extend(service.of_replication(&shared));
+            families
+        };
+        families.extend(self.parts.deps.env.blocking(slow).await);
         families.extend(self.of_pubsub(&view));
         families.extend(self.of_clients());
         families.extend(of_storage(&storage));
@@ -144,7 +149,7 @@ impl Service {
     }
 
     fn of_cluster(&self, view: &View) -> Vec<Family> {
-        let is_up = |node| self.parts.deps.lives(node);
+        let is_up = &view.snapshot_liveness(|node| self.parts.deps.lives(node));
         let dcs: Vec<(DcIndex, String)> = view
             .topology
             .dc_indices()

@@ -1,0 +1,65 @@
+//! Bounds the lists in which one node reports on all others.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use crate::ids::Name;
+use crate::topology::Topology;
+use crate::wire::methods::ReplicationLink;
+use crate::wire::{HintsStatus, HintsWaiting, NodeStatus};
+
+/// The most hint targets per node: 1,024 nodes × 64 × 84 bytes are a third of a payload.
+pub const HINT_TARGETS_MAX: usize = 64;
+
+/// The target of the entry that sums up the hints for unlisted nodes.
+const OTHER_TARGETS: &str = "other-nodes";
+
+/// The most peers in a short status, besides the coordinator: 2 KiB.
+const PEERS_MAX: usize = 16;
+
+/// The most suspicions in a short status: 2 KiB.
+const SUSPICIONS_MAX: usize = 4;
+
+/// The most unreachable nodes that one node names, over all its links: four for each of 32 datacenters.
+const UNREACHABLE_MAX: usize = 128;
+
+/// Keeps the connection to `coordinator`, and those that contradict its view, in which exactly the nodes in `down` are unreachable.
+pub fn shorten_status(status: &mut NodeStatus, coordinator: &Name, down: &BTreeSet<Name>) {
+    let peers = &mut status.peers;
+    peers.retain(|of| of.node == *coordinator || of.rtt.is_some() == down.contains(&of.node));
+    peers.sort_by_key(|peer| (peer.node != *coordinator, peer.rtt.is_some()));
+    peers.truncate(1 + PEERS_MAX);
+    peers.shrink_to_fit();
+    status.suspicions.retain(|suspicion| !down.contains(&suspicion.node));
+    status.suspicions.truncate(SUSPICIONS_MAX);
+    status.suspicions.shrink_to_fit();
+}
+
+/// Limits the targets to `targets_max`. The last entry sums up the smallest backlogs, so totals stay correct.
+pub fn shorten_hints(status: &mut HintsStatus, targets_max: usize) {
+    let waiting = &mut status.waiting;
+    if waiting.len() <= targets_max {
+        return;
+    }
+    waiting.sort_by_key(|of| (of.target.as_str() == OTHER_TARGETS, Reverse(of.bytes)));
+    let rest = waiting.split_off(targets_max.saturating_sub(1));
+    waiting.push(HintsWaiting {
+        target: Name::new(OTHER_TARGETS).expect("it is a valid name"),
+        hints: rest.iter().map(|of| of.hints).fold(0, u64::saturating_add),
+        bytes: rest.iter().map(|of| of.bytes).fold(0, u64::saturating_add),
+        oldest: rest.iter().map(|of| of.oldest).max().unwrap_or_default(),
+    });
+}
+
+/// Counts the reachable nodes of each link, and truncates its names. Only the coordinator's `reachable_elsewhere` is needed.
+pub fn shorten_links(links: &mut [ReplicationLink], topology: &Topology) {
+    for link in links {
+        if link.reachable_nodes.is_none() {
+            let dc = topology.dc_by_name(&link.peer_dc);
+            let nodes = dc.map(|(dc, _)| topology.nodes_in(dc).count());
+            link.reachable_nodes = nodes.map(|nodes| nodes.saturating_sub(link.unreachable.len()));
+        }
+        link.unreachable.truncate(UNREACHABLE_MAX / topology.dcs().len().max(1));
+        link.reachable_elsewhere.clear();
+    }
+}
