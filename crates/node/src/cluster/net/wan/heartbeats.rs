@@ -2,7 +2,7 @@
 //!
 //! One side of an idle connection leads, and the other answers in the packet that carries QUIC's acknowledgement.
 //!
-//! Invariant: a timer is never later than its heartbeat. Sending only postpones a heartbeat, so it updates no timer.
+//! Sending updates no timer, because it postpones the heartbeat. A timer is corrected when it becomes the first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
