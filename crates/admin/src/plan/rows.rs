@@ -1,6 +1,6 @@
 //! Which nodes hold each partition before and after changes, and who copies from whom.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use atoll_client::{ClusterView, KeyspaceDefinition, Topology};
 use atoll_protocol::ids::{DcIndex, NodeIndex};
