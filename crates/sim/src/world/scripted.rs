@@ -96,8 +96,12 @@ impl Peer {
         while !link.is_closed() {
             tokio::select! {
                 biased;
-                Some(frame) = link.recv() => _ = self.on_frame(&frame),
-                Some(datagram) = link.recv_datagram() => _ = self.on_datagram(datagram),
+                Some(frame) = link.recv() => {
+                    self.on_frame(&frame);
+                }
+                Some(datagram) = link.recv_datagram() => {
+                    self.on_datagram(datagram);
+                }
                 () = env.sleep_until(tick) => {
                     tick = tick.after(TICK);
                     self.on_tick();

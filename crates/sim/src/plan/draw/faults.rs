@@ -108,6 +108,7 @@ fn gentle(mut fault: Fault, plan: &Plan) -> Option<Fault> {
         | FaultKind::DiskHang { .. }
         | FaultKind::BitRot { .. }
         | FaultKind::Misdirect { .. }
+        | FaultKind::Churn { .. }
         | FaultKind::ClockJump { .. } => {}
     }
     Some(fault)
