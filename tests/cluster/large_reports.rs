@@ -12,7 +12,9 @@ use atoll_protocol::keyspace::{Keyspace, KeyspaceMap};
 use atoll_protocol::limits::{
     DCS_MAX, GRANTS_MAX, KEYSPACES_MAX, NAME_BYTES_MAX, NODES_MAX, PARTITIONS_MAX, PASSWORDS_MAX,
 };
-use atoll_protocol::topology::{Addresses, Edit, PasswordReport, Right, Topology, TopologyFile};
+use atoll_protocol::topology::{
+    Addresses, Edit, InternalEdit, PasswordReport, Right, Topology, TopologyFile,
+};
 use atoll_protocol::wire::large::{self, ReplySpace};
 use atoll_protocol::wire::methods::{
     AuditPage, AuditRecord, KeyTraffic, ReplicationLink, RequestCounts, Traffic,
@@ -224,6 +226,7 @@ fn reports_omit_retired_nodes() {
             address: format!("host{number}.invalid:7400"),
             capacity: 0,
         });
+        let add = add.chain([Edit::Internal(InternalEdit::IgnoreRemoved)]);
         topology = topology.after(&Vec::from_iter(add)).unwrap();
         let remove = numbers().map(|number| Edit::Remove { node: node(number) });
         topology = topology.after(&Vec::from_iter(remove)).unwrap();

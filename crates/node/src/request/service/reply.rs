@@ -17,7 +17,7 @@ use atoll_protocol::record::PIECE_BYTES_MAX;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::difference::KnownTopology;
 use atoll_protocol::version::Context;
-use atoll_protocol::wire::large::{ReplySpace, pack};
+use atoll_protocol::wire::large::{ReplySpace, pack, unpack};
 use atoll_protocol::wire::{
     self, Acknowledged, ClusterClaim, Envelope, Extended, Failure, Feature, Reply,
 };
@@ -105,7 +105,9 @@ impl ReplyTo {
     fn send_after(mut self, entry: Entry, reply: &Reply, payload: Bytes) {
         let reply: Reply = reply.clone();
         self.context.parts.deps.tasks.clone().spawn("audit-outcome", async move {
-            entry.finish(outcome_of(&reply)).await;
+            // The outcome names the nodes that did not confirm, also if the reply is in the payload.
+            let unpacked = unpack(reply.clone(), payload.clone());
+            entry.finish(outcome_of(unpacked.as_ref().map_or(&reply, |(whole, _)| whole))).await;
             self.answer(&reply, payload);
         });
     }
