@@ -151,7 +151,10 @@ impl Coordinator {
         }
         let missing = self.connecting(old, failure).max(1);
         let connected = async {
-            while self.connecting(old, failure) >= missing {
+            // A new epoch may have rolled the move back.
+            while self.connecting(old, failure) >= missing
+                && cluster.view().topology.epoch() == old.planned()
+            {
                 env.sleep(CONNECTION_POLL).await;
             }
         };
