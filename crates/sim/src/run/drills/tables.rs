@@ -37,6 +37,7 @@ type Deposits = Arc<Mutex<Vec<Deposit>>>;
 
 pub(super) fn create_without_voters(world: &mut World) -> Option<()> {
     isolate(world);
+    pause(world);
     create_and_grow(world, 4)
 }
 
@@ -69,6 +70,9 @@ fn create_and_grow(world: &mut World, factor: u8) -> Option<()> {
     if is_created {
         world.recorder.reach("keyspace created without the voters");
         write(world, ISOLATED, &deposits)?;
+    } else {
+        // The last attempt could still succeed after the cut.
+        pause(world);
     }
     heal_and_grow(world, "first", is_created.then_some(factor))?;
     if !is_created {
