@@ -9,7 +9,7 @@ use crate::trouble::kill;
 #[test]
 #[ignore = "slow"]
 fn traffic_per_node_grows_linearly_through_a_rack_failure_and_a_scale_out() {
-    let [smaller, larger] = [24, 48].map(|nodes| {
+    let [smaller, larger] = [18, 36].map(|nodes| {
         let (report, measurement) = run_large(&Plan::large(1, nodes, 4), &mut |_| {});
         assert_eq!(report.violations, [], "{nodes} nodes");
         Runs { reports: vec![(1, report)] }

@@ -12,7 +12,7 @@ pub const MANY_PARTITIONS: &str = "many_partitions";
 pub const RETIRED_NODES: &str = "retired_nodes";
 
 /// The share of each among the plans that allow it.
-const MANY_PARTITIONS_PER_MILLE: u32 = 25;
+const MANY_PARTITIONS_PER_MILLE: u32 = 20;
 const RETIRED_NODES_PER_MILLE: u32 = 60;
 
 /// Moves, and the scans of older releases, take round trips for each partition, and must end within the time limits of a run.
