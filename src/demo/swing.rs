@@ -187,17 +187,20 @@ impl Crowd {
         let over: Duration = COURSE.iter().sum();
         let (mut owed, mut looked) = (0.0, began);
         let (mut second, mut line, mut most) = (began, began, fewest);
-        let mut under_way = FuturesUnordered::new();
+        let (mut under_way, mut polls) = (FuturesUnordered::new(), FuturesUnordered::new());
         let mut tick = env.sleep(TICK);
         loop {
-            tokio::select! {
+            // Requests continue during a poll of the topology. Otherwise they would follow it in one burst.
+            let topology: Option<Result<Topology, atoll_client::Error>> = tokio::select! {
                 biased;
-                () = &mut tick => tick = env.sleep(TICK),
+                Some(topology) = polls.next(), if !polls.is_empty() => Some(topology),
+                () = &mut tick => None,
                 Some(answer) = under_way.next(), if !under_way.is_empty() => {
                     self.note(answer).map_err(|what| reporter.failure(what))?;
                     continue;
                 }
-            }
+            };
+            tick = env.sleep(TICK);
             let (now, elapsed) = (env.mono(), env.mono().since(began));
             owed += rate_after(elapsed) * now.since(looked).as_secs_f64();
             looked = now;
@@ -209,12 +212,12 @@ impl Crowd {
                 second = now;
                 self.end_second();
             }
-            if now.since(line) < LINE_EVERY {
-                continue;
+            if now.since(line) >= LINE_EVERY && polls.is_empty() {
+                line = now;
+                polls.push(admin.topology());
             }
-            line = now;
-            let topology =
-                admin.topology().await.map_err(|error| reporter.failure(error.to_string()))?;
+            let Some(topology) = topology else { continue };
+            let topology = topology.map_err(|error| reporter.failure(error.to_string()))?;
             let servers = topology.node_indices().count();
             most = most.max(servers);
             reporter.say(&self.line(elapsed, servers))?;

@@ -81,7 +81,7 @@ pub(super) async fn init(args: &InitArgs, env: &Env, console: &mut Console) -> R
         .map(|record| Source::parse(record.topology.clone(), &out.join(RECORD)))
         .transpose()?;
     let wanted: Source = args.topology.read(first.as_ref())?.closed_by_default()?;
-    let first: &Source = first.as_ref().unwrap_or(&wanted);
+    let first: &Source = first.as_ref().map_or_else(|| check_new_cluster(&wanted), Ok)?;
     check_same_cluster(out, &first.topology, &wanted.topology)?;
     let options: NodeOptions =
         args.options.with_defaults(record.as_ref().map(|record| &record.options))?;
@@ -96,9 +96,6 @@ pub(super) async fn init(args: &InitArgs, env: &Env, console: &mut Console) -> R
         source::current(out, console).await?.into_members().await
     };
     let is_first_run: bool = record.is_none();
-    if is_first_run {
-        wanted.topology.check_placement_size().map_err(|refusal| Error::usage(refusal.found, refusal.fix))?;
-    }
     let record: Record = record.unwrap_or_else(|| Record {
         topology: first.text.clone(),
         adopted: false,
@@ -189,6 +186,12 @@ fn check_same_cluster(out: &Path, first: &Topology, wanted: &Topology) -> Result
         return Ok(());
     };
     Err(Error::usage(problem, "use the original value, or choose another --out for a new cluster"))
+}
+
+/// Refuses maximums that cannot be combined.
+fn check_new_cluster(wanted: &Source) -> Result<&Source, Error> {
+    let checked = wanted.topology.check_placement_size();
+    checked.map(|()| wanted).map_err(|refusal| Error::usage(refusal.found, refusal.fix))
 }
 
 fn check_ca(ca_dir: &Path, cluster: &Name) -> Result<(), Error> {

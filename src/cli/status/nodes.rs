@@ -46,9 +46,13 @@ pub(super) fn lines(cluster: &Status) -> Vec<(Mark, String)> {
 /// The node that round-trip times are measured to: the one that answered, unless it fell silent since.
 pub(super) fn reference(cluster: &Status) -> Option<&NodeReport> {
     let is_up = |report: &&NodeReport| matches!(report.state, NodeState::Up(_));
-    let mut up = cluster.answers.statuses.iter().filter(is_up);
-    let asked = up.clone().find(|report| report.node == cluster.report.observer);
-    asked.or_else(|| up.next())
+    // In a shortened report, only the node that gathered it has all its peers.
+    let peers = |report: &NodeReport| match &report.state {
+        NodeState::Up(status) => status.peers.len(),
+        NodeState::Down { .. } => 0,
+    };
+    let up = cluster.answers.statuses.iter().filter(is_up);
+    up.rev().max_by_key(|report| (peers(report), report.node == cluster.report.observer))
 }
 
 pub(super) fn title(cluster: &Status) -> String {

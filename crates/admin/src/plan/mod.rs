@@ -18,6 +18,8 @@ use atoll_client::{
     AlterKeyspace, Change, ChangeReport, Client, Error as ClientError, Invalid, KeyspaceReport,
     Topology, TopologyEdit,
 };
+use atoll_protocol::topology::ClusterVersion;
+use atoll_protocol::wire::methods::GetUpgrade;
 
 use crate::blocking::on_blocking_thread;
 use crate::{Error, operator};
@@ -94,10 +96,16 @@ async fn compute(
     topology: Topology,
     edits: Vec<TopologyEdit>,
 ) -> Result<(Plan, Topology), ClientError> {
-    let before = topology.clone();
+    let view = client.cluster().await?;
+    // Nodes without cluster versions refuse the call.
+    let before = match client.call(&GetUpgrade::default()).await {
+        Ok(status) if status.version >= ClusterVersion::V3 || status.is_founding => {
+            topology.clone().planning_for(view.keyspaces.pairs(&topology))
+        }
+        _ => topology.clone(),
+    };
     let next = on_blocking_thread(move || before.after_proposal(&edits)).await;
     let next = next.map_err(|refusal| Invalid::Message { detail: refusal.to_string() })?;
-    let view = client.cluster().await?;
     let measured = nodes::measure(client).await?;
     Ok(on_blocking_thread(move || (Plan::compute(&topology, &next, &view, &measured), next)).await)
 }

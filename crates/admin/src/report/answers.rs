@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use atoll_client::{Client, Condition, Error, ErrorKind, Name, NodeReport, NodeState, Topology};
 use atoll_node::cluster::net::CallError;
+use atoll_protocol::wire::large::is_large;
 use atoll_protocol::wire::methods::{GetReplication, ReplicationLink};
 
 use super::reachability::DETECTION_MAX;
@@ -105,6 +106,20 @@ impl Answers {
     /// Takes from `other` the nodes that are up there, but down here.
     pub(crate) fn merge(&mut self, mut other: Self) {
         let is_up = |status: &NodeReport| matches!(status.state, NodeState::Up(_));
+        // A large cluster sums up the replication of each datacenter, so all of it must come from one answer.
+        if is_large(self.statuses.len()) {
+            let mut gains = BTreeMap::<&Name, i32>::new();
+            for NodeReport { node, dc, .. } in &self.statuses {
+                let [ours, theirs] = [&self.replication, &other.replication]
+                    .map(|of| i32::from(of.contains_key(node)));
+                *gains.entry(dc).or_default() += theirs - ours;
+            }
+            for status in self.statuses.iter().filter(|of| gains.get(&of.dc) > Some(&0)) {
+                self.replication.remove(&status.node);
+                self.replication.extend(other.replication.remove_entry(&status.node));
+            }
+            other.replication.clear();
+        }
         let up = other.statuses.into_iter().filter(is_up);
         let mut up = BTreeMap::from_iter(up.map(|status| (status.node.clone(), status)));
         for own in self.statuses.iter_mut().filter(|own| !is_up(own)) {

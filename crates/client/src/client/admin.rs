@@ -231,11 +231,9 @@ impl Client {
     }
 
     async fn topology_of(&self, job: Job) -> Result<Topology, Error> {
-        let answer = self.dispatcher.run(&job).await?;
+        let (answer, last) = self.dispatcher.run_for_topology(job).await?;
         match answer.reply {
-            Reply::Topology => {
-                Topology::from_document(&answer.payload).map_err(|error| Error::message(&error))
-            }
+            Reply::Topology => last.topology_in(&answer).await,
             _ => Err(answer.unexpected()),
         }
     }

@@ -11,6 +11,7 @@ use atoll_protocol::topology::Topology;
 use tokio::sync::{Mutex, Notify};
 
 use super::discovery::Discovery;
+use super::last_view::LastView;
 use super::seeds::{self, Choice};
 use super::{Counts, Dispatcher, refresh};
 use crate::cluster::Snapshot;
@@ -43,6 +44,7 @@ impl Dispatcher {
             return Err(unknown_dc(&own_dc, &view.topology));
         }
         let is_outdated = refresh::is_of_removed_node(&view);
+        let last_view = ArcSwap::from_pointee(LastView::new(view.clone()));
         let own = own_dc.clone();
         let snapshot = runtime::compute(move || Snapshot::new(view, claim, None, &own)).await;
         links.iter().for_each(|link| snapshot.adopt(link));
@@ -53,6 +55,7 @@ impl Dispatcher {
             seeds,
             own_dc,
             snapshot: ArcSwap::from_pointee(snapshot),
+            last_view,
             budget: RetryBudget::new(budget_percent),
             counts: Counts::default(),
             prng: runtime::prng(),

@@ -11,19 +11,19 @@ use crate::runtime;
 /// The time without a reply after which a connection is idle. Reopening it takes two round trips.
 const IDLE_AFTER: Duration = Duration::from_secs(60);
 
-/// Connections that stay open even if idle: all those to a datacenter of three nodes.
-const KEPT_MIN: usize = 3;
+/// Connections that stay open even if idle: all those to a small datacenter. Their keep-alives detect its failure.
+pub(super) const KEPT_MIN: usize = 16;
 
 impl Dispatcher {
-    /// Closes the connections that are idle at `now`, those to other datacenters first.
-    pub(crate) fn close_idle_links(&self, now: Instant) {
+    /// Closes the connections that are idle at `now`, those to other datacenters first, until `kept` are left.
+    pub(crate) fn close_idle_links(&self, now: Instant, kept: usize) {
         let snapshot = self.snapshot();
         let open = snapshot.peers().iter().filter_map(|peer| Some((peer, peer.usable_link(now)?)));
         let mut open = Vec::from_iter(open);
         // A node that was removed and added again is listed twice.
         open.sort_by_key(|(peer, _)| Arc::as_ptr(peer));
         open.dedup_by_key(|(peer, _)| Arc::as_ptr(peer));
-        let surplus = open.len().saturating_sub(KEPT_MIN);
+        let surplus = open.len().saturating_sub(kept);
         open.retain(|(_, link)| link.idle_time(now) >= IDLE_AFTER);
         // Clients must not all keep the same nodes.
         runtime::shuffle(&mut open);

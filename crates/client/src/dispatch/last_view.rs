@@ -3,9 +3,9 @@
 use std::sync::{Arc, OnceLock};
 
 use atoll_protocol::codec;
-use atoll_protocol::topology::difference::{self, KnownTopology, ViewUpdate};
+use atoll_protocol::topology::difference::{self, KnownTopology};
 use atoll_protocol::topology::{DocumentError, Topology};
-use atoll_protocol::wire::{ClusterView, Reply};
+use atoll_protocol::wire::{ClusterView, Reply, ViewUpdate};
 use bytes::Bytes;
 
 use super::discovery::view_in;

@@ -47,7 +47,7 @@ pub(super) async fn keep_fresh(dispatcher: Weak<Dispatcher>, stale: Arc<Notify>)
                 tracing::debug!(%error, "cannot refresh the view of the cluster");
             }
             dispatcher.refresh_local_addresses(None).await;
-            dispatcher.close_idle_links(runtime::now());
+            dispatcher.close_idle_links(runtime::now(), super::idle::KEPT_MIN);
         }
         let is_moving = dispatcher
             .upgrade()

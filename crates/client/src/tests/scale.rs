@@ -43,7 +43,7 @@ async fn idle_connections_close_and_reopen_and_busy_ones_stay() {
         )
     };
     let open_after = |time| {
-        dispatcher.close_idle_links(runtime::now() + time);
+        dispatcher.close_idle_links(runtime::now() + time, 3);
         dispatcher.snapshot().peers().iter().filter_map(|peer| peer.open_link()).count()
     };
     let long = Duration::from_secs(90);

@@ -14,8 +14,9 @@ use crate::topology::{Dc, Factors, Refusal, Topology};
 /// The limit on all encoded definitions: a 1 MiB message, less 1,024 nodes with the longest names and addresses.
 const DEFINITIONS_BYTES_MAX: usize = 600 << 10;
 
-/// The encoded size of a definition, and of each of its datacenters, without their names.
+/// The encoded size of a definition without its name and datacenters.
 const DEFINITION_BYTES: usize = 53;
+/// The length prefix of a datacenter name, and its factor.
 const FACTOR_BYTES: usize = 9;
 
 impl KeyspaceMap {

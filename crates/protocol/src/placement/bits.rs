@@ -2,6 +2,7 @@
 
 #![expect(clippy::indexing_slicing, reason = "callers stay within the size that they asked for")]
 
+/// The numbers in one word of a mask.
 const WORD_BITS: usize = u64::BITS as usize;
 
 /// Numbered sets in one allocation.

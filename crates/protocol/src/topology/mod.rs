@@ -63,8 +63,6 @@ mod spread;
 mod tables;
 #[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod testing;
 mod values;
 mod voters;
 

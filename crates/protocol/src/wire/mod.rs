@@ -18,6 +18,7 @@
 
 pub mod large;
 pub mod methods;
+mod view_update;
 mod claim;
 mod hello;
 mod call;
@@ -49,6 +50,7 @@ pub use hello::{Growth, Hello, Incompatible};
 pub use introduction::{Feature, Features, Introduction};
 // The module is frozen, so this publishes nothing by accident.
 pub use released::*;
+pub use view_update::ViewUpdate;
 
 /// The family of a message; the `kind` byte of its frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,10 +14,10 @@ use crate::cluster::size::SMALL_NODES_MAX;
 pub(crate) const LISTED_MAX: usize = 8;
 
 /// The witnesses of `own` among the nodes that it has `heard`, which are in order and include itself. They are evenly spaced,
-/// and thereby spread over the datacenters.
-pub(super) fn witnesses(own: NodeIndex, heard: &[NodeIndex]) -> Vec<NodeIndex> {
+/// and thereby spread over the datacenters. Each `turn` has other ones, so that even a rare report reaches all nodes in the end.
+pub(super) fn witnesses(own: NodeIndex, heard: &[NodeIndex], turn: usize) -> Vec<NodeIndex> {
     let stride = heard.len().div_ceil(SMALL_NODES_MAX).max(1);
-    let next = heard.partition_point(|node| *node <= own);
+    let next = heard.partition_point(|node| *node <= own) + turn % stride;
     heard.iter().cycle().skip(next).take(heard.len()).step_by(stride).copied().collect()
 }
 
@@ -37,7 +37,7 @@ mod tests {
             let live = Vec::from_iter((0..nodes).filter(|node| node % 3 != 0).map(NodeIndex));
             let mut received = vec![0; usize::from(nodes)];
             for own in &live {
-                let mut chosen = witnesses(*own, &live);
+                let mut chosen = witnesses(*own, &live, 7);
                 chosen.retain(|node| node != own);
                 assert!(chosen.len() <= SMALL_NODES_MAX);
                 chosen.iter().for_each(|node| received[usize::from(node.0)] += 1);

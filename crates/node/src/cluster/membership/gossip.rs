@@ -108,7 +108,14 @@ impl Gossiper {
     fn witnesses(&self, topology: &Topology, silent: &[NodeIndex]) -> Option<Vec<NodeIndex>> {
         (silent.len() > LISTED_MAX && is_large(topology)).then(|| {
             let heard = topology.node_indices().filter(|node| silent.binary_search(node).is_err());
-            witnesses(self.membership.cluster.own(), &Vec::from_iter(heard))
+            // The wall clock keeps the turns of all nodes aligned, so that each receives as many reports.
+            let turn =
+                u128::from(self.membership.env.wall().as_micros()) / REFRESH_PERIOD.as_micros();
+            witnesses(
+                self.membership.cluster.own(),
+                &Vec::from_iter(heard),
+                turn.try_into().unwrap_or(0),
+            )
         })
     }
 

@@ -15,8 +15,9 @@ use parking_lot::Mutex;
 use super::{Cluster, View};
 use crate::runtime::env::Env;
 
-/// The bounds of each cache: a dozen epochs of 1,000 nodes. While data moves, clients are about five epochs behind.
+/// The size of each cache: a dozen epochs of 1,000 nodes. While data moves, clients are about five epochs behind.
 const CACHE_BYTES_MAX: usize = 16 << 20;
+/// The bound for small documents: five seconds at the fastest rate of epochs.
 const CACHE_ENTRIES_MAX: usize = 64;
 
 /// A document of up to this size is encoded or compared in well under a millisecond.

@@ -4,7 +4,7 @@
 //!
 //! Invariants
 //! - Every keyspace of a view has its placement tables in the same view.
-//! - Clients see a keyspace only once its tables are agreed. Its definition can arrive before that topology does.
+//! - Clients see a keyspace only once its tables are open. Its definition can arrive before that topology does.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +39,8 @@ pub struct View {
     /// The current tables of each keyspace. Omits IDs that different definitions share.
     tables: BTreeMap<KeyspaceId, Vec<TableId>>,
     tables_in_use: BTreeSet<TableId>,
+    /// Those of them whose owners this node can rely on.
+    tables_served: BTreeSet<TableId>,
     /// The partitions of the default keyspace, by node index.
     loads: Arc<[u32]>,
     keyspaces_digest: u64,
@@ -85,6 +87,11 @@ impl View {
             },
         };
         let placed = before.filter(|view| view.topology.has_same_placement(&topology));
+        // If this node has ever confirmed that a closed table is unused, it may have been dropped and opened with other owners.
+        let is_served = |table: &TableId| {
+            let was_served = before.is_some_and(|view| view.tables_served.contains(table));
+            topology.is_open(*table) || (was_served && topology.is_agreed(*table))
+        };
         let mut view = Self {
             in_use: keyspaces.as_changed(&topology),
             sets_digest: xxh3_64(&bytes) ^ keyspaces_digest,
@@ -93,6 +100,7 @@ impl View {
             placed_in: placed.map_or(topology.epoch(), |view| view.placed_in),
             tables: tables_by_id(&keyspaces, &topology),
             loads: Arc::default(),
+            tables_served: tables_in_use.iter().copied().filter(is_served).collect(),
             tables_in_use,
             keyspaces_digest,
             encoded,
@@ -106,16 +114,16 @@ impl View {
         view.loads = same.map_or_else(|| view.count_loads(), |before| before.loads.clone());
         if view.awaits_tables() {
             let topology = &view.topology;
-            view.in_use =
-                view.in_use.only(|of| of.pairs(topology).all(|table| topology.is_agreed(table)));
+            view.in_use = view
+                .in_use
+                .only(|of| of.pairs(topology).all(|table| view.tables_served.contains(&table)));
         }
         view
     }
 
-    /// Whether some keyspace is hidden from clients until its tables are agreed. Its owners in this view may be wrong.
+    /// Whether some keyspace is hidden from clients until its tables are open. Its owners in this view may be wrong.
     pub(crate) fn awaits_tables(&self) -> bool {
-        !self.tables_in_use.iter().all(|table| self.topology.is_agreed(*table))
-            && !seeded_bug(Mutant::KeyspaceBeforeItsTable)
+        self.tables_served != self.tables_in_use && !seeded_bug(Mutant::KeyspaceBeforeItsTable)
     }
 
     /// The current and next tables of all keyspaces that are not erased.
@@ -276,4 +284,47 @@ fn tables_by_id(
         }
     }
     tables
+}
+
+#[cfg(test)]
+mod tests {
+    use atoll_protocol::ids::DirectoryId;
+    use atoll_protocol::topology::{
+        Addresses, ClusterVersion, DirectoryVersion, Edit, SectionEdit, TableEdit, TopologyFile,
+    };
+
+    use super::*;
+
+    #[test]
+    fn a_keyspace_that_arrives_before_its_table_is_open_is_hidden() {
+        let text = include_str!("../../../../../topology/single-dc.toml");
+        let first = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();
+        let directory = DirectoryVersion { id: DirectoryId(1), generation: 0 };
+        let directories =
+            Edit::Directories(first.node_indices().map(|node| (node, directory)).collect());
+        let founded = first
+            .after(&[directories, SectionEdit::Finalize { version: ClusterVersion::V3 }.to_edit()])
+            .unwrap();
+        let edit = |topology: &Topology, edit| {
+            Arc::new(topology.after(&[SectionEdit::Tables(edit).to_edit()]).unwrap())
+        };
+        let open = edit(&founded, TableEdit::Open([(DcIndex(0), 4)].into()));
+        let closed = edit(&open, TableEdit::Close([(DcIndex(0), 4)].into()));
+        let mut wide = Keyspace {
+            id: KeyspaceId(9),
+            name: "wide".parse().unwrap(),
+            ..Keyspace::default_for(&first)
+        };
+        wide.replication_factor.values_mut().for_each(|factor| *factor = 4);
+        let mut keyspaces = KeyspaceMap::new(&first);
+        keyspaces.insert_new(wide).unwrap();
+
+        let mut view = View::new(closed.clone(), KeyspaceMap::new(&first));
+        for (topology, visible) in
+            [(closed.clone(), 1), (open, 2), (closed, 2), (founded.into(), 1)]
+        {
+            view = view.followed_by(topology, keyspaces.clone());
+            assert_eq!(view.in_use.len(), visible, "epoch {}", view.topology.epoch());
+        }
+    }
 }

@@ -31,7 +31,7 @@ const COPYING: u64 = 1 << 20;
 /// The minimum requests per second for a meaningful estimate of their CPU time and latency.
 const REQUESTS_MIN: u64 = 20;
 
-/// Seconds of unused capacity that a request cap carries over. A process that was starved of CPU time finds several seconds of
+/// Seconds without any request that a cap makes up for. A process that was starved of CPU time finds several seconds of
 /// requests at once, although they arrived below its rate.
 const CARRIED_SECONDS: u64 = 4;
 
@@ -82,7 +82,9 @@ impl RequestCap {
         let (began, left) = second.get_or_insert((now, rate));
         let passed = now.since(*began).as_secs();
         *began = began.after(Duration::from_secs(passed));
-        *left = left.saturating_add(rate.saturating_mul(passed)).min(rate * (1 + CARRIED_SECONDS));
+        if passed > 0 {
+            *left = rate * passed.min(1 + CARRIED_SECONDS);
+        }
         let is_admitted = *left > 0;
         *left = left.saturating_sub(1);
         is_admitted

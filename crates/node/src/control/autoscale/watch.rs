@@ -187,8 +187,14 @@ fn plan(
     match decision {
         Decision::Stay(why) => (Vec::new(), format!("no change: {why}")),
         Decision::Out { per_rack, why } => {
-            let racks = group.racks.keys();
-            let racks = racks.flat_map(|rack| vec![rack.clone(); usize::from(per_rack)]).collect();
+            let (wanted, most) = (usize::from(per_rack), usize::from(agreed.rules.per_rack_max));
+            let racks = group
+                .racks
+                .iter()
+                .flat_map(|(rack, of)| {
+                    vec![rack.clone(); wanted.min(most.saturating_sub(of.len()))]
+                })
+                .collect();
             let seen = agreed.ordered;
             let order = ScaleEdit::Order { seen, racks, at, why: why.to_string() };
             (vec![scale(order)], format!("{per_rack} more in each rack: {why}"))

@@ -23,11 +23,11 @@ const PAGE_BYTES: usize = 64 * 1_024;
 impl Moves {
     /// Drops all records in `partition` of keyspaces for which this node does not own it.
     pub(super) async fn drop_strays(&self, partition: Partition) -> Result<(), String> {
-        let Deps { env, cluster, replica, frontiers, .. } = &self.inner.deps;
+        let Deps { env, replica, frontiers, .. } = &self.inner.deps;
         let mut after = None;
         loop {
             let _alone = self.inner.exclusive.lock().await;
-            let view = cluster.view();
+            let view = self.view_for_cleanup()?;
             let others = view.keyspaces.iter().filter(|of| !self.owns(&view, of, partition));
             let others: BTreeSet<KeyspaceId> = others.map(|keyspace| keyspace.id).collect();
             if others.is_empty() {

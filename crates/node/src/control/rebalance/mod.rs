@@ -26,6 +26,7 @@ mod factors;
 mod pending_cleanup;
 mod mover;
 mod readiness;
+mod stand_in;
 mod transfers;
 mod offload;
 mod plan;

@@ -20,8 +20,8 @@ use crate::runtime::workers::{Next, Report, Worker};
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The bounds of [`joint_limit`]. Requests for a joint partition involve an extra replica, and are more exposed to a node failure.
-/// At the maximum, a vote has about 50 kB.
 const JOINT_LIMIT_MIN: usize = 256;
+/// At this many, a vote has about 50 kB.
 const JOINT_LIMIT_MAX: usize = 4_096;
 
 /// Every node fetches and syncs each epoch. This limits the cluster to 250 fetches per second.
@@ -136,6 +136,7 @@ impl Observations {
         deps: &Deps,
         view: &View,
         mut reported: BTreeMap<NodeIndex, MoveProgress>,
+        stood_in: BTreeMap<NodeIndex, MoveProgress>,
     ) -> (Vec<Edit>, Duration) {
         let Self { planner, readiness } = self;
         let (topology, now) = (&view.topology, deps.env.mono());
@@ -153,18 +154,9 @@ impl Observations {
                 progress.copied.clear();
             }
         }
-        let mut copies = 0;
-        for (place, next) in topology.moves() {
-            for node in topology.newcomers(place) {
-                copies += 1;
-                // It becomes an owner only for unused factors, and so has nothing to copy.
-                if readiness.is_bypassed(topology, node, place) {
-                    let progress = reported.entry(node).or_default();
-                    progress.copied.push(place.1);
-                    progress.complete.extend(next.joint().map(|since| (place.1, since)));
-                }
-            }
-        }
+        reported.extend(stood_in);
+        let copies: usize =
+            topology.moves().map(|(place, _)| topology.newcomers(place).len()).sum();
         let is_missing = |node, place| readiness.is_missing(view, node, place);
         let edits = planner.next_steps(topology, &reported, is_missing, now);
         // At the end of a change, each wait delays its completion.
@@ -178,24 +170,32 @@ impl Worker for Mover {
         let deps = &self.moves.inner.deps;
         let topology = deps.cluster.view().topology.clone();
         let count = topology.moves().len();
-        let mut observations = std::mem::take(&mut self.observations);
+        let observations = std::mem::take(&mut self.observations);
         report.pending(count as u64);
         if count == 0 || !deps.is_first_live_voter(&topology) {
             return Next::Wait(POLL_INTERVAL);
         }
-        let find =
-            move || topology.moves().flat_map(|(place, _)| topology.newcomers(place)).collect();
-        let mut newcomers: BTreeSet<NodeIndex> = offload(&deps.env, count, find).await;
+        let epoch = topology.epoch();
+        let find = move || {
+            let newcomers = topology.moves().flat_map(|(place, _)| topology.newcomers(place));
+            (
+                BTreeSet::from_iter(newcomers),
+                observations.readiness.empty_moves(&topology),
+                observations,
+            )
+        };
+        let (mut newcomers, empty, mut observations) = offload(&deps.env, count, find).await;
         newcomers.retain(|node| deps.lives(*node));
         let read = |reply| match reply {
             MoveReply::Progress(progress) => Some(progress),
             _ => None,
         };
         let reported = self.moves.ask_all(newcomers, &MoveRequest::Progress, read).await;
+        let stood_in = self.moves.stand_in(&empty, epoch).await;
         let moves = self.moves.clone();
         let plan = move || {
             let deps = &moves.inner.deps;
-            (observations.plan(deps, &deps.cluster.view(), reported), observations)
+            (observations.plan(deps, &deps.cluster.view(), reported, stood_in), observations)
         };
         let ((edits, pause), observations) = offload(&deps.env, count, plan).await;
         self.observations = observations;

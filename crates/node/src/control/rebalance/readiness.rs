@@ -11,14 +11,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use atoll_protocol::ids::{DcIndex, NodeIndex};
+use atoll_protocol::limits::REPLICATION_FACTOR_MAX;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{DcPartition, Topology};
 
+use super::stand_in::EmptyMove;
+use crate::cluster::size::is_large;
 use crate::cluster::state::View;
 use crate::mutants::{Mutant, seeded_bug};
 
 /// Longest wait for all nodes to hear a new owner: several connection attempts. One broken link must not stop a scale-out.
 const CONNECT_MAX: Duration = Duration::from_secs(30);
+
+/// Shortest wait in a large cluster, which paces its dials: a node reports a new member as silent only after some seconds.
+const CONNECT_MIN: Duration = Duration::from_secs(4);
 
 /// Longest wait for a replica that takes no part in a move.
 const RESTART_MAX: Duration = Duration::from_secs(60);
@@ -27,6 +33,7 @@ const RESTART_MAX: Duration = Duration::from_secs(60);
 #[derive(Default)]
 pub(super) struct Readiness {
     now: MonoTime,
+    connect_min: Duration,
     /// The replication factors in use.
     factors: BTreeSet<(DcIndex, u8)>,
     down_since: BTreeMap<NodeIndex, MonoTime>,
@@ -47,6 +54,7 @@ impl Readiness {
             down.map(|node| (node, *self.down_since.get(&node).unwrap_or(&now))).collect();
         self.unheard_since.retain(|node, _| !self.down_since.contains_key(node));
         self.factors = view.keyspaces.pairs(&view.topology);
+        self.connect_min = if is_large(&view.topology) { CONNECT_MIN } else { Duration::ZERO };
         self.now = now;
     }
 
@@ -57,7 +65,10 @@ impl Readiness {
         all_hear: impl FnOnce() -> bool,
     ) -> bool {
         let since = self.unheard_since.entry(newcomer).or_insert(Some(self.now));
-        *since = since.filter(|since| self.now.since(*since) < CONNECT_MAX && !all_hear());
+        *since = since.filter(|since| {
+            let waited = self.now.since(*since);
+            waited < self.connect_min || (waited < CONNECT_MAX && !all_hear())
+        });
         since.is_none() || seeded_bug(Mutant::JointBeforeReached)
     }
 
@@ -68,14 +79,26 @@ impl Readiness {
             && is_needed(view, node, place)
     }
 
+    /// The moves whose new owners are bypassed.
+    pub(super) fn empty_moves(&self, topology: &Topology) -> Vec<EmptyMove> {
+        let mut moves = Vec::new();
+        for (place, next) in topology.moves().take_while(|_| !self.down_since.is_empty()) {
+            let newcomers = topology.newcomers(place).into_iter();
+            for newcomer in newcomers.filter(|node| self.is_bypassed(topology, *node, place)) {
+                let source = |factor| {
+                    let mut handovers = topology.handovers(place, factor).into_iter();
+                    handovers.find(|of| of.to == newcomer).map(|of| (of.from, factor))
+                };
+                let sources = (1..=REPLICATION_FACTOR_MAX).filter_map(source).collect();
+                moves.push(EmptyMove { newcomer, place, joint: next.joint(), sources });
+            }
+        }
+        moves
+    }
+
     /// Whether the move of `place` continues without `node`. A node that never started must not become an owner, even for an
     /// unused factor.
-    pub(super) fn is_bypassed(
-        &self,
-        topology: &Topology,
-        node: NodeIndex,
-        place: DcPartition,
-    ) -> bool {
+    fn is_bypassed(&self, topology: &Topology, node: NodeIndex, place: DcPartition) -> bool {
         let factors = self.factors.iter().filter(|(dc, _)| *dc == place.0);
         let mut handovers = factors.flat_map(|(_, factor)| topology.handovers(place, *factor));
         self.down_since.get(&node).is_some_and(|since| self.now.since(*since) >= RESTART_MAX)

@@ -124,6 +124,9 @@ impl Releaser {
 
 impl Worker for Releaser {
     async fn step(&mut self, report: &Report) -> Next {
+        if self.moves.inner.deps.cluster.view().awaits_tables() {
+            return Next::Wait(POLL_INTERVAL);
+        }
         let replaced = self.moves.inner.deps.cluster.take_replaced_views();
         let view = self.moves.inner.deps.cluster.view();
         if !view.topology.has_moved() {
@@ -166,6 +169,12 @@ impl Moves {
         view.keyspaces.iter().filter_map(of_keyspace).collect()
     }
 
+    /// The current view, unless it may have the wrong owners for some keyspace.
+    pub(super) fn view_for_cleanup(&self) -> Result<Arc<View>, &'static str> {
+        let view = Some(self.inner.deps.cluster.view()).filter(|view| !view.awaits_tables());
+        view.ok_or("the placement of a new keyspace has not arrived")
+    }
+
     /// Whether this node owns `partition` for `keyspace`, or takes it over.
     pub(super) fn owns(&self, view: &View, keyspace: &Keyspace, partition: Partition) -> bool {
         let (own, dc) = (self.inner.deps.cluster.own(), self.inner.deps.cluster.own_dc());
@@ -180,7 +189,7 @@ impl Moves {
         let _alone = self.inner.exclusive.lock().await;
         let Deps { env, cluster, replica, frontiers, .. } = &self.inner.deps;
         // This node may have regained some of them in the meantime.
-        let view = cluster.view();
+        let view = self.view_for_cleanup()?;
         let mut partitions = partitions.to_vec();
         for (_, keyspace) in view.representatives() {
             partitions.retain(|of| !self.owns(&view, keyspace, *of));

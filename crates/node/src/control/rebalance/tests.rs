@@ -19,6 +19,7 @@ use super::mover::StepPlanner;
 use super::plan::{near_first, next_copies};
 use super::readiness::{Readiness, is_needed};
 use super::seal::seal;
+use super::stand_in::Confirmation;
 use super::*;
 use crate::deps::tests::first_of_three;
 use crate::healing::data_dir::tests::serving;
@@ -277,4 +278,31 @@ async fn only_a_complete_replica_keeps_a_value_that_a_peer_has_purged() {
         seen.insert(is_owner);
     }
     assert_eq!(seen.len(), 2, "it owns some of the keys");
+}
+
+#[tokio::test]
+async fn a_dead_new_owner_is_skipped_only_if_the_old_one_has_sealed_and_has_no_keyspace() {
+    let folder = tempfile::tempdir().unwrap();
+    let cluster = first_of_three(&folder).cluster;
+    let weigh = Edit::Weigh { node: "eu-1".parse().unwrap(), capacity: 200 };
+    let view = cluster.change_topology(cluster.view().topology.after(&[weigh]).unwrap()).unwrap();
+    let (place, _) = view.topology.moves().next().unwrap();
+    let mut readiness = Readiness::default();
+    for seconds in [0, 600] {
+        readiness.observe(&view, |_| false, at(seconds));
+    }
+    let joint = view.topology.after(&[Edit::Join(vec![place])]).unwrap();
+    let moves = readiness.empty_moves(&joint);
+    let completed = |sealed: &[Partition], used: &[u8]| {
+        let answer = |node| {
+            let used = used.iter().map(|factor| (place.0, *factor)).collect();
+            (node, Confirmation { sealed: sealed.iter().copied().collect(), used })
+        };
+        let mut reports = stand_in::progress(&moves, &joint.node_indices().map(answer).collect());
+        reports.remove(&NodeIndex(0)).unwrap_or_default().complete
+    };
+    assert_eq!(completed(&[place.1], &[3]), [(place.1, joint.epoch())]);
+    assert_eq!(completed(&[], &[3]), []);
+    assert_eq!(completed(&[place.1], &[1, 2, 3]), []);
+    assert!(stand_in::progress(&moves, &BTreeMap::new()).is_empty());
 }

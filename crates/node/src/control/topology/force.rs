@@ -9,7 +9,7 @@ use std::sync::Arc;
 use atoll_protocol::ballot::{Accepted, Ballot, BallotReply, BallotRequest, Parent};
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::topology::{Refusal, Topology};
+use atoll_protocol::topology::{Edit, Refusal, Topology};
 use atoll_protocol::wire::{PeerReply, PeerRequest};
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -43,10 +43,12 @@ impl Epochs {
                 newest = Arc::new(topology);
             }
         }
+        let before = newest.clone();
         if let Some(accepted) = self.accepted_by_others_than(lost, &newest, deadline).await
-            && let Ok(decided) = newest.after(&accepted.edits)
+            && let Ok(decided) = env.blocking(move || before.after_accepted(&accepted.edits)).await
         {
-            newest = Arc::new(decided);
+            let gone = Vec::from_iter(lost.iter().map(|node| Edit::Lose { node: node.clone() }));
+            newest = Arc::new(self.check_decided(decided, &gone).await?);
         }
         let forced = newest.forced(lost, &self.inner.directory.directories(), env.random_u64())?;
         Ok(self.install(forced).await?.topology.clone())

@@ -18,6 +18,7 @@ use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 
+/// How often the agreed tables are compared with those in use.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The timeout for the members' confirmations, and for a decision.
@@ -142,17 +143,33 @@ impl Epochs {
         if !others.clone().all(|node| deps.lives(node)) {
             return None;
         }
-        let request = PeerRequest::Call(Call::new(&GetTablesInUse::new(topology.epoch())));
-        let deadline = deps.env.mono().after(TIMEOUT);
+        for tables in
+            join_all(others.map(|node| self.tables_in_use_at(node, topology.epoch()))).await
+        {
+            used.extend(tables?);
+        }
+        Some(used)
+    }
+
+    /// [`Self::tables_in_use`] at any node; also `None` if it does not answer.
+    pub(crate) async fn tables_in_use_at(
+        &self,
+        node: NodeIndex,
+        epoch: Epoch,
+    ) -> Option<BTreeSet<TableId>> {
+        let deps = &self.inner.deps;
+        if node == deps.cluster.own() {
+            return self.tables_in_use(epoch);
+        }
+        if !self.inner.directory.knows(node, Feature::LargeClusters) {
+            return None;
+        }
+        let request = PeerRequest::Call(Call::new(&GetTablesInUse::new(epoch)));
         let read = |reply| match reply {
             PeerReply::Call(json) => from_json::<Option<BTreeSet<TableId>>>(&json).ok().flatten(),
             _ => None,
         };
-        let ask = |node: NodeIndex| deps.peers.query(node, &request, deadline, read);
-        for tables in join_all(others.map(ask)).await {
-            used.extend(tables.ok()?);
-        }
-        Some(used)
+        deps.peers.query(node, &request, deps.env.mono().after(TIMEOUT), read).await.ok()
     }
 }
 

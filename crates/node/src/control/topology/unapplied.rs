@@ -14,7 +14,7 @@ use super::Epochs;
 use crate::telemetry::conditions::ConditionKind;
 
 impl Epochs {
-    /// Checks that every node can store `next`, which another proposal's `edits` have produced.
+    /// Checks that every node can store the decided topology `next`, except those that `edits` remove or declare lost.
     pub(super) async fn check_decided(
         &self,
         next: Topology,

@@ -29,8 +29,9 @@ const MESSAGE_FORMATS: Features = Features::NONE
     .with(Feature::Health)
     .with(Feature::ReadBatches);
 
-/// A reply lists every node, so a large cluster asks only this many peers at a time, and at most one new peer per interval.
+/// A reply lists every node, so a large cluster asks only this many peers at a time.
 const ASKED_MAX: usize = 2;
+/// A large cluster asks at most one new peer in this time.
 const ASK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The features that each peer allows, counted so that one peer's change does not visit the others.

@@ -76,6 +76,7 @@ impl KeyspaceSync {
         let is_denial = matches!(failure, Failure::Invalid(Invalid::UnknownKeyspace { .. }));
         let may_lack = || {
             self.parts.deps.replica.standing() != ServingState::Serving
+                || self.parts.deps.cluster.view().awaits_tables()
                 || self.exchanges.load(Ordering::Relaxed) > 0
         };
         (is_denial && may_lack() && !seeded_bug(Mutant::UnheardKeyspaceDenied))

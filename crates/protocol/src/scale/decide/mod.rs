@@ -278,10 +278,9 @@ fn servers_to_add(rules: &Rules, group: &Group, needed: u64) -> u16 {
     let wanted = wanted.clamp((servers * 5).div_ceil(4), servers * 2);
     assert!(wanted >= servers, "more servers are not fewer");
     let per_rack = (wanted - servers).div_ceil(racks);
-    let largest = group.racks.values().map(Vec::len).max().unwrap_or(0) as u64;
-    let room = u64::from(rules.per_rack_max).saturating_sub(largest);
-    let per_rack = per_rack.min(room);
-    assert!(largest + per_rack <= largest.max(u64::from(rules.per_rack_max)), "racks have a limit");
+    // A rack that reaches the limit gets fewer.
+    let smallest = group.racks.values().map(Vec::len).min().unwrap_or(0) as u64;
+    let per_rack = per_rack.min(u64::from(rules.per_rack_max).saturating_sub(smallest));
     u16::try_from(per_rack).unwrap_or(u16::MAX)
 }
 

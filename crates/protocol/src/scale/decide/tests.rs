@@ -148,6 +148,15 @@ fn a_dead_server_in_a_large_datacenter_holds_only_its_own_rack() {
     assert_eq!(leaving(&quiet, &uneven), [2, 0, 2]);
 }
 
+#[test]
+fn a_full_rack_does_not_stop_the_others_from_growing() {
+    let mut busy = Scene::steady(Duration::from_mins(10), 4_500);
+    busy.rules.per_rack_max = 2;
+    let mut uneven = group(1, 900);
+    uneven.racks.get_mut(&name("b")).unwrap().pop();
+    assert!(matches!(busy.decide(&uneven), Decision::Out { per_rack: 1, .. }));
+}
+
 /// A server of one rack never came, or was lost.
 #[test]
 fn racks_become_equal_again() {

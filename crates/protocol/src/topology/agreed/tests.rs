@@ -1,6 +1,6 @@
 use super::*;
 use crate::ids::KeyspaceId;
-use crate::topology::testing::*;
+use crate::topology::tests::fixtures::*;
 use crate::topology::{Edit, Placement};
 
 fn recorded(topology: &Topology) -> Vec<u8> {

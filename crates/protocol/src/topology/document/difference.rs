@@ -15,8 +15,7 @@ use serde::{Deserialize, Serialize};
 use zstd::zstd_safe::{CCtx, CParameter, DCtx, get_frame_content_size};
 
 use super::DocumentError;
-use crate::ids::{Epoch, Name};
-use crate::keyspace::KeyspaceMap;
+use crate::ids::Epoch;
 use crate::limits::PAYLOAD_BYTES_MAX;
 
 /// No document has this version.
@@ -37,29 +36,10 @@ pub struct KnownTopology {
     pub keyspaces: u64,
 }
 
-/// The payload of the reply to a `Cluster` request with a [`KnownTopology`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct ViewUpdate {
-    /// The node that answers.
-    pub answered_by: Name,
-    /// `None` if the client's keyspaces are current.
-    pub keyspaces: Option<KeyspaceMap>,
-    /// The update of the client's document.
-    pub topology: Bytes,
-}
-
 impl KnownTopology {
     /// Describes `document`, which is of `epoch`.
     pub fn new(epoch: Epoch, document: &[u8], keyspaces: u64) -> Self {
         Self { epoch, checksum: checksum(document), keyspaces }
-    }
-}
-
-impl ViewUpdate {
-    /// Creates the payload.
-    pub fn new(answered_by: Name, keyspaces: Option<KeyspaceMap>, topology: Bytes) -> Self {
-        Self { answered_by, keyspaces, topology }
     }
 }
 
@@ -118,7 +98,7 @@ fn decompress(base: &[u8], frame: &[u8]) -> Option<Bytes> {
 mod tests {
     use super::*;
     use crate::topology::Edit;
-    use crate::topology::testing::{add, compact, settled};
+    use crate::topology::tests::fixtures::{add, compact, settled};
 
     #[test]
     fn a_difference_omits_the_placement_and_fits_only_its_base() {

@@ -1,7 +1,7 @@
 use std::ops::Range;
 
 use super::*;
-use crate::topology::testing::*;
+use crate::topology::tests::fixtures::*;
 use crate::topology::{Edit, TableEdit};
 
 fn add_and_remove(topology: &Topology, numbers: Range<u32>) -> Topology {

@@ -7,10 +7,10 @@
 mod tests;
 
 use super::agreed::COMMON_FACTOR_MAX;
-use super::{ClusterVersion, Edit, Refusal, Topology};
+use super::{ClusterVersion, Edit, Refusal, TableId, Topology};
 use crate::codec;
 use crate::ids::DcIndex;
-use crate::limits::{META_BYTES_MAX, PAYLOAD_BYTES_MAX};
+use crate::limits::{META_BYTES_MAX, NODES_MAX, PAYLOAD_BYTES_MAX};
 
 /// The longest document that releases without version 3 can store: a message, less its length prefix.
 const RELEASED_BYTES_MAX: usize = META_BYTES_MAX - 8;
@@ -27,10 +27,13 @@ const HEADROOM_BYTES: usize = 16 << 10;
 /// The longest DNS name, and a port.
 const ADDRESS_BYTES_MAX: usize = 253 + 6;
 
-/// Encoded sizes (`owners/encoding.rs`): a node index, a move without its rows, a floor, and a node's data directory.
+/// An encoded node index (`owners/encoding.rs`).
 const INDEX_BYTES: usize = 2;
+/// A move without its rows: datacenter, partition, epoch and count.
 const MOVE_BYTES: usize = 14;
+/// A floor: datacenter, partition and epoch.
 const FLOOR_BYTES: usize = 13;
+/// A data directory: ID and generation.
 const DIRECTORY_BYTES: usize = 16;
 
 impl Topology {
@@ -40,6 +43,17 @@ impl Topology {
         self.cluster_version() < ClusterVersion::V3 && document_bytes > RELEASED_BYTES_MAX
     }
 
+    /// Applies `edits` that a voter has accepted, possibly from a release that checks no size. No node can have stored a result
+    /// that is too large even for this release, so it becomes an epoch without changes.
+    ///
+    /// # Errors
+    /// Those of [`Self::after`].
+    #[doc(hidden)]
+    pub fn after_accepted(&self, edits: &[Edit]) -> Result<Self, Refusal> {
+        let next = self.after(edits)?;
+        if next.eventual_bytes() <= DOCUMENT_BYTES_MAX { Ok(next) } else { self.after(&[]) }
+    }
+
     /// Checks that `edits`, which turn `before` into this topology, can be voted on, stored and sent.
     ///
     /// # Errors
@@ -47,8 +61,15 @@ impl Topology {
     #[doc(hidden)]
     pub fn check_size(&self, before: &Self, edits: &[Edit]) -> Result<(), Refusal> {
         check_edits(edits)?;
+        if self.client_entries() > NODES_MAX.max(before.client_entries()) {
+            let found =
+                format!("the limit is {NODES_MAX} nodes, and each empty datacenter counts as one");
+            return Err(Refusal::new(found, "remove a node first"));
+        }
         let is_compact = self.cluster_version() >= ClusterVersion::V3;
-        if before.agreed.is_some() && self.placement_bytes() > before.placement_bytes() {
+        if before.agreed.is_some()
+            && self.placement_bytes(Self::is_open) > before.placement_bytes(Self::is_agreed)
+        {
             self.check_placement_size()?;
         }
         let (bytes, bytes_before) = (self.eventual_bytes(), before.eventual_bytes());
@@ -84,7 +105,7 @@ impl Topology {
     /// The partitions, datacenters and replication factors cannot be combined.
     #[doc(hidden)]
     pub fn check_placement_size(&self) -> Result<(), Refusal> {
-        let bytes = self.placement_bytes();
+        let bytes = self.placement_bytes(Self::is_open);
         if bytes <= PLACEMENT_BYTES_MAX {
             return Ok(());
         }
@@ -99,11 +120,11 @@ impl Topology {
         Err(Refusal::new(found, fix))
     }
 
-    /// An upper bound for the open tables and the floors, while all partitions of one datacenter move.
-    fn placement_bytes(&self) -> usize {
+    /// An upper bound for the tables that `counts` selects and the floors, while all partitions of one datacenter move.
+    fn placement_bytes(&self, counts: fn(&Self, TableId) -> bool) -> usize {
         let (mut settled, mut moving) = (0, 0);
         for dc in self.populated_dcs() {
-            let open = self.optional_tables().filter(|table| table.0 == dc && self.is_open(*table));
+            let open = self.optional_tables().filter(|table| table.0 == dc && counts(self, *table));
             let mut factors: Vec<u8> = (1..=COMMON_FACTOR_MAX).chain(open.map(|of| of.1)).collect();
             let default = self.dc(dc).map(|dc| dc.replication_factor);
             factors.extend(default.filter(|factor| *factor > 0 && !factors.contains(factor)));
@@ -112,6 +133,11 @@ impl Topology {
             moving = moving.max(MOVE_BYTES + factors.len() + rows);
         }
         (settled + moving) * self.partitions.count() as usize
+    }
+
+    /// Clients get a stand-in node for each empty datacenter.
+    fn client_entries(&self) -> usize {
+        self.membership.present.len() + self.dcs.len() - self.populated_dcs().count()
     }
 
     fn populated_dcs(&self) -> impl Iterator<Item = DcIndex> {

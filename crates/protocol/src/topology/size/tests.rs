@@ -1,6 +1,6 @@
 use super::*;
 use crate::topology::TableEdit;
-use crate::topology::testing::*;
+use crate::topology::tests::fixtures::*;
 
 fn check(before: &Topology, edits: &[Edit]) -> Result<(), Refusal> {
     before.after_proposal(edits).unwrap().check_size(before, edits)
@@ -44,4 +44,25 @@ fn an_overlong_address_or_ballot_is_refused() {
     assert_eq!(check(&topology, &[relocate(253)]), Ok(()));
     assert!(check(&topology, &[relocate(300)]).unwrap_err().found.contains("address"));
     assert!(check(&topology, &vec![relocate(253); 4_000]).unwrap_err().found.contains("one vote"));
+}
+
+#[test]
+fn tables_in_use_are_kept_whatever_their_size() {
+    let finalized = founded(15, 65_536).after(&[finalize(ClusterVersion::V3)]).unwrap();
+    let used = TableEdit::Open([(EU, 13), (EU, 14), (EU, 15)].into());
+    assert_eq!(check(&finalized, &[used, TableEdit::DropClosed].map(tables)), Ok(()));
+}
+
+#[test]
+fn an_empty_datacenter_counts_as_a_node() {
+    let full = compact(1, 8).after_proposal(&add(1..1_024, 0)).unwrap();
+    let refusal = check(&full, &[Edit::AddDc { dc: "us".parse().unwrap() }]).unwrap_err();
+    assert!(refusal.found.contains("empty datacenter"), "{refusal}");
+}
+
+#[test]
+fn an_accepted_change_that_no_release_can_store_is_skipped() {
+    let large = padded(founded(3, 8), DOCUMENT_BYTES_MAX - 100);
+    assert!(large.after_accepted(&[Edit::Pause]).unwrap().is_paused());
+    assert!(large.after_accepted(&add(3..4, 100)).unwrap() == large.after(&[]).unwrap());
 }

@@ -10,6 +10,7 @@ mod policy;
 mod traffic;
 mod replication;
 mod sync;
+mod tables;
 mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +32,7 @@ pub use network::{AddNode, GetNetwork, LimitRate, NetworkLink, NetworkSettings, 
 pub use policy::{ClientPolicy, GetPolicy, SetDefaultAccess, SetRateLimit};
 pub use replication::{GetReplication, ReplicationLink};
 pub use sync::{PollSync, StartSync, SyncProgress};
+pub use tables::GetTablesInUse;
 pub use traffic::{GetTraffic, KeyTraffic, RequestCounts, Traffic};
 pub use upgrade::{FinalizeUpgrade, GetUpgrade, NodeUpgrade, UpgradeStatus};
 

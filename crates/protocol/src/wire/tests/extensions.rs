@@ -34,6 +34,7 @@ const ALL: Extensions = Extensions {
     stored_digest: None,
     purge_after_ms: None,
     silence_digest: None,
+    known_topology: None,
 };
 
 pub(super) fn call() -> Call {

@@ -24,13 +24,15 @@ use crate::runtime::env::Env;
 
 /// One slot for this many peers, but at least [`SLOTS_MIN`].
 const TURNS: usize = 16;
+/// Two slots for retries, and two more for first attempts.
 const SLOTS_MIN: usize = 4;
 
 /// The slots are equal shares of this many permits, so that their number can change.
 const PERMITS: usize = 1 << 16;
 
-/// The slot time on an idle machine, and on the busiest one.
+/// The slot time on an idle machine.
 const SLOT_TIME_MIN: Duration = Duration::from_millis(25);
+/// The slot time on the busiest machine.
 const SLOT_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// The wake-ups that a handshake needs on both sides. Each is as late as a timer.
@@ -41,6 +43,7 @@ const REMEMBERED_FOR: Duration = Duration::from_secs(2);
 
 /// The backoff grows by a second for this many unreachable peers, up to [`BACKOFF_SECONDS_MAX`].
 const PEERS_PER_BACKOFF_SECOND: usize = 8;
+/// Reached with 64 unreachable peers.
 const BACKOFF_SECONDS_MAX: usize = 8;
 
 /// Whether the previous attempt to reach a peer has failed.

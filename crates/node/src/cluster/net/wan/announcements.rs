@@ -23,7 +23,7 @@ pub(crate) enum OutageBacklog {
 /// How many live peers hear a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HeardBy {
-    /// No peer is known to.
+    /// All peers report it as silent.
     None,
     Few,
     /// More than a small cluster has, counting those whose report is unknown.
@@ -143,7 +143,7 @@ impl Announcements {
         });
         match known {
             _ if known + unknown >= SMALL_NODES_MAX => HeardBy::Many,
-            0 => HeardBy::None,
+            0 if unknown == 0 => HeardBy::None,
             _ => HeardBy::Few,
         }
     }

@@ -412,12 +412,13 @@ impl Epochs {
     ) -> Result<Topology, Refusal> {
         let (topology, view) = (topology.clone(), self.inner.deps.cluster.view());
         let compute = move || {
+            if source == Source::Accepted {
+                return topology.after_accepted(&edits);
+            }
             let next = topology.after(&edits)?;
-            if source == Source::New {
-                next.check_size(&topology, &edits)?;
-                if view.keyspaces.encoded_bytes(&next) > view.keyspaces.encoded_bytes(&topology) {
-                    view.keyspaces.check_size(None, &next)?;
-                }
+            next.check_size(&topology, &edits)?;
+            if view.keyspaces.encoded_bytes(&next) > view.keyspaces.encoded_bytes(&topology) {
+                view.keyspaces.check_size(None, &next)?;
             }
             Ok(next)
         };

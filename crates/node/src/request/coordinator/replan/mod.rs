@@ -39,6 +39,9 @@ const PATIENT_WAIT_MAX: Duration = Duration::from_secs(4);
 const CONNECTION_WAIT_MAX: Duration = Duration::from_secs(1);
 const CONNECTION_POLL: Duration = Duration::from_millis(20);
 
+/// A replica that is still unreachable after this time is behind a broken link.
+const CONNECTING_MAX: Duration = Duration::from_secs(60);
+
 /// The state needed to retry a request.
 pub(super) struct Attempt<T> {
     pub(super) target: Target,
@@ -130,6 +133,7 @@ impl Coordinator {
                 && (short.is_none() || short.as_ref() == target.view.dc_name(dc))
                 && peers.liveness(node) == Liveness::Down
                 && (peers.last_heard(node) == MonoTime::ZERO || peers.is_connected(node))
+                && peers.state(node).since < CONNECTING_MAX
                 && (is_joining || witnesses().any(|witness| peers.reaches_through(*witness, node)))
         });
         connecting.count()

@@ -185,7 +185,7 @@ impl Coordinator {
                 continue;
             }
             if !is_outdated {
-                return Err(failure);
+                return Err(self.blame_lag(&target, failure));
             }
             env.until(until, self.inner.cluster.later_epoch(target.planned()))
                 .await

@@ -3,9 +3,9 @@
 use atoll_protocol::codec;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::ids::NodeIndex;
-use atoll_protocol::topology::difference::{KnownTopology, ViewUpdate};
+use atoll_protocol::topology::difference::KnownTopology;
 use atoll_protocol::topology::{DocumentError, Topology};
-use atoll_protocol::wire::{ClusterView, Failure, Reply};
+use atoll_protocol::wire::{ClusterView, Failure, Reply, ViewUpdate};
 use bytes::Bytes;
 
 use super::AdminService;

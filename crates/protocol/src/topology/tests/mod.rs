@@ -1,3 +1,5 @@
+pub(super) mod fixtures;
+
 use std::collections::BTreeSet;
 
 use proptest::prelude::*;
@@ -6,9 +8,9 @@ use super::raw::RawTopology;
 use super::*;
 use crate::limits::{DCS_MAX, NODES_MAX};
 
-const THREE_DCS: &str = include_str!("../../../../topology/three-dcs.toml");
-const TWO_DCS: &str = include_str!("../../../../topology/two-dcs.toml");
-const SINGLE_DC: &str = include_str!("../../../../topology/single-dc.toml");
+const THREE_DCS: &str = include_str!("../../../../../topology/three-dcs.toml");
+const TWO_DCS: &str = include_str!("../../../../../topology/two-dcs.toml");
+const SINGLE_DC: &str = include_str!("../../../../../topology/single-dc.toml");
 
 fn name(text: &str) -> Name {
     Name::new(text).unwrap()

@@ -2,19 +2,19 @@
 
 use std::ops::Range;
 
-use super::{
+use crate::ids::{DcIndex, DirectoryId, Name};
+use crate::topology::{
     ClusterVersion, DirectoryVersion, Edit, SectionEdit, TableEdit, Topology, TopologyFile,
 };
-use crate::ids::{DcIndex, DirectoryId, Name};
 
-pub(super) const EU: DcIndex = DcIndex(0);
+pub(crate) const EU: DcIndex = DcIndex(0);
 
-pub(super) fn node(number: u32) -> Name {
+pub(crate) fn node(number: u32) -> Name {
     format!("n{number}").parse().unwrap()
 }
 
 /// A cluster at version 2, with the nodes `0..nodes` in one datacenter.
-pub(super) fn founded(nodes: u32, partitions: u32) -> Topology {
+pub(crate) fn founded(nodes: u32, partitions: u32) -> Topology {
     let mut file = format!("cluster = 'c'\npartitions = {partitions}\ndc = [{{ name = 'eu' }}]\n");
     for n in 0..nodes {
         file += &format!("[[node]]\nid = 'n{n}'\ndc = 'eu'\nrack = 'a'\naddress = 'n{n}:1'\n");
@@ -26,20 +26,20 @@ pub(super) fn founded(nodes: u32, partitions: u32) -> Topology {
 }
 
 /// The same at version 3, with the tables of a new cluster.
-pub(super) fn compact(nodes: u32, partitions: u32) -> Topology {
+pub(crate) fn compact(nodes: u32, partitions: u32) -> Topology {
     let edits = [finalize(ClusterVersion::V3), tables(TableEdit::DropClosed)];
     founded(nodes, partitions).after(&edits).unwrap()
 }
 
-pub(super) fn finalize(version: ClusterVersion) -> Edit {
+pub(crate) fn finalize(version: ClusterVersion) -> Edit {
     SectionEdit::Finalize { version }.to_edit()
 }
 
-pub(super) fn tables(edit: TableEdit) -> Edit {
+pub(crate) fn tables(edit: TableEdit) -> Edit {
     SectionEdit::Tables(edit).to_edit()
 }
 
-pub(super) fn add(numbers: Range<u32>, capacity: u32) -> Vec<Edit> {
+pub(crate) fn add(numbers: Range<u32>, capacity: u32) -> Vec<Edit> {
     let add = |n| {
         let (dc, rack) = ("eu".parse().unwrap(), "a".parse().unwrap());
         Edit::Add { node: node(n), dc, rack, address: format!("n{n}:1"), capacity }
@@ -48,7 +48,7 @@ pub(super) fn add(numbers: Range<u32>, capacity: u32) -> Vec<Edit> {
 }
 
 /// Completes all moves.
-pub(super) fn settled(topology: &Topology) -> Topology {
+pub(crate) fn settled(topology: &Topology) -> Topology {
     let places = Vec::from_iter(topology.moves().map(|(place, _)| place));
     let joint = topology.after(&[Edit::Join(places.clone())]).unwrap();
     joint
@@ -56,7 +56,7 @@ pub(super) fn settled(topology: &Topology) -> Topology {
         .unwrap()
 }
 
-pub(super) fn assert_round_trip(topology: &Topology) {
+pub(crate) fn assert_round_trip(topology: &Topology) {
     let read = Topology::from_document(&topology.to_document().unwrap()).unwrap();
     assert_eq!((read.digest(), &read), (topology.digest(), topology));
 }

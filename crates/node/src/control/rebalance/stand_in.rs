@@ -1,0 +1,84 @@
+//! Completes moves for a new owner that is down and has nothing to copy, because no keyspace uses those replication factors.
+//!
+//! Keyspaces are created without a vote, so the mover's own list proves nothing. It takes the new owner's steps instead: each old
+//! owner seals the partition, and then confirms that it has no keyspace for the table.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use atoll_protocol::ids::{Epoch, NodeIndex};
+use atoll_protocol::token::Partition;
+use atoll_protocol::topology::{DcPartition, TableId};
+use atoll_protocol::wire::{MoveProgress, MoveReply, MoveRequest};
+use futures_util::future::join_all;
+
+use super::Moves;
+use super::take_over::SEAL_MAX;
+
+/// The part of a move that waits for one such new owner.
+pub(super) struct EmptyMove {
+    pub(super) newcomer: NodeIndex,
+    pub(super) place: DcPartition,
+    pub(super) joint: Option<Epoch>,
+    /// The owners that it replaces, with the replication factors.
+    pub(super) sources: Vec<(NodeIndex, u8)>,
+}
+
+/// The answers of an old owner.
+pub(super) struct Confirmation {
+    pub(super) sealed: BTreeSet<Partition>,
+    pub(super) used: BTreeSet<TableId>,
+}
+
+impl Moves {
+    /// The progress that the new owners of `moves`, which are of `epoch`, would report.
+    pub(super) async fn stand_in(
+        &self,
+        moves: &[EmptyMove],
+        epoch: Epoch,
+    ) -> BTreeMap<NodeIndex, MoveProgress> {
+        let mut seals = BTreeMap::<NodeIndex, Vec<_>>::new();
+        for EmptyMove { place, joint, sources, .. } in moves {
+            for (source, _) in sources {
+                seals.entry(*source).or_default().extend(joint.map(|since| (place.1, since)));
+            }
+        }
+        let asked = seals.into_iter().map(|(source, seals)| self.confirm(source, seals, epoch));
+        progress(moves, &join_all(asked).await.into_iter().flatten().collect())
+    }
+
+    async fn confirm(
+        &self,
+        source: NodeIndex,
+        seals: Vec<(Partition, Epoch)>,
+        epoch: Epoch,
+    ) -> Option<(NodeIndex, Confirmation)> {
+        let read = |reply| match reply {
+            MoveReply::Sealed(sealed) => Some(BTreeSet::from_iter(sealed)),
+            _ => None,
+        };
+        let deadline = self.inner.deps.env.mono().after(SEAL_MAX);
+        let sealed = self.ask(source, &MoveRequest::Seal(seals), deadline, read).await.ok()?;
+        let used = self.inner.epochs.tables_in_use_at(source, epoch).await?;
+        Some((source, Confirmation { sealed, used }))
+    }
+}
+
+pub(super) fn progress(
+    moves: &[EmptyMove],
+    confirmed: &BTreeMap<NodeIndex, Confirmation>,
+) -> BTreeMap<NodeIndex, MoveProgress> {
+    let mut reports = BTreeMap::<_, MoveProgress>::new();
+    for &EmptyMove { newcomer, place: (dc, partition), joint, ref sources } in moves {
+        let is_confirmed = |&(source, factor): &(NodeIndex, u8)| {
+            confirmed.get(&source).is_some_and(|Confirmation { sealed, used }| {
+                !used.contains(&(dc, factor)) && (joint.is_none() || sealed.contains(&partition))
+            })
+        };
+        if sources.iter().all(is_confirmed) {
+            let report = reports.entry(newcomer).or_default();
+            report.copied.push(partition);
+            report.complete.extend(joint.map(|since| (partition, since)));
+        }
+    }
+    reports
+}
