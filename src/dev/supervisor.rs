@@ -46,7 +46,7 @@ pub(super) enum Message {
     Adopt(PlannedNode, Launch),
     /// From now on `nodes.json` exists.
     Publish(Arc<Roster>),
-    /// Stops all nodes, and starts none again. Autoscaling may still be asking for servers.
+    /// No node is started again. Autoscaling may still be asking for servers.
     Close,
     /// A process ended.
     Exited { node: usize, status: ExitStatus },
@@ -161,8 +161,8 @@ impl Supervisor {
                 let named =
                     |(index, node): (usize, &Managed)| nodes.contains(&node.name).then_some(index);
                 let nodes: Vec<usize> = self.nodes.iter().enumerate().filter_map(named).collect();
-                let verb = if self.is_closing && verb != Verb::Kill { Verb::Stop } else { verb };
-                for &node in &nodes {
+                let is_ignored = self.is_closing && verb == Verb::Start;
+                for &node in nodes.iter().filter(|_| !is_ignored) {
                     self.handle_input(node, Input::Order(verb));
                 }
                 self.waiting.push(Waiting { nodes, answer });
@@ -173,12 +173,7 @@ impl Supervisor {
                     self.roster = self.roster.as_ref().map(|roster| Arc::new(roster.with(planned)));
                 }
             }
-            Message::Close => {
-                self.is_closing = true;
-                for node in 0..self.nodes.len() {
-                    self.handle_input(node, Input::Order(Verb::Stop));
-                }
-            }
+            Message::Close => self.is_closing = true,
             Message::Publish(roster) => self.roster = Some(roster),
             Message::Exited { node, status } => self.handle_exit(node, status),
         }

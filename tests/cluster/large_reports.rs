@@ -183,7 +183,9 @@ fn problems(status: &Status) -> Vec<String> {
 #[test]
 #[ignore = "slow"]
 fn status_and_ring_of_the_most_nodes_and_partitions() {
-    let view = view(topology(NODES_MAX, PARTITIONS_MAX));
+    // The most partitions that 32 datacenters may have.
+    let partitions = PARTITIONS_MAX / 8;
+    let view = view(topology(NODES_MAX, partitions));
     let status = status(&view, |_, other| other % 3 != 1, ReplySpace::Meta);
     assert_eq!(problems(&status), ["node-down 341 nodes"]);
     assert!(status.dcs.iter().all(|dc| (dc.without_quorum, dc.all_share) == (0, Some(0.0))));
@@ -192,7 +194,7 @@ fn status_and_ring_of_the_most_nodes_and_partitions() {
     assert_eq!(link.unreachable_nodes.len(), PER_DC - status.dcs[30].up);
     assert!(serde_json::to_vec(&status.document()).unwrap().len() < 4 << 20);
     let ring = Ring::of(&view, &Keyspace::default_for(&view.topology));
-    assert_eq!(ring.nodes.iter().map(|node| node.partitions).sum::<u32>(), 96 * PARTITIONS_MAX);
+    assert_eq!(ring.nodes.iter().map(|node| node.partitions).sum::<u32>(), 96 * partitions);
 }
 
 #[test]

@@ -21,7 +21,7 @@ use crate::harness::{
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_node_serves_the_most_nodes_datacenters_keyspaces_and_clients() {
-    let _seats = Seats::all().await;
+    let _seat = Seats::one().await;
     let folder = Folder::create(&[("eu", 1)]);
     let mut topology = founded(&folder, 256);
     let keyspaces = most_keyspaces(&topology);
@@ -57,7 +57,7 @@ async fn a_node_serves_the_most_nodes_datacenters_keyspaces_and_clients() {
                 .contains(long("n", members.start).as_str())
         );
         cli.run(&["keyspace", "create", "more"]).await.expect_code(2).expect_words(&["limit"]);
-        cli.ok(&revoke).await.expect_words(&["revoked"]);
+        assert!(cli.ok(&revoke).await.text().contains("revoked"));
     })
     .await;
 }
@@ -65,7 +65,7 @@ async fn a_node_serves_the_most_nodes_datacenters_keyspaces_and_clients() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_node_serves_the_most_partitions_in_six_datacenters() {
-    let _seats = Seats::all().await;
+    let _seat = Seats::one().await;
     let folder = Folder::create(&[("eu", 1)]);
     let first = founded(&folder, PARTITIONS_MAX);
     let refusal = decide(&first, &add_spread(1..7, 7)).unwrap_err();

@@ -101,7 +101,7 @@ fn accept_oversized_change(meta: &Meta) {
     meta.store_topology(&topology).unwrap();
     let (parent, ballot) = (
         Parent { epoch: topology.epoch(), digest: topology.digest() },
-        Ballot { round: 1, nonce: 1 },
+        Ballot { round: 50, nonce: 1 },
     );
     meta.store_vote(&Vote { parent, promised: ballot, accepted: Some(Accepted { ballot, edits }) })
         .unwrap();

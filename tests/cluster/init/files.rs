@@ -105,13 +105,12 @@ async fn the_largest_cluster_gets_three_seeds_per_datacenter() {
             n % 3
         )
     };
-    let nodes = String::from_iter((0..1_023).map(node));
+    let nodes = String::from_iter((0..1_024).map(node));
     desk.write(
         "t.toml",
         &format!("cluster = 'shop'\n[[dc]]\nname = 'd0'\n[[dc]]\nname = 'd1'\n{nodes}"),
     );
     desk.ok("init --topology t.toml --out shop").await;
     assert_eq!(desk.read("shop/client.toml").matches(".test:7400").count(), 6);
-    desk.ok("init --out shop --offline --node d0/r0/last=last.test").await;
     desk.refused("init --out shop --offline --node d0/r0/extra=extra.test", "1024").await;
 }

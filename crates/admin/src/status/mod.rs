@@ -46,9 +46,13 @@ impl Status {
         client: &Client,
         connect: impl AsyncFn(&Name) -> Option<Client>,
     ) -> Result<Self, Error> {
-        let view = client.cluster().await?;
+        let mut view = client.cluster().await?;
         // The view may omit nodes without data. The first release has nothing else.
         let topology = client.topology().await.unwrap_or_else(|_| view.topology.clone());
+        // The view may come from a node that is behind, or was removed.
+        if view.topology.epoch() < topology.epoch() {
+            view.topology = topology.clone();
+        }
         let (get_network, get_upgrade) = (GetNetwork::default(), GetUpgrade::default());
         let (answers, listeners, network, upgrade) = tokio::join!(
             Answers::fetch(client),

@@ -302,6 +302,10 @@ impl Epochs {
             if is_same && !always_needs_vote(&edits) {
                 return Ok(topology);
             }
+            // Planning can take all the time, so the first ballot must not lose against this voter's own promise.
+            if source == Source::Accepted {
+                round = self.last_vote().await.map_or(round, |vote| round.max(vote.promised.round));
+            }
             round += 1;
             let ballot = Ballot { round, nonce: env.random_u64() };
             let mut error = contended();

@@ -198,7 +198,7 @@ impl Epochs {
     }
 
     /// This node's latest stored vote.
-    async fn last_vote(&self) -> Option<Vote> {
+    pub(super) async fn last_vote(&self) -> Option<Vote> {
         let meta = self.inner.deps.meta.clone();
         self.inner.deps.env.blocking(move || meta.vote()).await.ok().flatten()
     }
