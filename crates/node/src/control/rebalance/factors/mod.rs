@@ -274,6 +274,7 @@ impl Moves {
             let first = share.first.and_then(|node| Some((node, nearby.get(&node)?)));
             let source = match first {
                 Some((node, copied)) => copied.contains(&share.tree.partition).then_some(node),
+                None if share.first.is_some_and(|first| self.is_about_to_meet(first)) => None,
                 None => share.source(self.inner.deps.cluster.own_dc()),
             };
             if let Some(source) = source {
@@ -294,6 +295,13 @@ impl Moves {
             copy.step.adapt(has_copied.then(|| env.mono().since(began)));
         });
         has_copied
+    }
+
+    /// Whether this node or the neighbour `node` is still joining. Copying without it would send its share over the WAN twice.
+    fn is_about_to_meet(&self, node: NodeIndex) -> bool {
+        let cluster = &self.inner.deps.cluster;
+        let (topology, own) = (&cluster.view().topology, cluster.own());
+        node != own && [node, own].iter().any(|of| topology.member(*of).never_came())
     }
 
     /// Seals the keyspace on all current replicas, and then runs the final comparison with each.
