@@ -58,7 +58,7 @@ impl SharedLinks {
 }
 
 impl Net {
-    /// Has the first `nodes` processes share the links.
+    /// Routes the first `nodes` processes through the shared links.
     pub fn share_wan(&self, nodes: usize) {
         self.shared.wan.lock().nodes = nodes;
     }

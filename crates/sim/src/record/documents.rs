@@ -27,7 +27,7 @@ impl Recorder {
     }
 
     /// A node sends `update` to a peer that has named the checksum `known`. If that document was never seen, the topology is
-    /// noted at the world's next look.
+    /// recorded when the nodes are next sampled.
     pub(super) fn on_topology_sent(&self, known: Option<u64>, update: &Bytes) {
         let base = known.and_then(|known| self.state().documents.by_checksum.get(&known).cloned());
         let hash = xxh3_64_with_seed(update, base.as_deref().map_or(0, difference::checksum));

@@ -1,11 +1,11 @@
-//! The recorder: writes the history while the world goes on.
+//! Records the history of a run.
 //!
 //! It sees what no client can see: every record on the wire ([`tap`]), and what a replica holds at the moment when it
-//! says that it does ([`Recorder::inspect`]).
+//! acknowledges a write ([`Recorder::inspect`]).
 //!
 //! Invariants
-//! - It changes nothing: what it reads of a disk is read outside of the node's own calls.
-//! - A holder is noted before the acknowledgement that it stands for is on the wire.
+//! - Recording has no side effects: its disk reads do not count as calls of the node.
+//! - A replica is recorded as holding a write before its acknowledgement is sent.
 
 mod tap;
 mod audited;
@@ -50,7 +50,7 @@ pub use values::{name_of, value_bytes};
 
 use values::NUMBER_BYTES;
 
-/// What the engine says of damage.
+/// The substring that identifies the engine's corruption errors.
 const CORRUPT: &str = "corrupt";
 
 /// Writes the history. Cheap to clone.
@@ -63,12 +63,12 @@ pub struct Recorder {
 impl Recorder {
     /// A recorder with an empty history.
     pub fn new(exec: Exec) -> Self {
-        // Above every length of a short value, which is its own number.
+        // Short values use their length as their ID, so other IDs start above those lengths.
         let state = State { next_value: 1_000, ..State::default() };
         Self { exec, state: Arc::new(Mutex::new(state)) }
     }
 
-    /// What it knows.
+    /// Locks the recorder's state.
     pub fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }
@@ -109,7 +109,7 @@ impl Recorder {
         id
     }
 
-    /// Notes what came of it.
+    /// Records the outcome of an operation.
     pub fn complete(&self, id: OpId, outcome: Outcome) {
         let now = self.exec.now();
         let mut state = self.state.lock();
@@ -131,14 +131,14 @@ impl Recorder {
         *self.state.lock().situations.entry(situation.to_owned()).or_default() += 1;
     }
 
-    /// Notes a broken promise that the world itself found.
+    /// Records a violation detected during the run, rather than by a history checker.
     pub fn find(&self, invariant: &'static str, detail: String) {
         self.exec.notes().note("finding", [0; 4], || format!("{invariant}: {detail}"));
         let violation = Violation { invariant, key: None, detail, ops: Vec::new() };
         self.state.lock().history.findings.push(violation);
     }
 
-    /// Notes a topology that was seen: each epoch has one, which follows from the one before.
+    /// Records a topology, and checks that each epoch has exactly one, derived from that of the previous epoch.
     pub fn note_topology(&self, topology: &Topology) {
         let (epoch, seen) = (topology.epoch(), (topology.digest(), topology.parent()));
         let is_new = !self.state().topologies.contains_key(&epoch);
@@ -157,7 +157,7 @@ impl Recorder {
             (known, topologies.get(&Epoch(epoch.0 - 1)).copied())
         };
         let is_one = known == seen && before.is_none_or(|(digest, _)| digest == seen.1);
-        // Where all nodes have forgotten everything, they found their cluster again.
+        // If all nodes have lost their data, they found the cluster again and reuse epochs.
         if !is_one && !self.have_all_forgotten(topology) {
             let detail = format!("epoch {epoch}: {seen:x?}, {known:x?} after {before:x?}");
             self.find("I9 one history of epochs", detail);
@@ -188,7 +188,7 @@ impl Recorder {
         topology.holders().all(|node| state.history.has_forgotten(node))
     }
 
-    /// A node runs on this engine now, or does not run any more.
+    /// Registers a node's engine and disk, or unregisters them with `None`.
     pub fn set_engine(&self, node: NodeIndex, engine: Option<(Arc<Engine>, SimDisk)>) {
         let mut state = self.state.lock();
         let before = match engine {
@@ -202,7 +202,7 @@ impl Recorder {
         drop(before);
     }
 
-    /// A node goes by this environment now, or does not run any more.
+    /// Registers the environment that provides a node's clock, or unregisters it with `None`.
     pub fn set_clock(&self, node: NodeIndex, env: Option<Env>) {
         let mut state = self.state.lock();
         let before = match env {
@@ -213,20 +213,20 @@ impl Recorder {
         drop(before);
     }
 
-    /// What time it is for a node.
+    /// A node's current wall-clock time.
     pub fn wall(&self, node: NodeIndex) -> WallTime {
         let env = self.state.lock().clocks.get(&node).cloned();
         env.map_or_else(|| self.exec.wall(ProcessId(usize::from(node.0))), |env| env.wall())
     }
 
-    /// Notes the wall clock of a node: it jumps now, has just jumped, or the node answers by it.
+    /// Samples a node's wall clock. Called before and after a clock jump, and when the node replies to a client.
     pub fn note_clock(&self, node: NodeIndex) {
         let reading = (node, self.exec.now(), self.wall(node));
         self.state.lock().readings.push(reading);
     }
 
-    /// The earliest and the latest time by the wall clock of a node since `start`, when it said `first`. It may have jumped and come
-    /// back.
+    /// The minimum and maximum of a node's wall clock since `start`, when it read `first`. The clock may have jumped and
+    /// jumped back in between.
     pub fn wall_since(
         &self,
         node: NodeIndex,
@@ -239,16 +239,16 @@ impl Recorder {
         readings.map(|(_, _, wall)| *wall).chain([last]).fold((first, first), widen)
     }
 
-    /// Notes what the engines have come to that still run.
+    /// Records the situations that the running engines have reached.
     pub fn note_engines(&self) {
         let state = &mut *self.state.lock();
         let all: Vec<_> = state.engines.values().map(|(engine, _)| engine.statistics()).collect();
         all.iter().for_each(|statistics| state.reach_by(statistics));
     }
 
-    /// Checks that a life which goes on under an old incarnation goes on above every counter that was ever seen of it.
+    /// Checks that a node which resumes an incarnation cannot reuse any counter observed for it.
     pub fn check_counters(&self, node: NodeIndex, beginning: &StartState) {
-        // A new incarnation has none; that of the last clean stop goes on once all other nodes have confirmed it.
+        // A new incarnation has no counters yet. That of the last clean stop resumes once all other nodes have confirmed it.
         let Some((incarnation, minted)) = &beginning.directory.resumable else { return };
         let is_of = |dot: &Dot| dot.incarnation == *incarnation;
         let went_on = |partition: u32| minted.get(&Partition(partition)).copied().unwrap_or(0);
@@ -274,7 +274,7 @@ impl Recorder {
         self.state.lock().history.findings.push(violation);
     }
 
-    /// The record of a key at a node that runs: what it holds, or why that cannot be read.
+    /// Reads a key's record from a node's engine. `None` if the node is down or the key is unknown.
     pub fn read(&self, node: NodeIndex, key: KeyId) -> Option<Result<Option<Record>, String>> {
         let state = self.state.lock();
         let (engine, disk) = state.engines.get(&node)?.clone();
@@ -316,15 +316,15 @@ impl Recorder {
         engines.map(move |(node, store)| (node, holds(store)))
     }
 
-    /// Notes what a node holds of a key, because it is about to say so.
+    /// Records which writes of `key` a node holds, just before it sends an acknowledgement.
     ///
-    /// Where an older part of the record is damaged, it cannot be read although the newest part of it was stored: then
-    /// the node is believed.
+    /// Corruption in an older part of the record makes it unreadable even if the newest part was stored. In that case
+    /// the node is assumed to hold all known writes.
     pub fn inspect(&self, node: NodeIndex, key: KeyId) {
         self.try_inspect(node, key);
     }
 
-    /// The same; false if the record is damaged.
+    /// Like `inspect`, but returns false if the record is corrupt.
     fn try_inspect(&self, node: NodeIndex, key: KeyId) -> bool {
         let now = self.exec.now();
         match self.read(node, key) {
@@ -356,7 +356,7 @@ impl Recorder {
 
     fn sight_bytes(&self, keyspace: KeyspaceId, key: &Bytes, bytes: &Bytes) -> Option<KeyId> {
         let id = self.key_of(keyspace, key)?;
-        // What does not decode is the receiver's to refuse.
+        // Rejecting a malformed record is left to the receiver.
         if let Ok(record) = Record::decode(bytes.clone()) {
             self.state.lock().sight(id, &record, self.exec.now());
         }

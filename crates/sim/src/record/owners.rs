@@ -1,4 +1,4 @@
-//! Who owns each key as the topology changes, and whether the new owners have what the old ones had acknowledged (I14).
+//! Tracks each key's owners across topology changes, and checks that new owners have the acknowledged writes (I14).
 
 use atoll_protocol::ids::{DcIndex, KeyspaceId, NodeIndex};
 use atoll_protocol::quorum::Level;
@@ -12,14 +12,14 @@ use crate::history::{Key, KeyId, Op, Outcome};
 
 /// How the owners of a key have just changed.
 struct Moved {
-    /// The nodes that count for it from now on.
+    /// The added owners.
     came: Vec<NodeIndex>,
-    /// Whether some do not count any more.
+    /// Whether any owner was removed.
     has_left: bool,
 }
 
 impl Recorder {
-    /// Notes the owners of every key by a topology that was seen, if it is the latest.
+    /// Updates the owners of every key from `topology`, unless a newer one is known.
     pub(super) fn note_owners(&self, topology: &Topology, digest: u64) {
         let moved = {
             let state = &mut *self.state();
@@ -29,13 +29,13 @@ impl Recorder {
                 .next_back()
                 .max(state.client_topologies.keys().next_back())
                 .copied();
-            // Once servers that came have left again, everything may be where it was in the beginning.
+            // Once added servers have left again, the placement may equal the initial one although keys have moved.
             let mut keys = state.history.keys.iter();
             let has_moved = topology.has_moved() || keys.any(|key| !key.earlier_owners.is_empty());
             if !has_moved || latest.is_some_and(|latest| latest > topology.epoch()) {
                 return;
             }
-            // Every node shows it four times a second.
+            // Skip repeats: the same topology is reported four times a second.
             let noted = Some((digest, state.history.keys.len()));
             if std::mem::replace(&mut state.noted, noted) == noted {
                 return;
@@ -55,12 +55,12 @@ impl Recorder {
         }
     }
 
-    /// What was acknowledged still stands on its level among the new owners.
+    /// Checks that enough of the new owners hold each acknowledged write to satisfy its consistency level.
     fn check_moved(&self, id: KeyId) {
         let (key, ops) = {
             let state = self.state();
             let Some(key) = state.history.keys.get(id.0).cloned() else { return };
-            // What disks lost, and what was purged, need not be there.
+            // Writes may legitimately be missing after data loss or a purge.
             if key.all_owners().any(|(node, _)| state.history.has_forgotten(node))
                 || state.history.purges.contains_key(&id)
             {
@@ -78,7 +78,7 @@ impl Recorder {
                 let has_seen = match record {
                     Some(Ok(Some(record))) => record.has_seen(context),
                     Some(Ok(None)) => false,
-                    // It cannot be read now.
+                    // No verdict is possible while an owner is down or unreadable.
                     Some(Err(_)) | None => return,
                 };
                 if let Some(here) = count.get_mut(usize::from(dc.0)).filter(|_| has_seen) {
@@ -88,7 +88,7 @@ impl Recorder {
             let asked = (op.level, op.local);
             let needed = key.all_counts().filter_map(|counts| fewest(counts, asked)).max();
             let is_strict = needed.is_some_and(|needed| *acked >= needed);
-            // Its datacenter may have no replicas any more: then one elsewhere must have the write.
+            // If the write's datacenter no longer has replicas, one replica elsewhere must have it.
             let is_possible = fewest(&key.counts, asked).is_some();
             let asked_now = if is_possible { asked } else { (Level::One, op.local) };
             if is_strict && !satisfies(&key.counts, asked_now, &count) {
@@ -103,7 +103,7 @@ impl Recorder {
 }
 
 impl State {
-    /// Notes the owners of a key; how they have changed.
+    /// Updates the owners of a key, and returns the change.
     fn moves(&mut self, id: KeyId, topology: &Topology, tables: &mut Placement) -> Option<Moved> {
         let (keyspace, _, partition) = self.ids.get(&id)?;
         let key = self.history.keys.get_mut(id.0)?;
@@ -115,7 +115,7 @@ impl State {
             before.iter().filter(|(node, _)| !is_in(&key.owners, *node)).copied().collect();
         let came = key.owners.iter().map(|(node, _)| *node).filter(|node| !is_in(&before, *node));
         let came: Vec<_> = came.collect();
-        // What a node held before it left the owners is forgotten.
+        // A returning owner gets no credit for the writes that it held before it left.
         let held = self.history.holders.iter_mut().filter(|((of, _), _)| *of == id);
         held.for_each(|(_, nodes)| nodes.retain(|node, _| !came.contains(node)));
         let has_left = !gone.is_empty();
@@ -130,7 +130,7 @@ fn note_counts(topology: &Topology, keyspace: KeyspaceId, key: &mut Key) {
     let counts = |factors: &Factors| -> Vec<u8> {
         topology.dc_indices().map(|dc| factors.get(&dc).copied().unwrap_or(0)).collect()
     };
-    // While a change is joint, the next replicas are counted, too. It may be taken back.
+    // During the joint stage the new replication factors apply too, even if the change is later rolled back.
     let joint = topology.next_factors(keyspace).filter(|next| next.joint.is_some());
     let next = joint.map(|next| counts(&next.factors));
     key.earlier_counts.extend(next.filter(|next| !key.earlier_counts.contains(next)));
@@ -141,7 +141,7 @@ fn note_counts(topology: &Topology, keyspace: KeyspaceId, key: &mut Key) {
     }
 }
 
-/// The nodes that count for a key; while one follows another, or their number changes, both.
+/// The nodes that count towards a key's quorums. In the joint stage of a move or factor change, both old and new owners do.
 fn owners(
     topology: &Topology,
     tables: &mut Placement,
@@ -169,7 +169,7 @@ pub(super) fn present_factors(topology: &Topology, key: &Key) -> Vec<(DcIndex, u
     factors.filter(|(_, factor)| *factor > 0).collect()
 }
 
-/// The replicas of a partition at these replication factors, without the nodes that follow them. `tables` caches the
+/// The replicas of a partition at these replication factors, excluding handover targets. `tables` caches the
 /// placement of `topology`.
 pub(super) fn replicas(
     topology: &Topology,

@@ -1,4 +1,4 @@
-//! What the recorder knows: the history, and what it needs to judge the nodes' answers at once.
+//! The recorder's state: the history, and the data for checks made during the run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use crate::disk::SimDisk;
 use crate::history::{DotConflict, History, KeyId, OpKind, Outcome, Sighting};
 use crate::plan::Audit;
 
-/// What the recorder knows.
+/// Everything recorded about a run so far.
 #[derive(Default)]
 pub struct State {
     /// The history so far.
@@ -39,7 +39,7 @@ pub struct State {
     pub epochs_had: BTreeSet<(Epoch, NodeIndex)>,
     /// By node, the epoch with which it was last acknowledged as added or removed.
     pub nodes_acked: BTreeMap<Name, Epoch>,
-    /// Keyspaces whose creation was acknowledged, as the node that did so knew them then.
+    /// Keyspaces whose creation was acknowledged, as defined on the acknowledging node at that time.
     pub keyspaces_acked: Vec<Arc<Keyspace>>,
     pub(crate) pubsub: MessageLog,
     /// The founders of a cluster with older releases, until an operator tries to finalize it.
@@ -55,13 +55,13 @@ pub struct State {
     pub(super) engines: BTreeMap<NodeIndex, (Arc<Engine>, SimDisk)>,
     /// Whether the nodes keep an audit log.
     pub(crate) audit: Audit,
-    /// What running nodes go by: not always their machines' clocks.
+    /// The clocks that running nodes use, which may differ from their machines' clocks.
     pub(super) clocks: BTreeMap<NodeIndex, Env>,
-    /// What they said right before and after each jump and at each answer to a client, and when.
+    /// Wall-clock samples, taken before and after each clock jump and at each reply to a client.
     pub(super) readings: Vec<(NodeIndex, MonoTime, WallTime)>,
     /// The latest topology that was seen, once data has moved.
     pub(super) latest: Option<Topology>,
-    /// Its digest, and how many keys there were when their owners were noted.
+    /// The digest of `latest` and the number of keys when the owners were last updated.
     pub(super) noted: Option<(u64, usize)>,
     pub(super) documents: Documents,
     pub(super) seals: Seals,
@@ -103,7 +103,7 @@ pub(super) struct Watched {
     pub(super) open: BTreeSet<(KeyId, Dot, NodeIndex, MonoTime, DcIndex)>,
 }
 
-/// Sweeps that were sent, and hints that waited when a round began.
+/// Sweeps that were sent, and hints that were pending when a purge round began.
 #[derive(Default)]
 pub(super) struct Purges {
     /// Keys that an owner was told to purge.
@@ -114,7 +114,7 @@ pub(super) struct Purges {
     pub(super) cut: (MonoTime, Vec<Partition>),
 }
 
-/// A hint that waits: holder, target and key, and since when. One that was delivered and noted again is another one.
+/// A pending hint: holder, target, key and creation time. The time distinguishes a hint that was recreated after delivery.
 pub(super) type Waiting = (NodeIndex, NodeIndex, KeyId, WallTime);
 
 impl State {
@@ -131,7 +131,7 @@ impl State {
         }
     }
 
-    /// Notes every cell of a record, and dots that are bound twice.
+    /// Records every cell of a record, and any dot that identifies two different cells.
     pub(super) fn sight(&mut self, key: KeyId, record: &Record, now: MonoTime) {
         let partition = self.ids.get(&key).map_or(0, |(_, _, partition)| *partition);
         for (dot, cell) in record.cells() {
@@ -172,8 +172,8 @@ impl State {
         }
     }
 
-    /// Whether a record holds a cell or what superseded it: what its context covers, and in an `lww` keyspace whatever
-    /// its one cell has beaten.
+    /// Whether `record` contains or supersedes the cell at `dot`. With `siblings`, its context must cover the dot. With `lww`,
+    /// its winning cell must be at least as new.
     pub(super) fn is_in(&self, key: KeyId, record: &Record, dot: Dot) -> bool {
         let Some(of) = self.history.keys.get(key.0) else { return false };
         let Some(cell) = self.history.cells.get(&(key, dot)) else { return false };
@@ -231,6 +231,6 @@ fn digest_of(cell: &Cell) -> u64 {
         CellBody::Tombstone => (2, &[]),
         CellBody::Typed(_) => (3, cell.body.value().map_or(&[], |data| data)),
     };
-    // Without the expiry: a touch changes that.
+    // Excludes the expiry, which a touch can change.
     xxh3_64_with_seed(bytes, kind ^ cell.timestamp.0.rotate_left(8))
 }

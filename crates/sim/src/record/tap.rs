@@ -1,4 +1,4 @@
-//! The tap: links and transports that show the recorder every frame that a node sends. It also damages some bulk transfers.
+//! Link and transport wrappers that pass every frame a node sends to the recorder. They also corrupt some bulk transfers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ use crate::plan::Release;
 /// The size of QUIC's first packet.
 const HANDSHAKE_BYTES: usize = 1_200;
 
-/// A node's transport, tapped.
+/// Wraps a node's transport so that the recorder sees its frames.
 pub struct TapTransport {
     inner: Arc<dyn Transport>,
     recorder: Recorder,
@@ -44,7 +44,7 @@ struct TapLink {
     recorder: Recorder,
     node: NodeIndex,
     release: Release,
-    /// Keys of the puts that this node was asked for on this link, by request id.
+    /// Keys of the puts received on this link, by request ID.
     asked: Mutex<BTreeMap<u64, KeyId>>,
     /// The checksums that requests for the topology have named, by request id.
     known_topologies: Mutex<BTreeMap<u64, u64>>,
@@ -57,7 +57,7 @@ impl TapTransport {
         Self { inner, recorder, node, release: Release::Current }
     }
 
-    /// The same for a node that runs `release`.
+    /// Sets the release that the node emulates.
     pub(crate) fn with_release(self, release: Release) -> Self {
         Self { release, ..self }
     }
@@ -92,7 +92,7 @@ impl Transport for TapTransport {
 }
 
 impl TapLink {
-    /// A request came: remember which key it writes, or what it seals.
+    /// Inspects an incoming frame, and remembers what is needed to check its reply, such as the key written or the partitions sealed.
     fn on_received(&self, frame: &Frame) {
         let key = match Kind::from_byte(frame.kind) {
             Some(Kind::Request) => match wire::from_frame(frame) {
@@ -175,7 +175,7 @@ impl TapLink {
             }
             Some(Kind::PeerRequest) => self.on_request_sent(frame),
             Some(Kind::Reply) => {
-                // While it hears of the others' clocks, it may go by one of them for a moment.
+                // While a node learns its peers' clocks, it may briefly adopt one of them.
                 self.recorder.note_clock(self.node);
                 self.commands.lock().on_reply(&self.recorder, self.node, frame);
                 if matches!(wire::from_frame(frame), Ok(Reply::Put(_))) {
@@ -255,7 +255,7 @@ impl TapLink {
             }
             PeerNotice::Applied { operation, outcome: ApplyOutcome::Durable } => {
                 self.recorder.check_held(self.node, operation);
-                // The coordinator is at the other end of the link; its operation's id says enough.
+                // The notice does not name the coordinator, but the operation ID is enough to find the key.
                 let keys: Vec<KeyId> = {
                     let state = self.recorder.state();
                     let of = state.applies.iter().filter(|((_, id), _)| *id == operation);
@@ -284,7 +284,7 @@ impl TapLink {
         }
     }
 
-    /// This node tells that a put reached its level: if it coordinated it, it holds it.
+    /// Called when this node acknowledges a put. If it was the coordinator, it must hold the write.
     fn on_put_answered(&self, request: u64) {
         let key = self.asked.lock().remove(&request);
         if let Some(key) = key {

@@ -1,4 +1,4 @@
-//! A client of an administrator: it sends one request after the other, to the node that it names.
+//! An administrator's client, which sends requests sequentially to explicitly chosen nodes.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::net::Dial;
 use crate::plan::Release;
 use crate::world::World;
 
-/// How often a node is asked in the end before it counts as silent.
+/// The attempts in the final checks before a node counts as unresponsive.
 pub(super) const ATTEMPTS: usize = 6;
 
 /// The client.
@@ -26,15 +26,15 @@ pub(super) struct Admin {
     pub(super) prng: Prng,
     /// Requests so far.
     pub(super) requests: u64,
-    /// Whether what clients see of a topology is all of it but the cluster version. They are told nothing of scaling, or of changed keyspaces.
-    /// After many retirements, their nodes are renumbered.
+    /// Whether the clients' topology is complete apart from the cluster version. It omits autoscaling state and keyspace changes,
+    /// and renumbers the nodes after many retirements.
     pub(super) sees_all: bool,
     pub(super) dial: Arc<dyn Dial>,
     link: Option<(usize, Arc<dyn Link>)>,
 }
 
 impl Admin {
-    /// One on a machine of its own.
+    /// Creates an administrator on its own machine.
     pub(super) fn new(world: &World) -> Option<(Self, Owner)> {
         let number = world.count_clients();
         let prng = Prng::stream(world.plan().seed, &format!("admin/{number}"));
@@ -60,7 +60,7 @@ impl Admin {
         Self { env, prng, dial, link: None, ..*self }
     }
 
-    /// What a node says of the cluster.
+    /// Fetches a node's view of the cluster, with retries.
     pub(super) async fn view(&mut self, node: usize) -> Option<ClusterView> {
         for _ in 0..ATTEMPTS {
             if let Some((Reply::Cluster(view), _)) =

@@ -1,8 +1,8 @@
 //! Administrators who change the topology at several nodes at once: they add nodes, most of which never run, and remove some of them.
 //!
-//! 1. [`change_topology`] has them do so under faults. Nodes that are added at once start, and answer gets.
-//! 2. [`check_topology`] looks, once everything has healed, whether all nodes have one topology with all that was acknowledged.
-//!    Then it removes what was added: changes must end, and nothing may wait for nodes that never come.
+//! 1. [`change_topology`] runs them under faults. One batch of added nodes does start, and must answer gets.
+//! 2. [`check_topology`] checks after healing that all nodes share one topology with every acknowledged change.
+//!    It then removes the added nodes: changes must complete without waiting for nodes that never start.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,17 +30,17 @@ const PAUSE_MS_MAX: u64 = 2_000;
 /// Pause before a node is asked again.
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(300);
 
-/// Time in which a change that was given up is made after all, or never: a voter waits for five seconds after a start, and for two
-/// looks, before it proposes what it has accepted.
+/// The time within which an abandoned change can still commit: a voter waits for five seconds after a start, and for two
+/// periodic checks, before it proposes a change that it has accepted.
 pub(super) const FINISHING: Duration = Duration::from_secs(15);
 
 /// Longest time until all nodes have the newest topology, once all are connected.
 const SPREADING: Duration = Duration::from_secs(20);
 
-/// Removals of 1 000 changes.
+/// The share of changes that are removals.
 const REMOVALS_PER_MILLE: u32 = 400;
 
-/// What an administrator knows of a node that it has added.
+/// Whether an added node is expected to be in the topology.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
     There,
@@ -51,7 +51,7 @@ pub(super) enum Fate {
 /// The nodes that were added.
 pub(super) type Changes = Arc<Mutex<BTreeMap<Name, Fate>>>;
 
-/// Has administrators make `count` changes each.
+/// Starts administrators that make `count` changes each.
 pub(super) fn change_topology(world: &World, control: &Control, count: u32) -> Changes {
     let changes = Changes::default();
     if count == 0 {
@@ -85,7 +85,7 @@ pub(super) fn change_topology(world: &World, control: &Control, count: u32) -> C
                 match admin.change(seat, vec![edit], &recorder).await {
                     Ok(_) => told.lock().insert(node, fate),
                     Err(Applied::Unknown) => told.lock().insert(node, Fate::Unknown),
-                    // It is added once: if that was refused, it is never there.
+                    // An addition is not retried, so a refused node must never appear.
                     Err(Applied::No) if fate == Fate::There => told.lock().insert(node, Fate::Gone),
                     Err(Applied::No) => None,
                 };
@@ -112,10 +112,10 @@ fn bring_newcomers(world: &World, control: &Control, changes: &Changes) {
     let joins: Vec<_> = newcomers.iter().map(|newcomer| world.join(newcomer)).collect();
     let recorder = world.recorder.clone();
     let (told, control) = (changes.clone(), control.clone());
-    // Of a rack of their own, the last server that comes by itself would stay for ever.
+    // In a separate rack, the autoscaler could never remove the last server that it added.
     let rack = if world.plan().workload.elastic == 0 { dc.as_str() } else { "r0" };
     let rack = Name::new(rack).expect("it is a name");
-    // Most of them take data over.
+    // In most runs the new nodes receive data.
     let capacity =
         if world.plan().seed.is_multiple_of(4) && world.plan().workload.incident.is_none() {
             0
@@ -137,7 +137,7 @@ fn bring_newcomers(world: &World, control: &Control, changes: &Changes) {
             told.lock().extend(newcomers.iter().map(|newcomer| (newcomer.name.clone(), fate)));
         };
         while admin.change(0, edits.clone(), &recorder).await.is_err() {
-            // They may have been added all the same; then they never start.
+            // The addition may have committed anyway. The nodes then never start.
             tell(Fate::Unknown);
             if control.is_over() {
                 return;
@@ -203,14 +203,14 @@ pub(super) enum Applied {
 }
 
 impl Admin {
-    /// Asks the first node until the changes are made.
+    /// Retries `edits` at the first node until they commit.
     pub(super) async fn insist(&mut self, edits: Vec<Edit>, recorder: &Recorder) {
         while self.change(0, edits.clone(), recorder).await.is_err() {
             self.env.sleep(RETRY_DELAY).await;
         }
     }
 
-    /// The topology that has the changes.
+    /// Submits `edits` to `node`, and returns the resulting topology.
     pub(super) async fn change(
         &mut self,
         node: usize,
@@ -247,12 +247,12 @@ fn applied(failure: &Failure) -> Applied {
     if failure.may_have_applied() { Applied::Unknown } else { Applied::No }
 }
 
-/// All nodes have one topology with all that was acknowledged; and it can be changed again.
+/// Checks that all nodes share one topology with every acknowledged change, and that it accepts further changes.
 pub(super) fn check_topology(world: &mut World, changes: &Changes) {
     if changes.lock().is_empty() {
         return;
     }
-    // A change that some voters have accepted is seen through by one of them.
+    // Give the voters time to complete any partly accepted change.
     let finished = world.exec.now().after(FINISHING);
     world.run_until(finished, |_| false);
     let end = world.exec.now().after(SPREADING);
@@ -275,7 +275,7 @@ pub(super) fn check_topology(world: &mut World, changes: &Changes) {
     remove_all(world, &topology, changes);
 }
 
-/// Edits that take the share of nodes that were added without an answer, and so never start. Moves to them would wait for ever.
+/// Edits that drain the nodes whose addition was not acknowledged. They never start, so moves to them would wait forever.
 pub(super) fn drain_unstarted(world: &World, changes: &Changes) -> Vec<Edit> {
     let Some(topology) = world.topologies().pop() else { return Vec::new() };
     let has_share = |name| topology.node_by_name(name).is_some_and(|(_, node)| node.holds_data());

@@ -27,7 +27,7 @@ const REACTION_MS_MAX: u64 = 4_000;
 /// Nodes that join a lone founder.
 const JOINERS: [&str; 2] = ["second", "third"];
 
-/// Between two gets at a founder with an empty disk.
+/// The interval between gets at a founder with an empty disk.
 const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long the other administrators wait before their first change.
@@ -36,7 +36,7 @@ pub(super) fn delay_of_changes(plan: &Plan) -> Duration {
     Duration::from_millis(if is_late { plan.safety_ms / 2 } else { 0 })
 }
 
-/// Has the plan's incident begin within `span`.
+/// Schedules the plan's incident within `span`.
 pub(super) fn begin_incident(world: &World, span: Duration) -> Doing {
     match world.plan().workload.incident {
         Some(incident @ (Incident::LostNode | Incident::LostDc)) => lose(world, incident, span),
@@ -45,7 +45,7 @@ pub(super) fn begin_incident(world: &World, span: Duration) -> Doing {
     }
 }
 
-/// The operator gets done, and the nodes finish what it began. False if not.
+/// Waits for the operator and for the changes that it started. Returns false if they do not finish.
 pub(super) fn end_incident(world: &mut World, doing: &Doing) -> bool {
     match world.plan().workload.incident {
         Some(Incident::LostNode | Incident::LostDc) => {
@@ -64,7 +64,7 @@ pub(super) fn end_incident(world: &mut World, doing: &Doing) -> bool {
     }
 }
 
-/// The last machines are lost, so that the numbers of the others stay.
+/// Loses the highest-numbered machines, so that the others keep their numbers.
 fn lose(world: &World, incident: Incident, span: Duration) -> Doing {
     let shape = &world.plan().shape;
     let last_dc = shape.ranges().pop().unwrap_or_default();

@@ -53,7 +53,7 @@ pub use crate::exec::Trace;
 pub use drills::Drill;
 pub use large::{Growth, Measurement, run_large, run_scripted};
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Clone, Debug)]
 pub struct Report {
     /// Digest of every event in order: equal plans give equal digests, in every process.
@@ -121,7 +121,7 @@ fn terms(plan: &Plan, founders: Vec<(NodeIndex, DcIndex)>) -> RunParams {
     RunParams { deadline, round_trip: Duration::from_millis(rtt_ms), founders }
 }
 
-/// The report of a plan that makes no world.
+/// The report for a plan from which no world can be built.
 fn refused(error: String) -> Report {
     let violation = Violation { invariant: "plan", key: None, detail: error, ops: Vec::new() };
     Report {

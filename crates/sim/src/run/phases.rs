@@ -48,7 +48,7 @@ use super::wan::{check_drains, start_load};
 /// Longest warm-up: nodes start within a second and dial each other twice.
 const WARM_UP: Duration = Duration::from_secs(20);
 
-/// What is left to settle after the last read: repairs under way, deadlines of operations, gossip.
+/// The time allowed after the last read for repairs to finish, deadlines to pass and gossip to spread.
 const SETTLE: Duration = Duration::from_secs(8);
 
 /// Name of the keyspace with `lww`.
@@ -67,7 +67,7 @@ struct Done {
     barrier: Barrier,
 }
 
-/// Everything from the first start to the last read.
+/// Runs all phases, from the first start to the last read.
 pub(super) fn execute(world: &mut World) {
     world.boot_all();
     let Some(keys) = warm_up(world) else {
@@ -96,7 +96,7 @@ pub(super) fn execute(world: &mut World) {
     world.recorder.note_engines();
 }
 
-/// Starts everything; the keys, once some node knows the keyspaces.
+/// Waits for the cluster to start, and returns the workload's keys once a node knows their keyspaces.
 pub(super) fn warm_up(world: &mut World) -> Option<Vec<KeyId>> {
     let end = world.exec.now().after(WARM_UP);
     if !world.run_until(end, World::is_connected) {
@@ -218,14 +218,14 @@ pub(super) fn stop_clients(world: &mut World, control: &Control) {
     let deadline = Duration::from_millis(world.plan().workload.deadline_ms);
     control.stop();
     world.heal();
-    // Whatever a client does ends with its own patience.
+    // Every client operation is bounded by the client's own timeouts.
     let over = world.exec.now().after(deadline * 4 + Duration::from_secs(10));
     if !world.run_until(over, |_| control.is_over()) {
         world.recorder.find("I13 liveness", "a client's operation did not end".to_owned());
     }
 }
 
-/// Clients and faults; what administrators did meanwhile.
+/// Runs the clients and administrators under faults, and returns the administrators' logs.
 fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     let workload = world.plan().workload.clone();
     start_pubsub(world);
@@ -262,7 +262,7 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     Done { deeds, changes, altered, backups, losses, serial, incident, feeds, barrier }
 }
 
-/// Everything heals, comes back, and is read.
+/// Checks that the healed cluster recovers and that every key can be read.
 fn liveness(
     world: &mut World,
     (keys, Done { deeds, changes, altered, backups, losses, serial, feeds, barrier, .. }): (
@@ -299,7 +299,7 @@ fn liveness(
         }
     }
     check_feeds(world, feeds);
-    // A stalling disk ends the jobs that it has begun only after they have stalled.
+    // Disk jobs that began during a stall still wait out their delay after healing.
     let stalled = healed.after(world.longest_stall()).after(SETTLE);
     let settled = world.exec.now().after(SETTLE).max(stalled);
     world.run_until(settled, |_| false);
@@ -343,7 +343,7 @@ pub(super) fn read_all(world: &mut World, keys: &[KeyId]) -> bool {
     world.run_until(end, move |_| *done.lock())
 }
 
-/// Writes down what every owner stores.
+/// Records the final state of every key at each owner.
 pub(super) fn write_finals(world: &World, keys: &[KeyId]) {
     for &key in keys {
         let owners = match world.recorder.state().history.keys.get(key.0) {
@@ -361,7 +361,7 @@ pub(super) fn write_finals(world: &World, keys: &[KeyId]) {
             world.recorder.state().history.finals.insert((key, node), last);
         }
     }
-    // What never ended is not known.
+    // Operations that are still pending have an unknown outcome.
     let state = &mut *world.recorder.state();
     state
         .history

@@ -1,9 +1,9 @@
-//! Data directories that lose a part, go back to an older copy, or run twice.
+//! Faults of data directories: partial loss, restore from an older copy, and cloning.
 //!
-//! 1. A copy is taken of a running node as a snapshot of its disk would be, or once the node has stopped cleanly.
-//! 2. It takes the disk's place when its fault ends: the node then lacks what it has acknowledged since.
+//! 1. The disk is copied either as a snapshot of a running node, or after a clean stop.
+//! 2. The copy replaces the disk when the fault ends, so the node loses the writes acknowledged in between.
 //! 3. A cloned node is a second process on a copy, at another address, with the same certificate. No client knows its address.
-//!    It ends with the node that it was copied from: beside a dead one it would be its replacement.
+//!    It is killed with the original node, because it would otherwise act as that node's replacement.
 
 use atoll_node::runtime::env::Env;
 use atoll_node::server::node::{Node, StartError};
@@ -22,7 +22,7 @@ fn is_metadata(name: &str) -> bool {
 }
 
 impl World {
-    /// A dead node's disk loses a part of the data directory.
+    /// Deletes the store or the metadata of a node that is down.
     pub(super) fn lose_part(&mut self, number: usize, part: DirectoryPart) {
         let at = self.exec.now();
         let Some(member) = self.nodes.get(number) else { return };
@@ -45,7 +45,7 @@ impl World {
         }
     }
 
-    /// A node has stopped cleanly; its disk may be waited for.
+    /// Takes the pending disk copy, if any, after a clean stop.
     pub(super) fn copy_stopped(&mut self, number: usize) {
         if self.nodes.get(number).is_some_and(|node| matches!(node.copy, DiskCopy::Awaited)) {
             self.take_copy(number);
@@ -60,10 +60,10 @@ impl World {
         }
     }
 
-    /// The node dies, and its copy takes the place of its disk; `fault` of the plan says so.
+    /// Kills a node and restarts it on the copy of its disk. `fault` is the fault's index in the plan.
     pub(super) fn restore_copy(&mut self, number: usize, fault: usize) {
         let Some(member) = self.nodes.get_mut(number) else { return };
-        // A disk that lies is replaced by an empty one, later.
+        // A damaged disk is replaced by an empty one later.
         if member.is_damaged() {
             return;
         }
@@ -123,7 +123,7 @@ impl World {
         Ok(self.run_node((own, env), (data, life), transport))
     }
 
-    /// Every clone of a node ends.
+    /// Kills every clone of a node.
     pub(super) fn end_clones_of(&mut self, number: usize) {
         for index in 0..self.clones.len() {
             if self.clones.get(index).is_some_and(|clone| clone.of == number) {
@@ -132,7 +132,7 @@ impl World {
         }
     }
 
-    /// Notes that a clone's process ended; false if it is not one.
+    /// Cleans up after a clone's process has exited. Returns false if `process` is not a clone.
     pub(super) fn bury_clone(&mut self, process: ProcessId, panic: Option<&str>) -> bool {
         let found = self.clones.iter().position(|clone| clone.process == process);
         let Some(index) = found else { return false };

@@ -1,4 +1,4 @@
-//! What the running nodes say of their hints (I11).
+//! Hint accounting, from the counters of the running nodes (I11).
 
 use std::collections::BTreeMap;
 
@@ -8,13 +8,13 @@ use super::World;
 use super::member::Member;
 
 impl World {
-    /// Hints that wait at all running nodes.
+    /// The total number of pending hints on running nodes.
     pub fn hinted(&self) -> u64 {
         let lives = self.nodes.iter().filter_map(|member| member.life.as_ref());
         lives.map(|(_, node)| node.handoff().waiting()).sum()
     }
 
-    /// How hints of running nodes ended, and how many did.
+    /// The number of hints on running nodes, by outcome.
     pub fn hint_ends(&self) -> BTreeMap<&'static str, u64> {
         let mut ends = BTreeMap::new();
         for (_, node) in self.nodes.iter().filter_map(|member| member.life.as_ref()) {
@@ -30,8 +30,8 @@ impl World {
         ends
     }
 
-    /// What of the hints of each running node does not add up: hints that it wrote and that have not ended in exactly
-    /// one way.
+    /// Describes each running node whose hint counters do not balance. Every hint found at startup or written since must be
+    /// pending or have exactly one outcome.
     pub fn unbalanced_hints(&self) -> Vec<String> {
         let nodes = self.nodes.iter().enumerate();
         let unbalanced = |(number, member): (usize, &Member)| {

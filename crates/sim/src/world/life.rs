@@ -1,4 +1,4 @@
-//! One node's lives: it starts on its disk, dies, and starts again on what the disk kept.
+//! A node's lifecycle: start, crash or stop, and restart on the surviving disk contents.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +15,10 @@ use crate::exec::{Death, Owner};
 use crate::history::Affected;
 use crate::history::{Forgetting, LossKind};
 
-/// Start attempts on a damaged disk before it is replaced: transient errors pass.
+/// Start attempts on a damaged disk before it is replaced. Retries rule out transient errors.
 const ATTEMPTS_DAMAGED: u32 = 3;
 
-/// Start attempts on a disk that no fault damaged. More are a finding: its faults may last for a while.
+/// Failed starts on an undamaged disk before a violation is reported. High, because injected I/O errors can last a while.
 const ATTEMPTS_SOUND: u32 = 60;
 
 /// Part of the exit message of a reinstalled founder that needs a restart under its new index.
@@ -72,7 +72,7 @@ impl World {
         }
     }
 
-    /// The process is gone; the disk is what it left.
+    /// Kills a node's process, and replaces its disk with a crash image.
     pub(super) fn kill(&mut self, number: usize, loss: Loss) {
         self.judge_speculation_of(number);
         self.note_incarnation(number);
@@ -102,7 +102,7 @@ impl World {
         }
         member.disk = member.disk.crash(loss);
         if loss == Loss::PowerLost && self.plan.knobs.periodic_ms.is_some() {
-            // What was not synced yet is gone, as `periodic` says.
+            // `periodic` durability permits the loss of unsynced writes.
             let (node, at) = (member.own.0, self.exec.now());
             let how = LossKind::Unnoticed;
             self.recorder.state().history.forgettings.push(Forgetting { node, at, how });
@@ -110,7 +110,7 @@ impl World {
         self.end_clones_of(number);
     }
 
-    /// Asks a node to stop cleanly; a command tells when it has.
+    /// Begins a clean stop. `Command::Stopped` reports its completion.
     pub(super) fn stop(&mut self, number: usize) {
         self.judge_speculation_of(number);
         self.note_incarnation(number);
@@ -131,12 +131,12 @@ impl World {
         );
     }
 
-    /// Notes what every running node mints under.
+    /// Records the current incarnation of every running node.
     pub fn note_incarnations(&self) {
         (0..self.nodes.len()).for_each(|number| self.note_incarnation(number));
     }
 
-    /// Notes what a running node mints under by now: once it is confirmed, it goes on as before its stop.
+    /// Records a node's current incarnation. It resumes the one from before its clean stop once its peers have confirmed it.
     fn note_incarnation(&self, number: usize) {
         let Some((own, node)) = self
             .nodes
@@ -199,14 +199,14 @@ impl World {
         self.boot_after(number, RESTART_AFTER);
     }
 
-    /// The disk is replaced by an empty one.
+    /// Replaces a node's disk with an empty one.
     pub(super) fn replace_disk(&mut self, number: usize) {
         let label = format!("disk/n{number}/{}", self.exec.now().as_nanos());
         let prng = Prng::stream(self.plan.seed, &label);
         self.put_disk(number, SimDisk::new(prng, self.plan.knobs.disk_bytes), LossKind::Replaced);
     }
 
-    /// Another disk takes the place of a dead node's; `how` says whether the other nodes can tell, if the old one was sound.
+    /// Replaces a dead node's disk. `how` says whether peers can detect the loss, and is ignored if the old disk was damaged.
     pub(super) fn put_disk(&mut self, number: usize, disk: SimDisk, how: LossKind) {
         let at = self.exec.now();
         let Some(member) = self.nodes.get_mut(number) else { return };
@@ -216,7 +216,7 @@ impl World {
         for (kind, count) in old.injected() {
             *self.injected.entry(kind.to_owned()).or_default() += count;
         }
-        // Until now it may have lied.
+        // A damaged disk may already have lost data silently.
         let how = match member.health {
             DiskHealth::Sound => how,
             DiskHealth::Damaged => LossKind::Unnoticed,
@@ -235,7 +235,7 @@ impl World {
         member.failed_starts = 0;
         member.age = DiskAge::Latest;
         if member.is_damaged() {
-            // It started on a disk that lies: whatever it held before may be gone without a trace.
+            // After a start on a damaged disk, any earlier data may be silently missing.
             let node = member.own.0;
             let how = LossKind::Unnoticed;
             self.recorder.state().history.forgettings.push(Forgetting { node, at, how });
@@ -289,12 +289,12 @@ impl World {
     }
 }
 
-/// redb asserts what its file holds; on a damaged one that is its way to refuse.
+/// Whether a panic came from redb, which rejects some corrupt files by failing an assertion.
 fn is_of_redb(reason: &str) -> bool {
     reason.contains("redb-")
 }
 
-/// Whether a start failed because of what stands on the disk, not because the disk fails just now.
+/// Whether a start failed because of the disk's contents, rather than a transient I/O error.
 fn is_corrupt(error: &StartError) -> bool {
     match error {
         StartError::Storage(error) => matches!(error, atoll_storage::Error::Corrupt { .. }),

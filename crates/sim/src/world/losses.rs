@@ -1,4 +1,4 @@
-//! Machines that are lost for good, those that come back all the same, and new ones at their addresses.
+//! Lost machines, their unexpected return, and replacements at the same address.
 
 use std::sync::Arc;
 
@@ -11,13 +11,13 @@ use crate::history::{Forgetting, LossKind};
 use crate::plan::Release;
 
 impl World {
-    /// Has the machine of a founder lose power and stay away. `how` says whether it may come back.
+    /// Returns a callback that powers off a founder's machine without restarting it. `how` says whether it may come back.
     pub fn lose(&self, node: usize, how: LossKind) -> impl Fn() + Send + Sync + use<> {
         let commands = self.commands.clone();
         move || commands.lock().push_back(Command::Lose { node, how })
     }
 
-    /// Has a lost machine start again, with the disk that it had.
+    /// Returns a callback that restarts a lost machine with its old disk.
     pub fn bring_back(&self, node: usize) -> impl Fn() + Send + Sync + use<> {
         let commands = self.commands.clone();
         move || commands.lock().push_back(Command::Return(node))
@@ -38,7 +38,7 @@ impl World {
         self.boot(number);
     }
 
-    /// Whether a machine is there whose node does not know yet that it was removed.
+    /// Whether the machine still exists and its node has not yet learned of its removal.
     pub fn misses_removal(&self, number: usize) -> bool {
         self.nodes.get(number).is_some_and(|member| {
             let life = member.life.as_ref();
@@ -46,7 +46,7 @@ impl World {
         })
     }
 
-    /// Gives a node an empty disk, and starts it again. That is before the others have noticed its end.
+    /// Restarts a node on an empty disk, before its peers can notice that it was down.
     pub fn empty_disk(&mut self, number: usize) {
         self.count("wipe");
         self.kill(number, Loss::PowerLost);

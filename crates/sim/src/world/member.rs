@@ -1,4 +1,4 @@
-//! A node of the world: its process, its disk, and what is going on with both.
+//! The state of a simulated node's process and disk.
 
 use atoll_node::server::node::Node;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
@@ -17,7 +17,7 @@ pub(super) enum Stop {
     ForGood,
 }
 
-/// Whether a disk tells the truth.
+/// Whether a disk may return corrupt data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DiskHealth {
     Sound,
@@ -35,11 +35,11 @@ pub(super) enum DiskAge {
 
 /// A copy of a node's disk.
 pub(super) enum DiskCopy {
-    /// There is none.
+    /// No copy exists or is pending.
     None,
-    /// It is taken once the node has stopped.
+    /// A copy will be taken once the node has stopped.
     Awaited,
-    /// It was taken.
+    /// The copy, ready to be restored.
     Taken(SimDisk),
 }
 
@@ -55,7 +55,7 @@ pub(super) struct Member {
     /// Start attempts since the last one that succeeded.
     pub(super) failed_starts: u32,
     pub(super) boot_pending: bool,
-    /// Digest of what happened on disks that were replaced.
+    /// The combined trace hash of its replaced disks.
     pub(super) old_disks: u64,
     /// A copy of its disk, which will take its place.
     pub(super) copy: DiskCopy,
@@ -77,7 +77,7 @@ pub(super) struct ClonedNode {
 }
 
 impl Member {
-    /// One that has not started yet, on an empty disk.
+    /// Creates a node that has not started yet.
     pub(super) fn new(process: ProcessId, own: (NodeIndex, DcIndex), disk: SimDisk) -> Self {
         Self {
             process,

@@ -7,14 +7,14 @@
 //!        nemesis.rs: begin and end each fault ─▶ image of the disk ─▶ boot again
 //! ```
 //!
-//! 1. [`World::run_until`] steps the executor; between two steps it carries out what became due.
-//! 2. A dead process leaves its disk; the next life starts from a legal crash image of it, after a while.
-//! 3. A node whose disk is damaged beyond its own means gets an empty one, as an operator would do, and the recorder
-//!    is told that it forgot.
+//! 1. [`World::run_until`] steps the executor, and runs due commands between steps.
+//! 2. A dead node restarts after a delay, from a valid crash image of its disk.
+//! 3. A node that cannot recover from disk damage gets an empty disk, as it would from an operator, and the data loss
+//!    is recorded.
 //!
 //! Invariants
-//! - A node that was not damaged starts again, always: anything else is a finding.
-//! - A panic is a finding.
+//! - A node with an undamaged disk always restarts. A failure to do so is a violation.
+//! - A panic is a violation.
 
 mod copies;
 mod hints;
@@ -71,17 +71,17 @@ use pubsub::Channels;
 use shape::client_identity;
 use tiers::Carrier;
 
-/// Machines of clients that stand in a datacenter; a plan has 8 clients, and each phase adds a few readers. Any more
-/// would be far from every node.
+/// The number of client machines assigned to datacenters. A plan has 8 clients, and each phase adds a few readers. Any more
+/// would be remote from every node.
 const CLIENTS_MAX: usize = 64;
 
-/// Pause of a supervisor before it starts a node that ended by itself.
+/// The supervisor's delay before it restarts a node that has exited.
 const RESTART_AFTER: Duration = Duration::from_millis(700);
 
 /// The most founders of a drawn plan. A larger world has a core for each, and evaluates conditions only periodically.
 const SMALL_NODES_MAX: u16 = 15;
 
-/// What became due, carried out between two steps.
+/// An action that runs between two executor steps.
 #[derive(Clone, Debug)]
 enum Command {
     /// Start a node.
@@ -92,29 +92,29 @@ enum Command {
     Begin(usize),
     /// A fault ends.
     End(usize),
-    /// Look at what the failure detectors say.
+    /// Sample the failure detectors.
     Look,
     /// Check whether a move has reached a step at which a fault should begin.
     CheckMoves,
     /// Start a node that was added to the topology.
     Join(ProcessId),
-    /// A node's machine ends.
+    /// Terminate a node's machine.
     Retire(ProcessId),
     /// A founder's machine is lost.
     Lose { node: usize, how: LossKind },
-    /// It comes back.
+    /// A lost machine comes back.
     Return(usize),
     /// Install a release on a node.
     Install(usize, Release),
 }
 
-/// The world.
+/// A simulated cluster with its executor, network and recorder.
 pub struct World {
     /// Time and tasks.
     pub exec: Exec,
     /// The network.
     pub net: Net,
-    /// What happened.
+    /// Records the history.
     pub recorder: Recorder,
     /// The topology.
     pub topology: Arc<Topology>,
@@ -145,7 +145,7 @@ impl World {
     /// A world in which nothing runs yet.
     ///
     /// # Errors
-    /// What is wrong with the plan's shape.
+    /// If the plan's shape is invalid.
     pub fn new(plan: &Plan, trace: Trace) -> Result<Self, String> {
         let topology = shape::topology(&plan.shape)?;
         let exec = Exec::new(plan.seed, trace);
@@ -155,7 +155,7 @@ impl World {
         }
         let members = shape::members(&topology);
         let mut dcs: Vec<usize> = members.iter().map(|(_, dc)| usize::from(dc.0)).collect();
-        // Every machine of a client stands in some datacenter; more of them come as the run goes on.
+        // Assign datacenters in advance, because clients are added throughout the run.
         dcs.extend((0..CLIENTS_MAX).map(|client| client % plan.shape.dcs.len().max(1)));
         let rtt = Duration::from_millis(plan.shape.rtt_ms);
         let net = Net::new(exec.clone(), plan.seed, dcs, rtt);
@@ -200,7 +200,7 @@ impl World {
         &self.plan
     }
 
-    /// Lets the world run until `end`, or until `is_done` says so; false if it came to the end.
+    /// Runs until `is_done` returns true. Returns false if time reaches `end`, or no events remain, before that.
     pub fn run_until(&mut self, end: MonoTime, mut is_done: impl FnMut(&Self) -> bool) -> bool {
         let mut due = MonoTime::ZERO;
         while let Some(now) = Some(self.exec.now()).filter(|now| *now < end) {
@@ -247,7 +247,7 @@ impl World {
         lives.map(|(_, node)| node.topology()).collect()
     }
 
-    /// Whether all nodes run and have the same topology, which names their data directories; but for one that was removed.
+    /// Whether all remaining nodes are up, and the founders share one topology that names their data directories, if it names any.
     pub fn has_one_topology(&self) -> bool {
         let founders = self.nodes.iter().take(usize::from(self.plan.shape.nodes()));
         let nodes = founders.filter_map(|member| member.life.as_ref());
@@ -256,7 +256,7 @@ impl World {
         self.all_up() && nodes.iter().all(|(topology, named)| *named && Some(topology) == first)
     }
 
-    /// Peers that a node is connected to; on the second tier only its links can be counted.
+    /// The number of a node's connected peers. The QUIC tier can only count admitted links.
     fn peers_of(&self, member: &Member) -> usize {
         match self.plan.tier {
             Tier::Messages => self.net.peers_of(member.process),
@@ -264,7 +264,7 @@ impl World {
         }
     }
 
-    /// The nodes that are down, in words.
+    /// Describes each node's state, peer count and failed starts, for failure messages.
     pub fn describe_down(&self) -> String {
         let down = self.present().enumerate().map(|(number, member)| {
             let peers = self.peers_of(member);
@@ -279,7 +279,7 @@ impl World {
         self.nodes.iter().map(|member| member.own).collect()
     }
 
-    /// Clients so far.
+    /// The number of client processes created so far.
     pub fn count_clients(&self) -> usize {
         self.exec.processes().saturating_sub(self.nodes.len() + self.clones.len())
     }
@@ -289,13 +289,13 @@ impl World {
         DcIndex(u8::try_from(self.count_clients() % self.plan.shape.dcs.len()).unwrap_or(0))
     }
 
-    /// What a client of this life connects with.
+    /// Creates a dialler for the client process `owner`.
     pub fn dialler(&self, owner: Owner, env: &Env) -> Option<Arc<dyn Dial>> {
         let identity = client_identity(&self.topology)?;
         self.carrier.dialler((&self.net, &self.topology), (owner, env), identity)
     }
 
-    /// Ends every process; their remains are dropped.
+    /// Kills every process and drops its state.
     pub fn tear_down(&mut self) {
         for number in 0..self.nodes.len() {
             self.kill(number, crate::disk::Loss::ProcessKilled);
@@ -341,13 +341,13 @@ impl World {
         lives.map(|(_, node)| node.counters().get(Counter::KeysPurged)).sum()
     }
 
-    /// What nodes that scale their datacenters have decided last.
+    /// The latest decision of each running autoscaler.
     pub fn scaling_decisions(&self) -> Vec<String> {
         let lives = self.nodes.iter().filter_map(|member| member.life.as_ref());
         lives.filter_map(|(_, node)| node.scaling().status()).map(|of| of.decision).collect()
     }
 
-    /// Nodes with trees that are not those of what they store, and the partitions.
+    /// The nodes and partitions whose Merkle trees do not match the stored data.
     pub fn impure_trees(&self) -> Vec<(usize, Vec<Partition>)> {
         let impure = |member: &Member| {
             let (_, node) = member.life.as_ref()?;

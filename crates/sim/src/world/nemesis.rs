@@ -10,7 +10,7 @@ use crate::net::{Effect, FaultId, Impairment};
 use crate::plan::{DiskCalls, FaultKind, Release};
 
 impl World {
-    /// Has every fault of the plan begin at its time from now on.
+    /// Schedules every fault of the plan, relative to now.
     pub fn schedule_faults(&self) {
         self.schedule_upgrades();
         for (number, fault) in self.plan.faults.iter().enumerate() {
@@ -35,7 +35,7 @@ impl World {
         self.net.heal();
         for number in 0..self.nodes.len() {
             if self.nodes.get(number).is_some_and(Member::is_damaged) {
-                // What an operator does about a disk that lies; scrubbing and quarantine come with their feature.
+                // Replace the corrupt disk, as an operator would.
                 self.kill(number, Loss::PowerLost);
                 self.replace_disk(number);
                 self.recorder.reach("damaged disk replaced");
@@ -77,7 +77,7 @@ impl World {
         }
     }
 
-    /// Puts a fault in force; whether it has an end that must be carried out.
+    /// Injects a fault. Returns whether its end must be scheduled.
     fn begin_kind(&mut self, number: usize, kind: &FaultKind, lasting: Duration) -> bool {
         match kind {
             FaultKind::Kill { .. }
@@ -198,7 +198,7 @@ impl World {
                 self.on_disk(*node, |world, member| world.set_faults(member, faults));
             }
             FaultKind::DiskFull { node } => {
-                // Every other node's disk is full by surprise.
+                // On even-numbered nodes, writes fail although the disk reports free space.
                 let is_even = node.is_multiple_of(2);
                 let space = if is_even { Space::FullBySurprise } else { Space::Full };
                 let faults = DiskFaults { space, ..DiskFaults::default() };

@@ -18,7 +18,7 @@ use crate::net::{Effect, FaultId, Impairment, Net};
 /// Pause before a node that cannot start yet is started again.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// Longest delay of a slow link: less than the second from which a node counts as silent.
+/// The maximum delay of a slow link. Below one second, after which a node counts as silent.
 const SLOW_LINK: Duration = Duration::from_millis(600);
 
 /// A machine for a node that is not in the topology.

@@ -1,4 +1,4 @@
-//! What the world remembers between two looks at the failure detectors.
+//! State kept between samples of the failure detectors.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,24 +8,24 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{ClusterVersion, Topology};
 use atoll_protocol::wire::SuspicionState;
 
-/// Causes that the world saw, and what the nodes believed.
+/// The faults that were observed, and the nodes' suspicions.
 #[derive(Debug, Default)]
 pub(super) struct Observations {
     /// When each node was last dead, stopped or paused.
     pub(super) disturbed: BTreeMap<NodeIndex, MonoTime>,
-    /// When there was last trouble between two nodes, the lesser one first.
+    /// When the path between two nodes was last impaired. The lower index comes first.
     pub(super) troubled: BTreeMap<(NodeIndex, NodeIndex), MonoTime>,
-    /// Which life of each node was looked at last.
+    /// Each node's start number at the last sample; `None` if it was down.
     pub(super) lives: BTreeMap<NodeIndex, Option<u64>>,
-    /// Nodes that have run in their present life: one that begins it paused has nothing to misjudge.
+    /// Nodes that have run since their last start. One that starts paused has no stale observations to misjudge its peers by.
     pub(super) ran: BTreeSet<NodeIndex>,
     /// Since when each node has been paused.
     pub(super) paused: BTreeMap<NodeIndex, MonoTime>,
-    /// When each node's last long pause ended; gone with its process.
+    /// When each node's last long pause ended. Cleared on restart.
     pub(super) woken: BTreeMap<NodeIndex, MonoTime>,
-    /// What each node last believed of each other one.
+    /// Each node's suspicions at the last sample.
     pub(super) believed: BTreeMap<NodeIndex, BTreeMap<NodeIndex, SuspicionState>>,
-    /// The topology that each node had at the last look.
+    /// Each node's topology at the last sample.
     pub(super) topologies: BTreeMap<NodeIndex, Arc<Topology>>,
     /// The highest cluster version that a node has had.
     pub(super) version: Option<ClusterVersion>,

@@ -1,4 +1,4 @@
-//! Records when nodes and links were not in order, for the checker of availability.
+//! Records outages of nodes and links for the availability checker.
 //!
 //! Faults of the plan are recorded as they begin. What follows from them, such as a node that is down or refilling, is sampled.
 

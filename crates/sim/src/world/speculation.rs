@@ -9,14 +9,14 @@ use atoll_node::telemetry::counters::Counter;
 use super::World;
 
 impl World {
-    /// Looks at the counters of every running node.
+    /// Checks the speculation budget of every running node.
     pub fn judge_speculation(&self) {
         for number in 0..self.nodes.len() {
             self.judge_speculation_of(number);
         }
     }
 
-    /// Looks at the counters of one node, if it is running.
+    /// Checks the speculation budget of one node, if it is running.
     pub(super) fn judge_speculation_of(&self, number: usize) {
         let life = self.nodes.get(number).and_then(|member| member.life.as_ref());
         if let Some((_, node)) = life {

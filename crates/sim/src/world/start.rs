@@ -30,19 +30,19 @@ use crate::exec::Owner;
 use crate::plan::{Audit, Healers, Knobs, Release};
 use crate::record::TapTransport;
 
-/// What background work of a node may write: its units are of a few hundred KiB, so that one pauses for milliseconds.
+/// The write rate limit of background work. A unit of work is a few hundred KiB, so pauses last milliseconds.
 const COMPACTION_BYTES_PER_SECOND: u64 = 16 * 1_024 * 1_024;
 
 /// Time in which anti-entropy compares every partition once: a run has a few cycles.
 pub const REPAIR_CYCLE: Duration = Duration::from_secs(5);
 
-/// What the scrub reads in a second: some files of a few KiB, so that a cycle is some seconds of a run.
+/// The scrub's read rate limit. Files have a few KiB, so a cycle takes a few seconds.
 const SCRUB_BYTES_PER_SECOND: u64 = 16 * 1_024;
 
-/// Hints for one node: some dozens.
+/// The size limit of the hints for one target: room for a few dozen.
 const HINT_BYTES: u64 = 4 * 1_024;
 
-/// Longer than most nodes are away.
+/// The age at which hints expire. Longer than most outages.
 const HINT_AGE: Duration = Duration::from_secs(6);
 
 impl World {
@@ -157,7 +157,7 @@ fn open_meta(disk: &SimDisk, name: &str) -> Result<Meta, MetaError> {
     Meta::open_on(move || disk.backend(&name))
 }
 
-/// So small that some runs reach them, unless hints have to do without anti-entropy.
+/// Limits small enough for some runs to reach. Plans without anti-entropy or with limited WAN links have none.
 fn hint_limits(knobs: &Knobs) -> HandoffLimits {
     match knobs.healers {
         Healers::All if knobs.wan.is_none() => {
@@ -169,7 +169,7 @@ fn hint_limits(knobs: &Knobs) -> HandoffLimits {
     }
 }
 
-/// Never is later than a run can end.
+/// The purge delay. Plans without purges get one that is longer than any run.
 fn purge_after(knobs: &Knobs) -> Duration {
     knobs.purge_after_ms.map_or(Duration::from_secs(24 * 60 * 60), Duration::from_millis)
 }
@@ -202,7 +202,7 @@ fn options(knobs: &Knobs) -> Options {
     }
 }
 
-/// Simulated nodes have no emulated links: the whole network is.
+/// Rejects link emulation commands, because the whole network is already simulated.
 struct NoFaults;
 
 impl Faults for NoFaults {

@@ -70,7 +70,7 @@ impl Carrier {
     /// A node's access to the network.
     ///
     /// # Panics
-    /// If a certificate cannot be made: names are the simulator's own.
+    /// If a certificate cannot be created. That would be a bug, since the simulator chooses the names.
     pub(super) fn listen(
         &self,
         net: &Net,

@@ -1,10 +1,10 @@
-//! Compares what each failure detector says with what the world knows (I9).
+//! Checks the failure detectors against the faults that were injected (I9).
 //!
-//! Looked at every quarter of a second, from outside: what the nodes publish, and whether what they say has a cause.
+//! The suspicions that nodes publish are sampled four times a second.
 //!
-//! 1. A node is marked down only if it was itself disturbed lately (dead, stopped or paused), or if as many nodes as are
-//!    needed for that had trouble on their path to it.
-//! 2. A node that stood still for long suspects no other one as soon as it goes on.
+//! 1. A node is marked down only if it was recently dead, stopped or paused, or if the required number of observers
+//!    had an impaired path to it.
+//! 2. A node that resumes after a long pause does not immediately suspect its peers.
 //! 3. When everything has healed, no node suspects another one, and all are members of their pools.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,22 +21,22 @@ use super::observations::Observations;
 use super::{Command, World};
 use crate::history::Verdict;
 
-/// Time between two looks.
+/// The sampling interval.
 pub(super) const LOOK: Duration = Duration::from_millis(250);
 
-/// What may have led to it lies at most this far back: twice the time in which a node must be marked down.
+/// How long a fault justifies marking a node down: twice the maximum detection time.
 const CAUSE_AGE_MAX: Duration = Duration::from_secs(30);
 
-/// A paused node is sure to notice a pause of this length: it looks at the clock twice a second, and takes a second for one.
+/// A pause that a node is certain to detect: it reads its clock twice a second, and treats a delay of one second as a pause.
 const PAUSE_SURE: Duration = Duration::from_secs(2);
 
-/// After a pause: when it has looked at the clock again for sure, and until when it judges no other node.
+/// The window after a pause in which a node must report no peer as silent. It starts once the node must have read its clock.
 const AFTER_PAUSE: (Duration, Duration) = (Duration::from_millis(600), Duration::from_secs(3));
 
-/// A description of distrust ends with the node that reaches this many entries.
+/// `describe_distrust` adds no further nodes once it has this many entries.
 const DESCRIBED_MAX: usize = 30;
 
-/// How a node is, as the world knows.
+/// A node's actual state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Condition {
     Down,
@@ -45,12 +45,12 @@ enum Condition {
 }
 
 impl World {
-    /// Begins to look.
+    /// Schedules the next sample.
     pub(super) fn watch_verdicts(&self) {
         self.later(LOOK, Command::Look);
     }
 
-    /// One look.
+    /// Samples all nodes, runs the periodic checks, and schedules the next sample.
     pub(super) fn look(&mut self) {
         let mut observed = std::mem::take(&mut self.observations);
         self.note_causes(&mut observed);
@@ -87,7 +87,7 @@ impl World {
         }
     }
 
-    /// Called when a pause ends. Two short pauses with a gap between two looks must not count as one long pause.
+    /// Called when a pause ends. Two short pauses must not count as a long one if no sample fell between them.
     pub(super) fn forget_short_pause(&mut self, node: u16) {
         let Some(member) = self.nodes.get(usize::from(node)) else { return };
         let (own, now) = (member.own.0, self.exec.now());
@@ -96,7 +96,7 @@ impl World {
             .retain(|node, began| *node != own || now.since(*began) >= PAUSE_SURE);
     }
 
-    /// Which nodes suspect which, in words; nothing if no node suspects another one.
+    /// Describes which nodes suspect which. `None` if no node is suspected or missing from a pool.
     pub fn describe_distrust(&self) -> Option<String> {
         let mut distrust = Vec::new();
         for member in &self.nodes {
@@ -144,7 +144,7 @@ impl World {
             if is_newcomer && !observed.lives.contains_key(&node) {
                 observed.disturbed.insert(node, now);
             }
-            // Between two looks a node may have died and begun another life.
+            // A node may have restarted between two samples.
             let life = member.life.as_ref().map(|(owner, _)| owner.life);
             if observed.lives.insert(node, life) != Some(life) {
                 observed.ran.remove(&node);
@@ -176,7 +176,7 @@ impl World {
         let (now, has_faults) = (self.exec.now(), self.net.has_faults());
         let last = self.nodes.iter().map(|member| usize::from(member.own.0.0)).max();
         for member in &self.nodes {
-            // A node takes no connection from one that it has not heard of yet.
+            // A node refuses connections from nodes that are not in its topology yet.
             let known =
                 member.life.as_ref().map_or(usize::MAX, |(_, node)| node.topology().nodes().len());
             if !has_faults && last < Some(known) {
@@ -250,14 +250,14 @@ impl World {
         }
     }
 
-    /// Whether there is a reason to take `node` for dead.
+    /// Whether a recent fault justifies marking `node` down.
     fn has_cause(&self, observed: &Observations, node: NodeIndex) -> bool {
         let now = self.exec.now();
         let is_recent =
             |at: Option<&MonoTime>| at.is_some_and(|at| now.since(*at) <= CAUSE_AGE_MAX);
         let others = self.nodes.iter().map(|member| member.own.0).filter(|other| *other != node);
         let troubled = others.filter(|&other| is_recent(observed.troubled.get(&pair(node, other))));
-        // As the node itself counts, worked out a second time.
+        // The number of required observers, computed independently of the node's code.
         let needed = if self.nodes.len() > 2 { 2 } else { 1 };
         is_recent(observed.disturbed.get(&node)) || troubled.count() >= needed
     }

@@ -1,4 +1,4 @@
-//! [`Scenario`]: a plan that shows only what matters, and [`Runs`]: what came of it.
+//! [`Scenario`] builds a plan from defaults, and [`Runs`] holds its results.
 //!
 //! Unless said otherwise: three nodes with three replicas of each key, disks that sync, good clocks, and four clients
 //! that read and write five keys at `QUORUM` for eight seconds.
@@ -16,7 +16,7 @@ use atoll_sim::run::{Drill, Report, Trace, run, run_drill};
 /// The default seeds. With even seeds, all nodes lose power once more at the end.
 const SEEDS: RangeInclusive<u64> = 1..=8;
 
-/// Length of the time of trouble.
+/// The default length of the safety phase.
 const SAFETY_MS: u64 = 8_000;
 
 /// A plan under construction.
@@ -33,7 +33,7 @@ pub(crate) struct Runs {
 }
 
 impl Scenario {
-    /// One datacenter of so many nodes, each key on all of them.
+    /// One datacenter with `nodes` nodes, each of which replicates every key.
     pub(crate) fn nodes(nodes: u8) -> Self {
         Self::dcs(&[nodes])
     }
@@ -44,7 +44,7 @@ impl Scenario {
         Self { seeds: plan.seed..=plan.seed, plan }
     }
 
-    /// Datacenters of so many nodes, at most three each, each key on all of them.
+    /// Datacenters with the given node counts, at most three each. Every node replicates every key.
     pub(crate) fn dcs(nodes: &[u8]) -> Self {
         let dc = |&nodes: &u8| DcShape { nodes: nodes.into(), racks: 1, replication_factor: nodes };
         let shape = Shape { dcs: nodes.iter().map(dc).collect(), rtt_ms: 40, partitions: 16 };
@@ -78,25 +78,25 @@ impl Scenario {
         Self { plan, seeds: SEEDS }
     }
 
-    /// Every client works in a session, and moves about.
+    /// Every client uses a session, and switches nodes often.
     pub(crate) fn in_sessions(mut self) -> Self {
         self.plan.workload.sessions = self.plan.workload.clients;
         self
     }
 
-    /// What happens at once; a node that dies is started again at once.
+    /// Adds an instantaneous fault. A killed node restarts immediately.
     pub(crate) fn at(self, at_ms: u64, kind: FaultKind) -> Self {
         self.during(at_ms..at_ms, kind)
     }
 
-    /// What lasts; a node that dies is down for so long.
+    /// Adds a fault for the interval `ms`. A killed node stays down until its end.
     pub(crate) fn during(mut self, ms: Range<u64>, kind: FaultKind) -> Self {
         self.plan.faults.push(Fault { at_ms: ms.start, for_ms: ms.end - ms.start, kind });
         self.plan.faults.sort_by_key(|fault| fault.at_ms);
         self
     }
 
-    /// What clients ask for instead of `QUORUM`.
+    /// Sets the clients' consistency levels, instead of `QUORUM`.
     pub(crate) fn levels(mut self, levels: &[&str]) -> Self {
         self.plan.workload.levels = levels.iter().map(ToString::to_string).collect();
         self
@@ -128,7 +128,7 @@ impl Scenario {
         self
     }
 
-    /// Acknowledge before the sync, which comes every so often.
+    /// Uses `periodic` durability with this sync interval.
     pub(crate) fn sync_every(mut self, interval_ms: u64) -> Self {
         self.plan.knobs.periodic_ms = Some(interval_ms);
         self
@@ -187,7 +187,7 @@ impl Scenario {
         self.with(Incident::Regrouping).lasting(30_000)
     }
 
-    /// Each key has so many replicas in each datacenter.
+    /// Sets the replication factor of every datacenter.
     pub(crate) fn replicas(mut self, factor: u8) -> Self {
         self.plan.shape.dcs.iter_mut().for_each(|dc| dc.replication_factor = factor);
         self
@@ -220,7 +220,7 @@ impl Scenario {
         self
     }
 
-    /// How long the time of trouble lasts.
+    /// Sets the length of the safety phase.
     pub(crate) fn lasting(mut self, safety_ms: u64) -> Self {
         self.plan.safety_ms = safety_ms;
         self
@@ -238,7 +238,7 @@ impl Scenario {
         self
     }
 
-    /// Other seeds than the usual ones.
+    /// Overrides the default seeds.
     pub(crate) fn seeds(mut self, seeds: RangeInclusive<u64>) -> Self {
         self.seeds = seeds;
         self
@@ -303,17 +303,17 @@ impl Runs {
         self
     }
 
-    /// Every operation of every client was answered with what was asked for: no client noticed the trouble.
+    /// Asserts that every client operation succeeded.
     #[track_caller]
     pub(crate) fn everything_succeeded(&self) -> &Self {
         self.everything_succeeded_where(|_| true)
     }
 
-    /// The same for the operations that `is_meant`.
+    /// Asserts that the operations selected by `is_meant` succeeded.
     #[track_caller]
     pub(crate) fn everything_succeeded_where(&self, is_meant: impl Fn(&Op) -> bool) -> &Self {
         for (seed, report) in &self.reports {
-            // What the simulator itself reads in the end, it reads at `ALL` until it succeeds.
+            // Skip the simulator's final reads, which use `ALL` and are retried until they succeed.
             let clients = report.history.ops.iter().filter(|op| op.level != Level::All);
             let failed = clients.filter(|op| is_meant(op)).find(|op| !has_succeeded(&op.outcome));
             assert!(failed.is_none(), "seed {seed}: {failed:#?}");
@@ -321,7 +321,7 @@ impl Runs {
         self
     }
 
-    /// No acknowledged write is gone, not even one that the promises would not mourn.
+    /// Asserts that no acknowledged write was lost, even where the guarantees would permit it.
     #[track_caller]
     pub(crate) fn nothing_was_lost(&self) -> &Self {
         for (seed, report) in &self.reports {

@@ -28,7 +28,7 @@ fn forwarded_puts_go_around_a_replica_that_has_just_died() {
         .nothing_was_lost();
 }
 
-/// It took their directories, which were still in their first start, for emptied ones.
+/// The node must not mistake its peers' directories, which are still in their first start, for emptied ones.
 #[test]
 #[ignore = "slow"]
 fn a_node_that_lost_its_metadata_does_not_make_the_others_refill() {
@@ -69,7 +69,7 @@ fn an_emptied_founder_rejoins() {
         .nothing_was_lost();
 }
 
-/// It has never met that founder, and must learn from the others what it understands.
+/// The new node has never met that founder, and must learn the founder's features from the others.
 #[test]
 #[ignore = "slow"]
 fn a_node_that_joins_while_a_founder_is_down_answers_scans() {

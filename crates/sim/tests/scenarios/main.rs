@@ -1,4 +1,4 @@
-//! Scenarios: whole clusters on one bad day each, written by hand, run for a handful of seeds.
+//! Hand-written failure scenarios for whole clusters, each run with a few seeds.
 //!
 //! - `regressions`: what the simulator found once. Each test names the promise and the fix without which it fails.
 //! - `processes`, `network`, `clocks`, `detection`, `incidents`, `lifecycle`, `pubsub`, `purges`, `upgrades`, `wan`: the promises themselves, one trouble at a time; to be read like documentation.

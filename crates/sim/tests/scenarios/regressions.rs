@@ -63,7 +63,7 @@ fn a_put_that_a_full_disk_refused_is_not_claimed_as_seen() {
         .nothing_was_lost();
 }
 
-/// An acknowledgement that was meant for a coordinator's last life arrived in its next one and counted for the operation
+/// An acknowledgement for a coordinator's previous process arrived after its restart, and counted for the operation
 /// with the same number: a put at QUORUM was acknowledged with one durable copy.
 /// Promise: P1; an acknowledgement counts durable copies.
 /// Fix: operation ids begin at random in `crates/node/src/request/coordinator/mod.rs`.
@@ -81,7 +81,7 @@ fn a_late_acknowledgement_does_not_count_in_the_next_life() {
         .all_had(&["kill", "disk stall"]);
 }
 
-/// A node stood still while another one was killed several times. When it went on, it heard all processes of that node at once, judged
+/// A node was paused while a peer was killed several times. On resuming, it heard all of the peer's processes at once, judged
 /// an earlier one after a later one, and found a sound data directory outdated.
 /// Promise: I9; a directory that lacks nothing is not filled again.
 /// Fix: `crates/node/src/healing/data_dir/memory.rs` hears no process that connected before the one that was judged last.

@@ -1,7 +1,7 @@
-//! Checks of a plan that was written by hand or shrunk: every mistake at once, each with its field.
+//! Validates hand-written and shrunk plans, and reports all errors at once, each with its field.
 //!
 //! A plan that passes can be run: the cluster can be built, and every fault names a node that exists. It need not make
-//! sense beyond that: a level that the cluster can never satisfy is a fair question.
+//! sense beyond that: requesting a level that the cluster can never satisfy is a valid test.
 
 use std::fmt::{self, Display, Formatter};
 use std::ops::RangeInclusive;
@@ -13,16 +13,16 @@ use atoll_storage::Options;
 
 use super::{Fault, FaultKind, Knobs, Plan, Shape, Workload};
 
-/// Round trip beyond which no planet is that large.
+/// The maximum round-trip time, well above that of any real WAN.
 const RTT_MS_MAX: u64 = 2_000;
 
-/// An hour of virtual time takes as long to simulate as a user may want to wait.
+/// The longest safety phase. More than an hour of virtual time takes too long to simulate.
 const SAFETY_MS_MAX: u64 = 3_600_000;
 
-/// Clients are tasks of the simulator: more of them only wait for each other.
+/// The maximum number of clients. They share the simulator's thread, so more would only wait for each other.
 const CLIENTS_MAX: u64 = 64;
 
-/// The checkers look at pairs of operations of a key.
+/// The maximum number of operations. Checking is quadratic in the operations of a key.
 const OPERATIONS_MAX: u64 = 100_000;
 
 /// Keys of one keyspace of the workload; each is read at every owner at the end.
@@ -34,7 +34,7 @@ const KEYSPACES_MAX: u64 = 16;
 /// Most changes of the topology by one administrator.
 const TOPOLOGY_CHANGES_MAX: u64 = 100;
 
-/// Each is a node of its own to simulate.
+/// The maximum number of autoscaled servers per rack. Each is a full node to simulate.
 const ELASTIC_MAX: u64 = 4;
 
 /// Most nodes that join at once.
@@ -43,7 +43,7 @@ const NEWCOMERS_MAX: u64 = 60;
 /// Ten per cent fast or slow: a hundred times worse than any real clock.
 const DRIFT_PPM_MAX: i64 = 100_000;
 
-/// A node's files, empty, need about as much.
+/// The smallest disk: about the size of an empty node's files.
 const DISK_BYTES_MIN: u64 = 1 << 20;
 
 /// A mistake in a plan.

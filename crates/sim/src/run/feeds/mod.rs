@@ -70,7 +70,7 @@ pub(super) fn start_feeds(world: &World, serial: &Serial, span: Duration) -> Arc
     feeds
 }
 
-/// Has the consumers compare their copies and end.
+/// Tells the consumers to compare their copies and exit.
 pub(super) fn check_feeds(world: &mut World, feeds: &Feeds) {
     feeds.is_at_rest.store(true, Ordering::Relaxed);
     let is_done = || feeds.running.load(Ordering::Relaxed) == 0;
