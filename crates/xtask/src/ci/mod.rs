@@ -4,7 +4,7 @@
 //! 2. The quick tier runs: `cargo test --workspace`.
 //! 3. The simulator runs its seeds, and then the slow tier: `cargo xtask test --slow`. A test that ran in neither tier is a failure.
 //!
-//! Black-box tests mostly wait, so lints and the shortest seeds run beside each tier at low CPU priority. The output of a tier is
+//! Black-box tests mostly wait, so lints and other checks run beside each tier at low CPU priority. The output of a tier is
 //! printed when it ends.
 
 use std::collections::BTreeSet;
@@ -81,15 +81,13 @@ struct Stage {
 const SOURCE_CHECKS: [Step; 4] =
     [Step::Cargo(&["fmt", "--all", "--check"]), Step::Tidy, Step::Features, Step::LintScripts];
 
-/// The lints beside the quick tier. The scripts come first, so that the tests get cargo's lock before clippy.
-const FIRST_LINTS: [Step; 3] = [
-    Step::Script("monitoring/tests/run quick"),
-    Step::Script("tests/linearizability/run quick"),
-    Step::Cargo(&["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]),
-];
+/// The lints beside the quick tier.
+const FIRST_LINTS: [Step; 2] =
+    [Step::Script("monitoring/tests/run quick"), Step::Script("tests/linearizability/run quick")];
 
 /// The lints beside the slow tier.
-const LINTS: [Step; 5] = [
+const LINTS: [Step; 6] = [
+    Step::Cargo(&["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]),
     Step::Docs(&["doc", "--workspace", "--no-deps", "--keep-going"]),
     Step::Beside("benches/rivals", &["clippy", "--all-targets"]),
     Step::Beside("fuzz", &["clippy", "--all-targets"]),
@@ -160,7 +158,9 @@ fn quick_stage(scope: Scope) -> Stage {
         before.push(Step::Compat(&["upgrade-test"]));
     }
     let tests = &["test", "--workspace", "--no-fail-fast"];
-    Stage { before, beside_build: Vec::new(), tests, beside: FIRST_LINTS.to_vec() }
+    let mut beside = FIRST_LINTS.to_vec();
+    beside.push(Step::Beside("benches/rivals", &["test", "-p", "engines"]));
+    Stage { before, beside_build: Vec::new(), tests, beside }
 }
 
 fn slow_stage(scope: Scope) -> Stage {
@@ -168,8 +168,9 @@ fn slow_stage(scope: Scope) -> Stage {
     if scope == Scope::All {
         before.extend([Step::Porcupine, Step::Simulator(&["mutants"])]);
     }
-    // A seed has a wall-clock limit, which these longer ones could exceed at low priority.
+    // A seed has a wall-clock limit, which it could exceed at low priority.
     before.extend([
+        Step::Simulator(&["run", "--seeds", "1000"]),
         Step::Simulator(&["run", "--tier", "quic", "--seeds", "100"]),
         Step::Simulator(&["run", "--with", "serial", "--seeds", "200"]),
         Step::Simulator(&["run", "--with", "redis,serial", "--seeds", "100"]),
@@ -177,11 +178,8 @@ fn slow_stage(scope: Scope) -> Stage {
         Step::Simulator(&["run", "--with", "sick", "--seeds", "100"]),
         Step::Simulator(&["run", "--with", "feeds", "--seeds", "100"]),
     ]);
-    let mut beside = vec![
-        Step::Simulator(&["run", "--seeds", "1000"]),
-        Step::Simulator(&["enumerate", "--images", "30000"]),
-        Step::Beside("benches/rivals", &["test", "-p", "engines"]),
-    ];
+    // This comes first, so that the tests get cargo's lock before clippy.
+    let mut beside = vec![Step::Simulator(&["enumerate", "--images", "30000"])];
     beside.extend(LINTS);
     // Optimizing the node occupies only one core.
     let beside_build = vec![Step::Script("terraform/tests/run quick")];
