@@ -205,8 +205,11 @@ impl Env {
     async fn result<T>(&self, result: oneshot::Receiver<T>) -> T {
         match result.await {
             Ok(value) => value,
-            // The job was dropped before it ended: it panicked, or the pool is being torn down.
-            Err(_) => self.exit("a blocking job did not finish"),
+            Err(_) => {
+                // The job panicked, or the runtime is shutting down. In that case this task is not polled again.
+                tokio::task::yield_now().await;
+                self.exit("a blocking job did not finish")
+            }
         }
     }
 

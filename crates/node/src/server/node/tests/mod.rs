@@ -47,6 +47,15 @@ fn name(text: &str) -> Name {
     Name::new(text).unwrap()
 }
 
+/// A node that outlived its data directory would end the test process.
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        let stops = self.nodes.iter_mut().filter_map(|node| Some(node.2.take()?.stop()));
+        let stopped = futures_util::future::join_all(stops);
+        drop(tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(stopped)));
+    }
+}
+
 impl Cluster {
     /// Starts a datacenter for each name and node count in `dcs`, with one node per rack.
     async fn start(dcs: &[(&str, usize)]) -> Self {
