@@ -551,7 +551,7 @@ atoll_seeded_bug::mutants! {
 
     /// A replica that reaches its limit between two partitions reports the end of the range (`store/replica/spans`).
     /// Circumstance: a request for many partitions that have more keys than the page.
-    UnreadSpansEmpty = "unread-spans-empty", "scans", "P3", Tests("atoll_node", "coordinator::scan::"),
+    UnreadSpansEmpty = "unread-spans-empty", "scans Atoll design", "P3", Tests("atoll_node", "coordinator::scan::"),
         "a scan misses the keys of later partitions";
 
     /// Merkle trees are kept when the keyspace of a stored key becomes known (`healing/repair/trees`).
