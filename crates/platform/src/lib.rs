@@ -13,9 +13,26 @@ pub mod process;
 use std::fs::File;
 use std::num::NonZeroU64;
 use std::path::Path;
+use std::time::Duration;
+
+use rustix::time::{ClockId, clock_gettime};
 
 /// Whether this build uses the features of Linux.
 pub const USES_LINUX: bool = cfg!(target_os = "linux") && option_env!("ATOLL_PORTABLE").is_none();
+
+/// A monotonic clock that keeps counting while the machine is suspended, unlike `Instant`. Only differences are meaningful.
+///
+/// A hypervisor that freezes a virtual machine may stop this clock too.
+#[inline]
+pub fn boot_time() -> Duration {
+    #[cfg(target_os = "linux")]
+    const CLOCK: ClockId = ClockId::Boottime;
+    // On macOS this clock includes sleep; `Instant` reads `CLOCK_UPTIME_RAW`, which does not.
+    #[cfg(not(target_os = "linux"))]
+    const CLOCK: ClockId = ClockId::Monotonic;
+    // The conversion fails only for negative times.
+    Duration::try_from(clock_gettime(CLOCK)).unwrap_or_default()
+}
 
 /// Fills `buffer` from the page cache without blocking; whether that succeeded. The fallback never succeeds.
 #[inline]
