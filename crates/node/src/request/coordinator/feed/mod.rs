@@ -31,7 +31,6 @@ use atoll_protocol::wire::Failure;
 use bytes::Bytes;
 
 use super::Coordinator;
-use super::replan::TOPOLOGY_WAIT_MAX;
 use super::scan::place;
 use crate::deps::Deps;
 use crate::healing::data_dir::Directory;
@@ -83,22 +82,17 @@ impl Feeds<'_> {
     /// The page after `cursor`.
     pub(crate) async fn page(&self, feed: &Feed, cursor: &Cursor) -> Result<Page, Failure> {
         let _slot = self.coordinator.enter()?;
-        let Deps { env, peers, cluster, .. } = self.deps;
+        let Deps { env, cluster, .. } = self.deps;
         loop {
             // Like a get, a page must not outlast a purge.
             let deadline = feed.deadline.min(env.mono().after(self.purge_after));
             let plan = Plan::new(feed, cluster.view(), deadline)?;
+            let basis = self.coordinator.plan_basis(&plan.view, plan.nodes.iter().copied());
             let failure = match self.planned_page(&plan, cursor.clone()).await {
                 Err(failure) if failure.is_retryable() => failure,
                 result => return result,
             };
-            let until = feed.deadline.min(env.mono().after(TOPOLOGY_WAIT_MAX));
-            if peers.latest_epoch() <= plan.epoch()
-                || env.mono() >= feed.deadline
-                || env.until(until, cluster.later_epoch(plan.epoch())).await.is_none()
-            {
-                return Err(self.coordinator.blame_stale_topology(failure));
-            }
+            self.coordinator.wait_to_replan(&basis, failure, feed.deadline).await?;
         }
     }
 
