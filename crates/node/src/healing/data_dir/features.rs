@@ -13,11 +13,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use atoll_protocol::ids::{Epoch, Name, NodeIndex};
+use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Edit, Topology};
 use atoll_protocol::wire::{Feature, Features, PeerReply, PeerRequest};
 use futures_util::future::join_all;
 
-use super::{Directory, INTRODUCE_EVERY, REPLY_TIMEOUT};
+use super::{Directory, INTRODUCE_EVERY, POLL_UNDECIDED, REPLY_TIMEOUT};
 use crate::healing::repair::Transfer;
 use crate::mutants::{Mutant, seeded_bug};
 
@@ -33,6 +34,9 @@ const MESSAGE_FORMATS: Features = Features::NONE
 const ASKED_MAX: usize = 2;
 /// A large cluster asks at most one new peer in this time.
 const ASK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// How long after its start a node expects to learn the features of all peers, also on a busy machine.
+const LEARNING_PERIOD: Duration = Duration::from_secs(15);
 
 /// The features that each peer allows, counted so that one peer's change does not visit the others.
 #[derive(Default)]
@@ -117,6 +121,28 @@ impl Directory {
         node == self.inner.deps.cluster.own() || self.inner.others.is_known(node)
     }
 
+    /// Whether this node has just started in an existing cluster, and does not know the features of all its peers yet.
+    pub(crate) fn expects_features(&self) -> bool {
+        let deps = &self.inner.deps;
+        let topology = &deps.cluster.view().topology;
+        deps.env.mono().since(self.inner.started) < LEARNING_PERIOD
+            && topology.epoch() > Epoch(1)
+            && self.has_unknown_peer(topology)
+    }
+
+    /// Waits while this node [expects features](Self::expects_features), for at most half the time until `deadline`.
+    pub(crate) async fn wait_for_features(&self, deadline: MonoTime) {
+        let env = &self.inner.deps.env;
+        let limit = env.mono().after(deadline.since(env.mono()) / 2);
+        while self.expects_features() && env.mono() < limit {
+            env.sleep_until(limit.min(env.mono().after(POLL_UNDECIDED))).await;
+        }
+    }
+
+    fn has_unknown_peer(&self, topology: &Topology) -> bool {
+        topology.node_indices().any(|node| !self.is_known(node) && !is_absent(topology, node))
+    }
+
     /// Asks a peer that has just connected about the nodes that this one has never met.
     pub(super) async fn ask_new_peer_for_features(&self, peer: NodeIndex) {
         if self.is_large() {
@@ -172,10 +198,7 @@ impl Directory {
         loop {
             let topology = deps.cluster.view().topology.clone();
             let mut pause = INTRODUCE_EVERY;
-            if topology
-                .node_indices()
-                .any(|node| !self.is_known(node) && !is_absent(&topology, node))
-            {
+            if self.has_unknown_peer(&topology) {
                 let mut peers = Vec::from_iter(topology.node_indices());
                 peers.retain(|node| deps.peers.is_connected(*node));
                 if self.is_large() {

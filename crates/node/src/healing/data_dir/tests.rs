@@ -99,3 +99,21 @@ async fn a_node_that_only_others_have_met_is_neither_old_nor_new_until_they_repo
     assert!(directory.watch_features().now_or_never().is_none());
     assert_eq!(deps.cluster.common_features(), Features::OWN);
 }
+
+#[tokio::test]
+async fn a_new_node_waits_for_the_features_of_its_peers_within_the_deadline() {
+    let folder = TempDir::new().unwrap();
+    let (deps, directory) = with_added_node(&folder).await;
+    assert!(!directory.expects_features(), "a node that never started is not awaited");
+    let version = DirectoryVersion { id: DirectoryId(4), generation: 0 };
+    change(&deps, Edit::Directories(vec![(ADDED, version)]));
+    assert!(directory.wait_for_features(deps.env.mono()).now_or_never().is_some());
+
+    let restarted = serving(&deps);
+    let deadline = deps.env.mono().after(Duration::from_secs(600));
+    let mut wait = Box::pin(restarted.wait_for_features(deadline));
+    assert!((&mut wait).now_or_never().is_none());
+    restarted.take_reports(vec![(ADDED, Features::OWN)]).await;
+    assert!(!restarted.expects_features());
+    wait.await;
+}

@@ -75,13 +75,21 @@ impl AdminService {
         mut to: ReplyTo,
     ) {
         let view: Arc<View> = self.parts.deps.cluster.view();
-        let action: Option<Action> = request
-            .action(&view)
-            .filter(|_| self.reports.audit.is_stored() && !request.is_poll(&view));
-        let Some(action) = action else { return self.dispatch(request, deadline, to) };
+        let action: Option<Action> = request.action(&view);
+        // Commands check the releases of all nodes, which a node that has just joined does not know yet.
+        let must_wait: bool = action.is_some() && self.parts.directory.expects_features();
+        let action: Option<Action> =
+            action.filter(|_| self.reports.audit.is_stored() && !request.is_poll(&view));
+        if action.is_none() && !must_wait {
+            return self.dispatch(request, deadline, to);
+        }
         let service: Arc<Self> = self.clone();
         self.parts.deps.tasks.spawn("audit-start", async move {
-            to.audit = Some(service.reports.audit.begin(&caller_of(&**to.link()), action).await);
+            service.parts.directory.wait_for_features(deadline).await;
+            if let Some(action) = action {
+                to.audit =
+                    Some(service.reports.audit.begin(&caller_of(&**to.link()), action).await);
+            }
             service.dispatch(request, deadline, to);
         });
     }
