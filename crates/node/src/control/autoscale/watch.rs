@@ -15,7 +15,6 @@ use futures_util::future::join_all;
 use super::event_times::EventTimes;
 use super::{Scaling, WATCHERS};
 use crate::cluster::state::View;
-use crate::control::rebalance::offload;
 use crate::runtime::workers::{Next, Report, Worker};
 
 /// How often the nodes are polled.
@@ -80,7 +79,7 @@ impl Watcher {
         let replicas = factors.max().unwrap_or(0);
         let (planned, agreed, reported) = (topology.clone(), agreed.clone(), reported.clone());
         let build = move || planned.scaling_group(dc, &agreed, &reported, replicas);
-        let mut group = offload(&deps.env, topology.moves().len(), build).await;
+        let mut group = deps.env.walk(topology.moves().len(), build).await;
         let mut nodes = topology.nodes_in(dc).filter(|node| topology.holds_data(*node));
         if let Some(down) = nodes.find(|node| !self.scaling.lives(*node))
             && group.degraded_rack().is_none()

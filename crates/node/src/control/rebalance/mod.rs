@@ -28,7 +28,6 @@ mod mover;
 mod readiness;
 mod stand_in;
 mod transfers;
-mod offload;
 mod plan;
 mod release;
 mod seal;
@@ -54,8 +53,6 @@ use crate::telemetry::counters::Counter;
 use factors::KeyspaceCopies;
 use take_over::TakenOver;
 use transfers::Transfers;
-
-pub(super) use offload::offload;
 
 /// The name of the worker that copies new replicas of keyspaces. Its pending count is in partitions.
 pub const REPLICAS_COPY: &str = "replicas-copy";

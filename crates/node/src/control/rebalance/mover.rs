@@ -9,8 +9,8 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{DcPartition, Edit, Topology};
 use atoll_protocol::wire::{MoveProgress, MoveReply, MoveRequest};
 
+use super::Moves;
 use super::readiness::Readiness;
-use super::{Moves, offload};
 use crate::cluster::state::View;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
@@ -184,7 +184,7 @@ impl Worker for Mover {
                 observations,
             )
         };
-        let (mut newcomers, empty, mut observations) = offload(&deps.env, count, find).await;
+        let (mut newcomers, empty, mut observations) = deps.env.walk(count, find).await;
         newcomers.retain(|node| deps.lives(*node));
         let read = |reply| match reply {
             MoveReply::Progress(progress) => Some(progress),
@@ -197,7 +197,7 @@ impl Worker for Mover {
             let deps = &moves.inner.deps;
             (observations.plan(deps, &deps.cluster.view(), reported, stood_in), observations)
         };
-        let ((edits, pause), observations) = offload(&deps.env, count, plan).await;
+        let ((edits, pause), observations) = deps.env.walk(count, plan).await;
         self.observations = observations;
         if let Err(error) = self.moves.decide(edits).await {
             report.error(format!("the next step of a move is not decided: {error}"));

@@ -18,9 +18,9 @@ use atoll_protocol::ids::Epoch;
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::token::Partition;
 
+use super::Moves;
 use super::pending_cleanup::{Owned, PendingCleanup};
 use super::plan::factor_in;
-use super::{Moves, offload};
 use crate::cluster::state::View;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
@@ -153,7 +153,7 @@ impl Moves {
     async fn owned(&self, view: &Arc<View>) -> Owned {
         let partitions = view.topology.partitions().count() as usize;
         let (moves, view) = (self.clone(), view.clone());
-        offload(&self.inner.deps.env, partitions, move || moves.find_owned(&view)).await
+        self.inner.deps.env.walk(partitions, move || moves.find_owned(&view)).await
     }
 
     fn find_owned(&self, view: &View) -> Owned {

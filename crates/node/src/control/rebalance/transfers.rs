@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use atoll_protocol::ids::KeyspaceId;
 
+use super::Moves;
 use super::factors::{Share, shares};
 use super::plan::{Incoming, incoming, is_handing_over};
-use super::{Moves, offload};
 use crate::cluster::state::{Cluster, View};
 
 pub(super) struct Transfers {
@@ -48,7 +48,7 @@ impl Moves {
             view.topology.factor_changes().count() * view.topology.partitions().count() as usize;
         let size = view.topology.moves().len() + changing;
         let transfers =
-            offload(&self.inner.deps.env, size, move || Transfers::new(&cluster, view)).await;
+            self.inner.deps.env.walk(size, move || Transfers::new(&cluster, view)).await;
         cached.insert(Arc::new(transfers)).clone()
     }
 
@@ -61,6 +61,6 @@ impl Moves {
         let size =
             transfers.incoming.len() + transfers.shares.values().map(Vec::len).sum::<usize>();
         let moves = self.clone();
-        offload(&self.inner.deps.env, size, move || job(&moves, &transfers)).await
+        self.inner.deps.env.walk(size, move || job(&moves, &transfers)).await
     }
 }

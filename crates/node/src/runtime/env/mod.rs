@@ -194,12 +194,13 @@ impl Env {
     /// Runs a `job` that visits each of `partitions`: directly if they are few, otherwise off the request threads.
     pub(crate) async fn walk<T: Send + 'static>(
         &self,
-        partitions: u32,
+        partitions: impl TryInto<u32>,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> T {
         /// Less than a millisecond.
         const FEW: u32 = 1_024;
-        if partitions <= FEW { job() } else { self.blocking(job).await }
+        let are_few = partitions.try_into().is_ok_and(|count| count <= FEW);
+        if are_few { job() } else { self.blocking(job).await }
     }
 
     async fn result<T>(&self, result: oneshot::Receiver<T>) -> T {

@@ -9,8 +9,8 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Edit, Topology};
 use atoll_protocol::wire::{KeyspaceProgress, MoveReply, MoveRequest};
 
+use crate::control::rebalance::Moves;
 use crate::control::rebalance::mover::{JOINT_AWAY_MAX, POLL_INTERVAL};
-use crate::control::rebalance::{Moves, offload};
 use crate::runtime::workers::{Next, Report, Worker};
 
 /// The worker that proposes the steps of factor changes to the voters.
@@ -37,7 +37,7 @@ impl FactorDecider {
             (has_joint, walked.moves().any(|(place, _)| walked.replaces_lost(place)))
         };
         let (has_joint_moves, replaces_lost) =
-            offload(&self.moves.inner.deps.env, topology.moves().len(), inspect).await;
+            self.moves.inner.deps.env.walk(topology.moves().len(), inspect).await;
         let holders: Vec<NodeIndex> =
             topology.holders().filter(|node| !topology.is_lost(*node)).collect();
         let is_whole = holders.iter().all(|node| self.moves.inner.deps.lives(*node));
