@@ -10,14 +10,63 @@
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hasher};
 use std::sync::Arc;
-use std::time::{Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use atoll_prng::SplitMix64;
-use atoll_protocol::time::WallTime;
+use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::trace::{TraceContext, TraceId};
 use atoll_quic::Spawner;
 
-/// The current monotonic time, for deadlines.
+/// Tokio's timers stop while the machine is suspended, so waits read the clock this often.
+const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+#[cfg(test)]
+thread_local! {
+    /// The length of the suspension that this thread's test imitates.
+    pub(crate) static SUSPENDED: std::cell::Cell<Duration> =
+        const { std::cell::Cell::new(Duration::ZERO) };
+}
+
+/// A monotonic clock that includes suspension, for leases and the age of mirrors.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Stopwatch {
+    started: Duration,
+}
+
+impl Stopwatch {
+    pub(crate) fn start() -> Self {
+        Self { started: boot_time() }
+    }
+
+    pub(crate) fn now(self) -> MonoTime {
+        MonoTime::ZERO.after(self.elapsed())
+    }
+
+    pub(crate) fn elapsed(self) -> Duration {
+        boot_time().saturating_sub(self.started)
+    }
+}
+
+/// Waits until `remaining`, which reads a [`Stopwatch`], returns zero.
+pub(crate) async fn count_down(remaining: impl Fn() -> Duration) {
+    while let Some(left) = Some(remaining()).filter(|left| !left.is_zero()) {
+        tokio::time::sleep(left.min(RECHECK_INTERVAL)).await;
+    }
+}
+
+/// Waits until the machine resumes from a suspension.
+pub(crate) async fn resumed() {
+    loop {
+        // The readings of `Instant` enclose the stopwatch's, so preemption is not mistaken for a suspension.
+        let (started, stopwatch) = (now(), Stopwatch::start());
+        tokio::time::sleep(RECHECK_INTERVAL).await;
+        if stopwatch.elapsed() > now() - started + RECHECK_INTERVAL {
+            return;
+        }
+    }
+}
+
+/// The current monotonic time, for the deadlines of requests. It excludes suspension.
 #[expect(clippy::disallowed_methods, reason = "the SDK runs on its application's clock")]
 pub(crate) fn now() -> Instant {
     Instant::now()
@@ -72,4 +121,11 @@ pub(crate) fn prng() -> SplitMix64 {
 pub(crate) fn shuffle<T>(items: &mut [T]) {
     let prng = prng();
     items.sort_by_cached_key(|_| prng.bits());
+}
+
+fn boot_time() -> Duration {
+    let time = atoll_platform::boot_time();
+    #[cfg(test)]
+    let time = time + SUSPENDED.get();
+    time
 }

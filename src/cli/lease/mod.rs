@@ -2,7 +2,7 @@
 //!
 //! Invariants
 //! - The lease is released only after all processes of the command have ended.
-//! - They are killed before the lease expires, unless this process itself gets SIGSTOP or SIGKILL.
+//! - They are killed before the lease expires, unless this process itself gets SIGSTOP or SIGKILL, or the machine is suspended.
 
 mod supervise;
 mod job;

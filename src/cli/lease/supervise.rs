@@ -39,7 +39,11 @@ pub(super) async fn supervise(
     if !grace().is_zero() {
         job.signal(Signal::TERM, Sender::Other);
         job.signal(Signal::CONT, Sender::Other);
-        _ = timeout(grace(), wait_for_exit(&mut job, None)).await;
+        tokio::select! {
+            _ = timeout(grace(), wait_for_exit(&mut job, None)) => {}
+            // Unlike the timeout, this counts a suspension of the machine.
+            () = lease.expiring(ttl / KILL_AT) => {}
+        }
     }
     wait_for_exit(&mut job, Some(Signal::KILL)).await;
     Err(Error::LeaseLost)

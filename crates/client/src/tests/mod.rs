@@ -26,7 +26,7 @@ use atoll_protocol::wire::Request;
 /// A failure guard, never an expectation.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-async fn within<T>(work: impl Future<Output = T>) -> T {
+pub(crate) async fn within<T>(work: impl Future<Output = T>) -> T {
     tokio::time::timeout(PATIENCE, work).await.expect("the test hangs")
 }
 

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use atoll_protocol::feed::ReadFeed;
 use atoll_protocol::mirror::{Mirror as Machine, View};
@@ -18,7 +18,7 @@ use super::{Feed, KeyState, backoff};
 use crate::error::Error;
 use crate::profile::Profile;
 use crate::request::Keyspace;
-use crate::runtime;
+use crate::runtime::{self, Stopwatch};
 use crate::versions::Versions;
 
 /// With this bound, an idle mirror sends one request per second.
@@ -98,7 +98,7 @@ struct Shared {
     request: ReadFeed,
     deadline: Option<Duration>,
     bytes_max: usize,
-    started: Instant,
+    clock: Stopwatch,
     state: RwLock<State>,
 }
 
@@ -148,7 +148,7 @@ impl LoadMirror {
             request: feed.request?,
             deadline: feed.deadline,
             bytes_max,
-            started: runtime::now(),
+            clock: Stopwatch::start(),
             state: RwLock::new(State {
                 machine: Machine::new(bytes_max),
                 max_staleness,
@@ -158,13 +158,17 @@ impl LoadMirror {
         while !shared.state.read().machine.is_ready() {
             shared.update().await?;
         }
-        let (running, dropped) = oneshot::channel();
+        let (running, mut dropped) = oneshot::channel();
         let mirror = Mirror { shared: shared.clone(), _running: Arc::new(running) };
         runtime::spawn(async move {
-            tokio::select! {
-                biased;
-                _ = dropped => {}
-                () = shared.follow() => {}
+            loop {
+                tokio::select! {
+                    biased;
+                    _ = &mut dropped => return,
+                    () = shared.follow() => return,
+                    // The reply to a poll from before a suspension cannot make the copy fresh.
+                    () = runtime::resumed() => {}
+                }
             }
         });
         Ok(mirror)
@@ -243,7 +247,7 @@ impl fmt::Debug for Mirror {
 
 impl Shared {
     fn now(&self) -> MonoTime {
-        MonoTime::ZERO.after(runtime::now().saturating_duration_since(self.started))
+        self.clock.now()
     }
 
     /// Updates the copy until the client is closed.

@@ -1,11 +1,11 @@
 //! Leases: drives `protocol::serial::lease` with the SDK's clock, and renews in a background task.
 //!
 //! Invariants
-//! - Whether a lease is held follows from the clock and the last renewal, so a stalled task cannot prolong it.
+//! - Whether a lease is held follows from the clock and the last renewal, so neither a stalled task nor a suspension prolongs it.
 //! - One task sends all requests of a lease. Cancelling the caller never interrupts a write, so the task can undo it.
 
 use std::ops::RangeInclusive;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use atoll_protocol::serial::lease::{LeaseMachine, LeaseRequest, Occupant, Tenure};
 use atoll_protocol::time::MonoTime;
@@ -14,7 +14,10 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{Limits, RequestFuture, Target};
 use crate::error::Error;
-use crate::runtime;
+use crate::runtime::{self, Stopwatch};
+
+#[cfg(test)]
+mod tests;
 
 /// A renewal needs a round trip within the TTL, and a crashed holder blocks the lease for as long.
 const TTL: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(7 * 24 * 3_600);
@@ -55,12 +58,13 @@ pub struct Acquire {
 
 /// An acquired lease. It is renewed in the background and released on drop.
 ///
-/// A paused process can resume after its lease has expired. The protected resource should therefore
+/// Time in which the machine is suspended counts against the lease. A paused process or a frozen
+/// virtual machine can still act after its lease has expired. The protected resource should therefore
 /// reject any [fencing token](Self::fence) lower than the highest that it has seen.
 #[derive(Debug)]
 #[must_use = "dropping a lease releases it"]
 pub struct Lease {
-    origin: Instant,
+    clock: Stopwatch,
     tenure: watch::Receiver<Tenure>,
     handle: Handle,
 }
@@ -82,7 +86,7 @@ struct Release {
 struct Driver {
     target: Target,
     machine: LeaseMachine,
-    origin: Instant,
+    clock: Stopwatch,
     requests: mpsc::Receiver<Release>,
 }
 
@@ -116,14 +120,14 @@ impl Acquire {
             )));
         }
         let machine = LeaseMachine::new(ttl, runtime::prng().bits(), &label);
-        let origin = runtime::now();
+        let clock = Stopwatch::start();
         let (sender, requests) = mpsc::channel(1);
         let handle =
             Handle { requests: sender, releases: target.keyspace.dispatcher.releases.clone() };
         let (acquired, result) = oneshot::channel();
-        runtime::spawn(Driver { target, machine, origin, requests }.run(wait, acquired));
+        runtime::spawn(Driver { target, machine, clock, requests }.run(wait, acquired));
         let tenure = result.await.unwrap_or(Err(Error::Closed))?;
-        Ok(Lease { origin, tenure, handle })
+        Ok(Lease { clock, tenure, handle })
     }
 }
 
@@ -144,7 +148,7 @@ impl Lease {
 
     /// Returns the time until the lease expires unless renewed, or zero if it was lost or released.
     pub fn remaining(&self) -> Duration {
-        self.tenure.borrow().until.since(now(self.origin))
+        self.tenure.borrow().until.since(self.clock.now())
     }
 
     /// Waits until the lease is lost or released.
@@ -157,10 +161,10 @@ impl Lease {
     /// Renewal starts when two thirds of the TTL remain, so choose a smaller margin.
     pub async fn expiring(&self, margin: Duration) {
         let mut tenure = self.tenure.clone();
-        while let Some(left) = self.remaining().checked_sub(margin).filter(|left| !left.is_zero()) {
+        while self.remaining() > margin {
             tokio::select! {
                 Ok(()) = tenure.changed() => {}
-                () = tokio::time::sleep(left) => {}
+                () = runtime::count_down(|| self.remaining().saturating_sub(margin)) => {}
             }
         }
     }
@@ -211,7 +215,7 @@ impl Driver {
         while tokio::time::timeout(self.pause(), caller.closed()).await.is_err() {
             if let Err(error) = self.step().await {
                 let may_pass = error.is_retryable() || matches!(error, Error::LeaseHeld { .. });
-                if !may_pass || now(self.origin).since(MonoTime::ZERO) >= wait {
+                if !may_pass || self.clock.elapsed() >= wait {
                     return Err(error);
                 }
             }
@@ -230,21 +234,21 @@ impl Driver {
     }
 
     fn pause(&self) -> Duration {
-        self.machine.request().0.since(now(self.origin))
+        self.machine.request().0.since(self.clock.now())
     }
 
     /// Sends the machine's next request, and hands it the answer.
     async fn step(&mut self) -> Result<(), Error> {
         let limits = self.limits();
-        let sent = runtime::now();
-        let Self { target, machine, origin, .. } = self;
+        let sent = self.clock.now();
+        let Self { target, machine, clock, .. } = self;
         let LeaseRequest::Write(change) = machine.request().1 else {
             let found = target
                 .get(target.level, limits)
                 .await
-                .inspect_err(|_| machine.on_failed(now(*origin)))?;
+                .inspect_err(|_| machine.on_failed(clock.now()))?;
             return match machine
-                .on_read(now(*origin), found.version().zip(found.bytes().map(|value| &value[..])))
+                .on_read(clock.now(), found.version().zip(found.bytes().map(|value| &value[..])))
             {
                 Occupant::None => Ok(()),
                 Occupant::Holder(holder) => Err(Error::LeaseHeld { holder }),
@@ -255,12 +259,10 @@ impl Driver {
         };
         let written = target.change(change, machine.value().clone(), limits).await;
         match written.map(|(written, _)| written.version()) {
-            Ok(Some(version)) => {
-                machine.on_written(MonoTime::ZERO.after(sent - *origin), now(*origin), version)
-            }
+            Ok(Some(version)) => machine.on_written(sent, clock.now(), version),
             Ok(None) | Err(Error::ConditionFailed { .. }) => machine.on_refused(),
             Err(error) => {
-                machine.on_failed(now(*origin));
+                machine.on_failed(clock.now());
                 return Err(error);
             }
         }
@@ -270,11 +272,16 @@ impl Driver {
     /// Renews until a release is requested. Returns `None` if the lease is lost first.
     async fn renew(&mut self, renewed: watch::Sender<Tenure>) -> Option<Release> {
         loop {
-            if let Ok(release) = tokio::time::timeout(self.pause(), self.requests.recv()).await {
-                renewed.send_modify(|tenure| tenure.until = MonoTime::ZERO);
-                return release;
+            let (clock, due) = (self.clock, self.machine.request().0);
+            tokio::select! {
+                biased;
+                release = self.requests.recv() => {
+                    renewed.send_modify(|tenure| tenure.until = MonoTime::ZERO);
+                    return release;
+                }
+                () = runtime::count_down(move || due.since(clock.now())) => {}
             }
-            if renewed.borrow().until <= now(self.origin) {
+            if renewed.borrow().until <= self.clock.now() {
                 return None;
             }
             if let Err(error) = self.step().await {
@@ -287,7 +294,7 @@ impl Driver {
     async fn release(&mut self) -> Result<(), Error> {
         for _ in 1..RELEASE_ATTEMPTS {
             let result = self.try_release().await;
-            let now = now(self.origin);
+            let now = self.clock.now();
             let has_expired = self.machine.tenure().is_some_and(|tenure| tenure.until <= now);
             match result {
                 // A renewal with an unknown outcome may have changed the version.
@@ -316,8 +323,4 @@ impl Driver {
         let Some(change) = self.machine.release() else { return Ok(()) };
         self.target.change(change, Bytes::new(), self.limits()).await.map(drop)
     }
-}
-
-fn now(origin: Instant) -> MonoTime {
-    MonoTime::ZERO.after(runtime::now() - origin)
 }
