@@ -111,6 +111,12 @@ pub(crate) fn unreadable(path: &Path, error: &io::Error) -> Error {
         io::ErrorKind::InvalidInput | io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
             refused(path, &what, "the file is damaged or was cut off; copy it again")
         }
+        // The zstd crate identifies its errors only by their text.
+        _ if what.contains("Frame requires too much memory") => refused(
+            path,
+            "is compressed with a zstd window above 128 MiB",
+            "use a pipe: zstd -dc --long=31 FILE | atoll load -",
+        ),
         _ => refused_for(path, &what, Vec::new()),
     }
 }

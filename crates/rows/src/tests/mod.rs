@@ -286,6 +286,8 @@ fn encodings_and_compression() {
     let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
     gzip.write_all(text.as_bytes()).unwrap();
     let gzip = gzip.finish().unwrap();
+    let frame = |text: &str| zstd::encode_all(text.as_bytes(), 1).unwrap();
+    let skippable = |magic: u8| vec![magic, 0x2a, 0x4d, 0x18, 2, 0, 0, 0, 7, 7];
     let rows: &[(&[u8], &[&str], &str)] = &[
         (text.as_bytes(), &["--encoding", "UTF-8"], ""),
         (&latin, &[], "warning: line 2 is not UTF-8: read as windows-1252"),
@@ -295,7 +297,13 @@ fn encodings_and_compression() {
         (&[b"\xfe\xff", &big[..]].concat(), &[], ""),
         // Members of gzip follow each other, as `cat a.gz b.gz` leaves them.
         (&gzip, &[], ""),
-        (&zstd::encode_all(text.as_bytes(), 1).unwrap(), &[], ""),
+        (&frame(text), &[], ""),
+        (
+            &[skippable(0x50), frame("key,value\nu,"), skippable(0x50), frame("Müller\n")].concat(),
+            &[],
+            "",
+        ),
+        (&[skippable(0x5f), frame(text), skippable(0x5e)].concat(), &[], ""),
     ];
     for (content, words, said) in rows {
         check(content, words, "u=Müller", said);
@@ -350,6 +358,9 @@ fn what_cannot_be_stored_is_refused_with_line_cause_and_fix() {
         (b"SET a 1\nHSET b f v\n", &[], &["line 2", "HSET"]),
         (b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$9\r\n1", &[], &["line 1", "cut off"]),
         (b"\x1f\x8b\x08\0\0\0\0\0\0\0\x4b", &[], &["cannot be read", "cut off"]),
+        (b"\x50\x2a\x4d\x18\x04\0\0\0\x01", &[], &["cannot be read", "cut off"]),
+        (b"\x28\xb5\x2f\xfd\0\xa8\x09\0\0a", &[], &["window", "zstd -dc --long=31"]),
+        (b"REDIS0015\x1e", &[], &["unknown type 30", "atoll redis import"]),
         (b"PK\x03\x04....", &[], &["workbook", "CSV"]),
     ];
     for (content, words, expected) in rows {
