@@ -3,7 +3,7 @@
 //! 1. Record how late the request starts.
 //! 2. A put without a cached context reads the key first. That read adds load and is counted, but is excluded from the put's
 //!    latency.
-//! 3. Send the request, validate the reply, and cache the context and sequence number.
+//! 3. Send the request, validate the reply, and cache the context and the write's floor (`write_order`).
 //! 4. Latency = (first poll − scheduled time) + (reply − start of the operation itself). The second term is the service time.
 //!
 //! Invariants
@@ -15,11 +15,13 @@ use std::time::Duration;
 
 use atoll_client::{Deleted, Error, Keyspace, Updated, Value, Versions, Written};
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::insertions::Insertions;
 use super::memory::{Known, Memory};
 use super::scan::scan;
 use super::timeline::Timeline;
+use super::write_order::{PendingWrite, WriteOrder};
 use crate::draws::Request;
 use crate::measure::{Done, Facts, Precedence, Shards, Wait};
 use crate::plan::{Answers, Check, Plan, Writes};
@@ -45,6 +47,8 @@ pub(crate) struct Executor {
     /// The scheduling priority of the pacer thread; unset in a closed loop.
     pub(crate) pacer: OnceLock<Precedence>,
     pub(super) sequence: AtomicU64,
+    /// Used only if stale reads can be detected.
+    order: Mutex<WriteOrder>,
     writer: Writer,
     check: Check,
     pub(super) writes: Writes,
@@ -84,6 +88,7 @@ impl Executor {
             timeline,
             pacer: OnceLock::new(),
             sequence: AtomicU64::new(1),
+            order: Mutex::default(),
             writer: Writer { run: plan.run, process },
             check: plan.workload.check,
             writes: if has_writes { plan.workload.writes } else { Writes::Blind },
@@ -148,8 +153,12 @@ impl Executor {
             state.facts.corrupt = 1;
             return Ok(());
         };
-        let is_missed = |sequence: Option<u64>| {
-            sequence.is_some_and(|s| judge(&origins, self.writer, s) == Freshness::Stale)
+        let may_have_failed = |origin: &Origin| {
+            origin.writer == self.writer && self.order.lock().may_have_failed(origin.sequence)
+        };
+        let is_missed = |floor: Option<u64>| {
+            floor.is_some_and(|floor| judge(&origins, self.writer, floor) == Freshness::Stale)
+                && !origins.iter().any(may_have_failed)
         };
         if let Some((bound, any)) = to_see {
             state.facts.stale = u64::from(is_missed(bound));
@@ -174,16 +183,16 @@ impl Executor {
             }
         };
         state.begun = self.timeline.now();
-        let sequence = self.sequence.fetch_add(1, Ordering::Relaxed);
-        let value = self.value(request, sequence);
+        let write = self.begin_write(request.key);
+        let value = self.value(request, write.sequence);
         state.facts.bytes_written = (state.key.len() + value.len()) as u64;
         let mut put = space.put(&state.key, value).level(request.level);
         if let Some(context) = &context {
             put = put.after(context);
         }
-        let written = put.await?;
-        self.note_written(state, &written);
-        self.note_acknowledged(request, sequence);
+        let written = put.await;
+        self.end_write(request, write, written.is_err().then_some(write.sequence));
+        self.note_written(state, &written?);
         Ok(())
     }
 
@@ -203,13 +212,16 @@ impl Executor {
             given.store(sequence, Ordering::Relaxed);
             executor.value(request, sequence)
         };
-        let updated: Updated = space.update(&state.key, resolve).level(request.level).await?;
+        // All rounds count as one write, whose own sequence number is below theirs.
+        let write = self.begin_write(request.key);
+        let result = space.update(&state.key, resolve).level(request.level).await;
+        self.end_write(request, write, result.is_err().then(|| last.load(Ordering::Relaxed)));
+        let updated: Updated = result?;
         state.facts.bytes_read = read.load(Ordering::Relaxed);
         let length = state.key.len() as u64 + u64::from(request.length);
         state.facts.bytes_written = length * u64::from(updated.rounds());
         state.facts.siblings = u64::from(updated.rounds() > 1);
         self.remember(|memory| memory.note_written(request.key, updated.context()));
-        self.note_acknowledged(request, last.load(Ordering::Relaxed));
         Ok(())
     }
 
@@ -262,10 +274,21 @@ impl Executor {
         });
     }
 
-    fn note_acknowledged(&self, request: Request, sequence: u64) {
+    fn begin_write(&self, key: u64) -> PendingWrite {
         if self.staleness == Staleness::Watched {
+            return self.order.lock().begin(key, &self.sequence);
+        }
+        PendingWrite { sequence: self.sequence.fetch_add(1, Ordering::Relaxed), floor: 0 }
+    }
+
+    fn end_write(&self, request: Request, write: PendingWrite, failed: Option<u64>) {
+        if self.staleness != Staleness::Watched {
+            return;
+        }
+        self.order.lock().end(request.key, write, failed);
+        if failed.is_none() {
             let at = (request.level, request.client);
-            self.memory.note_acknowledged(request.key, at, sequence);
+            self.memory.note_acknowledged(request.key, at, write.floor);
         }
     }
 

@@ -40,6 +40,7 @@ mod execute;
 mod inflight;
 mod insertions;
 mod memory;
+mod write_order;
 mod pacer;
 mod precedence;
 mod dry_run;

@@ -3,7 +3,7 @@
 //! 1. Each reply's context is cached. The key's next put carries it, and so supersedes the values in that reply. If a put
 //!    completes during a get, the get's older context is discarded.
 //! 2. If a put reports siblings, the key is flagged. The next put reads first, and then supersedes all of them.
-//! 3. With `--validate`, the level, client and sequence number of acknowledged puts are recorded (`workload/staleness`).
+//! 3. With `--validate`, the level, client and floor of acknowledged puts are recorded (`workload/staleness`).
 //!
 //! Invariants
 //! - At most [`KEYS_MAX`] keys are cached; a new key then evicts another from its shard. An evicted key needs a read before its
@@ -43,7 +43,7 @@ pub(crate) enum Known {
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Acknowledged {
     at: At,
-    sequence: u64,
+    floor: u64,
 }
 
 #[derive(Debug, Default)]
@@ -118,29 +118,29 @@ impl Memory {
         self.change(key, |entry| entry.siblings = Siblings::Seen);
     }
 
-    /// Records an acknowledged put.
-    pub(crate) fn note_acknowledged(&self, key: u64, at: At, sequence: u64) {
+    /// Records an acknowledged put, which supersedes the sequence numbers below `floor`.
+    pub(crate) fn note_acknowledged(&self, key: u64, at: At, floor: u64) {
         self.change(key, |entry| {
             let known = entry.acknowledged.iter_mut().find(|known| known.at == at);
             match known {
-                Some(known) => known.sequence = known.sequence.max(sequence),
+                Some(known) => known.floor = known.floor.max(floor),
                 None => {
                     if entry.acknowledged.len() >= ACKNOWLEDGED_MAX {
                         entry.acknowledged.remove(0);
                     }
-                    entry.acknowledged.push(Acknowledged { at, sequence });
+                    entry.acknowledged.push(Acknowledged { at, floor });
                 }
             }
         });
     }
 
-    /// Returns the highest sequence number among the acknowledged puts of `key` that a get at `at` must see, and the highest
+    /// Returns the highest floor among the acknowledged puts of `key` that a get at `at` must see, and the highest
     /// overall.
     pub(crate) fn to_see(&self, key: u64, at: At) -> (Option<u64>, Option<u64>) {
         self.with(key, |shard| {
             let puts = shard.get(&key).map_or(&[][..], |entry| &entry.acknowledged);
-            let bound = puts.iter().filter(|put| overlap(put.at, at)).map(|put| put.sequence).max();
-            (bound, puts.iter().map(|put| put.sequence).max())
+            let bound = puts.iter().filter(|put| overlap(put.at, at)).map(|put| put.floor).max();
+            (bound, puts.iter().map(|put| put.floor).max())
         })
     }
 

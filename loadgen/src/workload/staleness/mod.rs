@@ -1,14 +1,14 @@
 //! Detects stale reads from the overlap of consistency levels and the origins of the returned values.
 //!
-//! Suppose that a put with sequence number `s` was acknowledged before a get began, and their quorums overlap. The get must
-//! return that value or one that superseded it. A superseding put was issued later, so it has a sequence number above `s` or
-//! comes from another process of this run. A reply that has only older values of the same process, or values of earlier runs, is
-//! therefore counted as stale. A value from another process is inconclusive. With deletes nothing can be detected, because a
-//! deletion leaves no value to check.
+//! Suppose that a put was acknowledged before a get began, and their quorums overlap. The get must return that value or one that
+//! superseded it. In an `lww` keyspace, that can be any put that was not yet acknowledged when this one began. The put's *floor* is
+//! the lowest sequence number that was then in flight for its key. A reply is stale if it has only values of earlier runs, or
+//! acknowledged values of the same process below the floor. A value from another process is inconclusive. With deletes nothing
+//! can be detected, because a deletion leaves no value to check.
 //!
 //! Invariants
 //! - There are no false positives, provided that earlier runs on the same keys have ended.
-//! - Some violations go undetected: a missing sibling next to a newer one, and a stale value from another process.
+//! - Some violations go undetected: a missing sibling next to a newer or concurrent one, and a stale value from another process.
 
 use atoll_client::Level;
 
@@ -42,12 +42,12 @@ pub(crate) enum Freshness {
     Stale,
 }
 
-/// Checks the origins of a reply's values against the write of `writer` with `sequence`.
-pub(crate) fn judge(seen: &[Origin], writer: Writer, sequence: u64) -> Freshness {
+/// Checks the origins of a reply's values against the `floor` of an acknowledged write of `writer`.
+pub(crate) fn judge(seen: &[Origin], writer: Writer, floor: u64) -> Freshness {
     let may_supersede = |origin: &Origin| {
         let Writer { run, process } = origin.writer;
         let is_own = process == writer.process;
-        run > writer.run || run == writer.run && (!is_own || origin.sequence >= sequence)
+        run > writer.run || run == writer.run && (!is_own || origin.sequence >= floor)
     };
     if seen.iter().any(may_supersede) { Freshness::Fresh } else { Freshness::Stale }
 }
