@@ -62,11 +62,11 @@ pub struct Environment {
 #[derive(Clone)]
 pub(crate) enum Sources {
     Machine,
-    Given(Arc<Given>),
+    Simulated(Arc<SimulatedSources>),
 }
 
 /// The randomness and wall clock of a simulated environment.
-pub(crate) struct Given {
+pub(crate) struct SimulatedSources {
     seed: [u8; 32],
     wall: WallClock,
     /// Generates connection ids.
@@ -84,7 +84,12 @@ impl Sources {
             let [a, b, c, d, e, f, g, h, ..] = derive(&seed, label);
             u64::from_le_bytes([a, b, c, d, e, f, g, h])
         });
-        Self::Given(Arc::new(Given { seed, wall, ids: SplitMix64::new(ids), id_key }))
+        Self::Simulated(Arc::new(SimulatedSources {
+            seed,
+            wall,
+            ids: SplitMix64::new(ids),
+            id_key,
+        }))
     }
 
     /// quinn's endpoint settings. Outside a simulation, the keys are derived from `secret`.
@@ -93,7 +98,7 @@ impl Sources {
         secret: &[u8; 32],
         socket: usize,
     ) -> quinn::EndpointConfig {
-        let Self::Given(given) = self else {
+        let Self::Simulated(given) = self else {
             return persistent_config(secret, socket);
         };
         let mut config = quinn::EndpointConfig::new(crypto::reset_key(&given.derive("reset key")));
@@ -107,17 +112,17 @@ impl Sources {
     /// quinn's settings of a listener with `crypto`.
     pub(crate) fn server_config(&self, crypto: QuicServerConfig) -> quinn::ServerConfig {
         let crypto = Arc::new(crypto);
-        let Self::Given(given) = self else { return quinn::ServerConfig::with_crypto(crypto) };
+        let Self::Simulated(given) = self else { return quinn::ServerConfig::with_crypto(crypto) };
         let token_key = crypto::token_key(&given.derive("token key"));
         let mut config = quinn::ServerConfig::new(crypto, token_key);
-        config.time_source(Arc::new(GivenTime { wall: Arc::clone(&given.wall) }));
+        config.time_source(Arc::new(SimulatedTime { wall: Arc::clone(&given.wall) }));
         config
     }
 
     /// quinn's settings of a dialer with `crypto`.
     pub(crate) fn client_config(&self, crypto: QuicClientConfig) -> quinn::ClientConfig {
         let mut config = quinn::ClientConfig::new(Arc::new(crypto));
-        if let Self::Given(given) = self {
+        if let Self::Simulated(given) = self {
             let given = Arc::clone(given);
             config.initial_dst_cid_provider(Arc::new(move || given.first_id()));
         }
@@ -128,12 +133,12 @@ impl Sources {
     pub(crate) fn time_provider(&self) -> Arc<dyn TimeProvider> {
         match self {
             Self::Machine => Arc::new(DefaultTimeProvider),
-            Self::Given(given) => Arc::new(GivenTime { wall: Arc::clone(&given.wall) }),
+            Self::Simulated(given) => Arc::new(SimulatedTime { wall: Arc::clone(&given.wall) }),
         }
     }
 }
 
-impl Given {
+impl SimulatedSources {
     fn derive(&self, label: &str) -> [u8; 32] {
         derive(&self.seed, label)
     }
@@ -189,7 +194,7 @@ fn derive(seed: &[u8; 32], label: &str) -> [u8; 32] {
 /// Generates connection ids from the seed. As with quinn's generator, an id from before a restart fails the signature check and
 /// is ignored, so a process does not answer packets for its killed predecessor.
 struct ConnectionIds {
-    given: Arc<Given>,
+    given: Arc<SimulatedSources>,
 }
 
 impl ConnectionIdGenerator for ConnectionIds {
@@ -215,31 +220,31 @@ impl ConnectionIdGenerator for ConnectionIds {
 }
 
 /// Adapts the simulated wall clock to quinn and rustls.
-struct GivenTime {
+struct SimulatedTime {
     wall: WallClock,
 }
 
-impl GivenTime {
+impl SimulatedTime {
     fn since_epoch(&self) -> Duration {
         Duration::from_micros((self.wall)().as_micros())
     }
 }
 
-impl TimeSource for GivenTime {
+impl TimeSource for SimulatedTime {
     fn now(&self) -> SystemTime {
         UNIX_EPOCH.checked_add(self.since_epoch()).unwrap_or(UNIX_EPOCH)
     }
 }
 
-impl TimeProvider for GivenTime {
+impl TimeProvider for SimulatedTime {
     fn current_time(&self) -> Option<UnixTime> {
         Some(UnixTime::since_unix_epoch(self.since_epoch()))
     }
 }
 
-impl fmt::Debug for GivenTime {
+impl fmt::Debug for SimulatedTime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("GivenTime")
+        f.write_str("SimulatedTime")
     }
 }
 

@@ -60,14 +60,21 @@ struct Reporter {
     needs: &'static [&'static str],
     commit: String,
     failures: usize,
-    told: Duration,
+    last_progress: Duration,
     /// The first failure file that could not be written.
     error: Option<atoll_sim::plan::FileError>,
 }
 
 impl Reporter {
     fn new(tier: Tier, needs: &'static [&'static str]) -> Self {
-        Self { tier, needs, commit: commit(), failures: 0, told: Duration::ZERO, error: None }
+        Self {
+            tier,
+            needs,
+            commit: commit(),
+            failures: 0,
+            last_progress: Duration::ZERO,
+            error: None,
+        }
     }
 
     fn on_event(&mut self, event: Event<'_>) {
@@ -96,8 +103,8 @@ impl Reporter {
     }
 
     fn on_progress(&mut self, summary: &Summary) {
-        if summary.took.saturating_sub(self.told) >= PROGRESS_INTERVAL {
-            self.told = summary.took;
+        if summary.took.saturating_sub(self.last_progress) >= PROGRESS_INTERVAL {
+            self.last_progress = summary.took;
             let took = summary.took.as_secs();
             eprintln!("{took} s: {} seeds, {} failures", summary.seeds, summary.failures);
         }

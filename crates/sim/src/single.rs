@@ -62,8 +62,8 @@ pub(crate) fn shrink(arguments: &ShrinkArgs, mutant: Option<&str>) -> Result<Ver
         }
     });
     let path = arguments.file.with_extension("min.json");
-    let told = vec![target];
-    FailureFile::new(shrunk.plan.clone(), commands::commit(), told).save(&path)?;
+    let expected = vec![target];
+    FailureFile::new(shrunk.plan.clone(), commands::commit(), expected).save(&path)?;
     let rest = if shrunk.complete { "" } else { "; more runs may make it smaller" };
     say(&format!("{}\n", shrunk.plan.summary()));
     for line in shrunk.plan.schedule() {

@@ -217,7 +217,7 @@ mod tests {
 
     /// Resource exhaustion is temporary and never poisons the engine. Other errors in the log or manifest do.
     #[test]
-    fn refusals_that_pass_are_told_from_failures() {
+    fn transient_refusals_are_distinguished_from_failures() {
         let rows = [
             (Errno::NOSPC, Some(Limit::DiskFreeBytes)),
             (Errno::DQUOT, Some(Limit::DiskFreeBytes)),

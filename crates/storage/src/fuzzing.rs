@@ -18,7 +18,7 @@ use crate::files::{CURRENT, FileKind};
 use crate::finding::Item;
 use crate::harness::{FlatDisk, Source};
 use crate::inspect::dump_file;
-use crate::value_log::{RecordWalk, Stretch, ValueFiles, ValueKind};
+use crate::value_log::{RecordWalk, Section, ValueFiles, ValueKind};
 use crate::wal::{
     Origin, RECORD_MAGIC, RecordHeader, SegmentHeader, record_header_bytes, replay,
     segment_header_bytes,
@@ -151,15 +151,15 @@ fn walk(disk: &FlatDisk, file_id: u64) {
     let end = disk.len(&name);
     let mut walk = RecordWalk::new(&file, file_id, end);
     let mut reached = segment_header_bytes();
-    while let Some(stretch) = walk.step().expect("it can be read") {
-        assert_eq!(stretch.offset(), reached);
-        assert!(stretch.bytes() > 0);
-        reached += stretch.bytes();
-        if let Stretch::Record { header, .. } = stretch {
+    while let Some(section) = walk.step().expect("it can be read") {
+        assert_eq!(section.offset(), reached);
+        assert!(section.bytes() > 0);
+        reached += section.bytes();
+        if let Section::Record { header, .. } = section {
             assert!(header.operations > 0);
         }
     }
-    assert_eq!(reached, end, "stretches tile the file");
+    assert_eq!(reached, end, "sections tile the file");
 }
 
 /// Builds a file from a valid header and `body`. With a `sequence`, `body` is split into records numbered after it.

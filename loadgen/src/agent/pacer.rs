@@ -64,7 +64,7 @@ pub(crate) struct Pacer {
 type Due = (Request, u64);
 
 /// A request that was polled once and is still pending.
-type Begun = Pin<Box<dyn Future<Output = ()> + Send>>;
+type PendingRequest = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 impl Pacer {
     /// Runs until no more requests are due. Blocks its thread.
@@ -109,7 +109,7 @@ impl Pacer {
     }
 
     /// Starts queued requests while slots are free, and returns their number.
-    fn refill(&self, waiting: &mut VecDeque<Due>, batch: &mut Vec<Begun>) -> usize {
+    fn refill(&self, waiting: &mut VecDeque<Due>, batch: &mut Vec<PendingRequest>) -> usize {
         let mut taken = 0;
         while taken < BATCH_MAX && !waiting.is_empty() {
             let Some(slot) = self.inflight.take() else { break };
@@ -121,7 +121,7 @@ impl Pacer {
         taken
     }
 
-    fn admit(&mut self, due: u64, waiting: &mut VecDeque<Due>, batch: &mut Vec<Begun>) {
+    fn admit(&mut self, due: u64, waiting: &mut VecDeque<Due>, batch: &mut Vec<PendingRequest>) {
         let request = self.draws.next(self.executor.insertions.ended());
         let room = if waiting.is_empty() { self.inflight.take() } else { None };
         if let Some(slot) = room {
@@ -134,9 +134,9 @@ impl Pacer {
     }
 
     /// Polls a new request once. Returns `None` if it completes immediately.
-    fn begin(&self, request: Request, due: (u64, Wait), slot: Slot) -> Option<Begun> {
+    fn begin(&self, request: Request, due: (u64, Wait), slot: Slot) -> Option<PendingRequest> {
         let executor = Arc::clone(&self.executor);
-        let mut begun: Begun = Box::pin(async move {
+        let mut begun: PendingRequest = Box::pin(async move {
             executor.run(request, due, executor.timeline.now()).await;
             drop(slot);
         });
@@ -145,7 +145,7 @@ impl Pacer {
         begun.as_mut().poll(&mut unwoken).is_pending().then_some(begun)
     }
 
-    fn hand_over(&self, mut batch: Vec<Begun>) {
+    fn hand_over(&self, mut batch: Vec<PendingRequest>) {
         if batch.len() <= 1 {
             batch.pop().map(|begun| self.tasks.spawn_on(begun, &self.runtime));
             return;

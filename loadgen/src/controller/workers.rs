@@ -45,7 +45,7 @@ struct Order {
 
 /// The start message, sent once all agents are ready.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-struct Go {
+struct StartMessage {
     /// The start of the warm-up, as Unix time.
     start: Duration,
 }
@@ -80,7 +80,7 @@ pub(super) struct Workers {
 
 /// The control channel to an agent in this process or in a child.
 enum Start {
-    InProcess(oneshot::Sender<Go>),
+    InProcess(oneshot::Sender<StartMessage>),
     Subprocess(ChildStdin),
 }
 
@@ -122,7 +122,7 @@ impl Workers {
 
     /// Tells all agents to start at the Unix time `start`.
     pub(super) async fn begin(&mut self, start: Duration) -> Result<(), Error> {
-        let go = Go { start };
+        let go = StartMessage { start };
         let mut kept = Vec::new();
         for (number, order) in self.starts.drain(..).enumerate() {
             match order {
@@ -182,7 +182,7 @@ impl Workers {
 /// Runs an agent within this process.
 async fn run_in_process(
     agent: Agent,
-    starts: oneshot::Receiver<Go>,
+    starts: oneshot::Receiver<StartMessage>,
     sender: mpsc::Sender<(u64, Line)>,
 ) {
     let Ok(go) = starts.await else { return };
@@ -261,7 +261,7 @@ async fn serve() -> Result<(), Error> {
     let order: Order = read_message(&mut lines).await?;
     let agent = Agent::connect(Arc::new(order.plan), order.number).await?;
     send_to_controller(&Line::Ready)?;
-    let go: Go = read_message(&mut lines).await?;
+    let go: StartMessage = read_message(&mut lines).await?;
     let (sink, mut intervals) = mpsc::channel(MESSAGES_MAX);
     let forward = async move {
         while let Some(interval) = intervals.recv().await {

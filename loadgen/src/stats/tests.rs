@@ -55,7 +55,7 @@ fn less_throughput_is_worse() {
 }
 
 #[test]
-fn too_little_is_said_to_be_too_little() {
+fn too_few_samples_are_reported() {
     let short = run(INTERVALS_MIN as u64 - 1, 1e6, 1);
     let found = compare(&short, &short, P50).unwrap();
     assert_eq!(found.interval, None);

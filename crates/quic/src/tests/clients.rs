@@ -38,7 +38,7 @@ fn each_client_all_applications_and_admins_have_a_limit_of_their_own() {
 }
 
 #[tokio::test]
-async fn a_client_beyond_the_limit_is_told_before_it_sends_anything() {
+async fn a_client_beyond_the_limit_is_refused_before_it_sends_anything() {
     let authority = Authority::new();
     let clients = ClientLimits { from_one: 1, ..LIMITS };
     let listener = bind(EndpointConfig { clients, ..node_config(&authority) });

@@ -89,7 +89,7 @@ fn environment(seed: u8) -> Environment {
 #[test]
 fn equal_seeds_draw_equal_ids_and_know_only_their_own() {
     let draw = |seed| {
-        let Sources::Given(given) = Sources::of(Some(&environment(seed))) else {
+        let Sources::Simulated(given) = Sources::of(Some(&environment(seed))) else {
             panic!("an environment was given");
         };
         let first = given.first_id();

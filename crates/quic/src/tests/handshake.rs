@@ -37,7 +37,7 @@ async fn every_role_speaks_what_it_may() {
 }
 
 #[tokio::test]
-async fn wrong_role_is_told_why() {
+async fn a_wrong_role_is_refused_with_the_reason() {
     let authority = Authority::new();
     let listener = bind(node_config(&authority));
     let refused = [(CLIENT, Alpn::Peer, "a client"), (ADMIN, Alpn::Bulk, "an admin")];

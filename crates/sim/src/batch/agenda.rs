@@ -36,7 +36,7 @@ pub(super) struct Turn {
 
 /// A completed first run.
 #[derive(Clone, Copy, Debug)]
-struct First {
+struct FirstRun {
     process: u64,
     trace_hash: u64,
 }
@@ -48,7 +48,7 @@ pub(super) struct Agenda {
     /// The first seed that is not run.
     end: u64,
     repeat: Repeat,
-    firsts: BTreeMap<u64, First>,
+    firsts: BTreeMap<u64, FirstRun>,
     /// Second runs that wait for a worker.
     waiting: BTreeSet<u64>,
     /// Seeds that were chosen for a second run.
@@ -93,7 +93,7 @@ impl Agenda {
 
     /// Records a completed first run.
     pub(super) fn on_first(&mut self, seed: u64, process: u64, trace_hash: u64) {
-        self.firsts.insert(seed, First { process, trace_hash });
+        self.firsts.insert(seed, FirstRun { process, trace_hash });
         let repeats = match self.repeat {
             Repeat::Nothing => false,
             Repeat::Sample => lot(seed).is_multiple_of(SAMPLE),

@@ -54,7 +54,8 @@ fn failure_name(broken: &RunFailure) -> String {
 }
 
 fn distinct(violations: &[ViolationText]) -> Vec<String> {
-    let mut names: Vec<String> = violations.iter().map(|told| told.invariant.clone()).collect();
+    let mut names: Vec<String> =
+        violations.iter().map(|violation| violation.invariant.clone()).collect();
     names.sort();
     names.dedup();
     names
@@ -109,12 +110,12 @@ pub fn describe_outcome(outcome: &Outcome) -> String {
 
 fn describe_violations(violations: &[ViolationText]) -> String {
     let mut text = String::new();
-    for told in violations {
-        text += &format!("VIOLATION {told}\n");
-        if let Some((name, promise)) = promise_of(&told.invariant) {
+    for violation in violations {
+        text += &format!("VIOLATION {violation}\n");
+        if let Some((name, promise)) = promise_of(&violation.invariant) {
             text += &format!("  promised ({name}): {promise}\n");
         }
-        text += &indented(&told.account);
+        text += &indented(&violation.account);
     }
     text
 }
@@ -146,12 +147,12 @@ mod tests {
 
     #[test]
     fn a_failure_says_all_that_is_needed() {
-        let told = ViolationText {
+        let violation = ViolationText {
             invariant: "I1/P1 no lost acked write".into(),
             detail: "v17 is gone".into(),
             account: "first\nsecond\n".into(),
         };
-        let outcome = Outcome { violations: vec![told], ..Outcome::default() };
+        let outcome = Outcome { violations: vec![violation], ..Outcome::default() };
         let failure = Failure { seed: 4, defect: Defect::Violated(outcome) };
         let plan = Plan::draw(4, Tier::Messages);
         let text = describe_failure(&failure, &plan, Path::new("seed-4.json"));

@@ -117,12 +117,12 @@ pub fn execute(job: &Job, trace: Trace) -> Outcome {
 
 impl From<Report> for Outcome {
     fn from(report: Report) -> Self {
-        let told = |violation: &Violation| ViolationText {
+        let to_text = |violation: &Violation| ViolationText {
             invariant: violation.invariant.to_owned(),
             detail: violation.detail.clone(),
             account: check::account(&report.history, violation),
         };
-        let violations = report.violations.iter().map(told).collect();
+        let violations = report.violations.iter().map(to_text).collect();
         Self {
             trace_hash: report.trace_hash,
             simulated: report.simulated,

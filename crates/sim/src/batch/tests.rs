@@ -60,9 +60,9 @@ fn clean(seed: u64) -> Outcome {
 }
 
 fn violated(seed: u64) -> Outcome {
-    let told =
+    let reported =
         ViolationText { invariant: "I1/P1".into(), detail: String::new(), account: String::new() };
-    Outcome { violations: vec![told], ..clean(seed) }
+    Outcome { violations: vec![reported], ..clean(seed) }
 }
 
 #[test]
@@ -85,16 +85,16 @@ fn failing_seeds_are_known_however_they_fail() {
         17 => Err(RunFailure::Hung { limit: Duration::from_secs(1), said: String::new() }),
         _ => Ok(clean(seed)),
     };
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     let tell = |event: Event<'_>| {
         if let Event::Failed(failure) = event {
-            told.push(failure.seed);
+            reported.push(failure.seed);
         }
     };
     let (summary, failures) = batch(&options(10), workers(2, run), || Duration::ZERO, tell);
-    told.sort_unstable();
-    assert_eq!(told, [12, 15, 17]);
-    assert_eq!(failures.iter().map(|failure| failure.seed).collect::<Vec<_>>(), told);
+    reported.sort_unstable();
+    assert_eq!(reported, [12, 15, 17]);
+    assert_eq!(failures.iter().map(|failure| failure.seed).collect::<Vec<_>>(), reported);
     assert_eq!((summary.seeds, summary.failures), (10, 3));
     assert!(matches!(failures[2].defect, Defect::RunFailure(RunFailure::Hung { .. })));
     assert_eq!(summary.violations["run died"], 1);

@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn death_is_told_with_its_last_words_and_a_new_process_follows() {
+    fn a_crash_is_reported_with_its_stderr_and_a_new_process_follows() {
         let mut worker = shell("read job; echo 'no way' >&2; exit 101");
         let verdict = worker.execute(&JOB);
         let Err(RunFailure::Died { how, said }) = verdict else { panic!("{verdict:?}") };

@@ -29,14 +29,14 @@ use crate::history::{
 };
 
 /// Short names of incarnations.
-struct Letters<'a> {
+struct IncarnationNames<'a> {
     history: &'a History,
     names: BTreeMap<Incarnation, String>,
 }
 
 /// Formats the timeline of the violation's key, or of its operations if it has no key.
 pub fn account(history: &History, violation: &Violation) -> String {
-    let mut letters = Letters { history, names: BTreeMap::new() };
+    let mut letters = IncarnationNames { history, names: BTreeMap::new() };
     let mut lines = Vec::new();
     match violation.key.and_then(|id| Some((id, history.keys.get(id.0)?))) {
         Some((id, key)) => {
@@ -85,7 +85,7 @@ fn heading(history: &History, id: Option<KeyId>) -> String {
 fn operations(
     ops: &[(OpId, &Op)],
     violation: &Violation,
-    letters: &mut Letters<'_>,
+    letters: &mut IncarnationNames<'_>,
 ) -> Vec<(MonoTime, String)> {
     let mut lines = Vec::new();
     for (id, op) in ops {
@@ -100,7 +100,7 @@ fn operations(
     lines
 }
 
-fn kind_words(kind: &OpKind, letters: &mut Letters<'_>) -> String {
+fn kind_words(kind: &OpKind, letters: &mut IncarnationNames<'_>) -> String {
     let mut after = |context: &Option<Context>| match context {
         Some(context) => format!(" after {}", letters.context(context)),
         None => " blindly".to_owned(),
@@ -115,7 +115,7 @@ fn kind_words(kind: &OpKind, letters: &mut Letters<'_>) -> String {
     }
 }
 
-fn outcome_words(outcome: &Outcome, letters: &mut Letters<'_>) -> String {
+fn outcome_words(outcome: &Outcome, letters: &mut IncarnationNames<'_>) -> String {
     match outcome {
         Outcome::Pending => "under way".to_owned(),
         Outcome::Acked { context, acked } => {
@@ -132,7 +132,11 @@ fn outcome_words(outcome: &Outcome, letters: &mut Letters<'_>) -> String {
 }
 
 /// What the simulator saw of the key.
-fn evidence(history: &History, id: KeyId, letters: &mut Letters<'_>) -> Vec<(MonoTime, String)> {
+fn evidence(
+    history: &History,
+    id: KeyId,
+    letters: &mut IncarnationNames<'_>,
+) -> Vec<(MonoTime, String)> {
     let mut lines = Vec::new();
     for ((_, dot), sighting) in history.cells.iter().filter(|((key, _), _)| *key == id) {
         let content = sighting.value.map_or_else(|| "a tombstone".to_owned(), value_words);
@@ -161,7 +165,7 @@ fn evidence(history: &History, id: KeyId, letters: &mut Letters<'_>) -> Vec<(Mon
     lines
 }
 
-fn endings(history: &History, id: KeyId, letters: &mut Letters<'_>) -> String {
+fn endings(history: &History, id: KeyId, letters: &mut IncarnationNames<'_>) -> String {
     let mut text = String::new();
     let owners = history.keys.get(id.0).map(|key| key.owners.as_slice()).unwrap_or_default();
     for (node, _) in owners {
@@ -179,7 +183,7 @@ fn endings(history: &History, id: KeyId, letters: &mut Letters<'_>) -> String {
 fn record_words(
     history: &History,
     (id, record): (KeyId, &Record),
-    letters: &mut Letters<'_>,
+    letters: &mut IncarnationNames<'_>,
 ) -> String {
     let mut words = Vec::new();
     for (dot, cell) in record.cells() {
@@ -205,7 +209,7 @@ fn millis(at: MonoTime) -> String {
     format!("{}.{:03} ms", micros / 1_000, micros % 1_000)
 }
 
-impl Letters<'_> {
+impl IncarnationNames<'_> {
     fn dot(&mut self, dot: Dot) -> String {
         format!("{}:{}", self.name(dot.incarnation), dot.counter)
     }

@@ -21,13 +21,13 @@ use super::view::KeyView;
 use crate::history::{Op, OpId, Outcome, Violation};
 
 /// The versions of the key that a session has seen, and its last successful operation.
-type Past = (Context, OpId);
+type SessionState = (Context, OpId);
 
 pub(super) fn backward_sessions(view: &KeyView<'_>) -> Vec<Violation> {
-    let mut pasts: BTreeMap<usize, Past> = BTreeMap::new();
+    let mut states: BTreeMap<usize, SessionState> = BTreeMap::new();
     let mut violations = Vec::new();
     for &(id, op) in view.ops.iter().filter(|(_, op)| op.in_session) {
-        let past = pasts.get(&op.client);
+        let past = states.get(&op.client);
         if let Some((invariant, proof)) = broken(view, (id, op), past) {
             let detail = match past {
                 Some((past, _)) => format!("the session had seen {past:?}"),
@@ -36,11 +36,11 @@ pub(super) fn backward_sessions(view: &KeyView<'_>) -> Vec<Violation> {
             violations.push(view.violation(invariant, &proof, detail));
         }
         if let Some(seen) = context_of(op) {
-            let joined = match pasts.remove(&op.client) {
+            let joined = match states.remove(&op.client) {
                 Some((past, _)) => later(view.key.conflict, past, seen),
                 None => seen.clone(),
             };
-            pasts.insert(op.client, (joined, id));
+            states.insert(op.client, (joined, id));
         }
     }
     violations
@@ -49,7 +49,7 @@ pub(super) fn backward_sessions(view: &KeyView<'_>) -> Vec<Violation> {
 fn broken(
     view: &KeyView<'_>,
     (id, op): (OpId, &Op),
-    past: Option<&Past>,
+    past: Option<&SessionState>,
 ) -> Option<(&'static str, Vec<OpId>)> {
     let has_seen_something = past.is_some_and(|(past, _)| past.entries().next().is_some());
     if matches!(op.outcome, Outcome::Failed(Failure::SessionBehind { .. })) && !has_seen_something {

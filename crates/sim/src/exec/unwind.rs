@@ -55,10 +55,10 @@ pub(super) fn install_hook() {
 pub(super) fn catch<T>(code: impl FnOnce() -> T) -> Result<T, Panic> {
     let outer = LAST.with(|last| last.replace(Some(String::new())));
     let outcome = catch_unwind(AssertUnwindSafe(code));
-    let said = LAST.with(|last| last.replace(outer)).unwrap_or_default();
+    let panic_message = LAST.with(|last| last.replace(outer)).unwrap_or_default();
     let exit = EXIT.with(|exit| exit.borrow_mut().take());
     outcome.map_err(|_| match exit {
         Some(reason) => Panic::Exit(reason),
-        None => Panic::Message(said),
+        None => Panic::Message(panic_message),
     })
 }

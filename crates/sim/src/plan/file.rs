@@ -150,13 +150,13 @@ mod tests {
         let mut plan = Plan::draw(11, Tier::Messages);
         let text = serde_json::to_string(&plan).unwrap();
         let unknown = text.replace("\"clients\"", "\"cleints\"");
-        let said = load_text(&unknown).unwrap_err().to_string();
-        assert!(said.contains("unknown field `cleints`"), "{said}");
+        let message = load_text(&unknown).unwrap_err().to_string();
+        assert!(message.contains("unknown field `cleints`"), "{message}");
         plan.workload.clients = 0;
-        let said = load_text(&serde_json::to_string(&plan).unwrap()).unwrap_err().to_string();
-        assert!(said.contains("workload.clients"), "{said}");
+        let message = load_text(&serde_json::to_string(&plan).unwrap()).unwrap_err().to_string();
+        assert!(message.contains("workload.clients"), "{message}");
         let file = FailureFile { version: 9, ..FailureFile::new(plan, String::new(), vec![]) };
-        let said = load_text(&serde_json::to_string(&file).unwrap()).unwrap_err().to_string();
-        assert!(said.contains("version 9"), "{said}");
+        let message = load_text(&serde_json::to_string(&file).unwrap()).unwrap_err().to_string();
+        assert!(message.contains("version 9"), "{message}");
     }
 }

@@ -99,8 +99,8 @@ fn scan(world: &mut World, keyspace: &str) -> Option<Scanned> {
     let (mut client, owner) = new_client(world, READ_DEADLINE)?;
     let keyspace = Name::new(keyspace).ok()?;
     let found: Arc<Mutex<Option<Scanned>>> = Arc::default();
-    let told = found.clone();
-    let work = async move { *told.lock() = Some(client.scan(&keyspace).await) };
+    let result_slot = found.clone();
+    let work = async move { *result_slot.lock() = Some(client.scan(&keyspace).await) };
     world.exec.spawn(owner, "scanner", Box::pin(work));
     // There may be a page for each partition, and each may first be asked of nodes that have left.
     let end = world.exec.now().after(4 * PATIENCE);

@@ -72,10 +72,10 @@ pub(super) fn resume_moves(world: &mut World) {
     }
     let Some((mut admin, owner)) = Admin::new(world) else { return };
     let (done, recorder) = (Arc::new(Mutex::new(false)), world.recorder.clone());
-    let told = done.clone();
+    let done_flag = done.clone();
     let work = async move {
         admin.insist(vec![Edit::Resume], &recorder).await;
-        *told.lock() = true;
+        *done_flag.lock() = true;
     };
     world.exec.spawn(owner, "admin", Box::pin(work));
     let end = world.exec.now().after(PATIENCE);

@@ -117,7 +117,7 @@ fn softer_kinds(kind: &FaultKind) -> Vec<FaultKind> {
 
 /// Variants of a degraded link: first with one impairment removed, then with one halved.
 fn softer_links(kind: &FaultKind) -> Vec<FaultKind> {
-    let ills: [fn(&mut FaultKind, u64); 4] = [
+    let reductions: [fn(&mut FaultKind, u64); 4] = [
         |kind, part| lessen(kind, |loss, _, _, _| *loss = divided(*loss, part)),
         |kind, part| lessen(kind, |_, twice, _, _| *twice = divided(*twice, part)),
         |kind, part| {
@@ -128,7 +128,7 @@ fn softer_links(kind: &FaultKind) -> Vec<FaultKind> {
     ];
     let mut softer = Vec::new();
     for part in [0, 2] {
-        for ill in ills {
+        for ill in reductions {
             let mut candidate = kind.clone();
             ill(&mut candidate, part);
             let is_rate_only = matches!(

@@ -109,12 +109,12 @@ fn every_fault_that_is_needed_is_kept() {
 #[test]
 fn runs_are_bounded_and_counted() {
     let mut asked = 0;
-    let mut told = 0;
+    let mut progress_calls = 0;
     let fails = |_: &Plan| {
         asked += 1;
         false
     };
-    let shrunk = shrink(&plan(), 25, fails, |_| told += 1);
-    assert_eq!((asked, told, shrunk.runs, shrunk.complete), (25, 25, 25, false));
+    let shrunk = shrink(&plan(), 25, fails, |_| progress_calls += 1);
+    assert_eq!((asked, progress_calls, shrunk.runs, shrunk.complete), (25, 25, 25, false));
     assert_eq!(shrunk.plan, plan());
 }

@@ -48,7 +48,7 @@ pub(crate) enum Resolved {
     /// The key does not exist.
     Absent,
     /// The payload of one entry.
-    Lone(Bytes),
+    StackShape(Bytes),
     /// Operands that were joined.
     Joined(Join),
 }
@@ -131,7 +131,7 @@ impl Stack {
 
     /// The value, if it needs no join.
     pub(crate) fn lone_payload(&self) -> Option<&Payload> {
-        let Lone::Payload(payload) = self.lone() else { return None };
+        let StackShape::Payload(payload) = self.lone() else { return None };
         Some(payload)
     }
 
@@ -152,7 +152,7 @@ impl Stack {
 
     /// Where the value is, if it is separated and needs no join.
     pub(crate) fn lone_pointer(&self) -> Option<Pointer> {
-        let Lone::Payload(Payload::Stored(pointer)) = self.lone() else { return None };
+        let StackShape::Payload(Payload::Stored(pointer)) = self.lone() else { return None };
         Some(*pointer)
     }
 
@@ -177,9 +177,9 @@ impl Stack {
         fetch: &dyn Fetch,
     ) -> Result<Resolved, Error> {
         match self.lone() {
-            Lone::Absent => Ok(Resolved::Absent),
-            Lone::Payload(payload) => payload.load(fetch).map(Resolved::Lone),
-            Lone::Several => {
+            StackShape::Absent => Ok(Resolved::Absent),
+            StackShape::Payload(payload) => payload.load(fetch).map(Resolved::StackShape),
+            StackShape::Several => {
                 let joined = join(&self.entries, key, merge, fetch)??;
                 Ok(Resolved::Joined(joined))
             }
@@ -194,9 +194,9 @@ impl Stack {
         fetch: &dyn Fetch,
     ) -> Result<Option<u64>, Error> {
         match self.lone() {
-            Lone::Absent => Ok(None),
-            Lone::Payload(payload) => Ok(Some(payload.digest())),
-            Lone::Several => {
+            StackShape::Absent => Ok(None),
+            StackShape::Payload(payload) => Ok(Some(payload.digest())),
+            StackShape::Several => {
                 let joined = join(&self.entries, key, merge, fetch)??;
                 Ok(Some(digest(&joined.value)))
             }
@@ -253,20 +253,20 @@ impl Stack {
         Ok(fold)
     }
 
-    fn lone(&self) -> Lone<'_> {
+    fn lone(&self) -> StackShape<'_> {
         match self.entries.as_slice() {
-            [] | [Entry { value: Value::Delete, .. }] => Lone::Absent,
+            [] | [Entry { value: Value::Delete, .. }] => StackShape::Absent,
             [Entry { value: Value::Put(payload) | Value::Merge(payload), .. }]
             | [Entry { value: Value::Merge(payload), .. }, Entry { value: Value::Delete, .. }] => {
-                Lone::Payload(payload)
+                StackShape::Payload(payload)
             }
-            _ => Lone::Several,
+            _ => StackShape::Several,
         }
     }
 }
 
 /// Classifies a stack by whether its value needs a join, assuming that there are no older entries.
-enum Lone<'a> {
+enum StackShape<'a> {
     /// Nothing, or a delete.
     Absent,
     /// One payload that is the value.
@@ -306,7 +306,7 @@ impl Resolved {
     pub(crate) fn into_value(self) -> Option<Bytes> {
         match self {
             Resolved::Absent => None,
-            Resolved::Lone(value) | Resolved::Joined(Join { value, .. }) => Some(value),
+            Resolved::StackShape(value) | Resolved::Joined(Join { value, .. }) => Some(value),
         }
     }
 }

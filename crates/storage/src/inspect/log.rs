@@ -12,7 +12,7 @@ use crate::error::Error;
 use crate::files::{FileKind, StoreFile};
 use crate::finding::{Damage, Note};
 use crate::manifest::State;
-use crate::value_log::{RecordWalk, Stretch, are_well_formed};
+use crate::value_log::{RecordWalk, Section, are_well_formed};
 use crate::wal::replay;
 
 use super::report::Checked;
@@ -90,10 +90,10 @@ fn verify_segment(
     let mut checked = Checked { files: 1, bytes, entries: 0 };
     let mut ending = Ending::Whole;
     let mut walk = RecordWalk::new(&file, file_id, bytes);
-    while let Some(stretch) = walk.step()? {
-        match stretch {
-            Stretch::Damaged { .. } => ending = Ending::Bad,
-            Stretch::Record { offset, header, encoded } => {
+    while let Some(section) = walk.step()? {
+        match section {
+            Section::Damaged { .. } => ending = Ending::Bad,
+            Section::Record { offset, header, encoded } => {
                 checked.entries += u64::from(header.operations);
                 if !are_well_formed(encoded, header.operations) {
                     let what = "a record that checks is malformed";

@@ -16,7 +16,7 @@ use crate::wal::{Origin, RecordHeader, SegmentHeader, record_header_bytes, segme
 
 use super::compress::Encoding;
 use super::footer::{DICTIONARY_KEY, FOOTER_KEY, Footer};
-use super::verify::{RecordWalk, Stretch};
+use super::verify::{RecordWalk, Section};
 
 /// Hands all structures of `file`, which is `end` bytes long, to `sink`.
 pub(crate) fn dissect_records(
@@ -31,10 +31,10 @@ pub(crate) fn dissect_records(
     loop {
         match walk.step() {
             Ok(None) => return ControlFlow::Continue(()),
-            Ok(Some(Stretch::Damaged { offset, bytes })) => {
+            Ok(Some(Section::Damaged { offset, bytes })) => {
                 sink(Item::damaged(offset, bytes, "no valid record"))?;
             }
-            Ok(Some(Stretch::Record { offset, header, encoded })) => {
+            Ok(Some(Section::Record { offset, header, encoded })) => {
                 dissect_record(offset, &header, encoded, sink)?;
             }
             Err(error) => {

@@ -1,7 +1,7 @@
 //! Estimates how much of an unsorted value file is about to expire.
 
 use super::file::ValueFile;
-use super::verify::{RecordWalk, Stretch};
+use super::verify::{RecordWalk, Section};
 use crate::batch::operations;
 
 /// Evenly spaced places at which a file is sampled.
@@ -24,9 +24,9 @@ impl ValueFile {
             walk.skip_to(self.bytes() / PLACES * place);
             let until = read + PLACE_BYTES;
             while read < until
-                && let Ok(Some(stretch)) = walk.step()
+                && let Ok(Some(section)) = walk.step()
             {
-                let Stretch::Record { encoded, .. } = stretch else { continue };
+                let Section::Record { encoded, .. } = section else { continue };
                 read += encoded.len() as u64;
                 for operation in operations(encoded).flatten() {
                     let bytes = operation.value.len() as u64;

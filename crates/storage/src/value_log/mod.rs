@@ -52,5 +52,5 @@ pub use packed::{Packer, Unpacked, Unpacker};
 pub(crate) use registry::ValueFiles;
 pub(crate) use sorted::SortedWriter;
 pub(crate) use staging::{SegmentReader, Staging};
-pub(crate) use verify::{RecordWalk, Stretch, are_well_formed};
+pub(crate) use verify::{RecordWalk, Section, are_well_formed};
 pub(crate) use writer::ValueWriter;

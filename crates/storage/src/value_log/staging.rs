@@ -13,7 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::file::ValueFile;
-use super::verify::{RecordWalk, Stretch};
+use super::verify::{RecordWalk, Section};
 use crate::batch::operations;
 use crate::codec::{Reader, put_prefixed, put_varint};
 use crate::disk::{Disk, OpenHow};
@@ -179,12 +179,12 @@ impl SegmentReader {
         segment.file().prefetch(self.offset, STEP_BYTES);
         let until = self.offset + STEP_BYTES;
         while self.offset < until {
-            let Ok(Some(stretch)) = walk.step() else {
+            let Ok(Some(section)) = walk.step() else {
                 self.offset = segment.bytes();
                 return;
             };
-            self.offset = stretch.offset() + stretch.bytes();
-            let Stretch::Record { offset, encoded, .. } = stretch else { continue };
+            self.offset = section.offset() + section.bytes();
+            let Section::Record { offset, encoded, .. } = section else { continue };
             for operation in operations(encoded).flatten() {
                 if (value_bytes_min..=VALUE_BYTES_MAX).contains(&(operation.value.len() as u64)) {
                     let value_at = offset + record_header_bytes() + operation.value_at as u64;

@@ -69,10 +69,10 @@ impl ValueFile {
         each(tally.bytes);
         let mut walk = RecordWalk::new(self.file(), self.file_id(), bytes);
         let mut sequence_last = None;
-        while let Some(stretch) = walk.step()? {
-            let wrong = match &stretch {
-                Stretch::Damaged { .. } => Some("record does not check"),
-                Stretch::Record { header, encoded, .. } => {
+        while let Some(section) = walk.step()? {
+            let wrong = match &section {
+                Section::Damaged { .. } => Some("record does not check"),
+                Section::Record { header, encoded, .. } => {
                     tally.operations += u64::from(header.operations);
                     let follows = sequence_last.replace(header.sequence_last());
                     let gap = follows.is_some_and(|last| header.sequence_first != last + 1);
@@ -82,13 +82,13 @@ impl ValueFile {
                         .or(gap.then_some("records do not continue each other"))
                 }
             };
-            if matches!(stretch, Stretch::Damaged { .. }) {
+            if matches!(section, Section::Damaged { .. }) {
                 sequence_last = None;
             }
-            tally.bytes += stretch.bytes();
-            each(stretch.bytes());
+            tally.bytes += section.bytes();
+            each(section.bytes());
             if let Some(what) = wrong {
-                damages.push(Damage::new(&name, stretch.offset(), what));
+                damages.push(Damage::new(&name, section.offset(), what));
             }
             if damages.len() - before >= DAMAGES_MAX {
                 damages.push(Damage::new(&name, walk.offset, "and perhaps more: not read further"));
@@ -130,7 +130,7 @@ pub(crate) fn are_well_formed(encoded: Bytes, count: u32) -> bool {
 }
 
 /// A section of a log segment or value file, after the file header.
-pub(crate) enum Stretch {
+pub(crate) enum Section {
     /// A record with a valid checksum.
     Record {
         /// Offset in the file.
@@ -149,19 +149,19 @@ pub(crate) enum Stretch {
     },
 }
 
-impl Stretch {
+impl Section {
     /// Offset in the file.
     pub(crate) fn offset(&self) -> u64 {
         match self {
-            Stretch::Record { offset, .. } | Stretch::Damaged { offset, .. } => *offset,
+            Section::Record { offset, .. } | Section::Damaged { offset, .. } => *offset,
         }
     }
 
     /// How many bytes of the file it covers.
     pub(crate) fn bytes(&self) -> u64 {
         match self {
-            Stretch::Record { header, .. } => header.record_bytes(),
-            Stretch::Damaged { bytes, .. } => *bytes,
+            Section::Record { header, .. } => header.record_bytes(),
+            Section::Damaged { bytes, .. } => *bytes,
         }
     }
 }
@@ -181,27 +181,27 @@ impl<'a> RecordWalk<'a> {
         RecordWalk { file, file_id, end, offset: segment_header_bytes().min(end) }
     }
 
-    /// Skips ahead to `offset`. Unless a record starts there, the next stretch is reported as damaged.
+    /// Skips ahead to `offset`. Unless a record starts there, the next section is reported as damaged.
     pub(super) fn skip_to(&mut self, offset: u64) {
         self.offset = self.offset.max(offset);
     }
 
-    /// The next stretch, or `None` at the end of the file.
+    /// The next section, or `None` at the end of the file.
     ///
     /// # Errors
     /// [`Error::Disk`]; the walk stays where it is.
-    pub(crate) fn step(&mut self) -> Result<Option<Stretch>, Error> {
+    pub(crate) fn step(&mut self) -> Result<Option<Section>, Error> {
         let offset = self.offset;
         if offset >= self.end {
             return Ok(None);
         }
-        let stretch = match self.record_at(offset)? {
-            Some((header, encoded)) => Stretch::Record { offset, header, encoded },
-            None => Stretch::Damaged { offset, bytes: self.next_valid()? - offset },
+        let section = match self.record_at(offset)? {
+            Some((header, encoded)) => Section::Record { offset, header, encoded },
+            None => Section::Damaged { offset, bytes: self.next_valid()? - offset },
         };
-        self.offset += stretch.bytes();
+        self.offset += section.bytes();
         debug_assert!(self.offset > offset && self.offset <= self.end, "every step leads on");
-        Ok(Some(stretch))
+        Ok(Some(section))
     }
 
     /// The record at `offset`, if there is a valid one.

@@ -57,9 +57,12 @@ fn value_files(disk: &MemDisk) -> Vec<String> {
 }
 
 fn verify(disk: &MemDisk) -> StoreReport {
-    let mut told = Vec::new();
-    let report = verify_store(disk, &mut |damage| told.push(damage.clone())).unwrap();
-    assert_eq!(told, report.damages, "damage is told when it is found, and again in the report");
+    let mut reported = Vec::new();
+    let report = verify_store(disk, &mut |damage| reported.push(damage.clone())).unwrap();
+    assert_eq!(
+        reported, report.damages,
+        "damage is told when it is found, and again in the report"
+    );
     report
 }
 

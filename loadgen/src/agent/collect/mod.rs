@@ -37,7 +37,7 @@ pub(crate) struct Collector {
 }
 
 /// Cumulative counters at the end of the previous interval.
-struct Before {
+struct PreviousTotals {
     end: u64,
     retries: u64,
     usage: Usage,
@@ -50,7 +50,7 @@ impl Collector {
     pub(crate) fn run(self) {
         let usage = system::usage(None).unwrap_or_default();
         let mut before =
-            Before { end: 0, retries: self.retries(), usage, carried: Sample::default() };
+            PreviousTotals { end: 0, retries: self.retries(), usage, carried: Sample::default() };
         let mut index = 0;
         loop {
             let is_last = !self.wait((index + 1) * INTERVAL_NS);
@@ -86,7 +86,7 @@ impl Collector {
         }
     }
 
-    fn take(&self, (index, is_last): (u64, bool), before: &mut Before) -> Vec<Interval> {
+    fn take(&self, (index, is_last): (u64, bool), before: &mut PreviousTotals) -> Vec<Interval> {
         let timeline = &self.executor.timeline;
         let (warmup, mut measured) = self.executor.shards.take();
         // This thread wakes a few microseconds late, so full intervals use their nominal end time.

@@ -13,7 +13,7 @@ fn a_roster_names_running_nodes() {
 }
 
 #[test]
-fn what_is_not_there_is_said() {
+fn missing_node_sources_are_reported() {
     check(&[NodeSource::Pid(std::process::id())]).unwrap();
     let error = check(&[NodeSource::Pid(u32::MAX)]).unwrap_err().to_string();
     assert!(error.contains("no such process"), "{error}");

@@ -4,7 +4,7 @@ use super::{Shards, Wait};
 use crate::measure::Phase;
 
 #[test]
-fn what_waited_for_room_is_told_apart() {
+fn waits_for_a_free_slot_are_counted_separately() {
     let shards = Shards::new(Vec::new());
     shards.begun(Phase::Measured, (2_000, Wait::NotQueued), 10_000);
     shards.begun(Phase::Measured, (9_000, Wait::Queued), 10_000);

@@ -48,16 +48,16 @@ fn check_overlaps(rf: usize, dcs: usize) {
     for put in &levels {
         for get in &levels {
             for get_dc in 0..dcs {
-                let said = overlap((*put, 0), (*get, u16::try_from(get_dc).unwrap()));
+                let claimed = overlap((*put, 0), (*get, u16::try_from(get_dc).unwrap()));
                 let real = always_meet(&ways(*put, 0, rf, dcs), &ways(*get, get_dc, rf, dcs), rf);
-                assert!(real || !said, "put {put}, get {get} in dc {get_dc}, rf {rf}");
+                assert!(real || !claimed, "put {put}, get {get} in dc {get_dc}, rf {rf}");
             }
         }
     }
 }
 
 #[test]
-fn levels_that_are_said_to_overlap_do() {
+fn claimed_overlaps_are_real() {
     for rf in 1..4 {
         for dcs in 1..4 {
             check_overlaps(rf, dcs);

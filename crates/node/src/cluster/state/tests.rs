@@ -8,7 +8,7 @@ use atoll_protocol::topology::{Addresses, Topology, TopologyFile};
 use rustix::io::Errno;
 
 use super::{ChangeError, Cluster};
-use crate::store::meta::tests::failing::{CALLS_MAX, Failing, File, How};
+use crate::store::meta::tests::failing::{CALLS_MAX, Failing, File, PartialEffect};
 
 /// Creates `carts` with an injected disk failure. Returns whether the failure occurred, and whether the outcome was unknown.
 fn create_with(topology: &Arc<Topology>, failing: Failing) -> (bool, bool) {
@@ -57,12 +57,18 @@ fn create_with(topology: &Arc<Topology>, failing: Failing) -> (bool, bool) {
 fn what_is_published_is_what_is_stored() {
     let file = TopologyFile::parse(include_str!("../../../../../topology/three-dcs.toml")).unwrap();
     let topology = Arc::new(file.check(Addresses::Optional).unwrap());
-    for how in [How::Nothing, How::Half, How::All, How::Lasting] {
+    for how in
+        [PartialEffect::Nothing, PartialEffect::Half, PartialEffect::All, PartialEffect::Lasting]
+    {
         let failing = |after| Failing { after, errno: Errno::NOSPC, how };
         let outcomes = (0..CALLS_MAX).map(|after| create_with(&topology, failing(after)));
         let failed: Vec<_> = outcomes.take_while(|(has_failed, _)| *has_failed).collect();
         assert!((4..CALLS_MAX).contains(&failed.len()), "{} calls", failed.len());
         // The outcome is reported as unknown only if the file cannot be reopened.
-        assert_eq!(failed.iter().any(|(_, in_doubt)| *in_doubt), how == How::Lasting, "{how:?}");
+        assert_eq!(
+            failed.iter().any(|(_, in_doubt)| *in_doubt),
+            how == PartialEffect::Lasting,
+            "{how:?}"
+        );
     }
 }

@@ -44,9 +44,9 @@ impl Bench {
     fn new<const ENDING: u8>(script: &[Next]) -> Self {
         let env = RealEnv::create();
         let (workers, tasks) = (Workers::new(env.clone()), Tasks::new(env));
-        let ((told, steps), (wake, woken)) = (mpsc::channel(16), mpsc::channel(1));
+        let ((step_sender, steps), (wake, woken)) = (mpsc::channel(16), mpsc::channel(1));
         let script = script.to_vec();
-        let worker = Scripted::<ENDING> { steps: told, script, taken: 0, wake: woken };
+        let worker = Scripted::<ENDING> { steps: step_sender, script, taken: 0, wake: woken };
         workers.start(&tasks, "scripted", worker);
         Self { workers, tasks, steps, wake }
     }
@@ -97,9 +97,9 @@ async fn a_node_that_stops_waits_for_what_is_due_only_where_a_worker_asks_for_it
 }
 
 #[tokio::test]
-async fn workers_of_one_kind_are_told_of_together() {
+async fn workers_of_one_kind_are_reported_together() {
     let bench = Bench::new::<0>(&[]);
-    let ((steps, _told), (_wake, woken)) = (mpsc::channel(16), mpsc::channel(1));
+    let ((steps, _step_receiver), (_wake, woken)) = (mpsc::channel(16), mpsc::channel(1));
     let worker = Scripted::<0> { steps, script: Vec::new(), taken: 0, wake: woken };
     bench.workers.start(&bench.tasks, "scripted", worker);
     assert_eq!(bench.status().count, 2);

@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn low_limits_are_told_from_sufficient_ones() {
+    fn low_limits_are_distinguished_from_sufficient_ones() {
         let rows = [(Some(0), true), (Some(4_095), true), (Some(4_096), false), (None, false)];
         for (limit, expected) in rows {
             assert_eq!(is_low(limit), expected, "{limit:?}");

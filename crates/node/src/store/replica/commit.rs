@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_failure_is_told_to_all_of_the_group() {
+    async fn a_failure_is_reported_to_the_whole_group() {
         let folder = TempDir::new().unwrap();
         let engine = engine(&folder, Options::default());
         engine.close().unwrap();

@@ -20,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(300);
 
 /// What the wire does to datagrams.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Weather {
+pub(super) struct WireConditions {
     pub(super) latency: Duration,
     /// Longest extra delay: more than the gap between datagrams, so that they overtake each other.
     pub(super) jitter: Duration,
@@ -33,7 +33,7 @@ pub(super) type Sent = (u64, SocketAddr, SocketAddr, usize);
 
 pub(super) struct LabWire {
     exec: Exec,
-    weather: Mutex<Weather>,
+    conditions: Mutex<WireConditions>,
     prng: Mutex<Prng>,
     pub(super) log: Mutex<Vec<Sent>>,
 }
@@ -54,7 +54,7 @@ pub(super) struct Host {
     pub(super) transport: Arc<dyn Transport>,
 }
 
-impl Weather {
+impl WireConditions {
     pub(super) const FAIR: Self = Self {
         latency: Duration::from_millis(20),
         jitter: Duration::ZERO,
@@ -81,15 +81,15 @@ impl Wire for LabWire {
         arrive: Arc<dyn Fn() + Send + Sync>,
     ) {
         self.log.lock().push((self.exec.now().as_nanos(), from, to, length));
-        let weather = *self.weather.lock();
+        let conditions = *self.conditions.lock();
         let mut prng = self.prng.lock();
-        if prng.per_mille(weather.loss_per_mille) {
+        if prng.per_mille(conditions.loss_per_mille) {
             return;
         }
-        let copies = 1 + u32::from(prng.per_mille(weather.duplicate_per_mille));
+        let copies = 1 + u32::from(prng.per_mille(conditions.duplicate_per_mille));
         for _ in 0..copies {
-            let jitter = u64::try_from(weather.jitter.as_nanos()).unwrap();
-            let delay = weather.latency + Duration::from_nanos(prng.below(jitter));
+            let jitter = u64::try_from(conditions.jitter.as_nanos()).unwrap();
+            let delay = conditions.latency + Duration::from_nanos(prng.below(jitter));
             let arrive = Arc::clone(&arrive);
             self.exec.after(delay, None, move || arrive());
         }
@@ -97,11 +97,11 @@ impl Wire for LabWire {
 }
 
 impl Lab {
-    pub(super) fn new(seed: u64, weather: Weather) -> Self {
+    pub(super) fn new(seed: u64, conditions: WireConditions) -> Self {
         let exec = Exec::new(seed, Trace::Hash);
         let wire = Arc::new(LabWire {
             exec: exec.clone(),
-            weather: Mutex::new(weather),
+            conditions: Mutex::new(conditions),
             prng: Mutex::new(Prng::stream(seed, "wire")),
             log: Mutex::default(),
         });
@@ -110,8 +110,8 @@ impl Lab {
         Self { exec, net, wire, seed, authority }
     }
 
-    pub(super) fn set_weather(&self, weather: Weather) {
-        *self.wire.weather.lock() = weather;
+    pub(super) fn set_conditions(&self, conditions: WireConditions) {
+        *self.wire.conditions.lock() = conditions;
     }
 
     /// Starts a process with the identity `uri` at `10.0.0.number`.
@@ -147,10 +147,10 @@ impl Lab {
         work: impl Future<Output = T> + Send + 'static,
     ) -> T {
         let done = Arc::new(Mutex::new(None));
-        let told = Arc::clone(&done);
+        let result_slot = Arc::clone(&done);
         let task = async move {
             let value = work.await;
-            *told.lock() = Some(value);
+            *result_slot.lock() = Some(value);
         };
         host.deps.env.spawn("test", Box::pin(task));
         let deadline = self.exec.now().after(PATIENCE);
@@ -176,8 +176,8 @@ impl Lab {
     pub(super) fn connect(&self, dialer: &Host, listener: &Host) -> (Arc<dyn Link>, Arc<dyn Link>) {
         let accepting = Arc::clone(&listener.transport);
         let accepted = Arc::new(Mutex::new(None));
-        let told = Arc::clone(&accepted);
-        let accept = async move { *told.lock() = accepting.accept().await };
+        let result_slot = Arc::clone(&accepted);
+        let accept = async move { *result_slot.lock() = accepting.accept().await };
         listener.deps.env.spawn("test", Box::pin(accept));
         let ours = self.block_on(dialer, dial(dialer, listener)).unwrap();
         while accepted.lock().is_none() {

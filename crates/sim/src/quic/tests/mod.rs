@@ -16,7 +16,7 @@ use quinn::AsyncUdpSocket;
 use quinn::udp::{RecvMeta, Transmit};
 
 use crate::quic::{Authority, SimUdp, UdpNet, Wire, client_transport};
-use lab::{Lab, Weather, dial, frame};
+use lab::{Lab, WireConditions, dial, frame};
 use scenes::{digest, exchange, storm};
 
 const N1: &str = "atoll://reef/node/eu/a/n1";
@@ -47,20 +47,20 @@ fn another_process_sees_the_same_sequence() {
         .args(["--exact", test, "--include-ignored", "--nocapture", "--test-threads", "1"])
         .output()
         .unwrap();
-    let told = String::from_utf8_lossy(&output.stderr).into_owned();
-    let told: Vec<&str> = told.lines().filter(|line| line.starts_with("digest ")).collect();
+    let printed = String::from_utf8_lossy(&output.stderr).into_owned();
+    let printed: Vec<&str> = printed.lines().filter(|line| line.starts_with("digest ")).collect();
     let expected = [exchange(7), storm(7)].map(|scene| format!("digest {:016x}", digest(&scene)));
-    assert_eq!(told, expected);
+    assert_eq!(printed, expected);
 }
 
 #[test]
 fn a_cut_wire_ends_in_the_idle_time_out_on_both_sides() {
-    let lab = Lab::new(3, Weather::FAIR);
+    let lab = Lab::new(3, WireConditions::FAIR);
     let (n1, n2) = (lab.start(1, N1), lab.start(2, N2));
     let (ours, theirs) = lab.connect(&n1, &n2);
     lab.pass(Duration::from_secs(30));
     assert!(!ours.is_closed() && !theirs.is_closed(), "keep-alives hold a silent link");
-    lab.set_weather(Weather::CUT);
+    lab.set_conditions(WireConditions::CUT);
     let cut = lab.exec.now();
     let why = lab.block_on(&n1, async move { ours.closed().await });
     assert!(why.contains("timed out"), "{why}");
@@ -75,13 +75,13 @@ fn a_cut_wire_ends_in_the_idle_time_out_on_both_sides() {
     assert!(refused.contains("does not answer"), "{refused}");
     assert!(lab.exec.now().since(begun) <= CONNECT_DEADLINE + Duration::from_millis(1));
 
-    lab.set_weather(Weather::FAIR);
+    lab.set_conditions(WireConditions::FAIR);
     lab.connect(&n1, &n2);
 }
 
 #[test]
 fn a_killed_peer_falls_silent_and_its_successor_answers() {
-    let lab = Lab::new(4, Weather::FAIR);
+    let lab = Lab::new(4, WireConditions::FAIR);
     let (n1, n2, app) = (lab.start(1, N1), lab.start(2, N2), lab.start(9, APP));
     let (ours, theirs) = lab.connect(&n1, &n2);
     let (client, served) = lab.connect(&app, &n2);
@@ -111,7 +111,7 @@ fn a_killed_peer_falls_silent_and_its_successor_answers() {
 
 #[test]
 fn a_paused_process_loses_what_does_not_fit_and_its_links_and_goes_on() {
-    let lab = Lab::new(9, Weather::FAIR);
+    let lab = Lab::new(9, WireConditions::FAIR);
     let (n1, n2) = (lab.start(1, N1), lab.start(2, N2));
     let (ours, theirs) = lab.connect(&n1, &n2);
     lab.exec.pause(n2.owner.process);
@@ -127,7 +127,7 @@ fn a_paused_process_loses_what_does_not_fit_and_its_links_and_goes_on() {
 #[test]
 fn processes_vanish_in_the_midst_of_anything() {
     for millis in (0..400).step_by(13) {
-        let lab = Lab::new(millis, Weather::FOUL);
+        let lab = Lab::new(millis, WireConditions::FOUL);
         let (n1, n2) = (lab.start(1, N1), lab.start(2, N2));
         let dialing = dial(&n1, &n2);
         n1.deps.env.spawn(
@@ -162,7 +162,7 @@ fn processes_vanish_in_the_midst_of_anything() {
 
 #[test]
 fn a_link_closed_with_a_reason_says_so_at_the_other_end() {
-    let lab = Lab::new(5, Weather::FAIR);
+    let lab = Lab::new(5, WireConditions::FAIR);
     let (n1, ops) = (lab.start(1, N1), lab.start(8, OPS));
     let (client, served) = lab.connect(&ops, &n1);
     served.close(LinkClose::Shutdown);
@@ -181,7 +181,7 @@ fn certificates_follow_from_the_seed_and_judge_roles() {
     for uri in [N1, APP, OPS] {
         assert_eq!(named(uri).identity().to_string(), uri);
     }
-    let lab = Lab::new(6, Weather::FAIR);
+    let lab = Lab::new(6, WireConditions::FAIR);
     let (n1, mut stranger) = (lab.start(1, N1), lab.start(9, APP));
     stranger.deps.address.set_port(1);
     stranger.deps.credentials = authority(1).credentials(&stranger.identity).unwrap();
@@ -192,9 +192,9 @@ fn certificates_follow_from_the_seed_and_judge_roles() {
 }
 
 /// A wire that delivers at once.
-struct Bare;
+struct InstantWire;
 
-impl Wire for Bare {
+impl Wire for InstantWire {
     fn carry(
         &self,
         _: std::net::SocketAddr,
@@ -237,7 +237,7 @@ fn drain(socket: &SimUdp) -> (Vec<Vec<u8>>, Vec<usize>) {
 
 #[test]
 fn datagrams_keep_their_bounds_and_come_in_batches_of_any_size() {
-    let net = UdpNet::new(Arc::new(Bare), 1);
+    let net = UdpNet::new(Arc::new(InstantWire), 1);
     let bind = |host: u8| net.bind(([10, 0, 0, host], 1).into()).unwrap();
     let (a, b) = (bind(1), bind(2));
     for number in 0..200 {

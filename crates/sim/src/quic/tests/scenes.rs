@@ -10,7 +10,7 @@ use atoll_node::runtime::env::Env;
 use atoll_protocol::time::MonoTime;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::lab::{Host, Lab, Sent, Weather, dial, frame};
+use super::lab::{Host, Lab, Sent, WireConditions, dial, frame};
 use super::{APP, N1, N2};
 
 /// Frames per direction and link of an exchange.
@@ -38,7 +38,7 @@ fn converse_as(host: &Host, link: &Arc<dyn Link>) -> impl Future<Output = ()> + 
 
 /// Two nodes and a client exchange frames over a faulty network. Returns the datagrams and the end time.
 pub(super) fn exchange(seed: u64) -> (Vec<Sent>, MonoTime) {
-    let lab = Lab::new(seed, Weather::FOUL);
+    let lab = Lab::new(seed, WireConditions::FOUL);
     let (n1, n2, app) = (lab.start(1, N1), lab.start(2, N2), lab.start(9, APP));
     let (ours, theirs) = lab.connect(&n1, &n2);
     assert_eq!((ours.protocol(), theirs.protocol()), (Protocol::Peer, Protocol::Peer));
@@ -62,7 +62,7 @@ const CROWD: u8 = 80;
 
 /// A crowd dials a node; another node is killed again and again, and cut off, while the first dials it.
 pub(super) fn storm(seed: u64) -> (Vec<Sent>, MonoTime) {
-    let lab = Lab::new(seed, Weather::FOUL);
+    let lab = Lab::new(seed, WireConditions::FOUL);
     let (n1, mut n2) = (lab.start(1, N1), lab.start(2, N2));
     echo(&n1);
     let crowd: Vec<Host> =
@@ -70,8 +70,8 @@ pub(super) fn storm(seed: u64) -> (Vec<Sent>, MonoTime) {
     for app in &crowd {
         chat(app, &n1);
     }
-    for weather in [Weather::FOUL, Weather::CUT, Weather::FOUL] {
-        lab.set_weather(weather);
+    for conditions in [WireConditions::FOUL, WireConditions::CUT, WireConditions::FOUL] {
+        lab.set_conditions(conditions);
         echo(&n2);
         chat(&n1, &n2);
         lab.pass(Duration::from_millis(1_300));

@@ -209,9 +209,11 @@ fn run_to_end<F: Future<Output = ()> + Send + 'static>(
     work: impl FnOnce(SerialClient) -> F,
 ) {
     let is_done = Arc::new(AtomicBool::new(false));
-    let told = is_done.clone();
+    let done_flag = is_done.clone();
     SerialClient::spawn(world, |client| {
-        futures_util::FutureExt::map(work(client), move |()| told.store(true, Ordering::Relaxed))
+        futures_util::FutureExt::map(work(client), move |()| {
+            done_flag.store(true, Ordering::Relaxed)
+        })
     });
     let end = world.exec.now().after(PATIENCE);
     if !world.run_until(end, |_| is_done.load(Ordering::Relaxed)) {

@@ -15,14 +15,14 @@ use crate::runtime::env::BoxFuture;
 
 const SLOTS: usize = 8;
 
-struct Narrow {
+struct BoundedLink {
     identity: Identity,
     arriving: Mutex<VecDeque<Frame>>,
     outbox: Mutex<Vec<u64>>,
     sent: Mutex<Vec<u64>>,
 }
 
-impl Link for Narrow {
+impl Link for BoundedLink {
     fn identity(&self) -> &Identity {
         &self.identity
     }
@@ -91,11 +91,11 @@ fn frame(request: u64) -> Frame {
 }
 
 /// A link that delivers the given number of requests.
-fn narrow(role: fn(Name) -> Role, requests: u64) -> Arc<Narrow> {
+fn bounded_link(role: fn(Name) -> Role, requests: u64) -> Arc<BoundedLink> {
     let name = |text| Name::new(text).unwrap();
     let identity = Identity { cluster: name("test"), role: role(name("somebody")) };
     let arriving = Mutex::new((0..requests).map(frame).collect());
-    Arc::new(Narrow { identity, arriving, outbox: Mutex::default(), sent: Mutex::default() })
+    Arc::new(BoundedLink { identity, arriving, outbox: Mutex::default(), sent: Mutex::default() })
 }
 
 fn application(name: Name) -> Role {
@@ -107,7 +107,7 @@ fn admin(name: Name) -> Role {
 }
 
 /// Every request that was answered, in order.
-fn answered(link: &Narrow) -> Vec<u64> {
+fn answered(link: &BoundedLink) -> Vec<u64> {
     let mut all = link.sent.lock().clone();
     all.extend(link.outbox.lock().iter());
     all.sort_unstable();
@@ -117,7 +117,7 @@ fn answered(link: &Narrow) -> Vec<u64> {
 /// Fails with the mutant `reply-dropped`.
 #[tokio::test]
 async fn every_request_of_a_burst_has_a_slot_for_its_answer() {
-    let link = narrow(application, 1_000);
+    let link = bounded_link(application, 1_000);
     let client = Clients::default().link(link.clone());
     let answer = |frame| {
         // A failed send shows up below as a missing reply.
@@ -129,7 +129,7 @@ async fn every_request_of_a_burst_has_a_slot_for_its_answer() {
 
 #[tokio::test]
 async fn requests_beyond_the_bound_are_refused_and_those_under_way_keep_their_slots() {
-    let link = narrow(application, 100);
+    let link = bounded_link(application, 100);
     let client = Clients::default().link(link.clone());
     let in_flight = Mutex::new(Vec::new());
     let serve = |frame: Frame| {
@@ -158,7 +158,7 @@ async fn requests_beyond_the_bound_are_refused_and_those_under_way_keep_their_sl
 fn values_under_way_are_bounded_on_each_connection_and_in_all() {
     let clients = Clients::default();
     let enter = |client: &Arc<ClientLink>| client.enter(4 * RECORD_BYTES_MAX_CEILING);
-    let all: Vec<_> = (0..3).map(|_| clients.link(narrow(application, 0))).collect();
+    let all: Vec<_> = (0..3).map(|_| clients.link(bounded_link(application, 0))).collect();
     let mut places = Vec::new();
     for client in all.iter().take(2) {
         for _ in 0..4 {
@@ -174,7 +174,7 @@ fn values_under_way_are_bounded_on_each_connection_and_in_all() {
     enter(&all[2]).1.unwrap();
     drop(places);
     // Even the largest value that fits a frame is admitted; the keyspace enforces the size limit.
-    clients.link(narrow(application, 0)).enter(17 * RECORD_BYTES_MAX_CEILING).1.unwrap();
+    clients.link(bounded_link(application, 0)).enter(17 * RECORD_BYTES_MAX_CEILING).1.unwrap();
 }
 
 #[test]
@@ -187,15 +187,15 @@ fn operators_may_ask_all_nodes_while_applications_have_used_up_their_share() {
         }
     };
     let mut questions = Vec::new();
-    let first = clients.link(narrow(application, 0));
+    let first = clients.link(bounded_link(application, 0));
     assert_eq!(ask(&first, &mut questions), Limit::ConnectionRequests);
     assert_eq!(questions.len(), CONNECTION_QUESTIONS_MAX);
     while questions.len() < QUESTIONS_MAX {
-        ask(&clients.link(narrow(application, 0)), &mut questions);
+        ask(&clients.link(bounded_link(application, 0)), &mut questions);
     }
-    let another = clients.link(narrow(application, 0));
+    let another = clients.link(bounded_link(application, 0));
     assert_eq!(ask(&another, &mut Vec::new()), Limit::OperationsInflight);
-    clients.link(narrow(admin, 0)).question().unwrap();
+    clients.link(bounded_link(admin, 0)).question().unwrap();
     questions.clear();
     another.question().unwrap();
 }
@@ -203,13 +203,13 @@ fn operators_may_ask_all_nodes_while_applications_have_used_up_their_share() {
 #[test]
 fn a_client_that_holds_everything_does_not_block_another() {
     let clients = Clients::default();
-    let greedy = || clients.link(narrow(application, 0));
+    let greedy = || clients.link(bounded_link(application, 0));
     let held = Vec::from_iter((0..QUESTIONS_MAX).map(|_| {
         (greedy().enter(REQUEST_BYTES_MAX / QUESTIONS_MAX), greedy().question().unwrap())
     }));
     assert!(greedy().enter(1).1.is_err() && greedy().question().is_err());
     let light: Arc<ClientLink> =
-        clients.link(narrow(|_| application(Name::new("light").unwrap()), 0));
+        clients.link(bounded_link(|_| application(Name::new("light").unwrap()), 0));
     light.enter(RECORD_BYTES_MAX_CEILING).1.unwrap();
     light.question().unwrap();
     drop((held, light));

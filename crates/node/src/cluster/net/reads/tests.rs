@@ -68,7 +68,7 @@ async fn a_read_has_the_epoch_of_its_plan() {
 }
 
 #[tokio::test]
-async fn who_is_called_off_is_told_and_waited_for_no_more() {
+async fn a_cancelled_read_is_notified_and_no_longer_awaited() {
     let (peers, link) = connected();
     let (call, outcome) = begin(&peers, PEER);
     assert_eq!(peers.reads_of(PEER).in_flight(), 1);

@@ -25,7 +25,7 @@ pub(super) struct Lead {
 
 /// The progress of one leader.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Led {
+pub(super) struct LeaderProgress {
     pub(super) finished: u64,
     pub(super) obstacles: Obstacles,
 }
@@ -33,7 +33,7 @@ pub(super) struct Led {
 impl Method for Lead {
     const NAME: &'static str = "repair.sync_lead";
     const EFFECT: Effect = Effect::Report;
-    type Reply = Result<Led, String>;
+    type Reply = Result<LeaderProgress, String>;
 
     fn rule(&self) -> Rule<'_> {
         Rule::Admin("synchronizing datacenters")
@@ -41,7 +41,7 @@ impl Method for Lead {
 }
 
 impl Syncs {
-    pub(super) async fn lead(self: &Arc<Self>, lead: &Lead) -> Result<Led, String> {
+    pub(super) async fn lead(self: &Arc<Self>, lead: &Lead) -> Result<LeaderProgress, String> {
         let Deps { env, cluster, tasks, .. } = &self.deps;
         let view = cluster.view();
         if view.topology.epoch() != lead.epoch || view.sets_digest() != lead.keyspaces {
@@ -73,7 +73,7 @@ impl Syncs {
         let finished: u64 = (total - trees.len()) as u64;
         trees.retain(|tree| plan.awaited(tree).is_empty());
         if trees.is_empty() {
-            return Ok(Led { finished, obstacles: Obstacles::new() });
+            return Ok(LeaderProgress { finished, obstacles: Obstacles::new() });
         }
         if !std::mem::replace(&mut job.is_copying, true) {
             let syncs: Arc<Self> = self.clone();
@@ -82,6 +82,6 @@ impl Syncs {
                 Pass { syncs: &syncs, plan, job }.run(&trees).await
             });
         }
-        Ok(Led { finished, obstacles: job.obstacles.clone() })
+        Ok(LeaderProgress { finished, obstacles: job.obstacles.clone() })
     }
 }

@@ -7,7 +7,7 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::methods::SyncProgress;
 use futures_util::future::join_all;
 
-use super::lead::{Lead, Led};
+use super::lead::{Lead, LeaderProgress};
 use super::plan::{Obstacles, Plan, Runs};
 use super::probe::Probe;
 use super::{OTHER_TOPOLOGY, Syncs};
@@ -53,7 +53,7 @@ impl Syncs {
                 (node, unready.get(&node).map_or(FACTORS_CHANGE, String::as_str).to_owned())
             }));
         }
-        let answers: Vec<Result<Led, String>> =
+        let answers: Vec<Result<LeaderProgress, String>> =
             join_all(leaders.iter().map(|node| self.ask_leader(*node, &lead, deadline))).await;
         for (leader, answer) in leaders.into_iter().zip(answers) {
             match answer {
@@ -112,7 +112,7 @@ impl Syncs {
         node: NodeIndex,
         lead: &Lead,
         deadline: MonoTime,
-    ) -> Result<Led, String> {
+    ) -> Result<LeaderProgress, String> {
         match node == self.deps.cluster.own() {
             true => self.lead(lead).await,
             false => self.call_peer(node, lead, self.halfway_to(deadline)).await,

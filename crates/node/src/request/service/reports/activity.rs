@@ -18,9 +18,9 @@ impl Reports {
             _ => None,
         };
         let own = async { self.own_activity() };
-        let told = self.everyone(&PeerRequest::Activity, deadline, own, read).await;
+        let answers = self.everyone(&PeerRequest::Activity, deadline, own, read).await;
         let report = |NodeAnswer { node, dc, told }| ActivityReport { node, dc, told };
-        Reply::Activity(told.into_iter().map(report).collect())
+        Reply::Activity(answers.into_iter().map(report).collect())
     }
 
     /// The workers and counters of this node.

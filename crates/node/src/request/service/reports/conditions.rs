@@ -14,9 +14,9 @@ impl Reports {
             _ => None,
         };
         let own = self.own_conditions(deadline);
-        let told = self.everyone(&PeerRequest::Conditions, deadline, own, read).await;
+        let answers = self.everyone(&PeerRequest::Conditions, deadline, own, read).await;
         let report = |NodeAnswer { node, dc, told }| ConditionsReport { node, dc, told };
-        Reply::Conditions(told.into_iter().map(report).collect())
+        Reply::Conditions(answers.into_iter().map(report).collect())
     }
 
     /// This node's conditions. After startup it first waits for its peers to verify its data directory, so that an operator does

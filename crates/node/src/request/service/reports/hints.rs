@@ -30,8 +30,8 @@ impl Reports {
         let request = PeerRequest::Hints(command.clone());
         let short = ShortReport::Hints(command.clone());
         let short = self.is_large().then(|| PeerRequest::Call(Call::new(&short)));
-        let told = self.everyone_short(&request, short.as_ref(), deadline, own, read).await;
+        let answers = self.everyone_short(&request, short.as_ref(), deadline, own, read).await;
         let report = |NodeAnswer { node, dc, told }| HintsReport { node, dc, told };
-        Reply::Hints(told.into_iter().map(report).collect())
+        Reply::Hints(answers.into_iter().map(report).collect())
     }
 }

@@ -15,9 +15,9 @@ impl Reports {
             _ => None,
         };
         let own = async { self.own_listeners() };
-        let told = self.everyone(&PeerRequest::Listeners, deadline, own, read).await;
+        let answers = self.everyone(&PeerRequest::Listeners, deadline, own, read).await;
         let report = |NodeAnswer { node, dc, told }| ListenersReport { node, dc, told };
-        Reply::Listeners(told.into_iter().map(report).collect())
+        Reply::Listeners(answers.into_iter().map(report).collect())
     }
 
     /// The sockets of this node.

@@ -13,8 +13,8 @@ impl Reports {
             _ => None,
         };
         let own = async { self.parts.repair.command(command) };
-        let told = self.everyone(&PeerRequest::Repairs(command), deadline, own, read).await;
+        let answers = self.everyone(&PeerRequest::Repairs(command), deadline, own, read).await;
         let report = |NodeAnswer { node, dc, told }| RepairReport { node, dc, told };
-        Reply::Repair(told.into_iter().map(report).collect())
+        Reply::Repair(answers.into_iter().map(report).collect())
     }
 }

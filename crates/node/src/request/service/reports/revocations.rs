@@ -17,9 +17,9 @@ impl Reports {
         };
         let read = |reply| matches!(reply, PeerReply::Revocations { .. }).then_some(());
         let request = PeerRequest::Revocations { lists: lists.clone() };
-        let told = self.everyone(&request, deadline, std::future::ready(()), read).await;
+        let answers = self.everyone(&request, deadline, std::future::ready(()), read).await;
         let report = |NodeAnswer { node, dc, told }| RevocationsReport { node, dc, told };
-        Reply::Revocations(Revocations { lists, nodes: told.into_iter().map(report).collect() })
+        Reply::Revocations(Revocations { lists, nodes: answers.into_iter().map(report).collect() })
     }
 
     /// Applies the revocation `lists` on this node.

@@ -14,7 +14,7 @@ impl Reports {
         };
         let own = async { self.parts.scaling.status() };
         let request = PeerRequest::Scale(ScaleRequest::Status);
-        let told = self.everyone(&request, deadline, own, read).await;
-        Reply::Scaling(told.into_iter().filter_map(|of| of.told.ok().flatten()).collect())
+        let answers = self.everyone(&request, deadline, own, read).await;
+        Reply::Scaling(answers.into_iter().filter_map(|of| of.told.ok().flatten()).collect())
     }
 }

@@ -20,9 +20,9 @@ impl Reports {
             _ => None,
         };
         let own = self.own_storage();
-        let told = self.everyone(&PeerRequest::Storage, deadline, own, read).await;
+        let answers = self.everyone(&PeerRequest::Storage, deadline, own, read).await;
         let report = |NodeAnswer { node, dc, told }| StorageReport { node, dc, told };
-        Reply::Storage(told.into_iter().map(report).collect())
+        Reply::Storage(answers.into_iter().map(report).collect())
     }
 
     /// This node's storage statistics. They are collected on a blocking thread, because that iterates over all files.

@@ -13,8 +13,8 @@ impl Reports {
             _ => None,
         };
         let own = async { self.parts.purge.status() };
-        let told = self.everyone(&PeerRequest::Tombstones, deadline, own, read).await;
+        let answers = self.everyone(&PeerRequest::Tombstones, deadline, own, read).await;
         let report = |NodeAnswer { node, dc, told }| TombstonesReport { node, dc, told };
-        Reply::Tombstones(told.into_iter().map(report).collect())
+        Reply::Tombstones(answers.into_iter().map(report).collect())
     }
 }

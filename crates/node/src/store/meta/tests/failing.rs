@@ -39,12 +39,12 @@ pub(crate) struct Failing {
     /// Calls that still succeed.
     pub(crate) after: usize,
     pub(crate) errno: Errno,
-    pub(crate) how: How,
+    pub(crate) how: PartialEffect,
 }
 
 /// How much of a failing write or sync still takes effect.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) enum How {
+pub(crate) enum PartialEffect {
     Nothing,
     Half,
     All,
@@ -87,11 +87,11 @@ impl File {
             return Ok(());
         }
         let done = match failing.how {
-            How::Nothing | How::Lasting => 0,
-            How::Half => length / 2,
-            How::All => length,
+            PartialEffect::Nothing | PartialEffect::Lasting => 0,
+            PartialEffect::Half => length / 2,
+            PartialEffect::All => length,
         };
-        if failing.how != How::Lasting {
+        if failing.how != PartialEffect::Lasting {
             state.failing = None;
         }
         act(&mut state, done);
@@ -211,7 +211,12 @@ fn what_a_failed_change_says_is_what_a_reopened_file_holds() {
     file.open().unwrap().store_keyspaces(&maps.0).unwrap();
     let base = file.0.lock().synced.clone();
     for errno in [Errno::NOSPC, Errno::DQUOT] {
-        for how in [How::Nothing, How::Half, How::All, How::Lasting] {
+        for how in [
+            PartialEffect::Nothing,
+            PartialEffect::Half,
+            PartialEffect::All,
+            PartialEffect::Lasting,
+        ] {
             let failing = |after| Failing { after, errno, how };
             let calls =
                 (0..CALLS_MAX).take_while(|&after| change_with(&base, failing(after), &maps));
@@ -259,7 +264,7 @@ fn an_io_error_stops_the_node_and_a_full_disk_does_not() {
         let (meta, stops) = (file.open().unwrap(), Arc::new(Mutex::new(0)));
         let counted = stops.clone();
         meta.on_failure(move |_| *counted.lock() += 1);
-        file.fail(Some(Failing { after: 0, errno, how: How::Nothing }));
+        file.fail(Some(Failing { after: 0, errno, how: PartialEffect::Nothing }));
         assert!(meta.store_revoked("any fact").is_err());
         assert_eq!(*stops.lock(), expected, "{errno}");
     }

@@ -81,7 +81,7 @@ fn a_data_directory_belongs_to_the_first_node_that_claims_it() {
 }
 
 #[test]
-fn metadata_in_use_is_said() {
+fn metadata_in_use_is_reported() {
     let folder = TempDir::new().unwrap();
     let path = folder.path().join("meta.redb");
     let _held = Meta::open(&path).unwrap();
