@@ -429,7 +429,7 @@ atoll_seeded_bug::mutants! {
     PurgedCopyKept = "purged-copy-kept", "B3 scylla#3560", "P6", Tests("scenarios", "an_older_copy_forgets_what_was_purged_since"),
         "a restored copy brings back what was deleted and purged since it was taken";
 
-    /// A guard against made-up contexts applies to timestamps that the cluster has stored itself (`replica/mint`).
+    /// The check for contexts from the future also rejects timestamps that the replica has stored (`replica/mint`).
     /// Circumstance: a clock that was days ahead when a key was written, and is right again.
     StoredTimestampRefused = "stored-timestamp-refused", "G5 cockroach#74909", "P1", Tests("atoll_node", "store::replica::"),
         "a key that was written under a wrong clock can never be changed again";

@@ -155,7 +155,7 @@ atoll_seeded_bug::mutants! {
     RefusedLoadNotCounted = "refused-load-not-counted", "scaling dynamic-dynamodb#319", "P9", Tests("atoll_protocol", "scale::"),
         "too few servers come for traffic that is being refused";
 
-    /// Servers leave whatever the replication factor is (`protocol/scale`).
+    /// Scale-in leaves fewer servers than the replication factor (`protocol/scale`).
     /// Circumstance: a quiet datacenter with more replicas than fixed servers.
     ShrinksBelowFactor = "shrinks-below-factor", "scaling tidb-operator#3182", "P1", Tests("atoll_protocol", "scal"),
         "a datacenter is to have fewer servers than replicas";

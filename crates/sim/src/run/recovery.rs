@@ -61,7 +61,7 @@ impl Operator {
         doing
     }
 
-    /// The answer of any of its nodes.
+    /// Sends `request` to a random one of the operator's nodes, and returns the reply.
     pub(super) async fn ask(&mut self, request: &Request) -> Option<(Reply, Bytes)> {
         let seat = self.admin.prng.index(self.seats);
         self.admin.ask(seat, request, Bytes::new()).await

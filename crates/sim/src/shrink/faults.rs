@@ -123,7 +123,7 @@ fn softer_links(kind: &FaultKind) -> Vec<FaultKind> {
         |kind, part| {
             lessen(kind, |_, _, jitter, _| *jitter = jitter.checked_div(part).unwrap_or(0))
         },
-        // 0 is unlimited, and faster is gentler.
+        // A higher bandwidth limit is a milder fault. A `part` of 0 removes the limit.
         |kind, part| lessen(kind, |_, _, _, rate| *rate = rate.saturating_mul(part)),
     ];
     let mut softer = Vec::new();

@@ -146,7 +146,7 @@ fn wiping_every_owner_is_a_permitted_loss() {
     }
 }
 
-/// Drawn plans change the topology only where no disk forgets.
+/// Random plans never combine a topology change with a disk that loses data, so this scenario does.
 #[test]
 #[ignore = "slow"]
 fn an_owner_that_is_wiped_while_nodes_join_loses_no_write() {

@@ -34,7 +34,7 @@ pub struct Packer {
 /// The receiving side. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Unpacker {
-    /// With the number of the last reply that used each.
+    /// The received dictionaries, each with the number of the last reply that used it.
     dictionaries: Vec<(Arc<Dictionary>, u64)>,
     replies: u64,
 }

@@ -14,10 +14,10 @@ const STRICT: [(Level, u32); 4] =
 /// Levels that promise less.
 const WEAK: [Level; 4] = [Level::One, Level::Two, Level::LocalOne, Level::LocalQuorumPlus(1)];
 
-/// Runs of 1 000 whose clients hardly do anything but put blindly to one key, so that its siblings reach their limit.
+/// The share of runs whose clients hardly do anything but put blindly to one key, so that its siblings reach their limit.
 const PILE_UP_PER_MILLE: u32 = 40;
 
-/// Runs of 1 000 in which some clients work in sessions.
+/// The share of runs in which some clients work in sessions.
 const SESSIONS_PER_MILLE: u32 = 500;
 
 /// A strict level is drawn as often as this many weak ones.
