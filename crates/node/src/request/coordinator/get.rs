@@ -70,24 +70,23 @@ impl Coordinator {
             Ok(machine) => {
                 RunningGet::new(self.clone(), slot, get, machine, answer).take(GetInput::Start);
             }
-            // A linearizable get continues at its proposer instead.
-            Err(failure)
-                if !get.is_linearizable()
-                    && self.may_replan(&get.target, &failure, get.deadline) =>
-            {
+            Err(failure) => {
+                let basis = self.basis_to_replan(&get.target, &failure, get.deadline);
+                // A linearizable get continues at its proposer instead.
+                let Some(basis) = basis.filter(|_| !get.is_linearizable()) else {
+                    self.report_refused(get.subject(), &failure);
+                    return answer(Err(failure));
+                };
                 let attempt = Attempt { target: get.target.clone(), slot, answer };
                 self.replan(
                     attempt,
+                    basis,
                     get.deadline,
                     failure,
                     move |this, Attempt { target, slot, answer }| {
                         this.begin_get(slot, Get { target, ..get }, answer);
                     },
                 );
-            }
-            Err(failure) => {
-                self.report_refused(get.subject(), &failure);
-                answer(Err(failure));
             }
         }
     }

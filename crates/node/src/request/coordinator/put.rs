@@ -34,10 +34,15 @@ impl Coordinator {
     fn attempt_put(&self, slot: OperationSlot, mut put: Put, answer: Answer<Acknowledged>) {
         let machine = match self.admit_put(&put.target, &put.params()) {
             Ok(machine) => machine,
-            Err(failure) if self.may_replan(&put.target, &failure, put.deadline) => {
+            Err(failure) => {
+                let Some(basis) = self.basis_to_replan(&put.target, &failure, put.deadline) else {
+                    self.report_refused(put.params().subject(&put.target), &failure);
+                    return answer(Err(failure));
+                };
                 let attempt = Attempt { target: put.target.clone(), slot, answer };
                 return self.replan(
                     attempt,
+                    basis,
                     put.deadline,
                     failure,
                     move |this, Attempt { target, slot, answer }| {
@@ -49,10 +54,6 @@ impl Coordinator {
                         this.attempt_put(slot, Put { target, ..put }, answer);
                     },
                 );
-            }
-            Err(failure) => {
-                self.report_refused(put.params().subject(&put.target), &failure);
-                return answer(Err(failure));
             }
         };
         if put.at_least.is_none() && (self.is_ahead(&put) || self.may_replace_collection(&put)) {

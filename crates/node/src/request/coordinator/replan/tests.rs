@@ -2,6 +2,7 @@
 //! request.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::{Epoch, NodeIndex};
@@ -10,6 +11,7 @@ use atoll_protocol::topology::{Edit, Topology};
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{self, ApplyOutcome, Envelope, PeerNotice, PeerReply};
 use bytes::Bytes;
+use futures_util::FutureExt;
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 
@@ -22,7 +24,7 @@ use crate::request::coordinator::{Get, Put};
 
 const NEWCOMER: NodeIndex = NodeIndex(3);
 
-/// The cluster as node 0 sees it. The owner that has no partner is not connected.
+/// The cluster as node 0 sees it. The owner that has no partner is dead.
 struct Joint {
     deps: Deps,
     coordinator: Coordinator,
@@ -35,6 +37,18 @@ struct Joint {
 
 impl Joint {
     fn new(folder: &TempDir) -> Self {
+        let joint = Self::undialled(folder);
+        joint.deps.peers.note_trouble(joint.third(), "refused");
+        joint
+    }
+
+    /// The owner that has no partner.
+    fn third(&self) -> NodeIndex {
+        NodeIndex(3 - self.leaver.0.0)
+    }
+
+    /// The same while the first attempt to dial that owner is pending.
+    fn undialled(folder: &TempDir) -> Self {
         let deps = first_of_three(folder);
         let [node, dc, rack] = ["eu-4", "eu", "b"].map(|name| name.parse().unwrap());
         let add = Edit::Add { node, dc, rack, address: "eu-4:1".to_owned(), capacity: 100 };
@@ -194,4 +208,35 @@ async fn a_stale_node_does_not_report_replicas_as_down() {
     joint.acknowledge(joint.leaver.0, &joint.follow().await, ApplyOutcome::Durable);
     assert_eq!(answered.await.unwrap(), Ok(2));
     joint.deps.tasks.stop().await;
+}
+
+#[tokio::test]
+async fn gets_and_puts_wait_for_the_first_connection() {
+    let folder = TempDir::new().unwrap();
+    let joint = Joint::undialled(&folder);
+    joint.deps.peers.set_health(NEWCOMER, crate::cluster::net::PeerHealth::Down);
+    let (mut got, mut put) = (joint.get(), joint.put());
+    assert!(got.try_recv().is_err() && put.try_recv().is_err());
+    joint.deps.peers.note_trouble(joint.third(), "refused");
+    for answered in [got, put] {
+        assert!(matches!(answered.await.unwrap(), Err(Failure::Unavailable { .. })));
+    }
+    joint.deps.tasks.stop().await;
+}
+
+#[tokio::test]
+async fn only_evidence_of_being_behind_delays_or_repeats_a_request() {
+    let folder = TempDir::new().unwrap();
+    let joint = Joint::undialled(&folder);
+    let Joint { deps, coordinator, target, .. } = &joint;
+    let basis = coordinator.basis_of(target);
+    let failure = Failure::Unavailable { level: Level::All, dc: None, needed: 3, alive: 2 };
+    let wait = |until| coordinator.wait_to_replan(&basis, failure.clone(), until).now_or_never();
+    let later = deps.env.mono().after(Duration::from_hours(1));
+    assert!(matches!(wait(MonoTime::ZERO), Some(Err(Failure::NotServing { .. }))));
+    deps.peers.note_trouble(joint.third(), "refused");
+    assert_eq!(wait(later), Some(Err(failure.clone())), "the replica is dead");
+    deps.peers.adopt(joint.third(), FakeLink::create());
+    assert_eq!(wait(later), Some(Ok(())), "it has connected during the attempt");
+    deps.tasks.stop().await;
 }

@@ -13,7 +13,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use atoll_protocol::ids::{DcIndex, NodeIndex};
-use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{Failure, RangeRequest};
 use bytes::Bytes;
@@ -26,13 +25,9 @@ use super::{Filling, Scan};
 use crate::cluster::state::{PerReplica, Replicas};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::failure::unavailable;
-use crate::request::coordinator::replan::TOPOLOGY_WAIT_MAX;
 use crate::request::coordinator::{Coordinator, Target, quorum_spec};
 use crate::runtime::tasks::yield_to_ready;
 use crate::store::replica::{Span, SpanLists};
-
-/// The delay before replanning a partition that could not be listed, long enough to learn of a move.
-const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// The extra time for a listing compared with a get: a replica may yield to other requests for up to 200 ms.
 const LIST_ALLOWANCE: Duration = Duration::from_millis(200);
@@ -161,44 +156,15 @@ impl Coordinator {
         window: &Window,
         filling: &Filling,
     ) -> Result<(Target, Lists), Failure> {
-        let env = &self.inner.env;
-        let mut dials_until: Option<MonoTime> = None;
         loop {
             let target = self.target_at(scan, &window.range.start);
-            let is_dialling = self.has_undialled_replica(&target);
+            let basis = self.basis_of(&target);
             let failure = match self.list_planned(scan, &target, window, filling).await {
-                Ok(lists) => return Ok((target, lists)),
-                Err(failure) => failure,
+                Err(failure @ Failure::Unavailable { .. }) => failure,
+                listed => return Ok((target, listed?)),
             };
-            let Failure::Unavailable { level, ref dc, needed, .. } = failure else {
-                return Err(failure);
-            };
-            env.sleep(env.jitter(RETRY_DELAY).min(scan.deadline.since(env.mono()))).await;
-            let now = env.mono();
-            let until = scan.deadline.min(now.after(TOPOLOGY_WAIT_MAX));
-            // A replica that refused may know a later topology, which this node is fetching.
-            let is_outdated = self.inner.peers.latest_epoch() > target.planned();
-            if now >= scan.deadline && (is_dialling || is_outdated) {
-                return Err(Failure::Deadline { level, dc: dc.clone(), needed, answered: 0 });
-            }
-            if is_dialling && now < *dials_until.get_or_insert(until) {
-                continue;
-            }
-            if !is_outdated {
-                return Err(self.blame_lag(&target, failure));
-            }
-            env.until(until, self.inner.cluster.later_epoch(target.planned()))
-                .await
-                .ok_or(failure)?;
+            self.wait_to_replan(&basis, failure, scan.deadline).await?;
         }
-    }
-
-    /// Whether the first connection attempt to a replica is still pending, as for a node that this one has just learned of.
-    fn has_undialled_replica(&self, target: &Target) -> bool {
-        let inner = &self.inner;
-        let is_undialled = |node| node != inner.cluster.own() && !inner.peers.was_tried(node);
-        target.replicas.nodes.iter().any(|(node, _)| is_undialled(*node))
-            && !seeded_bug(Mutant::ScanFailsBeforeDial)
     }
 
     /// Divides `window` into parts, by the topology of `target`.

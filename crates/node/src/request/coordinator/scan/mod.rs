@@ -300,18 +300,9 @@ impl Coordinator {
         Ok(filling.page.items)
     }
 
-    /// Clients do not retry `Unavailable` within a datacenter. A node with a stale topology may have asked former owners, so it
-    /// reports `NotServing` instead, and the client retries at another node.
+    /// The reads of single keys may have asked former owners.
     pub(super) fn blame_stale_topology(&self, failure: Failure) -> Failure {
-        let is_stale = self.inner.peers.latest_epoch() > self.inner.cluster.view().topology.epoch();
-        match failure {
-            Failure::Unavailable { .. }
-                if is_stale && !seeded_bug(Mutant::StaleScanUnavailable) =>
-            {
-                self.not_serving("it has not stored the latest topology yet")
-            }
-            other => other,
-        }
+        self.blame_basis(&self.plan_basis(&self.inner.cluster.view(), []), failure)
     }
 
     async fn fill_page(&self, scan: &Scan) -> Result<ScanPage, Failure> {

@@ -1,0 +1,150 @@
+//! The wait that gets, puts, scans and feeds share: for a later topology, or for a connection to a replica.
+//!
+//! Invariants
+//! - A request waits only if there is evidence that this node is behind. A dead replica is none.
+//! - A node that is still behind after the wait never reports `Unavailable`, which clients do not retry within a datacenter.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use atoll_protocol::directory::ServingState;
+use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::put::Liveness;
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::wire::Failure;
+
+use crate::cluster::state::{PerReplica, View};
+use crate::mutants::{Mutant, seeded_bug};
+use crate::request::coordinator::{Coordinator, Inner, Target};
+use crate::telemetry::counters::Counter;
+
+/// Longest wait for a topology that another node has: a round trip between datacenters and a sync, both slow.
+const TOPOLOGY_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// A request with a long deadline waits up to this long instead. On busy machines, nodes lag by more than two seconds.
+const PATIENT_WAIT_MAX: Duration = Duration::from_secs(4);
+
+/// Longest wait for a connection, and how often it is checked.
+const CONNECTION_WAIT_MAX: Duration = Duration::from_secs(1);
+const CONNECTION_POLL: Duration = Duration::from_millis(20);
+
+/// A replica that is still unreachable after this time is behind a broken link.
+const CONNECTING_MAX: Duration = Duration::from_secs(60);
+
+/// The live replicas whose reports on the others are consulted. A feed may have a thousand.
+const WITNESSES_MAX: usize = 16;
+
+/// What this node knew when it planned an attempt.
+pub(crate) struct PlanBasis {
+    view: Arc<View>,
+    alive: PerReplica<NodeIndex>,
+    down: PerReplica<NodeIndex>,
+}
+
+impl Coordinator {
+    /// The basis of an attempt to query `nodes` in `view`.
+    pub(crate) fn plan_basis(
+        &self,
+        view: &Arc<View>,
+        nodes: impl IntoIterator<Item = NodeIndex>,
+    ) -> PlanBasis {
+        let Inner { peers, cluster, .. } = &*self.inner;
+        let others = nodes.into_iter().filter(|node| *node != cluster.own());
+        let (alive, down) = others.partition(|node| peers.liveness(*node) == Liveness::Alive);
+        PlanBasis { view: view.clone(), alive, down }
+    }
+
+    /// The basis of an attempt to query the replicas of `target`.
+    pub(crate) fn basis_of(&self, target: &Target) -> PlanBasis {
+        self.plan_basis(&target.view, target.replicas.nodes.iter().map(|(node, _)| *node))
+    }
+
+    /// Waits until a new plan may avoid `failure`. Returns the client's error if this node is not behind, or stays behind.
+    pub(crate) async fn wait_to_replan(
+        &self,
+        basis: &PlanBasis,
+        failure: Failure,
+        deadline: MonoTime,
+    ) -> Result<(), Failure> {
+        let Inner { env, peers, cluster, counters, .. } = &*self.inner;
+        let (now, planned) = (env.mono(), basis.view.topology.epoch());
+        let left = deadline.since(now);
+        let has_caught_up = if left.is_zero() {
+            false
+        } else if self.is_outdated(basis) {
+            let wait = (left * 3 / 4).clamp(TOPOLOGY_WAIT_MAX, PATIENT_WAIT_MAX).min(left);
+            env.until(now.after(wait), cluster.later_epoch(planned)).await.is_some()
+        } else {
+            let connected = async {
+                while self.is_connecting(basis, &failure) {
+                    // A new epoch may have rolled the move back.
+                    if cluster.view().topology.epoch() > planned
+                        || basis.down.iter().any(|node| peers.liveness(*node) == Liveness::Alive)
+                    {
+                        return true;
+                    }
+                    env.sleep(CONNECTION_POLL).await;
+                }
+                false
+            };
+            // The rest of the time is for another coordinator.
+            env.until(now.after(CONNECTION_WAIT_MAX.min(left / 2)), connected).await == Some(true)
+        };
+        if !has_caught_up {
+            return Err(self.blame_basis(basis, failure));
+        }
+        counters.increment(Counter::Replanned);
+        Ok(())
+    }
+
+    /// Replaces `Unavailable` with `NotServing` if this node is behind, and so cannot tell how many replicas are alive.
+    pub(crate) fn blame_basis(&self, basis: &PlanBasis, failure: Failure) -> Failure {
+        if matches!(failure, Failure::Unavailable { .. })
+            && self.is_outdated(basis)
+            && !seeded_bug(Mutant::StaleScanUnavailable)
+        {
+            self.not_serving("it has not stored the latest topology yet")
+        } else if self.is_connecting(basis, &failure) {
+            self.not_serving("it is still connecting to the replicas")
+        } else {
+            failure
+        }
+    }
+
+    pub(super) fn is_outdated(&self, basis: &PlanBasis) -> bool {
+        self.inner.peers.latest_epoch() > basis.view.topology.epoch()
+            && !seeded_bug(Mutant::OldPlanKept)
+    }
+
+    /// Whether a replica that `failure` counts as down has connected since, or is likely to.
+    pub(super) fn is_connecting(&self, basis: &PlanBasis, failure: &Failure) -> bool {
+        let Failure::Unavailable { dc: short, .. } = failure else { return false };
+        if seeded_bug(Mutant::ConnectingCountsAsDown) || seeded_bug(Mutant::UnconnectedCountsAsDown)
+        {
+            return false;
+        }
+        let dc_of = |node| basis.view.dc_name(basis.view.topology.node(node)?.dc);
+        basis.down.iter().any(|&node| {
+            // In this order, so that a connection between the two checks is not missed.
+            (short.is_none() || short.as_ref() == dc_of(node))
+                && (self.is_expected(basis, node)
+                    || self.inner.peers.liveness(node) == Liveness::Alive)
+        })
+    }
+
+    /// Whether the first attempt to dial `node` is pending, or another node hears it while this one has never been connected to it or
+    /// still has it marked down. A new node that has no peer yet expects all.
+    fn is_expected(&self, basis: &PlanBasis, node: NodeIndex) -> bool {
+        let Inner { peers, cluster, replica, .. } = &*self.inner;
+        let topology = &basis.view.topology;
+        let is_undialled = !peers.was_tried(node) && !seeded_bug(Mutant::ScanFailsBeforeDial);
+        let is_joining = topology.member(cluster.own()).never_came()
+            && matches!(replica.standing(), ServingState::Undecided | ServingState::Unconfirmed);
+        let mut witnesses = basis.alive.iter().take(WITNESSES_MAX).chain(topology.voters());
+        (peers.last_heard(node) == MonoTime::ZERO || peers.is_connected(node))
+            && peers.state(node).since < CONNECTING_MAX
+            && (is_undialled
+                || is_joining
+                || witnesses.any(|witness| peers.reaches_through(*witness, node)))
+    }
+}
