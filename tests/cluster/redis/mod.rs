@@ -12,6 +12,7 @@ mod nodes;
 mod pipelines;
 mod pubsub;
 mod round_trips;
+mod selection;
 mod tools;
 
 mod grammar;

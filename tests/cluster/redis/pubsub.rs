@@ -98,7 +98,7 @@ async fn channels_belong_to_a_database_and_follow_its_grants() {
             "PUBLISH news x => -NOPERM…
              HELLO 3 => %…
              SUBSCRIBE news => >[$subscribe $news :1]
-             SELECT 0 => -ERR…unsubscribe first
+             SELECT 0 => +OK
              AUTH other => -ERR…unsubscribe first",
         )
         .await;

@@ -58,7 +58,7 @@ pub(super) fn client(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -
 pub(super) fn record(redis: &Redis, context: &Context, command: &'static str) {
     let mut details = context.slot.details();
     details.last_command = Some(command);
-    details.database = redis.database;
+    details.database = redis.database.number().unwrap_or(details.database);
     details.is_resp3 = redis.version == Version::Resp3;
     details.queued = redis.transaction.queued();
 }

@@ -15,7 +15,7 @@ const KEYS_MAX: usize = 100_000;
 const RENAME_ATTEMPTS: usize = 5;
 
 pub(super) fn scan(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> Planned {
-    let (options, database) = (ScanOptions::parse(args)?, context.database(redis.database)?);
+    let (options, database) = (ScanOptions::parse(args)?, redis.database.open(context)?);
     Plan::barrier(async move {
         let page = database.scan(&options, Right::Read).await?;
         Ok(Reply::Array(vec![
@@ -27,7 +27,7 @@ pub(super) fn scan(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> 
 
 pub(super) fn keys(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> Planned {
     let options = ScanOptions::parse(&[&["0".into(), "match".into()], args].concat())?;
-    let (database, mut all) = (context.database(redis.database)?, Vec::new());
+    let (database, mut all) = (redis.database.open(context)?, Vec::new());
     Plan::barrier(async move {
         for_each_page(&database, options, |keys| {
             let mut page = Reply::Array(keys.into_iter().map(Reply::Bulk).collect());
@@ -44,7 +44,7 @@ pub(super) fn keys(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> 
 }
 
 pub(super) fn dbsize(redis: &mut Redis, context: &mut Context, _: &[Bytes]) -> Planned {
-    let database = context.database(redis.database)?;
+    let database = redis.database.open(context)?;
     Plan::barrier(async move {
         for_each_page(&database, ScanOptions::default(), |_| Ok(())).await.map(Reply::count)
     })
@@ -52,12 +52,14 @@ pub(super) fn dbsize(redis: &mut Redis, context: &mut Context, _: &[Bytes]) -> P
 
 pub(super) fn flushdb(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> Planned {
     check_flush_mode(args)?;
-    let database = context.database(redis.database)?;
+    let database = redis.database.open(context)?;
     Plan::barrier(async move { database.flush().await })
 }
 
-pub(super) fn flushall(_: &mut Redis, context: &mut Context, args: &[Bytes]) -> Planned {
+pub(super) fn flushall(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> Planned {
     check_flush_mode(args)?;
+    // Like every command on keys, it fails after a refused `SELECT`.
+    redis.database.number()?;
     let (writable, others): (Vec<_>, Vec<_>) =
         context.databases().into_iter().partition(|database| database.open.right >= Right::Write);
     others.first().filter(|_| writable.is_empty()).map_or(Ok(()), Database::require_flush)?;
@@ -72,7 +74,7 @@ pub(super) fn flushall(_: &mut Redis, context: &mut Context, args: &[Bytes]) -> 
 
 /// Writes the new key before it deletes the old one.
 pub(super) fn rename(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> Planned {
-    let ([from, to], database) = (args, context.database(redis.database)?) else {
+    let ([from, to], database) = (args, redis.database.open(context)?) else {
         return Err(Reply::wrong_arity("rename"));
     };
     database.require(Right::Write)?;

@@ -13,6 +13,7 @@ mod transaction;
 mod session;
 mod clients;
 mod pubsub;
+mod selection;
 mod plan;
 mod encode;
 pub(crate) mod parse;
@@ -25,11 +26,12 @@ use atoll_node::server::config::GatewayConfig;
 use atoll_protocol::redis::{Command, Reply, accepts_count};
 use bytes::{Bytes, BytesMut};
 
-use crate::pipeline::{Context, Pending, Protocol, Response, Then};
+use crate::pipeline::{Context, Database, Pending, Protocol, Response, Then};
 use encode::{Format, Version};
 use parse::{COMMAND_BYTES_MAX, Parsed, Parser, WORD_BYTES};
 use plan::{Plan, Planned};
 use pubsub::Subscriptions;
+use selection::Selection;
 use table::{Builtin, InMulti};
 use transaction::Transaction;
 
@@ -43,7 +45,7 @@ pub(crate) struct Redis {
     config: Arc<GatewayConfig>,
     parser: Parser,
     version: Version,
-    database: u16,
+    database: Selection,
     subscriptions: Subscriptions,
     transaction: Transaction,
 }
@@ -108,7 +110,7 @@ impl Redis {
             config,
             parser: Parser::default(),
             version: Version::default(),
-            database: 0,
+            database: Selection::default(),
             subscriptions: Subscriptions::default(),
             transaction: Transaction::default(),
         }
@@ -122,7 +124,7 @@ impl Redis {
         if let Some(command) = Command::named(name) {
             let database = self
                 .admit(command.name, command.arity, words.len(), context)
-                .and_then(|()| context.database(self.database));
+                .and_then(|()| self.database.open(context));
             let plan = database.and_then(|database| Plan::of_command(command, words, database));
             return (command.name, plan.and_then(|plan| self.transaction.queue(plan)));
         }
@@ -130,7 +132,11 @@ impl Redis {
             return ("other", table::unknown(name, args));
         };
         let admitted = self.admit(builtin.name, builtin.arity, words.len(), context);
-        (builtin.name, admitted.and_then(|()| self.run(builtin, args, context)))
+        let planned = admitted.and_then(|()| self.run(builtin, args, context));
+        if planned.is_err() && builtin.name == "select" {
+            self.database.refuse(args);
+        }
+        (builtin.name, planned)
     }
 
     fn run(&mut self, builtin: &Builtin, args: &[Bytes], context: &mut Context) -> Planned {
@@ -156,10 +162,16 @@ impl Redis {
         if self.is_in_subscribed_mode() { pubsub::check_allowed(name) } else { Ok(()) }
     }
 
+    /// The database whose channels it uses. As in Redis, `SELECT` does not change the channels of a subscriber.
+    fn channels(&self, context: &mut Context) -> Result<Arc<Database>, Reply> {
+        let subscribed = self.subscriptions.database();
+        let number = subscribed.map_or_else(|| self.database.for_channels(context), Ok)?;
+        context.database(number)
+    }
+
     /// When the command after a [deferred](Plan::Deferred) one begins. A subscriber gets its own message before it can unsubscribe.
     fn after_deferred(&self, context: &mut Context) -> Then {
-        let is_ordered =
-            context.database(self.database).is_ok_and(|database| database.is_ordered());
+        let is_ordered = self.channels(context).is_ok_and(|database| database.is_ordered());
         if is_ordered || self.subscriptions.is_active() { Then::Wait } else { Then::Continue }
     }
 

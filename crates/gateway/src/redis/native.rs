@@ -134,7 +134,7 @@ fn with_sdk<F: Future<Output = Result<Reply, Error>> + Send>(
     request: impl FnOnce(Call) -> F + Send + 'static,
 ) -> Planned {
     let (database, key) =
-        (context.database(redis.database)?, args.first().cloned().unwrap_or_default());
+        (redis.database.open(context)?, args.first().cloned().unwrap_or_default());
     let failed = |error: Error| match error.failure() {
         _ if error.may_have_applied() => Reply::Error(format!("UNKNOWN {error}")),
         Some(failure) => failure_reply(failure),

@@ -43,6 +43,8 @@ struct Shared {
 /// The subscriptions that the client has been told about.
 #[derive(Default)]
 struct Confirmed {
+    /// The database of all of them.
+    database: u16,
     channels: BTreeSet<Bytes>,
     patterns: BTreeSet<Bytes>,
     is_subscribing: bool,
@@ -50,16 +52,13 @@ struct Confirmed {
 
 impl Subscriptions {
     pub(super) fn is_active(&self) -> bool {
-        self.shared.as_ref().is_some_and(|shared| shared.confirmed.lock().count() > 0)
+        self.database().is_some()
     }
 
-    pub(super) fn require_none(&self, action: &str) -> Result<(), Reply> {
-        if !self.is_active() {
-            return Ok(());
-        }
-        Err(Reply::error(format_args!(
-            "a subscribed connection cannot {action}, because subscriptions belong to one database and client; unsubscribe first"
-        )))
+    /// The number of their database; `None` without subscriptions.
+    pub(super) fn database(&self) -> Option<u16> {
+        let confirmed = self.shared.as_ref()?.confirmed.lock();
+        (confirmed.count() > 0).then_some(confirmed.database)
     }
 
     pub(super) fn poll_message(&mut self, cx: &mut task::Context<'_>) -> Poll<Reply> {
@@ -166,7 +165,7 @@ pub(super) fn subscribe(
     args: &[Bytes],
     kind: TopicKind,
 ) -> Planned {
-    let database = context.database(redis.database)?;
+    let database = redis.channels(context)?;
     let shared = redis.subscriptions.shared(context);
     let command = if kind == TopicKind::Channel { "subscribe" } else { "psubscribe" };
     // A copy frees the input buffer.
@@ -179,6 +178,7 @@ pub(super) fn subscribe(
         let mut confirmed = shared.confirmed.lock();
         confirmed.is_subscribing = false;
         result.map_err(|failure| failure_reply(&failure))?;
+        confirmed.database = database.open.database.number;
         let mut pushes = Vec::new();
         for name in names {
             confirmed.names(kind).insert(name.clone());
@@ -221,7 +221,7 @@ pub(super) fn unsubscribe(
 /// It waits for earlier commands in both pipeline modes, because a message often announces a write.
 pub(super) fn publish(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> Planned {
     let [channel, payload] = args.first_chunk().cloned().ok_or_else(Reply::syntax_error)?;
-    let database = context.database(redis.database)?;
+    let database = redis.channels(context)?;
     database.require(Right::Write)?;
     if redis.transaction.is_open() {
         // An oversized message must abort the transaction before its writes run.
@@ -233,7 +233,7 @@ pub(super) fn publish(redis: &mut Redis, context: &mut Context, args: &[Bytes]) 
 }
 
 pub(super) fn pubsub(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> Planned {
-    let database = context.database(redis.database)?;
+    let database = redis.channels(context)?;
     let words = args.to_vec();
     let bytes = size_of_val(args) + args.iter().map(Bytes::len).sum::<usize>();
     Plan::deferred(redis.after_deferred(context), bytes, async move {

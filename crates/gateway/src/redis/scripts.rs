@@ -85,7 +85,7 @@ pub(super) fn script(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -
         }
         (b"flush", mode) => {
             check_flush_mode(mode)?;
-            let database = context.database(redis.database)?;
+            let database = redis.database.open(context)?;
             database.require(Right::Write)?;
             Plan::barrier(async move {
                 service.share_script(None, Bytes::new()).await;
@@ -116,7 +116,7 @@ fn for_scripts(
     context: &mut Context,
     command: &str,
 ) -> Result<Arc<Database>, Reply> {
-    let database = context.database(redis.database)?;
+    let database = redis.database.open(context)?;
     database.require(Right::Write)?;
     database.rules(&[]).require(Requirement::Serial, command)?;
     if redis.config.runs_lua() { Ok(database) } else { Err(NoScripts::refusal()) }

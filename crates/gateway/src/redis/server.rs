@@ -7,27 +7,19 @@ use super::Redis;
 use super::plan::{Plan, Planned, subcommand, unknown_subcommand};
 use crate::pipeline::{Context, Pending, Then};
 
-/// The settings of a Redis server that behaves as Atoll does.
-const SETTINGS: [(&str, &str); 7] = [
-    ("appendonly", "yes"),
-    ("databases", "65536"),
-    ("maxmemory", "0"),
-    ("maxmemory-policy", "noeviction"),
-    ("notify-keyspace-events", ""),
-    ("save", ""),
-    ("timeout", "0"),
-];
+/// Redis's default number of databases.
+const DATABASES_MIN: u32 = 16;
 
-pub(super) fn config(_: &mut Redis, _: &mut Context, args: &[Bytes]) -> Planned {
+pub(super) fn config(_: &mut Redis, context: &mut Context, args: &[Bytes]) -> Planned {
     match subcommand(args) {
         (name, []) if name == b"get" => Err(Reply::wrong_arity("config|get")),
         (name, patterns) if name == b"get" => {
-            let matching = SETTINGS.into_iter().filter(|(name, _)| {
+            let matching = settings(context).into_iter().filter(|(name, _)| {
                 patterns
                     .iter()
                     .any(|pattern| glob_matches(&pattern.to_ascii_lowercase(), name.as_bytes()))
             });
-            Ok(Plan::Reply(Reply::map(matching.map(|(name, value)| (name, Reply::text(value))))))
+            Ok(Plan::Reply(Reply::map(matching)))
         }
         _ => Err(Reply::error(
             "only CONFIG GET is supported; change settings in the node's configuration, or with `atoll keyspace alter`",
@@ -61,7 +53,7 @@ pub(super) fn memory(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -
             if option.eq_ignore_ascii_case(b"samples") && number::integer(count)? >= 0 => {}
         _ => return Err(Reply::syntax_error()),
     }
-    let database = context.database(redis.database)?;
+    let database = redis.database.open(context)?;
     database.check(key, &Step::Dump)?;
     let key_bytes = key.len();
     let dump = context.lanes.submit(&database, key.clone(), Operation::Single(Step::Dump));
@@ -75,4 +67,20 @@ pub(super) fn memory(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -
         }
     });
     Ok(Plan::Other(usage, Then::Continue))
+}
+
+/// The settings of a Redis server that behaves as Atoll does.
+fn settings(context: &Context) -> [(&'static str, Reply); 7] {
+    // Exporters emit series for every number below this one.
+    let topology = context.backend.host.topology().0;
+    let ends = topology.databases().map(|database| u32::from(database.number) + 1);
+    [
+        ("appendonly", Reply::text("yes")),
+        ("databases", Reply::text(ends.fold(DATABASES_MIN, u32::max))),
+        ("maxmemory", Reply::text("0")),
+        ("maxmemory-policy", Reply::text("noeviction")),
+        ("notify-keyspace-events", Reply::text("")),
+        ("save", Reply::text("")),
+        ("timeout", Reply::text("0")),
+    ]
 }

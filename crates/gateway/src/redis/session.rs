@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::clients::checked_name;
 use super::encode::Version;
 use super::plan::{Plan, Planned, subcommand};
+use super::selection::{Selection, parse_number};
 use super::{Redis, no_auth};
 use crate::pipeline::Context;
 
@@ -69,13 +70,9 @@ pub(super) fn auth(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> 
 }
 
 pub(super) fn select(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> Planned {
-    let number = u16::try_from(number::integer(&args.concat())?)
-        .map_err(|_| Reply::error("DB index is out of range"))?;
+    let number = parse_number(args)?;
     context.database(number)?;
-    if number != redis.database {
-        redis.subscriptions.require_none("select another database")?;
-    }
-    redis.database = number;
+    redis.database = Selection::Selected(number);
     Plan::barrier(ready(Ok(Reply::OK)))
 }
 
@@ -101,6 +98,10 @@ pub(super) fn reset(redis: &mut Redis, context: &mut Context, _: &[Bytes]) -> Pl
 
 /// Subscriptions must not outlive the credentials that they were made with.
 fn log_in(redis: &Redis, context: &mut Context, name: &[u8], password: &[u8]) -> Result<(), Reply> {
-    redis.subscriptions.require_none("log in again")?;
+    if redis.subscriptions.is_active() {
+        return Err(Reply::error(
+            "a subscribed connection cannot log in again, because subscriptions belong to one client; unsubscribe first",
+        ));
+    }
     context.log_in(name, password)
 }

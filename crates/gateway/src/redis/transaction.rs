@@ -146,12 +146,12 @@ pub(super) fn watch(redis: &mut Redis, context: &mut Context, args: &[Bytes]) ->
     let Transaction { queue: None, watch } = &mut redis.transaction else {
         return Ok(Plan::Reply(Reply::error("WATCH inside MULTI is not allowed")));
     };
-    if matches!(watch, Watch::Key { database, key, stamp } if *database == redis.database && stamp.get().is_some() && args.iter().all(|arg| arg == key))
+    if matches!(watch, Watch::Key { database, key, stamp } if redis.database.number() == Ok(*database) && stamp.get().is_some() && args.iter().all(|arg| arg == key))
     {
         return Ok(Plan::Reply(Reply::OK));
     }
     let (earlier, database) =
-        (std::mem::replace(watch, Watch::Refused), context.database(redis.database)?);
+        (std::mem::replace(watch, Watch::Refused), redis.database.open(context)?);
     args.iter().try_for_each(|key| database.check(key, &Step::Watch))?;
     let is_first = !matches!(earlier, Watch::Key { stamp, .. } if stamp.get().is_some());
     let key = args
@@ -160,7 +160,7 @@ pub(super) fn watch(redis: &mut Redis, context: &mut Context, args: &[Bytes]) ->
         .ok_or_else(one_key_only)?;
     let stamp = Arc::new(OnceLock::new());
     *watch = Watch::Key {
-        database: redis.database,
+        database: database.open.database.number,
         key: Bytes::copy_from_slice(key),
         stamp: stamp.clone(),
     };
@@ -183,17 +183,17 @@ pub(super) fn exec(redis: &mut Redis, context: &mut Context, _: &[Bytes]) -> Pla
         || Reply::Error("EXECABORT Transaction discarded because of previous errors.".to_owned());
     let (number, stamp) = match (std::mem::take(&mut redis.transaction.watch), is_aborted) {
         (Watch::Refused, _) | (_, true) => return Err(aborted()),
-        (Watch::None, _) => (redis.database, None),
+        (Watch::None, _) => (redis.database.number(), None),
         (Watch::Key { database, key, stamp }, _) => {
             steps.entry(key).or_default();
-            (database, Some(*stamp.get().ok_or_else(aborted)?))
+            (Ok(database), Some(*stamp.get().ok_or_else(aborted)?))
         }
     };
     let right = steps.values().flatten().map(Step::right).max().unwrap_or(Right::Read);
     let operations = in_order_of_use(&commands, steps, stamp);
     let mut parts = Vec::new();
     if !operations.is_empty() {
-        let database = context.database(number)?;
+        let database = context.database(number?)?;
         let database = if operations.len() > 1 { database.for_parts() } else { database };
         check_limits(&database, &operations).map_err(discarded)?;
         for (key, operation) in operations {

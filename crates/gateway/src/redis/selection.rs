@@ -1,0 +1,74 @@
+//! The database that a connection's commands use.
+//!
+//! Invariant: after a refused `SELECT`, no command uses the keys of the previous database. Libraries such as ioredis and
+//! StackExchange.Redis continue as if it had succeeded.
+
+use std::sync::Arc;
+
+use atoll_protocol::redis::{Reply, number};
+use bytes::Bytes;
+
+use crate::pipeline::{Context, Database};
+
+/// The outcome of the last `SELECT`.
+#[derive(Clone, Copy, Default)]
+pub(super) enum Selection {
+    /// There was none, which means database 0.
+    #[default]
+    Initial,
+    Selected(u16),
+    /// With the number that it asked for, if that was valid.
+    Refused(Option<u16>),
+}
+
+impl Selection {
+    /// The number of the database for commands on keys.
+    pub(super) fn number(self) -> Result<u16, Reply> {
+        match self {
+            Self::Initial => Ok(0),
+            Self::Selected(number) => Ok(number),
+            Self::Refused(wanted) => Err(Reply::error(format_args!(
+                "no database is selected, because SELECT{} was refused; select a database that `atoll redis list` shows, and that this client has a grant for",
+                wanted.map(|number| format!(" {number}")).unwrap_or_default()
+            ))),
+        }
+    }
+
+    /// The database for commands on keys.
+    pub(super) fn open(self, context: &mut Context) -> Result<Arc<Database>, Reply> {
+        context.database(self.number()?)
+    }
+
+    /// The number of the database for channels. Some libraries select none for them, and select 0 for their own probes.
+    pub(super) fn for_channels(self, context: &Context) -> Result<u16, Reply> {
+        match self {
+            Self::Initial | Self::Refused(Some(0)) => Ok(default_for_channels(context)),
+            Self::Selected(_) | Self::Refused(_) => self.number(),
+        }
+    }
+
+    /// Notes that `SELECT` with `args` was refused. If it named the current database, the client still means that one.
+    pub(super) fn refuse(&mut self, args: &[Bytes]) {
+        let wanted = parse_number(args).ok();
+        if !self.number().is_ok_and(|current| wanted == Some(current)) {
+            *self = Self::Refused(wanted);
+        }
+    }
+}
+
+/// The argument of `SELECT`.
+pub(super) fn parse_number(args: &[Bytes]) -> Result<u16, Reply> {
+    let [text] = args else { return Err(Reply::wrong_arity("select")) };
+    u16::try_from(number::integer(text)?).map_err(|_| Reply::error("DB index is out of range"))
+}
+
+/// The client's only database, or else 0.
+fn default_for_channels(context: &Context) -> u16 {
+    let service = &context.backend.service;
+    // Most clients have database 0, and need no list.
+    let client = context.identity().filter(|client| service.open(client, 0).is_none());
+    match client.map(|client| service.databases(client)).as_deref() {
+        Some([only]) => only.database.number,
+        _ => 0,
+    }
+}
