@@ -465,6 +465,11 @@ atoll_seeded_bug::mutants! {
     ExpiryCountsAsWrite = "expiry-counts-as-write", "Atoll 2026-12", "P2", Cluster,
         "a replaced value returns";
 
+    /// A native deletion is stored without its context, so timestamps decide what it removes (`protocol::record`).
+    /// Circumstance: a concurrent change of the expiry of a native value.
+    DeletionForgetsContext = "deletion-forgets-context", "Atoll 2026-12", "P1", Cluster,
+        "a delete removes a value that it never saw";
+
     /// A string with a new expiry is shown although a sibling has deleted it (`protocol::record`).
     /// Circumstance: a concurrent `DEL`.
     ExpiryOutlivesDeletion = "expiry-outlives-deletion", "redis Atoll design", "P2", Tests("atoll_protocol", "redis::"),

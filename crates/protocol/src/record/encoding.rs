@@ -92,7 +92,7 @@ impl Record {
             Conflict::Lww => 1,
         };
         let [low, high] = count_u16(self.entries.len()).to_le_bytes();
-        let version = if self.is_typed() { TYPED_VERSION } else { RECORD_VERSION };
+        let version = if self.has_typed_body() { TYPED_VERSION } else { RECORD_VERSION };
         out(&[version, conflict, low, high]);
         for (incarnation, entry) in self.entries.iter() {
             let mut head = [0; ENTRY_HEAD_BYTES];
@@ -155,7 +155,7 @@ impl Record {
         if !bytes.is_empty() {
             return Err(wrong("bytes after the end"));
         }
-        if record.is_typed() != (version == TYPED_VERSION) {
+        if record.has_typed_body() != (version == TYPED_VERSION) {
             return Err(wrong("the version does not match the cells"));
         }
         let lww_shape =

@@ -1,7 +1,7 @@
 //! The lineage of a typed cell: what the merge of siblings needs to know about it. `docs/internals/formats.md` has the layout.
 //!
 //! Version 2 appends [`ExpiryHistory`] to version 1, unless that is empty. The arrays with an item per field stay encoded, so that
-//! decoding takes constant time.
+//! decoding takes constant time. Version 3, that of a native deletion, ends after the context.
 
 use bytes::{Buf, BufMut, Bytes};
 use serde::{Deserialize, Serialize};
@@ -18,6 +18,9 @@ pub(crate) const ORIGIN_BYTES: usize = 3 * 8;
 
 /// An encoded index into [`FieldOrigins::writes`].
 pub(crate) const INDEX_BYTES: usize = 4;
+
+/// An encoded [`Dot`]: incarnation and counter.
+const DOT_BYTES: usize = 2 * 8;
 
 /// The tag of [`ExpiryHistory::copy_of`] for an untyped write.
 const NATIVE_COPY: u8 = 2;
@@ -49,7 +52,7 @@ pub(crate) struct FieldOrigins {
 pub(crate) struct ExpiryHistory {
     /// Present if the cell changed only the expiry: the write whose value it copies.
     pub(crate) copy_of: Option<Origin>,
-    /// Whether that write was untyped, so that its deletion has no lineage. Encoded in the tag of `copy_of`.
+    /// Whether that write was untyped, so that its deletion may have no lineage. Encoded in the tag of `copy_of`.
     #[serde(skip)]
     pub(crate) is_native: bool,
     /// Fields that had expired when the cell was written, latest first. Another region may have renewed them.
@@ -77,15 +80,24 @@ impl Lineage {
         next.is_some_and(|seen| seen.incarnation == dot.incarnation)
     }
 
+    /// Version 3: the context alone.
+    pub(super) fn encode_context(&self) -> Bytes {
+        let mut out = Vec::with_capacity(8 + DOT_BYTES * self.seen.len());
+        self.put_context(&mut out);
+        out.into()
+    }
+
+    /// Whether `encoded` has version 3.
+    pub(super) fn is_context(mut encoded: &[u8]) -> bool {
+        let length = encoded.try_get_u64_le().map(|dots| dots.saturating_mul(DOT_BYTES as u64));
+        length.is_ok_and(|length| length == encoded.len() as u64)
+    }
+
     pub(super) fn encode(&self) -> Bytes {
-        debug_assert!(self.seen.is_sorted(), "contexts are sorted");
         let FieldOrigins { writes, indices, hidden } = &self.fields;
-        let mut out = Vec::with_capacity(32 + 16 * self.seen.len() + writes.len() + indices.len());
-        out.put_u64_le(self.seen.len() as u64);
-        for dot in &self.seen {
-            out.put_u64_le(dot.incarnation.0);
-            out.put_u64_le(dot.counter);
-        }
+        let mut out =
+            Vec::with_capacity(32 + DOT_BYTES * self.seen.len() + writes.len() + indices.len());
+        self.put_context(&mut out);
         put_array(&mut out, writes, ORIGIN_BYTES);
         put_array(&mut out, indices, INDEX_BYTES);
         out.put_u64_le(hidden.len() as u64);
@@ -107,7 +119,11 @@ impl Lineage {
     }
 
     pub(super) fn decode(mut bytes: Bytes) -> Option<Self> {
-        let seen = take_array(&mut bytes, 16)?.chunks_exact(16).map(decode_dot).collect();
+        let seen =
+            take_array(&mut bytes, DOT_BYTES)?.chunks_exact(DOT_BYTES).map(decode_dot).collect();
+        if bytes.is_empty() {
+            return Some(Self { seen, ..Self::default() });
+        }
         let writes = take_array(&mut bytes, ORIGIN_BYTES)?;
         let indices = take_array(&mut bytes, INDEX_BYTES)?;
         let mut hidden = Vec::new();
@@ -125,6 +141,15 @@ impl Lineage {
             Some(_) => codec::decode_payload(&bytes).ok()?,
         };
         Some(Self { seen, fields: FieldOrigins { writes, indices, hidden }, history })
+    }
+
+    fn put_context(&self, out: &mut Vec<u8>) {
+        debug_assert!(self.seen.is_sorted(), "contexts are sorted");
+        out.put_u64_le(self.seen.len() as u64);
+        for dot in &self.seen {
+            out.put_u64_le(dot.incarnation.0);
+            out.put_u64_le(dot.counter);
+        }
     }
 }
 
@@ -168,7 +193,7 @@ impl Record {
         };
         let replaces = |sibling: &Cell| {
             let lineage = sibling.body.lineage();
-            // A native deletion of a native value has no lineage.
+            // A tombstone from before cluster version 3 does not say what it saw.
             let is_later_deletion = history.is_native
                 && sibling.body == super::CellBody::Tombstone
                 && sibling.timestamp > timestamp;

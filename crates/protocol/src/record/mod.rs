@@ -77,7 +77,7 @@ pub enum CellBody {
     Value(Bytes),
     /// The key was deleted here.
     Tombstone,
-    /// A Redis value or deletion that carries additional metadata.
+    /// A value or deletion that carries additional metadata.
     Typed(Arc<TypedBody>),
 }
 

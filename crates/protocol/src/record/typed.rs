@@ -15,6 +15,8 @@ use bytes::{Buf, Bytes};
 use serde::{Deserialize, Serialize};
 
 use super::{CellBody, Lineage, Record};
+use crate::mutants::{Mutant, seeded_bug};
+use crate::version::Context;
 
 /// Bytes of a type and its flags.
 pub const TAG_BYTES: usize = 1 + 4;
@@ -118,6 +120,16 @@ impl CellBody {
         }
     }
 
+    /// A native deletion in a `siblings` keyspace, from cluster version 3. It keeps its context, which decides whether it also
+    /// removes a concurrent change of expiry. In every other respect it is a [`Tombstone`](Self::Tombstone).
+    pub fn deletion_of(context: &Context) -> Self {
+        if seeded_bug(Mutant::DeletionForgetsContext) {
+            return Self::Tombstone;
+        }
+        let lineage = Lineage::after(context).encode_context();
+        Self::Typed(Arc::new(TypedBody { value_type: None, data: Bytes::new(), lineage }))
+    }
+
     /// The type and bytes of its value; `None` for a deletion.
     pub fn typed_value(&self) -> Option<(ValueType, &Bytes)> {
         match self {
@@ -150,9 +162,10 @@ impl CellBody {
         }
     }
 
-    /// The same body with `lineage`, unless it has one.
+    /// The same body with `lineage`, unless it has more than a context.
     pub(crate) fn or_lineage(self, lineage: &Lineage) -> Self {
-        if matches!(&self, Self::Typed(typed) if !typed.lineage.is_empty()) {
+        if matches!(&self, Self::Typed(typed) if !typed.lineage.is_empty() && !typed.is_native_deletion())
+        {
             return self;
         }
         let (value_type, data) = self.typed_value().unzip();
@@ -190,11 +203,23 @@ impl TypedBody {
             lineage: bytes,
         })
     }
+
+    fn is_native_deletion(&self) -> bool {
+        self.value_type.is_none() && Lineage::is_context(&self.lineage)
+    }
 }
 
 impl Record {
-    /// Whether it has a typed cell. Then its deleted and expired siblings still decide what the others show.
+    /// Whether it has a typed cell other than a [native deletion](CellBody::deletion_of). Then its deleted and expired siblings
+    /// still decide what the others show.
     pub fn is_typed(&self) -> bool {
+        self.cells().any(
+            |(_, cell)| matches!(&cell.body, CellBody::Typed(typed) if !typed.is_native_deletion()),
+        )
+    }
+
+    /// Whether it is encoded in version 2.
+    pub(super) fn has_typed_body(&self) -> bool {
         self.cells().any(|(_, cell)| matches!(cell.body, CellBody::Typed(_)))
     }
 }

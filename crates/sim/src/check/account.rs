@@ -189,8 +189,8 @@ fn record_words(
     for (dot, cell) in record.cells() {
         let sighting = history.cells.get(&(id, dot));
         let content = match (&cell.body, sighting.and_then(|sighting| sighting.value)) {
-            (CellBody::Typed(_), _) => "a typed cell".to_owned(),
-            (CellBody::Tombstone, _) => "a tombstone".to_owned(),
+            (body @ CellBody::Typed(_), _) if !body.is_deletion() => "a typed cell".to_owned(),
+            (CellBody::Tombstone | CellBody::Typed(_), _) => "a tombstone".to_owned(),
             (CellBody::Value(_), Some(value)) => value_words(value),
             (CellBody::Value(bytes), None) => format!("{} bytes", bytes.len()),
         };

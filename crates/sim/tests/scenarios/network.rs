@@ -75,3 +75,14 @@ fn redis_databases_survive_a_partition() {
             .all_had(&["cut", "Redis request decided"]);
     }
 }
+
+/// I53: native deletes race with changes of expiry in two datacenters, and are purged.
+#[test]
+#[ignore = "slow"]
+fn a_native_delete_removes_exactly_what_it_saw() {
+    Scenario::dcs(&[2, 1])
+        .deletes_and_purges()
+        .with_redis(0)
+        .run()
+        .all_had(&["delete beside a change of expiry"]);
+}

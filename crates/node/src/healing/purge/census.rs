@@ -4,7 +4,7 @@
 //! covers adjacent leaves in one pass. Apart from the recount after a sweep, a partition is counted at most twice per
 //! `purge_after`, so that constant writes do not cause constant scans.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use atoll_protocol::keyspace::Conflict;
@@ -28,7 +28,7 @@ const PAGE_BYTES: usize = 256 * 1_024;
 #[derive(Default)]
 pub(super) struct Purgeable {
     pub(super) keys: Vec<Bytes>,
-    /// Whether one of them has typed siblings.
+    /// Whether one of them has typed siblings, or may get one from a Redis command in flight.
     pub(super) has_typed: bool,
 }
 
@@ -99,10 +99,16 @@ impl Purge {
         frontier: &PurgeFrontier,
     ) -> Result<Purgeable, ReplicaError> {
         let mut found = Purgeable::default();
+        let databases = BTreeSet::from_iter(
+            self.deps().cluster.view().topology.databases().map(|database| database.keyspace),
+        );
         self.walk(family, tree, run, |key, record| {
             if frontier.trim(&mut record.clone(), None) != Trimmed::Nothing {
+                let is_in_database =
+                    StoredKey::keyspace_in(&key).is_some_and(|id| databases.contains(&id));
+                found.has_typed |= (is_in_database || record.is_typed())
+                    && record.conflict() == Conflict::Siblings;
                 found.keys.push(key);
-                found.has_typed |= record.is_typed() && record.conflict() == Conflict::Siblings;
             }
         })
         .await?;

@@ -3,6 +3,7 @@
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::put::{Liveness, PutMachine, PutPlan, Replica as ReplicaSlot};
 use atoll_protocol::record::CellBody;
+use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::wire::{Acknowledged, Failure, QuorumKind};
 
 use super::failure::put_failure;
@@ -88,6 +89,11 @@ impl Coordinator {
         let params = put.params();
         let Put { target, body, context, expiry, deadline, .. } = put;
         let conflict = target.keyspace.conflict;
+        // Not only in Redis databases: the keyspace may become one before all replicas have the deletion.
+        let keeps_context = body == CellBody::Tombstone
+            && conflict == Conflict::Siblings
+            && target.view.topology.cluster_version() >= ClusterVersion::V3;
+        let body = if keeps_context { CellBody::deletion_of(&context) } else { body };
         let id = self.inner.operations.next_id();
         let operation = PutOperation::new(id, (target, params), context.clone(), &body);
         let request = MintRequest { conflict, body, context, expiry, deadline };

@@ -160,6 +160,7 @@ impl Replicas {
             Event::Remove(_, member) => self.run(replica, &format!("srem k {member}")),
             Event::Set => self.run(replica, &format!("set k {id}")),
             Event::Delete => self.run(replica, "del k"),
+            Event::NativeDelete if id.is_multiple_of(2) => self.delete_with_context(replica),
             Event::NativeDelete => self.delete_natively(replica),
             Event::Expire(NEVER) => self.run(replica, "persist k"),
             Event::Expire(expiry) => self.run(replica, &format!("pexpireat k {expiry}")),

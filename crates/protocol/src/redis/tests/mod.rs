@@ -1,6 +1,7 @@
 //! What a comparison with a real Redis cannot show. The fixture is one key at three replicas, with each message delivered by hand.
 
 mod collection;
+mod deletions;
 mod expiry;
 mod laws;
 mod records;
@@ -102,6 +103,18 @@ impl Replicas {
         self.store(replica, update, &context);
     }
 
+    fn put_natively(&mut self, replica: usize, value: &str) {
+        let context = self.stored[replica].context(0);
+        self.store(replica, Update::Put(CellBody::Value(value.to_owned().into()), None), &context);
+    }
+
+    /// A native deletion from cluster version 3.
+    fn delete_with_context(&mut self, replica: usize) {
+        let context = self.stored[replica].context(0);
+        self.store(replica, Update::Put(CellBody::deletion_of(&context), None), &context);
+    }
+
+    /// A native deletion before cluster version 3.
     fn delete_natively(&mut self, replica: usize) {
         let context = self.stored[replica].context(0);
         self.store(replica, Update::Put(CellBody::Tombstone, None), &context);

@@ -61,3 +61,15 @@ fn golden_bytes_of_an_expiry_history() {
     assert_eq!(hex, String::from_iter(include_str!("lineage-2.hex").split_whitespace()));
     replicas.assert_converges_to("set a b");
 }
+
+// format: lineage v3
+#[test]
+fn golden_bytes_of_a_native_deletion() {
+    let mut replicas = Replicas::new();
+    replicas.put_natively(0, "v");
+    replicas.delete_with_context(0);
+    let bytes = replicas.stored[0].encode();
+    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    assert_eq!(hex, String::from_iter(include_str!("lineage-3.hex").split_whitespace()));
+    assert_eq!(Record::decode(bytes).unwrap(), replicas.stored[0]);
+}

@@ -43,6 +43,7 @@ const WITNESSES: &[(&str, &str)] = &[
     ("loss-needs-spare", "I33 documented commands restore health"),
     ("revoke-takes-both", "I34 a password is valid until it is revoked"),
     ("newest-hash-wins", "I35 a field stays until it is removed, and never returns"),
+    ("deletion-forgets-context", "I53/P1 a delete removes exactly what it saw"),
     ("cluster-features-assumed", "I36 older releases can decode what they are sent"),
     ("lag-forgotten-at-crash", "I38 the reported lag is never too low"),
     ("stalled-disk-unnoticed", "I39 one sick node fails no request"),

@@ -59,6 +59,7 @@ const NEEDS: &[(&str, &[&str])] = &[
     ("prune-ignores-marker", &[BACKUPS]),
     ("restore-takes-default-ttl", &[BACKUPS]),
     ("expiry-counts-as-write", &[REDIS]),
+    ("deletion-forgets-context", &[REDIS]),
     ("absent-is-equal", &[COLD_KEYS, "wipe"]),
     ("founder-serves-at-once", &[EMPTIED_FOUNDER]),
     ("loss-needs-spare", &[LOST_NODE]),

@@ -60,6 +60,18 @@ impl SerialClient {
         world.exec.spawn(owner, "serial", Box::pin(work(client)));
     }
 
+    /// Another client on the same machine, which starts at a random node.
+    pub(super) fn sibling(&mut self) -> Self {
+        Self {
+            node: self.admin.prng.index(self.nodes),
+            admin: self.admin.sibling(),
+            recorder: self.recorder.clone(),
+            exec: self.exec.clone(),
+            sdk: None,
+            ..*self
+        }
+    }
+
     /// An SDK client on the same machine.
     pub(super) fn new_sdk(&self, cluster: ClusterView, members: &[(NodeIndex, DcIndex)]) -> Sdk {
         Sdk::new(self.admin.env.clone(), &self.admin.dial, self.dc, cluster, members)

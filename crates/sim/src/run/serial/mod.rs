@@ -2,10 +2,12 @@
 //!
 //! Once the cluster is at rest, every key is read and written once more, and its history is judged (I23, I25).
 //!
-//! Writes of an available Redis database take the same routes and queues, so its workload is here too (`available.rs`, I35).
+//! Writes of an available Redis database take the same routes and queues, so its workload is here too (`available.rs`, I35;
+//! `deletes.rs`, I53).
 
 mod applications;
 mod leases;
+mod deletes;
 mod available;
 mod workload;
 mod redis;
@@ -33,6 +35,7 @@ use crate::plan::Release;
 use crate::world::World;
 use available::Collections;
 use client::{SerialClient, keyspace};
+use deletes::Deletes;
 use workload::{Protocol, Workload};
 
 /// The workload, if the run has one.
@@ -40,7 +43,7 @@ use workload::{Protocol, Workload};
 pub(super) enum Serial {
     None,
     Keys(Arc<Workload>),
-    Collections(Arc<Collections>),
+    Collections(Arc<Collections>, Arc<Deletes>),
 }
 
 impl Serial {
@@ -49,7 +52,7 @@ impl Serial {
         match self {
             Self::None => None,
             Self::Keys(_) => Some(keyspace()),
-            Self::Collections(_) => Some(available::keyspace()),
+            Self::Collections(..) => Some(available::keyspace()),
         }
     }
 }
@@ -99,13 +102,14 @@ pub(super) fn check_serial(world: &mut World, serial: &Serial) {
     match serial {
         Serial::None => {}
         Serial::Keys(workload) => check_keys(world, workload),
-        Serial::Collections(collections) => {
+        Serial::Collections(collections, deletes) => {
             collections.check_convergence(world);
             let last = collections.clone();
             run_to_end(world, "a Redis key cannot be read", |client| async move {
                 last.finish(client).await
             });
             collections.judge(world);
+            run_to_end(world, "a Redis key cannot be read", |client| deletes.clone().check(client));
         }
     }
 }
@@ -131,7 +135,7 @@ fn start_collections(world: &mut World) -> Serial {
         let collections = collections.clone();
         SerialClient::spawn(world, |client| async move { collections.drive(client).await });
     }
-    Serial::Collections(collections)
+    Serial::Collections(collections, Deletes::start(world))
 }
 
 pub(super) fn definition(name: Name, conflict: Conflict) -> KeyspaceRequest {

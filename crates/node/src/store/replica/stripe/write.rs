@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use atoll_protocol::record::{CellBody, Record};
+use atoll_protocol::record::Record;
 use atoll_protocol::token::Token;
 use atoll_storage::Batch;
 use tokio::sync::oneshot;
@@ -125,7 +125,7 @@ impl Stripe {
             }
             if is_whole
                 && seeded_bug(Mutant::DeleteDropsRecord)
-                && image.record().cells().all(|(_, cell)| cell.body == CellBody::Tombstone)
+                && image.record().cells().all(|(_, cell)| cell.body.is_deletion())
             {
                 batch.delete(key.as_bytes());
             } else if is_whole {

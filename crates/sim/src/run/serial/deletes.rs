@@ -1,0 +1,120 @@
+//! I53: in an available Redis database, a native delete races with a change of expiry.
+//!
+//! Each key gets two native values, one after the other. Then one node changes its expiry, while another deletes it with the context
+//! of the first or of the second put. Only the latter removes the key.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use atoll_protocol::quorum::Level;
+use atoll_protocol::redis;
+use atoll_protocol::topology::ClusterVersion;
+use atoll_protocol::wire::{PutBody, PutRequest, QuorumKind, Reply, Request};
+use bytes::Bytes;
+use futures_util::future::join;
+use parking_lot::Mutex;
+
+use super::available::keyspace;
+use super::client::SerialClient;
+use super::redis::command;
+use crate::run::epochs::RETRY_DELAY;
+use crate::world::World;
+
+const INVARIANT: &str = "I53/P1 a delete removes exactly what it saw";
+
+/// Races in a run.
+const KEYS: u32 = 10;
+
+/// Ten years, which outlast every wrong clock.
+const TTL_SECONDS: u32 = 315_360_000;
+
+/// The keys whose final state is certain.
+#[derive(Default)]
+pub(in crate::run) struct Deletes(Mutex<Vec<(String, Expected)>>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Expected {
+    Present,
+    Deleted,
+}
+
+impl Deletes {
+    /// Starts the client, if all nodes know that the cluster is finalized.
+    pub(super) fn start(world: &World) -> Arc<Self> {
+        let deletes = Arc::new(Self::default());
+        if world.topologies().iter().all(|of| of.cluster_version() >= ClusterVersion::V3) {
+            let span = Duration::from_millis(world.plan().safety_ms);
+            SerialClient::spawn(world, |client| deletes.clone().drive(client, span));
+        }
+        deletes
+    }
+
+    /// Reads every key at `ALL`, and reports those in the wrong state.
+    pub(super) async fn check(self: Arc<Self>, mut client: SerialClient) {
+        let keys = self.0.lock().clone();
+        for (key, expected) in keys {
+            let found = loop {
+                let steps = ["get", "exists"].map(|name| command(&format!("{name} {key}")));
+                match client.transact(keyspace(), &key, Some(Level::All), steps).await {
+                    Ok([redis::Reply::Null, _]) => break Expected::Deleted,
+                    Ok(_) => break Expected::Present,
+                    Err(_) => client.admin.env.sleep(RETRY_DELAY).await,
+                }
+            };
+            if found != expected {
+                let detail = format!("key {key} is {found:?}, but should be {expected:?}");
+                client.recorder.find(INVARIANT, detail);
+            }
+        }
+    }
+
+    async fn drive(self: Arc<Self>, mut client: SerialClient, span: Duration) {
+        let began = client.admin.env.mono();
+        for number in 0..KEYS {
+            let key = format!("native-{number}");
+            if client.await_beat(began.after(span * number / KEYS), span / KEYS).await
+                && let Some(expected) = race(&mut client, &key).await
+            {
+                client.recorder.reach("delete beside a change of expiry");
+                self.0.lock().push((key, expected));
+            }
+        }
+    }
+}
+
+/// `None` if a failed request leaves the state of the key open.
+async fn race(client: &mut SerialClient, key: &str) -> Option<Expected> {
+    // Each client writes once, so that both are connected when the race begins.
+    let mut other = client.sibling();
+    let first = write(client, key, Some("old"), None).await?;
+    let second = write(&mut other, key, Some("new"), Some(first.clone())).await?;
+    let has_seen = client.admin.prng.per_mille(500);
+    let steps =
+        [command(&format!("exists {key}")), command(&format!("expire {key} {TTL_SECONDS}"))];
+    let delete = write(client, key, None, Some(if has_seen { second } else { first }));
+    let (deleted, _) = join(delete, other.transact(keyspace(), key, None, steps)).await;
+    if has_seen { deleted.map(|_| Expected::Deleted) } else { Some(Expected::Present) }
+}
+
+/// A put at `QUORUM`, or a delete without a `value`. Returns the context of its acknowledgement.
+async fn write(
+    client: &mut SerialClient,
+    key: &str,
+    value: Option<&'static str>,
+    context: Option<Bytes>,
+) -> Option<Bytes> {
+    let put = PutRequest {
+        keyspace: keyspace(),
+        key: key.to_owned().into(),
+        level: Level::Quorum,
+        context,
+        body: value.map_or(PutBody::Tombstone, |_| PutBody::Value),
+        ttl: None,
+        quorum: QuorumKind::Strict,
+        at_least: None,
+    };
+    match client.ask(&Request::Put(put), value.unwrap_or_default().into()).await? {
+        (Reply::Put(acknowledged), _) => Some(acknowledged.context),
+        _ => None,
+    }
+}
