@@ -54,8 +54,6 @@ async fn a_dropped_keyspace_is_restored_beside_a_new_one_of_its_name() {
 
     cli.ok(&["keyspace", "create", "carts"]).await;
     assert!(carts.get("k").await.unwrap().is_none());
-    // A client that took the new keyspace for the old one would set without reading, and leave siblings.
-    client.keyspaces().await.unwrap();
     for value in ["first", "new"] {
         carts.set("k", value).await.unwrap();
     }
@@ -76,6 +74,21 @@ async fn a_dropped_keyspace_is_restored_beside_a_new_one_of_its_name() {
     cli.ok(&erase).await;
     cli.run(&["keyspace", "restore", "carts", "--as", "second"]).await.expect_code(2);
     assert_eq!(carts.get("k").await.unwrap().bytes().unwrap(), "third");
+    client.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_delete_takes_effect_after_a_change_of_the_conflict_mode() {
+    let cluster = Cluster::single().await;
+    let cli = cluster.cli();
+    cli.ok(&["keyspace", "create", "carts", "--conflict", "lww"]).await;
+    let client = cluster.client().await;
+    cli.ok(&["keyspace", "drop", "carts", "--confirm", "carts"]).await;
+    cli.ok(&["keyspace", "create", "carts"]).await;
+    cli.ok(&["set", "k", "v", "--keyspace", "carts"]).await;
+    let carts = client.keyspace("carts");
+    carts.delete("k").await.unwrap();
+    assert!(carts.get("k").await.unwrap().is_none());
     client.close().await;
 }
 

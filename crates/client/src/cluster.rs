@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use atoll_protocol::dispatch::Condition;
 use atoll_protocol::ids::{DcIndex, Epoch, Name, NodeIndex};
-use atoll_protocol::keyspace::{Conflict, Keyspace, KeyspaceMap};
+use atoll_protocol::keyspace::{ExpectedKeyspace, Keyspace, KeyspaceMap};
 use atoll_protocol::token::Token;
 use atoll_protocol::topology::{Node, Topology};
 use atoll_protocol::wire::{ClusterClaim, ClusterView};
@@ -183,9 +183,9 @@ impl Snapshot {
         self.topology.holders()
     }
 
-    /// How concurrent writes of a keyspace are resolved; `None` if this snapshot does not have it.
-    pub(crate) fn conflict(&self, keyspace: &Name) -> Option<Conflict> {
-        self.keyspaces.by_name(keyspace).map(|keyspace| keyspace.conflict)
+    /// The keyspace that has `name` in this snapshot. The name may have passed to another one since.
+    pub(crate) fn keyspace(&self, name: &Name) -> Option<ExpectedKeyspace> {
+        self.keyspaces.by_name(name).map(|keyspace| ExpectedKeyspace::of(keyspace))
     }
 
     /// Whether a keyspace is known to be serial.

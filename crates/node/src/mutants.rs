@@ -168,12 +168,12 @@ atoll_seeded_bug::mutants! {
     ExtendedTooLate = "extended-too-late", "Atoll 2026-12", "P2", Tests("atoll_node", "store::replica::"),
         "one owner keeps a value that the others have agreed to forget";
 
-    /// A node with a stale topology reports refusals by former owners as `Unavailable` (`request/coordinator/scan`).
+    /// A node with a stale topology reports refusals by former owners as `Unavailable` (`request/coordinator/replan`).
     /// Circumstance: a scan at a node whose disk stalls during a move.
     StaleScanUnavailable = "stale-scan-unavailable", "Atoll 2026-12", "P11", Tests("scenarios", "a_node_that_missed_a_move_redirects"),
         "a scan fails although any other node could answer it";
 
-    /// A scan counts a new owner as down before the first attempt to connect has ended (`request/coordinator/scan`).
+    /// A scan counts a new owner as down before the first attempt to connect has ended (`request/coordinator/replan`).
     /// Circumstance: a node catches up on a topology in which nodes have joined.
     ScanFailsBeforeDial = "scan-fails-before-dial", "Atoll 2026-12", "P11", Tests("scenarios", "a_node_that_missed_a_move_redirects"),
         "a scan fails although its replicas are up";
@@ -578,6 +578,11 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a key is written while its deleted value is being restored.
     BackfillUsesClock = "backfill-uses-clock", "backups Atoll design", "P1", Tests("atoll_node", "a_backfill"),
         "a restored value hides a newer write";
+
+    /// A node ignores the keyspace that a write was prepared for (`request/service/params`).
+    /// Circumstance: a keyspace is dropped and created again while a client stays connected.
+    ExpectedKeyspaceIgnored = "expected-keyspace-ignored", "Atoll 2026-12", "P6", Cluster,
+        "an acknowledged delete removes nothing from a recreated keyspace";
 
     /// An audit record is written without a sync (`telemetry/audit/files`).
     /// Circumstance: a power loss after an administrative change.

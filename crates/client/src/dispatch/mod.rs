@@ -25,7 +25,7 @@ use arc_swap::ArcSwap;
 use atoll_prng::SplitMix64;
 use atoll_protocol::dispatch::RetryBudget;
 use atoll_protocol::ids::Name;
-use atoll_protocol::keyspace::Conflict;
+use atoll_protocol::keyspace::ExpectedKeyspace;
 use atoll_protocol::trace::TraceContext;
 use futures_util::future::join_all;
 use tokio::sync::{Mutex, Notify};
@@ -118,16 +118,16 @@ impl Dispatcher {
         &self.own_dc
     }
 
-    /// How concurrent writes of `keyspace` are resolved, after a refresh if it is not known. `None` if there is no such
+    /// The keyspace called `name`, after a refresh if it is not known. `None` if there is no such
     /// keyspace, as far as could be learned within `limits`.
-    pub(crate) async fn conflict(&self, keyspace: &Name, limits: &Limits) -> Option<Conflict> {
-        let known = self.snapshot().conflict(keyspace);
+    pub(crate) async fn keyspace(&self, name: &Name, limits: &Limits) -> Option<ExpectedKeyspace> {
+        let known = self.snapshot().keyspace(name);
         if known.is_some() {
             return known;
         }
         // If it fails, the request that follows says why.
         let _ = tokio::time::timeout(limits.left(), self.refresh()).await;
-        self.snapshot().conflict(keyspace)
+        self.snapshot().keyspace(name)
     }
 
     /// Charges one retry to the budget. Returns false if the budget is exhausted.

@@ -31,7 +31,7 @@ impl Nodes for View<'_> {
     }
 
     fn knows_keyspace(&self) -> bool {
-        self.job.aim.key().is_some_and(|key| self.snapshot.conflict(key.keyspace).is_some())
+        self.job.aim.key().is_some_and(|key| self.snapshot.keyspace(key.keyspace).is_some())
     }
 
     fn reach(&self) -> Reach {

@@ -74,11 +74,13 @@ impl Delete {
         let limits = self.target.begin();
         let is_blind =
             self.write.context.is_none() && self.write.condition == crate::Precondition::Always;
-        if is_blind && !self.target.is_last_write_winning(&limits).await? {
-            return self.read_and_delete(limits).await;
+        if !is_blind {
+            return self.target.put(self.write, limits).await.map(Deleted::Marked);
         }
-        let written = self.target.put(self.write, limits).await?;
-        Ok(Deleted::Marked(written))
+        if let Some(written) = self.target.put_if_lww(&self.write, limits).await? {
+            return Ok(Deleted::Marked(written));
+        }
+        self.read_and_delete(limits).await
     }
 
     /// Reads and deletes, repeating if the siblings do not fit in one reply.

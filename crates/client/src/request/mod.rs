@@ -7,6 +7,7 @@
 //! - Building a request sends nothing. Awaiting it runs it once.
 //! - A builder owns its data and can move to another task. Dropping its future abandons the
 //!   request.
+//! - A write that relies on the cached conflict mode names its keyspace, which the node checks.
 
 use std::fmt;
 use std::pin::Pin;
@@ -14,14 +15,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::ids::{Name, NameError};
-use atoll_protocol::keyspace::Conflict;
+use atoll_protocol::keyspace::{Conflict, ExpectedKeyspace};
 use atoll_protocol::limits::KEY_BYTES_MAX;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::serial::{Change, Precondition};
+use atoll_protocol::token::Token;
 use atoll_protocol::trace::TraceContext;
+use atoll_protocol::version;
 use atoll_protocol::wire::{
-    Acknowledged, Extensions, GetRequest, Invalid, PutBody, PutRequest, QuorumKind, Reply, Request,
-    TypedRead,
+    Acknowledged, ErrorCode, Extensions, GetRequest, Invalid, PutBody, PutRequest, QuorumKind,
+    Reply, Request, TypedRead,
 };
 use bytes::Bytes;
 use smallvec::SmallVec;
@@ -243,6 +246,8 @@ struct Write {
     ttl: Option<Duration>,
     quorum: QuorumKind,
     condition: Precondition,
+    /// Set if the write is correct only in this keyspace. A context implies its keyspace.
+    expected: Option<ExpectedKeyspace>,
 }
 
 impl Target {
@@ -255,11 +260,18 @@ impl Target {
         self.keyspace.name.clone().map_err(|error| Error::message(&error))
     }
 
-    /// Whether the keyspace is last-write-wins, so that a write needs no prior read.
-    async fn is_last_write_winning(&self, limits: &Limits) -> Result<bool, Error> {
-        let keyspace = self.name()?;
-        let conflict = Box::pin(self.keyspace.dispatcher.conflict(&keyspace, limits)).await;
-        Ok(conflict == Some(Conflict::Lww))
+    /// Overwrites the key without a read, if the keyspace is last-write-wins. `None` means that nothing
+    /// was written, and the caller must read first, which is correct in every keyspace.
+    async fn put_if_lww(&self, write: &Write, limits: Limits) -> Result<Option<Written>, Error> {
+        let name = self.name()?;
+        let expected = Box::pin(self.keyspace.dispatcher.keyspace(&name, &limits)).await;
+        if expected.is_none_or(|keyspace| keyspace.conflict != Conflict::Lww) {
+            return Ok(None);
+        }
+        match self.put(Write { expected, ..write.clone() }, limits).await {
+            Err(error) if error.code() == Some(ErrorCode::KeyspaceChanged) => Ok(None),
+            written => written.map(Some),
+        }
     }
 
     /// Runs one get at `level`.
@@ -320,7 +332,7 @@ impl Target {
 
     /// Runs one put.
     async fn put(&self, write: Write, limits: Limits) -> Result<Written, Error> {
-        let Write { body, value, context, ttl, quorum, condition } = write;
+        let Write { body, value, context, ttl, quorum, condition, expected } = write;
         if condition != Precondition::Always {
             if quorum == QuorumKind::Sloppy {
                 return Err(Error::message(
@@ -335,7 +347,8 @@ impl Target {
         let at_least = self.at_least(&keyspace)?;
         let put = PutRequest { keyspace, key, level, context, body, ttl, quorum, at_least };
         let request = Request::Put(put);
-        let job = self.job(request, value, (Operation::Write, level), limits)?;
+        let mut job = self.job(request, value, (Operation::Write, level), limits)?;
+        job.extensions.expected_keyspace = expected;
         let mut answer = self.keyspace.dispatcher.run(&job).await?;
         let Reply::Put(acknowledged) = &mut answer.reply else { return Err(answer.unexpected()) };
         let context: Bytes = std::mem::take(&mut acknowledged.context);
@@ -357,7 +370,12 @@ impl Target {
     /// Records the context of `answer` in the session.
     async fn note(&self, context: &Context, answer: &Answer, limits: &Limits) -> Result<(), Error> {
         if let (Some(past), Ok(name)) = (&self.keyspace.past, &self.keyspace.name) {
-            let conflict = Box::pin(self.keyspace.dispatcher.conflict(name, limits)).await;
+            let cached = Box::pin(self.keyspace.dispatcher.keyspace(name, limits)).await;
+            let has_answered = |keyspace: &ExpectedKeyspace| {
+                let Token(binding) = Token::of_key(keyspace.id, &self.key);
+                version::Context::decode(&context.to_bytes(), binding).is_ok()
+            };
+            let conflict = cached.filter(has_answered).map(|keyspace| keyspace.conflict);
             let noted = past.note((name, &self.key), context, conflict);
             noted.map_err(|error| answer.malformed(&error.to_string()))?;
         }
@@ -396,6 +414,7 @@ impl Write {
             ttl: None,
             quorum: QuorumKind::Strict,
             condition: Precondition::Always,
+            expected: None,
         }
     }
 
@@ -408,6 +427,7 @@ impl Write {
             ttl: None,
             quorum: QuorumKind::Strict,
             condition: Precondition::Always,
+            expected: None,
         }
     }
 }

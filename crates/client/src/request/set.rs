@@ -85,10 +85,11 @@ impl Set {
 
     async fn run(self) -> Result<Written, Error> {
         let limits = self.target.begin();
-        if self.write.condition != crate::Precondition::Always
-            || self.target.is_last_write_winning(&limits).await?
-        {
+        if self.write.condition != crate::Precondition::Always {
             return self.target.put(self.write, limits).await;
+        }
+        if let Some(written) = self.target.put_if_lww(&self.write, limits).await? {
+            return Ok(written);
         }
         loop {
             let found = self.target.get_any(limits).await?;

@@ -287,6 +287,14 @@ impl Shared {
         self.follow_script(request, payload)
     }
 
+    /// Refuses a put that was prepared for another keyspace.
+    fn refusal(&self, frame: &Frame) -> Option<Invalid> {
+        let request = wire::from_extended_frame::<Request>(frame).ok()?;
+        let Request::Put(put) = request.message else { return None };
+        let found = self.definition(&put.keyspace).ok()?;
+        request.extensions.expected_keyspace?.check(&found).err()
+    }
+
     fn greet(&self, node: &Name) -> Option<(Reply, Bytes)> {
         let features = (*self.features.lock())?;
         let claim = self.claims.lock().get(node).cloned().unwrap_or_else(|| Some(claim(1, 2)));
@@ -400,7 +408,11 @@ async fn serve(connection: Connection, node: Name, shared: Arc<Shared>) {
     while let Some(frame) = connection.recv().await {
         let request = decode(&frame, shared.features.lock().unwrap_or_default());
         shared.log.send_modify(|log| log.push((node.clone(), request.clone())));
-        match shared.answer(&node, &request, &frame.payload) {
+        let answer = match shared.refusal(&frame) {
+            Some(invalid) => Ok((Reply::Failed(invalid.into()), Bytes::new())),
+            None => shared.answer(&node, &request, &frame.payload),
+        };
+        match answer {
             Ok((reply, payload)) => {
                 // A client that is gone needs no answer.
                 let _ = connection.send(reply_to(&frame, shared.epoch(), &reply, payload));

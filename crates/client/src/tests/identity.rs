@@ -1,8 +1,10 @@
 //! Clusters with the same name.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use atoll_protocol::ids::{DirectoryId, Epoch};
+use atoll_protocol::keyspace::{Conflict, Keyspace, KeyspaceMap};
 use atoll_protocol::wire::{ClusterClaim, Features};
 
 use super::fake::{FakeCluster, claim, nowhere, up};
@@ -126,6 +128,35 @@ async fn the_first_request_after_a_rebuild_succeeds() {
     }
     client.keyspace("default").put("k", "v").deadline(super::PATIENCE).await.unwrap();
     assert_eq!(id_of(&client), Some(2));
+}
+
+fn define_carts(cluster: &FakeCluster, conflict: Conflict) {
+    let default = Keyspace::default_for(&cluster.shared.topology.lock());
+    let mut carts = Keyspace { name: name("carts"), conflict, ..default.clone() };
+    carts.id = carts.derive_id();
+    *cluster.shared.keyspaces.lock() = KeyspaceMap::from(vec![Arc::new(default), Arc::new(carts)]);
+}
+
+/// A cluster that was rolled back keeps its ID, and no refresh replaces the definitions of the higher epoch.
+#[tokio::test]
+async fn sets_and_deletes_take_effect_after_a_rollback_or_a_rebuild() {
+    for id in [1, 2] {
+        let cluster = FakeCluster::three();
+        define_carts(&cluster, Conflict::Lww);
+        set_epoch(&cluster, 9);
+        let client = within(cluster.client()).await;
+        define_carts(&cluster, Conflict::Siblings);
+        set_epoch(&cluster, 2);
+        for node in NODES {
+            restart(&cluster, &client, node, Some(claim(id, 2))).await;
+        }
+        let other = within(cluster.client()).await.keyspace("carts");
+        other.put("k", "old").deadline(super::PATIENCE).await.unwrap();
+        let carts = client.keyspace("carts");
+        assert_eq!(carts.set("k", "new").deadline(super::PATIENCE).await.unwrap().siblings(), 1);
+        carts.delete("k").deadline(super::PATIENCE).await.unwrap();
+        assert!(other.get("k").deadline(super::PATIENCE).await.unwrap().is_none());
+    }
 }
 
 #[tokio::test]

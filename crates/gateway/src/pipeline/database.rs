@@ -9,6 +9,7 @@ use atoll_node::request::coordinator::RedisScan;
 use atoll_node::request::service::OpenDatabase;
 use atoll_node::telemetry::audit::{self, Action, Outcome};
 use atoll_protocol::identity::Identity;
+use atoll_protocol::keyspace::ExpectedKeyspace;
 use atoll_protocol::limits::{KEY_BYTES_MAX, Limit};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::redis::{Operation, Reply, Rules, ScanOptions, Step};
@@ -180,7 +181,14 @@ impl Database {
                 right,
                 level: self.level,
             };
-            self.backend.service.execute(&self.identity, request, operations.clone(), deadline)
+            let expected = Some(ExpectedKeyspace::of(keyspace));
+            self.backend.service.execute_in(
+                &self.identity,
+                expected,
+                request,
+                operations.clone(),
+                deadline,
+            )
         });
         let mut replies = result.await.unwrap_or_else(|error| vec![error; operations.len()]);
         replies.iter_mut().for_each(|reply| self.share.charge(reply));

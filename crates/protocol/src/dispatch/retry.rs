@@ -27,7 +27,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::mutants::{Mutant, seeded_bug};
-use crate::wire::{Failure, Invalid};
+use crate::wire::{ErrorCode, Failure, Invalid};
 
 use super::Access;
 
@@ -120,7 +120,7 @@ pub fn shows_old_view(failure: &Failure) -> bool {
     matches!(
         failure,
         Failure::NotServing { .. } | Failure::Invalid(Invalid::UnknownKeyspace { .. })
-    )
+    ) || failure.code() == Some(ErrorCode::KeyspaceChanged)
 }
 
 /// Retries that may still be made, shared by all requests of a client.

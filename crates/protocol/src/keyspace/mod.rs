@@ -32,6 +32,7 @@ use crate::topology::{KeyspaceSettings, Topology};
 use crate::units::is_word;
 
 mod check;
+mod expected;
 mod map;
 mod identity;
 #[cfg(test)]
@@ -39,6 +40,7 @@ mod tests;
 
 pub use crate::ids::DEFAULT_KEYSPACE_ID;
 pub use crate::topology::{Problem, Problems};
+pub use expected::ExpectedKeyspace;
 pub use map::{KeyspaceChange, KeyspaceExists, KeyspaceMap};
 
 /// The validation errors of a keyspace definition.

@@ -16,6 +16,7 @@ use super::{Envelope, Feature, Features, Message};
 use crate::codec::{self, CodecError};
 use crate::frame::Frame;
 use crate::ids::{DcIndex, Epoch, NodeIndex};
+use crate::keyspace::ExpectedKeyspace;
 use crate::limits::{META_BYTES_MAX, PAYLOAD_BYTES_MAX};
 use crate::tagged::{self, CRITICAL, Reader, Writer};
 use crate::topology::difference::KnownTopology;
@@ -35,6 +36,7 @@ const STORED_DIGEST: u16 = 11;
 const PURGE_AFTER: u16 = 13;
 const ACCEPTS_LARGE_REPLY: u16 = 20;
 const KNOWN_TOPOLOGY: u16 = 30;
+const EXPECTED_KEYSPACE: u16 = 31;
 const SILENCE_DIGEST: u16 = 17;
 
 /// The extensions of one message.
@@ -72,6 +74,8 @@ pub struct Extensions {
     pub silence_digest: Option<NonZeroU64>,
     /// On a request whose reply has a topology: the reply may be a [difference](crate::topology::difference) from this one.
     pub known_topology: Option<Box<KnownTopology>>,
+    /// On a write: the keyspace that it was prepared for. It is refused if another one has the name.
+    pub expected_keyspace: Option<ExpectedKeyspace>,
 }
 
 /// What a node announces about its traffic to other datacenters.
@@ -107,6 +111,8 @@ pub enum ErrorCode {
     CursorInvalid = 9,
     /// A feed cursor of a local level was used in another datacenter. It is still valid in its own.
     CursorNotLocal = 10,
+    /// The request was prepared for another keyspace of that name. Nothing was written.
+    KeyspaceChanged = 11,
 }
 
 /// A message with its extensions.
@@ -141,6 +147,7 @@ impl Extensions {
             stored_digest: None,
             silence_digest: None,
             known_topology: None,
+            expected_keyspace: None,
         }
     }
 
@@ -166,6 +173,7 @@ impl Extensions {
             stored_digest,
             silence_digest,
             known_topology,
+            expected_keyspace,
         } = self;
         if *accepts_extensions {
             fields.put(ACCEPTS_EXTENSIONS, &[]);
@@ -212,6 +220,9 @@ impl Extensions {
         if let Some(known) = known_topology {
             fields.put(KNOWN_TOPOLOGY, &codec::encode(known)?);
         }
+        if let Some(expected) = expected_keyspace {
+            fields.put(EXPECTED_KEYSPACE, &codec::encode(expected)?);
+        }
         Ok(())
     }
 
@@ -234,6 +245,7 @@ impl Extensions {
                 PURGE_AFTER => extensions.purge_after_ms = NonZeroU32::new(codec::decode(value)?),
                 ACCEPTS_LARGE_REPLY => extensions.accepts_large_reply = true,
                 KNOWN_TOPOLOGY => extensions.known_topology = Some(codec::decode(value)?),
+                EXPECTED_KEYSPACE => extensions.expected_keyspace = Some(codec::decode(value)?),
                 SILENCE_DIGEST => {
                     extensions.silence_digest = NonZeroU64::new(codec::decode(value)?)
                 }
@@ -256,6 +268,7 @@ impl ErrorCode {
             Self::CursorExpired,
             Self::CursorInvalid,
             Self::CursorNotLocal,
+            Self::KeyspaceChanged,
         ]
         .into_iter()
         .find(|code| *code as u16 == number)

@@ -49,6 +49,8 @@ pub const KNOWN: &[&str] = &[
     "group scanned under faults",
     "keyspace changed under faults",
     "keyspace erased",
+    "write for the expected keyspace accepted",
+    "write for a replaced keyspace refused",
     "incremental backup",
     "prune beside a backup",
     "restore repeated",

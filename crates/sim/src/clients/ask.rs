@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_node::cluster::net::Link;
+use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::trace::{TraceContext, TraceId};
 use atoll_protocol::wire::{self, Envelope, GetRequest, Reply, Request};
@@ -25,8 +26,13 @@ pub async fn exchange(
     request: &Request,
     payload: Bytes,
 ) -> Option<(Reply, Bytes)> {
-    let id = envelope.request;
-    link.send(wire::to_frame(request, payload, envelope).ok()?).ok()?;
+    exchange_frame(link, wire::to_frame(request, payload, envelope).ok()?).await
+}
+
+/// The same for an encoded request.
+pub(crate) async fn exchange_frame(link: &dyn Link, request: Frame) -> Option<(Reply, Bytes)> {
+    let id = request.request;
+    link.send(request).ok()?;
     loop {
         let frame = link.recv().await?;
         if frame.request == id {

@@ -46,6 +46,7 @@ use crate::record::Recorder;
 use answers::{internal, read_cells};
 
 pub use ask::exchange;
+pub(crate) use ask::exchange_frame;
 pub use scan::start_scanner;
 
 /// How long a client tries to connect, unless told otherwise.

@@ -6,7 +6,7 @@ use atoll_node::cluster::net::Link;
 use atoll_node::runtime::env::Env;
 use atoll_prng::Prng;
 use atoll_protocol::ids::Epoch;
-use atoll_protocol::wire::{ClusterView, Envelope, Reply, Request};
+use atoll_protocol::wire::{ClusterView, Envelope, Extended, Reply, Request};
 use atoll_quic::CONNECT_DEADLINE;
 use bytes::Bytes;
 
@@ -79,6 +79,16 @@ impl Admin {
         request: &Request,
         payload: Bytes,
     ) -> Option<(Reply, Bytes)> {
+        self.ask_extended(node, request.into(), payload).await
+    }
+
+    /// The same for a request with extensions.
+    pub(super) async fn ask_extended(
+        &mut self,
+        node: usize,
+        request: Extended<&Request>,
+        payload: Bytes,
+    ) -> Option<(Reply, Bytes)> {
         let patience = self.env.mono().after(READ_DEADLINE + CONNECT_DEADLINE);
         let env = self.env.clone();
         let answered = env.until(patience, self.exchange(node, request, payload)).await.flatten();
@@ -91,7 +101,7 @@ impl Admin {
     async fn exchange(
         &mut self,
         node: usize,
-        request: &Request,
+        request: Extended<&Request>,
         payload: Bytes,
     ) -> Option<(Reply, Bytes)> {
         let known = self.link.take().filter(|(to, link)| *to == node && !link.is_closed());
@@ -103,6 +113,6 @@ impl Admin {
         self.requests += 1;
         let envelope =
             Envelope { request: self.requests, epoch: Epoch(1), budget: Some(READ_DEADLINE) };
-        clients::exchange(&*link, envelope, request, payload).await
+        clients::exchange_frame(&*link, request.to_frame(payload, envelope).ok()?).await
     }
 }

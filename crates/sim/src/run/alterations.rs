@@ -3,6 +3,8 @@
 //! Once everything has healed (I31):
 //! 1. The first one is as the last acknowledged change left it, or as a change with an unknown outcome did. It has all its values.
 //! 2. No node stores a record of the second one, and a new keyspace of its name is empty.
+//!
+//! With an odd number of changes above one, a third keyspace is recreated after each change (`recreation.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,6 +23,7 @@ use parking_lot::Mutex;
 use super::admin::Admin;
 use super::keyspaces::{creation, wanted};
 use super::passwords::Rotation;
+use super::recreation::Recreation;
 use super::visitor::PATIENCE;
 use crate::check::keyspaces::Deposit;
 use crate::plan::Release;
@@ -111,6 +114,14 @@ pub(super) fn alter_keyspaces(world: &World, span: Duration) -> Altered {
         deposits: Vec::new(),
         holdings: BTreeMap::new(),
     };
+    let recreates =
+        count > 1 && count % 2 == 1 && world.plan().knobs.all_run_at_least(Release::Current);
+    let mut recreation = define("recreated").filter(|_| recreates).map(|definition| Recreation {
+        definition,
+        recorder: world.recorder.clone(),
+        nodes: alterer.nodes,
+        cached: None,
+    });
     let stage = Arc::new(Mutex::new(Stage::UnderFaults));
     let (shared, env) = (stage.clone(), alterer.admin.env.clone());
     let work = async move {
@@ -121,6 +132,9 @@ pub(super) fn alter_keyspaces(world: &World, span: Duration) -> Altered {
                 env.sleep(env.jitter(span / (2 * count))).await;
                 alterer.change().await;
                 alterer.passwords.step(&mut alterer.admin, alterer.nodes).await;
+                if let Some(recreation) = &mut recreation {
+                    recreation.step(&mut alterer.admin).await;
+                }
             }
             if number == count / 2 {
                 alterer.drop_for_good().await;

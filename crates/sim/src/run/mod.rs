@@ -34,6 +34,7 @@ mod admin;
 mod alterations;
 mod backups;
 mod passwords;
+mod recreation;
 pub(crate) mod rest;
 mod steering;
 mod visitor;

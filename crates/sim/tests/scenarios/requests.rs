@@ -145,3 +145,20 @@ fn a_run_with_read_batches_does_not_depend_on_its_thread() {
     let hashes = [(); 4].map(|()| std::thread::spawn(trace_hash).join().unwrap());
     assert_eq!(hashes, [hashes[0]; 4]);
 }
+
+/// With one replica most writes are forwarded, and the slow node learns late that the keyspace was replaced.
+#[test]
+#[ignore = "slow"]
+fn a_write_never_reaches_a_recreated_keyspace_unprepared() {
+    Scenario::nodes(3)
+        .replicas(1)
+        .adjusted(|plan| plan.workload.data.keyspace_changes = 9)
+        .lasting(15_000)
+        .during(5_000..15_000, disk_stall(2, 1_500))
+        .seeds(1..=2)
+        .run()
+        .all_had(&[
+            "write for a replaced keyspace refused",
+            "write for the expected keyspace accepted",
+        ]);
+}

@@ -1,13 +1,16 @@
-//! The parameters that a request has besides its message: deadline, local datacenter and trace context.
+//! The parameters that a request has besides its message: deadline, local datacenter, trace context and expected keyspace.
 
 use std::time::Duration;
 
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::DcIndex;
+use atoll_protocol::keyspace::{ExpectedKeyspace, Keyspace};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::trace::TraceContext;
+use atoll_protocol::wire::Invalid;
 
 use crate::deps::Deps;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::telemetry::Arrival;
 
 /// The timeout of a request that specifies none.
@@ -24,6 +27,8 @@ pub(super) struct RequestParams {
     /// When the client stops waiting.
     pub(super) deadline: MonoTime,
     pub(super) arrival: Arrival,
+    /// The keyspace that the request was prepared for, if it says so.
+    pub(super) expected: Option<ExpectedKeyspace>,
 }
 
 impl RequestParams {
@@ -31,6 +36,17 @@ impl RequestParams {
     pub(super) fn new(deps: &Deps, frame: &Frame, trace: Option<TraceContext>) -> Self {
         let at = deps.env.mono();
         let deadline = at.after(frame.budget.unwrap_or(BUDGET_DEFAULT).min(BUDGET_MAX));
-        Self { local: deps.cluster.own_dc(), deadline, arrival: Arrival { at, trace } }
+        Self {
+            local: deps.cluster.own_dc(),
+            deadline,
+            arrival: Arrival { at, trace },
+            expected: None,
+        }
+    }
+
+    /// Checks that `found`, the keyspace with the requested name, is the expected one.
+    pub(super) fn check_keyspace(&self, found: &Keyspace) -> Result<(), Invalid> {
+        let expected = self.expected.filter(|_| !seeded_bug(Mutant::ExpectedKeyspaceIgnored));
+        expected.map_or(Ok(()), |expected| expected.check(found))
     }
 }

@@ -6,6 +6,7 @@
 //! The limits of clients are newer than wire format 1. They travel as an older limit with a code.
 
 use super::{Failure, Invalid};
+use crate::keyspace::{ExpectedKeyspace, Keyspace};
 use crate::limits::Limit;
 use crate::wire::ErrorCode;
 
@@ -14,6 +15,24 @@ const UNSUPPORTED: &str = "malformed message: ";
 const CURSOR_EXPIRED: &str = "the feed cursor has expired: ";
 const CURSOR_INVALID: &str = "the feed cursor is invalid: ";
 const CURSOR_NOT_LOCAL: &str = "the feed cursor cannot be used here: ";
+const KEYSPACE_CHANGED: &str = "the keyspace was replaced: ";
+
+impl ExpectedKeyspace {
+    /// Checks the keyspace that has the requested name now.
+    ///
+    /// # Errors
+    /// It is another one. As a failure, the error has [`ErrorCode::KeyspaceChanged`].
+    pub fn check(self, found: &Keyspace) -> Result<(), Invalid> {
+        if self == Self::of(found) {
+            return Ok(());
+        }
+        let (name, mode) = (&found.name, found.conflict_name());
+        let detail = format!(
+            "{KEYSPACE_CHANGED}`{name}` is now another keyspace, with the conflict mode {mode}; repeat the operation if it applies to that one"
+        );
+        Err(Invalid::Keyspace { detail })
+    }
+}
 
 impl Failure {
     /// Refuses a request that the node cannot decode or does not support.
@@ -26,6 +45,9 @@ impl Failure {
         match self {
             Self::Invalid(Invalid::Keyspace { detail }) if detail.starts_with(TYPED_VALUE) => {
                 Some(ErrorCode::TypedValue)
+            }
+            Self::Invalid(Invalid::Keyspace { detail }) if detail.starts_with(KEYSPACE_CHANGED) => {
+                Some(ErrorCode::KeyspaceChanged)
             }
             Self::Overloaded { what: Limit::ClientRate, .. } => Some(ErrorCode::RateLimited),
             Self::Overloaded { what: Limit::ClientShare, .. } => Some(ErrorCode::ShareExceeded),
@@ -71,6 +93,9 @@ impl Failure {
                 return self;
             }
             ErrorCode::TypedValue => Invalid::Keyspace { detail: format!("{TYPED_VALUE}{self}") },
+            ErrorCode::KeyspaceChanged => {
+                Invalid::Keyspace { detail: format!("{KEYSPACE_CHANGED}{self}") }
+            }
             ErrorCode::Unsupported => message(UNSUPPORTED),
             ErrorCode::CursorExpired => message(CURSOR_EXPIRED),
             ErrorCode::CursorInvalid => message(CURSOR_INVALID),

@@ -4,7 +4,8 @@ use bytes::Bytes;
 
 use super::{ENVELOPE, SECOND, name, put_request, variants};
 use crate::codec;
-use crate::ids::Epoch;
+use crate::ids::{Epoch, KeyspaceId};
+use crate::keyspace::{Conflict, ExpectedKeyspace};
 use crate::record::ValueType;
 use crate::token::Grouping;
 use crate::topology::KeyspaceSettings;
@@ -35,6 +36,7 @@ const ALL: Extensions = Extensions {
     purge_after_ms: None,
     silence_digest: None,
     known_topology: None,
+    expected_keyspace: None,
 };
 
 pub(super) fn call() -> Call {
@@ -59,6 +61,15 @@ fn golden_bytes_of_the_impaired_flag() {
     let impaired = Extensions { is_impaired: true, ..Extensions::NONE };
     assert_eq!(Request::Status.encode_meta(&impaired).unwrap()[4..], [9, 0, 0, 0, 0, 0]);
     assert_eq!(status_with(&[9, 0, 0, 0, 0, 0]), Some(impaired));
+}
+
+#[test]
+fn golden_bytes_of_the_expected_keyspace() {
+    let expected_keyspace = Some(ExpectedKeyspace { id: KeyspaceId(7), conflict: Conflict::Lww });
+    let extensions = Extensions { expected_keyspace, ..Extensions::NONE };
+    let bytes = [31, 0, 12, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0];
+    assert_eq!(Request::Status.encode_meta(&extensions).unwrap()[4..], bytes);
+    assert_eq!(status_with(&bytes), Some(extensions));
 }
 
 #[test]

@@ -63,6 +63,10 @@ const WITNESSES: &[(&str, &str)] = &[
     ("voters-never-spread", "I49 administration survives the loss of one of three datacenters"),
     ("keyspace-before-its-table", "I50/P1 owners change only by moves"),
     ("table-dropped-unconfirmed", "I50/P1 owners change only by moves"),
+    (
+        "expected-keyspace-ignored",
+        "I52/P6 a write reaches only the keyspace that it was prepared for",
+    ),
 ];
 
 /// The invariant that `mutant` must violate; `None` if any failure counts.

@@ -80,6 +80,7 @@ const NEEDS: &[(&str, &[&str])] = &[
     ("stale-node-skips-change", &[ALTERATIONS]),
     ("audit-not-synced", &[ALTERATIONS]),
     ("revoke-takes-both", &[ALTERATIONS]),
+    ("expected-keyspace-ignored", &[ALTERATIONS]),
     ("stray-frontier-kept", &[ELASTIC, MOVES, PURGES]),
     ("touch-shortens", &[TOUCHES]),
     ("expired-put-applied", &["disk_stall"]),

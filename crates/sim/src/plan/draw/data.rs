@@ -12,7 +12,7 @@ pub const SCANS: &str = "scans";
 /// Values expire, and clients extend their TTLs.
 pub const TOUCHES: &str = "touches";
 
-/// A keyspace is altered, dropped and restored, and another one is erased.
+/// A keyspace is altered, dropped and restored, another one is erased, and a third one may be recreated.
 pub const ALTERATIONS: &str = "alterations";
 
 /// A keyspace is backed up and restored, and the repository is pruned.

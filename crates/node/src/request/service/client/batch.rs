@@ -98,7 +98,7 @@ impl ClientService {
         params: RequestParams,
         answer: Answer<Bytes>,
     ) {
-        let RequestParams { local, deadline, arrival } = params;
+        let RequestParams { local, deadline, arrival, .. } = params;
         let located =
             check_key(&key).and_then(|()| Target::locate(&self.parts.deps.cluster, keyspace, key));
         let target = match self.check_cap(arrival.at).and_then(|()| Ok(located?)) {

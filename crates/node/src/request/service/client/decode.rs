@@ -9,6 +9,7 @@ use atoll_protocol::codec::CodecError;
 use atoll_protocol::feed::ReadFeed;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::Epoch;
+use atoll_protocol::keyspace::ExpectedKeyspace;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::serial::write_level;
 use atoll_protocol::token::Grouping;
@@ -34,6 +35,7 @@ pub(super) struct ClientRequest {
     pub(super) requirements: Requirements,
     /// The trace context, if the request is sampled.
     pub(super) trace: Option<TraceContext>,
+    pub(super) expected: Option<ExpectedKeyspace>,
 }
 
 /// The operation that a client requests.
@@ -80,7 +82,12 @@ pub(super) fn decode(frame: &Frame, reply_to: &mut ReplyTo) -> Result<ClientRequ
         requirements = Access { rule: feed.rule(), class: Class::Data }.into();
     }
     let trace = request.extensions.trace.filter(|trace| trace.is_sampled());
-    Ok(ClientRequest { operation, requirements, trace })
+    Ok(ClientRequest {
+        operation,
+        requirements,
+        trace,
+        expected: request.extensions.expected_keyspace,
+    })
 }
 
 impl Operation {

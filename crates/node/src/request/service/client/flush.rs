@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use atoll_protocol::identity::Identity;
+use atoll_protocol::keyspace::ExpectedKeyspace;
 use atoll_protocol::redis::cache::CacheAction;
 use atoll_protocol::redis::{Operation, Step};
 use atoll_protocol::time::MonoTime;
@@ -85,6 +86,8 @@ impl RedisService {
         // A single delete first reads whether its key exists. A transaction does not, and the scan has just found the key.
         let delete =
             Operation::Transaction(None, vec![Step::Cache(Box::new(CacheAction::Delete.into()))]);
+        let params =
+            RequestParams { expected: Some(ExpectedKeyspace::of(&open.keyspace)), ..params };
         let started =
             self.0.check_cap(params.arrival.at).map(|()| self.start(request, vec![delete], params));
         async move { started?.await.map(drop) }

@@ -75,11 +75,13 @@ impl ClientService {
         if let Err(limit) = admitted {
             return reply_to.fail(overloaded(limit));
         }
-        let ClientRequest { operation, requirements, trace } = match decode(&frame, &mut reply_to) {
-            Ok(request) => request,
-            Err(failure) => return reply_to.fail(failure),
-        };
-        let params = RequestParams::new(&self.parts.deps, &frame, trace);
+        let ClientRequest { operation, requirements, trace, expected } =
+            match decode(&frame, &mut reply_to) {
+                Ok(request) => request,
+                Err(failure) => return reply_to.fail(failure),
+            };
+        let params =
+            RequestParams { expected, ..RequestParams::new(&self.parts.deps, &frame, trace) };
         let view = self.parts.deps.cluster.view();
         let refusal = match self.admit(
             &view,
@@ -155,7 +157,7 @@ impl ClientService {
         {
             return reply_to.fail(failure);
         }
-        let RequestParams { local, deadline, arrival } = params;
+        let RequestParams { local, deadline, arrival, .. } = params;
         self.parts.deps.replica.pacer().note_request(arrival.at);
         let target = check_key(&get.key)
             .and_then(|()| Target::locate(&self.parts.deps.cluster, &get.keyspace, get.key))

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use atoll_protocol::codec;
 use atoll_protocol::identity::Identity;
-use atoll_protocol::keyspace::Keyspace;
+use atoll_protocol::keyspace::{ExpectedKeyspace, Keyspace};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::redis::{Kind, Operation, Reply, Rules, ScanOptions, Step, encode_replies};
 use atoll_protocol::time::MonoTime;
@@ -102,10 +102,26 @@ impl RedisService {
         operations: Vec<Operation>,
         deadline: MonoTime,
     ) -> Result<Vec<Reply>, Failure> {
+        self.execute_in(client, None, request, operations, deadline).await
+    }
+
+    /// [`execute`](Self::execute) for operations that were prepared for the `expected` keyspace.
+    ///
+    /// # Errors
+    /// Also if another keyspace has taken its name and database number.
+    pub async fn execute_in(
+        &self,
+        client: &Identity,
+        expected: Option<ExpectedKeyspace>,
+        request: RedisRequest,
+        operations: Vec<Operation>,
+        deadline: MonoTime,
+    ) -> Result<Vec<Reply>, Failure> {
         let kind = kind_of(request.right, request.level.unwrap_or(Level::Quorum));
         let mut requirements = Requirements::data(&request.keyspace, request.right, Some(kind));
         requirements.count = operations.len();
         let (params, slot) = self.admit(client, &requirements, &request.key, deadline).await?;
+        let params = RequestParams { expected, ..params };
         let result: Result<Vec<Reply>, Failure> = self.start(request, operations, params).await;
         if let Some(slot) = slot {
             let now = || self.0.parts.deps.env.mono();
@@ -153,6 +169,7 @@ impl RedisService {
             .topology
             .database(open.database.number)
             .filter(|database| database.keyspace == target.keyspace.id)?;
+        ExpectedKeyspace::of(&open.keyspace).check(&target.keyspace).ok()?;
         let level = level.unwrap_or_else(|| {
             service.default_level(&target.view, &target.keyspace, database, Right::Read)
         });
@@ -210,6 +227,7 @@ impl RedisService {
         let requirements = Requirements::data(&request.keyspace, Right::Read, None);
         let (params, _slot) = self.admit(client, &requirements, &[], deadline).await?;
         let (scan, _) = self.0.begin_scan(request, params)?;
+        ExpectedKeyspace::of(&open.keyspace).check(&scan.keyspace)?;
         self.0.parts.coordinator.redis_scan(scan, options).await
     }
 
@@ -250,7 +268,10 @@ impl RedisService {
             }
         };
         let arrival = Arrival { at, trace: None };
-        Ok((RequestParams { local: deps.cluster.own_dc(), deadline, arrival }, slot))
+        Ok((
+            RequestParams { local: deps.cluster.own_dc(), deadline, arrival, expected: None },
+            slot,
+        ))
     }
 
     async fn wait_or_refuse(
@@ -342,6 +363,7 @@ impl ClientService {
             check_key(&key)?;
         }
         let target = Target::locate(&self.parts.deps.cluster, &name, key)?;
+        params.check_keyspace(&target.keyspace)?;
         let database = database_of(&target.view, &target.keyspace, number)?;
         Ok(RedisCall {
             rules: Rules::new(&target.keyspace, database.modes.if_absent, &target.key),

@@ -118,7 +118,8 @@ impl PeerService {
         if request == PeerRequest::Probe {
             return to.tell(peers, (&PeerReply::Noted).into(), Bytes::new());
         }
-        let params = RequestParams::new(&self.parts.deps, &frame, extensions.trace);
+        let mut params = RequestParams::new(&self.parts.deps, &frame, extensions.trace);
+        params.expected = extensions.expected_keyspace;
         to.traffic = Traffic::of_request(&request, params.deadline);
         if extensions.is_asynchronous {
             to.traffic.class = Class::Replication;

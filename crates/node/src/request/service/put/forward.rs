@@ -12,7 +12,9 @@ use std::time::Duration;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::limits::Limit;
 use atoll_protocol::put::Liveness;
-use atoll_protocol::wire::{Acknowledged, Failure, Invalid, PeerReply, PeerRequest, PutRequest};
+use atoll_protocol::wire::{
+    Acknowledged, Failure, Feature, Invalid, PeerReply, PeerRequest, PutRequest,
+};
 use bytes::Bytes;
 
 use super::PutRouter;
@@ -29,7 +31,7 @@ impl PutRouter {
         target: Target,
         put: PutRequest,
         value: Bytes,
-        RequestParams { local, deadline, arrival }: RequestParams,
+        RequestParams { local, deadline, arrival, expected }: RequestParams,
         answer: Answer<Acknowledged>,
     ) {
         let _place = match self.parts.coordinator.enter() {
@@ -38,7 +40,7 @@ impl PutRouter {
         };
         let level = put.level;
         let mut refused = None;
-        let Deps { tracer, peers, .. } = &self.parts.deps;
+        let Deps { tracer, peers, cluster, .. } = &self.parts.deps;
         let span = arrival.trace.map(|trace| tracer.open(trace, arrival.at));
         let trace = span.map(|span| span.context());
         let request =
@@ -51,9 +53,14 @@ impl PutRouter {
                 refused.get_or_insert(overloaded(Limit::OutboxFrames));
                 continue;
             }
-            let reply = peers
-                .forward(node, target.planned(), request.as_ref(), value.clone(), deadline)
-                .await;
+            let mut request = request.as_ref();
+            if cluster.all_know(Feature::Extensions)
+                || peers.link_supports(node, Feature::Extensions)
+            {
+                request.extensions.expected_keyspace = expected;
+            }
+            let reply =
+                peers.forward(node, target.planned(), request, value.clone(), deadline).await;
             let result = match reply {
                 Ok((PeerReply::Forwarded(acknowledged), _)) => Ok(acknowledged),
                 // It has not heard of the keyspace yet, and has written nothing.

@@ -10,9 +10,7 @@ use atoll_protocol::ids::{DcIndex, Epoch, NodeIndex};
 use atoll_protocol::put::Liveness;
 use atoll_protocol::record::CellBody;
 use atoll_protocol::version::Context;
-use atoll_protocol::wire::{
-    Acknowledged, Failure, Feature, Invalid, PutBody, PutRequest, QuorumKind,
-};
+use atoll_protocol::wire::{Acknowledged, Failure, Feature, PutBody, PutRequest, QuorumKind};
 use bytes::Bytes;
 
 use super::ServiceParts;
@@ -48,9 +46,9 @@ impl PutRouter {
         origin: Origin,
         answer: Answer<Acknowledged>,
     ) {
-        let (target, context, at_least) = match self.check_put(&put, &value) {
+        let (target, context, at_least) = match self.check_put(&put, &value, &params) {
             Ok(checked) => checked,
-            Err(invalid) => return answer(Err(invalid.into())),
+            Err(failure) => return answer(Err(failure)),
         };
         if context.is_backfill()
             && let Err(failure) = self.parts.check_versions(Feature::Recovery)
@@ -85,7 +83,7 @@ impl PutRouter {
                 })),
             };
         }
-        let RequestParams { local, deadline, arrival } = params;
+        let RequestParams { local, deadline, arrival, .. } = params;
         let (level, quorum) = (put.level, put.quorum);
         if quorum == QuorumKind::Strict
             && let Err(failure) = self.parts.coordinator.has_room(&target, level, local)
@@ -129,9 +127,17 @@ impl PutRouter {
         &self,
         put: &PutRequest,
         value: &Bytes,
-    ) -> Result<(Target, Context, Option<Context>), Invalid> {
+        params: &RequestParams,
+    ) -> Result<(Target, Context, Option<Context>), Failure> {
         check_key(&put.key)?;
         let target = Target::locate(&self.parts.deps.cluster, &put.keyspace, put.key.clone())?;
+        if let Err(changed) = params.check_keyspace(&target.keyspace) {
+            return Err(match self.parts.deps.peers.latest_epoch() > target.planned() {
+                // The client may know more than this node.
+                true => self.parts.not_serving("it has not stored the latest topology yet"),
+                false => changed.into(),
+            });
+        }
         check_value(&target, put.body, value)?;
         let context = check_context(&target, put.context.as_ref())?;
         let at_least = check_session(&target, put.at_least.as_ref())?;

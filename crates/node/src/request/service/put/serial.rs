@@ -36,6 +36,7 @@ impl PutRouter {
             if forwarded.is_some_and(|by| by.keyspace != target.keyspace.id) {
                 return Err(Invalid::UnknownKeyspace { name });
             }
+            params.check_keyspace(&target.keyspace)?;
             if let Action::Redis(_) = change.action {
                 // The node that made it has taken its rules from the topology.
                 let detail = || "Redis operations need a Redis request".to_owned();
