@@ -78,7 +78,10 @@ async fn keyspace_of_another_client_is_found_by_need() {
     cluster.shared.keyspaces.lock().insert_new(keyspace).unwrap();
     within(client.keyspace("theirs").delete("k").into_future()).await.unwrap();
     assert!(!cluster.data_requests().iter().any(|(_, request)| is_get(request)));
-    assert_eq!(client.dispatcher().snapshot().conflict(&name("theirs")), Some(Conflict::Lww));
+    assert_eq!(
+        client.dispatcher().snapshot().keyspace(&name("theirs")).unwrap().conflict,
+        Conflict::Lww
+    );
 }
 
 #[tokio::test]
