@@ -574,6 +574,11 @@ atoll_seeded_bug::mutants! {
     PubSubNotRelayed = "pubsub-not-relayed", "pubsub Atoll design", "P9", Cluster,
         "a message crosses to a datacenter several times";
 
+    /// A recipient that has not confirmed a batch is given up although it is reachable (`request/service/pubsub`).
+    /// Circumstance: a relay dies, or cannot reach a neighbour.
+    PubSubNotResent = "pubsub-not-resent", "pubsub Atoll 2026-12", "P11", Cluster,
+        "a subscriber at a healthy node misses messages";
+
     /// A backfill takes its timestamp from the clock (`replica::mint`).
     /// Circumstance: a key is written while its deleted value is being restored.
     BackfillUsesClock = "backfill-uses-clock", "backups Atoll design", "P1", Tests("atoll_node", "a_backfill"),

@@ -3,7 +3,7 @@
 //! Several batches are in flight at once. Each names its predecessor at every recipient, so the recipients can restore the order
 //! whichever node relays it.
 //!
-//! Invariant: a batch is formed once, and never retransmitted.
+//! Invariant: a message leaves the queue once, and in order.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -17,7 +17,7 @@ use crate::wire::{Effect, Method, Rule};
 pub const BATCHES_IN_FLIGHT_MAX: u32 = 32;
 
 /// No batch is formed while this many bytes are in flight: 25 MiB/s at a round trip of 160 ms.
-const IN_FLIGHT_BYTES_MAX: usize = 4 << 20;
+pub(super) const IN_FLIGHT_BYTES_MAX: usize = 4 << 20;
 
 /// A batch ends with the message that reaches this size.
 const BATCH_BYTES: usize = 256 << 10;
@@ -48,6 +48,16 @@ pub struct Batch {
     pub settled: u64,
     /// The nodes with subscribers, all in one datacenter.
     pub recipients: Vec<Recipient>,
+}
+
+/// The call for a [`Batch`] that its origin keeps and sends again, so a recipient never skips its predecessor. The result lists the
+/// recipients that have not confirmed it. It needs [`Feature::PubSubResend`](crate::wire::Feature::PubSubResend).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+#[non_exhaustive]
+pub struct RetainedBatch {
+    /// The batch.
+    pub batch: Batch,
 }
 
 /// A node that gets a batch.
@@ -91,7 +101,29 @@ impl Method for Batch {
     }
 }
 
+impl Method for RetainedBatch {
+    const NAME: &'static str = "pubsub.deliver";
+    const EFFECT: Effect = Effect::Command;
+    type Reply = BTreeSet<NodeIndex>;
+
+    fn rule(&self) -> Rule<'_> {
+        self.batch.rule()
+    }
+}
+
+impl RetainedBatch {
+    /// The call for `batch`.
+    pub fn new(batch: Batch) -> Self {
+        Self { batch }
+    }
+}
+
 impl Batch {
+    /// The nodes of its recipients.
+    pub fn nodes(&self) -> impl Iterator<Item = NodeIndex> {
+        self.recipients.iter().map(|recipient| recipient.node)
+    }
+
     /// The copy for one recipient, which does not forward it.
     #[must_use]
     pub fn only_for(&self, recipient: Recipient) -> Self {
@@ -143,7 +175,7 @@ impl Outbox {
         Some((Batch { origin, sequence, settled, recipients }, publications))
     }
 
-    /// Records that a batch was delivered or given up.
+    /// Removes a batch from the window.
     pub fn settle(&mut self, sequence: u64) {
         self.bytes -= self.in_flight.remove(&sequence).map_or(0, |batch| batch.bytes);
         debug_assert_eq!(self.bytes == 0, self.queue.is_empty() && self.in_flight.is_empty());

@@ -129,6 +129,9 @@ fn the_wire_format_is_stable() {
         r#"{"origin":0,"update":{"boot":7,"base":1,"version":2},"recipients":[3]}"#
     );
     let batch = Call::new(&send(&mut Outbox::default(), 4, 1).unwrap());
+    let retained = Call::new(&RetainedBatch::new(send(&mut Outbox::default(), 4, 1).unwrap()));
+    assert_eq!(retained.method, "pubsub.deliver");
+    assert_eq!(retained.params, batch.params);
     assert_eq!(batch.method, "pubsub.publish");
     assert_eq!(
         batch.params,

@@ -71,6 +71,8 @@ pub enum Feature {
     Finalization = 28,
     /// Cluster version 3, and the messages that keep large clusters cheap, such as topology differences.
     LargeClusters = 29,
+    /// Published messages that are sent again until each recipient confirms them.
+    PubSubResend = 34,
 }
 
 /// A set of [features](Feature).
@@ -155,6 +157,7 @@ impl Features {
         .with(Feature::RedisExpiry)
         .with(Feature::Pipelines)
         .with(Feature::PubSub)
+        .with(Feature::PubSubResend)
         .with(Feature::Recovery)
         .with(Feature::Policy)
         .with(Feature::Feeds)

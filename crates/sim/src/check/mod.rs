@@ -11,7 +11,7 @@
 //! | `keyspaces` | I9/P1 definitions stay, and what they held is reachable; P11 a refused one is not there |
 //! | `available` | I32 a request succeeds if enough replicas for its level serve |
 //! | `applications` | I39 one sick node fails no request; I40 one wrong clock expires nothing |
-//! | `pubsub` | I41 to I43 published messages arrive once and in order, and cross once |
+//! | `pubsub` | I41 to I43, I56 published messages arrive once and in order, and cross once |
 //! | `converged` | I3/P7 owners end with identical bytes |
 //!
 //! 1. [`check`] examines each key separately (`view`), using independent quorum arithmetic (`levels`), and includes the

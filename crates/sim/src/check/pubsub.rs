@@ -1,21 +1,38 @@
-//! I41 to I43: published messages arrive at most once and in order, cross once, and are lost only in a failure.
+//! I41 to I43, I56: published messages arrive at most once and in order, cross once, and are lost only if the publisher's
+//! node, the subscriber's node or their connection fails.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::time::Duration;
 
 use atoll_protocol::ids::{Name, NodeIndex};
+use atoll_protocol::time::MonoTime;
+
+use crate::history::{Affected, Outage};
 
 const AT_MOST_ONCE: &str = "I41 a message arrives at most once";
 const IN_ORDER: &str = "I41 a publisher's messages arrive in order";
 const CROSSES_ONCE: &str = "I42 a message crosses once, and only to subscribers";
 pub(crate) const ARRIVES: &str = "I43 a message arrives when nothing fails";
+const NO_GAP: &str = "I56 a reachable subscriber misses no message";
+
+/// After an outage, a connection may still time out (4 s) and be dialled again (6 s).
+const RECONNECT: Duration = Duration::from_secs(10);
+
+/// After that, a node that a relay has missed is called directly for 5 s.
+const REJOIN: Duration = Duration::from_secs(15);
 
 /// What publishers, subscribers and the network have seen. A message is identified by its index.
 #[derive(Debug, Default)]
 pub(crate) struct MessageLog {
     pub(crate) messages: Vec<Published>,
     pub(crate) subscribers: Vec<Subscription>,
-    /// How often each message was sent into a datacenter from another one.
-    pub(crate) crossings: BTreeMap<(usize, Name), u32>,
+    /// When each message was sent into a datacenter from another one.
+    pub(crate) crossings: BTreeMap<(usize, Name), Vec<MonoTime>>,
+    /// All outages. They excuse a second crossing.
+    pub(crate) outages: Vec<Outage>,
+    /// The outages that can break a connection. They excuse a loss between its two nodes.
+    pub(crate) breaks: Vec<Outage>,
 }
 
 /// A message that a node has accepted.
@@ -24,6 +41,7 @@ pub(crate) struct Published {
     /// The node, and the number of its process.
     pub(crate) publisher: (NodeIndex, u64),
     pub(crate) channel: String,
+    pub(crate) at: MonoTime,
     /// The subscribers that must get it, because it was published while nothing failed.
     pub(crate) owed_to: Vec<usize>,
 }
@@ -34,7 +52,9 @@ pub(crate) struct Subscription {
     pub(crate) node: NodeIndex,
     pub(crate) dc: Name,
     pub(crate) channels: Vec<String>,
-    pub(crate) received: Vec<usize>,
+    /// From when it must have no gaps (I56).
+    pub(crate) judged_from: Option<MonoTime>,
+    pub(crate) received: Vec<(usize, MonoTime)>,
 }
 
 impl MessageLog {
@@ -46,17 +66,22 @@ impl MessageLog {
             let who = format!("subscriber {number} at node {}", subscriber.node.0);
             let mut seen = BTreeSet::new();
             let mut latest = BTreeMap::new();
-            for &id in &subscriber.received {
+            for &(id, at) in &subscriber.received {
                 let Some(message) = self.message_for(subscriber, id) else {
                     report(AT_MOST_ONCE, format!("{who} got message {id} of another channel"));
                     continue;
                 };
                 if !seen.insert(id) {
                     report(AT_MOST_ONCE, format!("{who} got message {id} twice"));
-                } else if let Some(later) =
-                    latest.insert(message.publisher, id).filter(|last| *last > id)
-                {
-                    report(IN_ORDER, format!("{who} got message {id} after {later}"));
+                } else if let Some(last) = latest.insert(message.publisher, id) {
+                    if last > id {
+                        report(IN_ORDER, format!("{who} got message {id} after {last}"));
+                    } else if let Some(lost) = self.lost_between(subscriber, last, id, at) {
+                        report(
+                            NO_GAP,
+                            format!("{who} got messages {last} and {id}, but not {lost:?}"),
+                        );
+                    }
                 }
             }
             for (id, message) in self.messages.iter().enumerate() {
@@ -65,11 +90,12 @@ impl MessageLog {
                 }
             }
         }
-        for ((id, dc), count) in &self.crossings {
+        for ((id, dc), times) in &self.crossings {
+            let count = times.len();
             let mut there = self.subscribers.iter().filter(|subscriber| subscriber.dc == *dc);
             let allowed =
-                u32::from(there.any(|subscriber| self.message_for(subscriber, *id).is_some()));
-            if *count > allowed {
+                usize::from(there.any(|subscriber| self.message_for(subscriber, *id).is_some()));
+            if count > allowed && (allowed == 0 || !self.may_cross_again(*id, dc, times)) {
                 report(
                     CROSSES_ONCE,
                     format!("message {id} crossed to {dc} {count} times, not {allowed}"),
@@ -79,14 +105,70 @@ impl MessageLog {
         found
     }
 
+    /// The longest time that a message took between two nodes that stayed connected.
+    pub(crate) fn longest_delay(&self) -> Duration {
+        let delays = self.subscribers.iter().flat_map(|subscriber| {
+            subscriber.received.iter().filter_map(move |&(id, at)| {
+                let message = self.messages.get(id)?;
+                self.stays_connected(message, subscriber, at).then(|| at.since(message.at))
+            })
+        });
+        delays.max().unwrap_or_default()
+    }
+
+    /// A message that `subscriber` should have got after `last`, and before `next` arrived `at` this time.
+    fn lost_between(
+        &self,
+        subscriber: &Subscription,
+        last: usize,
+        next: usize,
+        at: MonoTime,
+    ) -> Option<&Published> {
+        let from = subscriber.judged_from?;
+        let previous = self.messages.get(last).filter(|message| message.at >= from)?;
+        let mut between = (last + 1..next).filter_map(|id| self.message_for(subscriber, id));
+        let lost = between.find(|message| message.publisher == previous.publisher)?;
+        self.stays_connected(previous, subscriber, at).then_some(lost)
+    }
+
+    fn stays_connected(&self, message: &Published, to: &Subscription, until: MonoTime) -> bool {
+        let ends = [message.publisher.0, to.node];
+        !is_affected(&self.breaks, &ends, message.at..until, RECONNECT)
+    }
+
+    /// Whether something failed among the publisher's node and those of `dc`. After healing, nothing is an excuse.
+    fn may_cross_again(&self, id: usize, dc: &Name, times: &[MonoTime]) -> bool {
+        let Some((message, last)) = self.messages.get(id).zip(times.last()) else { return false };
+        let there = self.subscribers.iter().filter(|subscriber| subscriber.dc == *dc);
+        let nodes =
+            Vec::from_iter(there.map(|subscriber| subscriber.node).chain([message.publisher.0]));
+        message.owed_to.is_empty() && is_affected(&self.outages, &nodes, message.at..*last, REJOIN)
+    }
+
     fn message_for(&self, subscriber: &Subscription, id: usize) -> Option<&Published> {
         self.messages.get(id).filter(|message| subscriber.channels.contains(&message.channel))
     }
 }
 
+/// Whether one of `nodes`, or a link between two of them, had an outage during `span` or up to `recovery` before it.
+fn is_affected(
+    outages: &[Outage],
+    nodes: &[NodeIndex],
+    span: Range<MonoTime>,
+    recovery: Duration,
+) -> bool {
+    let overlaps =
+        |outage: &&Outage| outage.from <= span.end && outage.to.after(recovery) >= span.start;
+    outages.iter().filter(overlaps).any(|outage| match outage.of {
+        Affected::Dead(node) | Affected::Node(node) => nodes.contains(&node),
+        Affected::Link(a, b) => a != b && nodes.contains(&a) && nodes.contains(&b),
+    })
+}
+
 /// The index of the message with this payload.
 pub(crate) fn message_id(payload: &[u8]) -> usize {
-    String::from_utf8_lossy(payload).trim_end().parse().expect("a payload is a padded number")
+    let digits = payload.split(|byte| *byte == b' ').next().unwrap_or_default();
+    String::from_utf8_lossy(digits).parse().expect("a payload is a padded number")
 }
 
 #[cfg(test)]
@@ -94,18 +176,22 @@ mod tests {
     use super::*;
 
     /// Two messages of one publisher, both owed to one subscriber.
-    fn log(received: &[usize], crossings: u32) -> MessageLog {
+    fn log(received: &[usize], crossings: usize) -> MessageLog {
         let (node, dc) = (NodeIndex(0), Name::new("eu").unwrap());
-        let message = || Published { publisher: (node, 0), channel: "c".into(), owed_to: vec![0] };
+        let at = MonoTime::ZERO;
+        let message =
+            || Published { at, publisher: (node, 0), channel: "c".into(), owed_to: vec![0] };
         MessageLog {
             messages: vec![message(), message()],
-            crossings: [((0, dc.clone()), crossings)].into(),
+            crossings: [((0, dc.clone()), vec![at; crossings])].into(),
             subscribers: vec![Subscription {
                 node,
                 dc,
                 channels: vec!["c".into()],
-                received: received.to_vec(),
+                judged_from: Some(at),
+                received: received.iter().map(|id| (*id, at)).collect(),
             }],
+            ..MessageLog::default()
         }
     }
 
@@ -120,5 +206,24 @@ mod tests {
         assert_reported("I41 a publisher's messages arrive in order", &log(&[1, 0], 1));
         assert_reported("I42 a message crosses once, and only to subscribers", &log(&[0, 1], 2));
         assert_reported("I43 a message arrives when nothing fails", &log(&[0], 1));
+    }
+
+    #[test]
+    fn a_failed_relay_excuses_no_gap() {
+        let at = MonoTime::ZERO;
+        let mut log = log(&[0, 2], 1);
+        let message = |_| Published {
+            publisher: (NodeIndex(1), 0),
+            channel: "c".into(),
+            at,
+            owed_to: Vec::new(),
+        };
+        log.messages = (0..3).map(message).collect();
+        let outage = |of| Outage { of, from: at, to: at };
+        log.breaks.push(outage(Affected::Dead(NodeIndex(2))));
+        log.breaks.push(outage(Affected::Link(NodeIndex(2), NodeIndex(0))));
+        assert_reported("I56 a reachable subscriber misses no message", &log);
+        log.breaks.push(outage(Affected::Link(NodeIndex(1), NodeIndex(0))));
+        assert!(log.violations().is_empty());
     }
 }

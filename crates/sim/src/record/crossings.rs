@@ -4,7 +4,7 @@ use atoll_protocol::codec;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::NodeIndex;
-use atoll_protocol::pubsub::{Batch, Publication};
+use atoll_protocol::pubsub::{Batch, Publication, RetainedBatch};
 use atoll_protocol::wire::Method;
 
 use super::Recorder;
@@ -18,13 +18,17 @@ impl Recorder {
         let log = &mut self.state().pubsub;
         // In runs with publishers, every node that supports them has a subscriber.
         let is_remote = log.subscribers.iter().any(|at| at.node == from && at.dc != *dc);
-        if is_remote && method_of(frame).is_some_and(|method| method == Batch::NAME) {
+        if is_remote
+            && method_of(frame)
+                .is_some_and(|method| [Batch::NAME, RetainedBatch::NAME].contains(&method.as_str()))
+        {
             let batch: Vec<Publication> =
                 codec::decode_payload(&frame.payload).expect("a node encoded it");
             for publication in batch {
-                *log.crossings
+                log.crossings
                     .entry((message_id(&publication.payload), dc.clone()))
-                    .or_default() += 1;
+                    .or_default()
+                    .push(self.exec.now());
             }
         }
     }

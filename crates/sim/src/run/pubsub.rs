@@ -1,7 +1,7 @@
-//! The phases of the publish and subscribe workload (I41 to I43).
+//! The phases of the publish and subscribe workload (I41 to I43, I56).
 //!
-//! Under faults, any message may be lost. After healing, every node publishes to the surviving subscribers, and then to new ones at
-//! the moment when the last is acknowledged. All of these messages must arrive.
+//! Under faults, a message may be lost only with one of its two nodes or their connection. After healing, every node publishes to the
+//! surviving subscribers, and then to new ones at the moment when the last is acknowledged. All of these messages must arrive.
 
 use std::time::Duration;
 
@@ -21,11 +21,14 @@ use crate::world::{PUBSUB_DATABASE, SHARED_CHANNEL, World};
 /// The channel of the subscribers that start after healing.
 const LATE_CHANNEL: &str = "late";
 
-/// The time for a subscription and a burst: many round trips, and less than a node waits for a lost batch.
+/// The time for a subscription and a burst: many round trips.
 const ROUND: Duration = Duration::from_secs(4);
 
-/// A node is at rest only after it has given up the batches that faults have lost, which takes 10 s.
+/// A node is at rest only after the batches that faults have lost have ended, which takes an older relay 10 s.
 const LOST_BATCH: Duration = Duration::from_secs(11);
+
+/// Longer than the replacement of a relay, and shorter than the timeout of a connection.
+const STALL: Duration = Duration::from_millis(1_500);
 
 /// Creates the database and starts the clients, if the plan has them.
 pub(super) fn start_pubsub(world: &mut World) {
@@ -69,9 +72,12 @@ pub(super) fn check_pubsub(world: &mut World) {
     publish_round(world, SHARED_CHANNEL);
     world.subscribe_everywhere(LATE_CHANNEL, ROUND);
     publish_round(world, LATE_CHANNEL);
+    world.log_outages_for_messages();
     let state = world.recorder.state();
     let violations = state.pubsub.violations();
     let reached = [
+        ("message crossed again", state.pubsub.crossings.values().any(|times| times.len() > 1)),
+        ("message stalled between connected nodes", state.pubsub.longest_delay() > STALL),
         ("message crossed to another datacenter", !state.pubsub.crossings.is_empty()),
         (
             "message published after healing",

@@ -17,7 +17,9 @@ use parking_lot::Mutex;
 use super::World;
 use super::shape::client_identity;
 use crate::check::pubsub::{Published, Subscription, message_id};
-use crate::exec::Owner;
+use crate::exec::{Exec, Owner};
+use crate::history::Affected;
+use crate::plan::FaultKind;
 use crate::record::Recorder;
 
 /// The database of the channels. The Redis workload has number 0.
@@ -31,6 +33,12 @@ const TRANSIENT_CHANNEL: &str = "transient";
 
 /// The usual time between two bursts of a publisher, and between two attempts to subscribe.
 const PAUSE: Duration = Duration::from_millis(200);
+
+/// A subscription that takes this long may have stopped waiting for a node, which it does after 2 s.
+const SLOW_SUBSCRIPTION: Duration = Duration::from_millis(1_900);
+
+/// In bursts of this size, which only scenarios have, the padding is incompressible. They can fill a link.
+const HEAVY_BURST: u32 = 50;
 
 /// The state of the workload.
 #[derive(Default)]
@@ -53,6 +61,7 @@ struct Client {
     node: NodeIndex,
     dc: Name,
     env: Env,
+    exec: Exec,
     service: RedisService,
     identity: Identity,
     recorder: Recorder,
@@ -126,6 +135,34 @@ impl World {
         }
     }
 
+    /// Copies the outages so far to the message log. A shared link that is slow, or a link with little loss, breaks no connection.
+    pub(crate) fn log_outages_for_messages(&self) {
+        let has = |numbers: &[u16], node: NodeIndex| {
+            let mut members =
+                numbers.iter().filter_map(|number| self.nodes.get(usize::from(*number)));
+            members.any(|member| member.own.0 == node)
+        };
+        let can_break = |a, b| {
+            self.plan.faults.iter().any(|fault| match &fault.kind {
+                FaultKind::Degrade {
+                    loss_per_mille: ..100,
+                    jitter_ms: ..1_000,
+                    bytes_per_second: 0,
+                    ..
+                } => false,
+                FaultKind::Cut { from, to } | FaultKind::Degrade { from, to, .. } => {
+                    has(from, a) && has(to, b)
+                }
+                _ => false,
+            })
+        };
+        let mut state = self.recorder.state();
+        let mut outages = state.history.outages.clone();
+        state.pubsub.outages.clone_from(&outages);
+        outages.retain(|outage| !matches!(outage.of, Affected::Link(a, b) if !can_break(a, b)));
+        state.pubsub.breaks = outages;
+    }
+
     fn start_subscriber(&self, client: Client, channels: Vec<String>, span: Duration) {
         let owner = client.owner;
         let topics = Vec::from_iter(channels.iter().map(|name| match client.node.0 % 2 {
@@ -136,15 +173,26 @@ impl World {
             node: client.node,
             dc: client.dc.clone(),
             channels,
+            judged_from: None,
             received: Vec::new(),
         };
         let index = self.recorder.state().pubsub.subscribers.len();
         self.recorder.state().pubsub.subscribers.push(subscription);
         let open = self.channels.open.clone();
         open.lock().insert(index, OpenSubscriber { owner, is_acknowledged: false });
+        // An older relay or recipient skips a batch that is late.
+        let is_judged = self.plan.knobs.old_nodes.is_empty();
         let run = async move {
             let listen = async {
+                let start = client.exec.now();
                 let subscriber = client.subscribe(&topics).await;
+                let now = client.exec.now();
+                if let Some(subscription) =
+                    client.recorder.state().pubsub.subscribers.get_mut(index)
+                {
+                    subscription.judged_from =
+                        (is_judged && now.since(start) < SLOW_SUBSCRIPTION).then_some(now);
+                }
                 open.lock().insert(index, OpenSubscriber { owner, is_acknowledged: true });
                 client.receive(&subscriber, index).await;
             };
@@ -173,6 +221,7 @@ impl World {
             node: member.own.0,
             dc: self.topology.dc(member.own.1)?.name.clone(),
             env: host.env().clone(),
+            exec: self.exec.clone(),
             service: host.redis(),
             identity: client_identity(&self.topology)?,
             recorder: self.recorder.clone(),
@@ -196,7 +245,7 @@ impl Client {
     async fn receive(&self, subscriber: &Subscriber, index: usize) {
         while let Ok(message) = poll_fn(|context| subscriber.poll_next(context)).await {
             if let Some(subscription) = self.recorder.state().pubsub.subscribers.get_mut(index) {
-                subscription.received.push(message_id(&message.payload));
+                subscription.received.push((message_id(&message.payload), self.exec.now()));
             }
         }
     }
@@ -209,16 +258,21 @@ impl Client {
             let Some(channel) = prng.pick(channels).cloned() else { return };
             let id = self.recorder.state().pubsub.messages.len();
             let width = if prng.per_mille(50) { prng.index(4_000) } else { 0 };
-            let payload = format!("{id:<width$}").into();
+            let mut payload = format!("{id:<width$}").into_bytes();
+            if count >= HEAVY_BURST {
+                let padding = payload.iter_mut().skip_while(|byte| **byte != b' ').skip(1);
+                padding.for_each(|byte| *byte = u8::try_from(prng.below(256)).unwrap_or(0));
+            }
             if self
                 .service
-                .publish(&self.identity, &database, channel.clone().into(), payload)
+                .publish(&self.identity, &database, channel.clone().into(), payload.into())
                 .is_ok()
             {
                 let publisher = (self.node, self.owner.life);
                 self.recorder.state().pubsub.messages.push(Published {
                     publisher,
                     channel,
+                    at: self.exec.now(),
                     owed_to: owed_to.to_vec(),
                 });
             }

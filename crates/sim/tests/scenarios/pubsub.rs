@@ -1,12 +1,15 @@
 //! Publish and subscribe across datacenters.
 
-use atoll_sim::plan::{FaultKind, Release};
+use atoll_sim::plan::{FaultKind, Release, WanLinks};
 
 use crate::builder::Scenario;
 use crate::trouble::{cut, kill};
 
 const DELIVERED: [&str; 2] =
     ["message crossed to another datacenter", "message published after healing"];
+
+const RESENT: &str = "message crossed again";
+const STALLED: &str = "message stalled between connected nodes";
 
 fn two_datacenters() -> Scenario {
     Scenario::dcs(&[2, 2]).seeds(1..=2).adjusted(|plan| {
@@ -32,6 +35,50 @@ fn messages_keep_their_order_through_duplicates_a_relay_crash_and_a_partition() 
         .run()
         .all_had(&["frame twice", "kill"])
         .all_had(&DELIVERED);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_node_that_the_relay_cannot_reach_gets_its_messages_directly() {
+    two_datacenters()
+        .during(1_000..7_500, cut(&[2], &[3]))
+        .during(1_000..7_500, cut(&[3], &[2]))
+        .run()
+        .all_had(&[RESENT])
+        .none_had(STALLED);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_dead_relay_or_recipient_stalls_no_other_node() {
+    for dead in [1, 2] {
+        Scenario::dcs(&[1, 3])
+            .seeds(1..=1)
+            .adjusted(|plan| {
+                plan.workload.operations = 8;
+                plan.workload.data.publish_burst = 12;
+            })
+            .during(1_000..7_000, kill(dead))
+            .run()
+            .all_had(&[RESENT])
+            .none_had(STALLED);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn messages_wait_for_a_slow_link_and_cross_once() {
+    Scenario::dcs(&[1, 1])
+        .seeds(1..=1)
+        .lasting(20_000)
+        .adjusted(|plan| {
+            plan.workload.operations = 8;
+            plan.workload.data.publish_burst = 100;
+            plan.knobs.wan = Some(WanLinks::new(60_000, 10, 0..20_000));
+        })
+        .run()
+        .all_had(&[STALLED])
+        .none_had(RESENT);
 }
 
 #[test]

@@ -67,6 +67,7 @@ const WITNESSES: &[(&str, &str)] = &[
         "expected-keyspace-ignored",
         "I52/P6 a write reaches only the keyspace that it was prepared for",
     ),
+    ("pubsub-not-resent", "I56 a reachable subscriber misses no message"),
 ];
 
 /// The invariant that `mutant` must violate; `None` if any failure counts.

@@ -48,6 +48,7 @@ const NEEDS: &[(&str, &[&str])] = &[
     ("pubsub-gap-ignored", &[PUBSUB]),
     ("pubsub-stale-batch-delivered", &[PUBSUB]),
     ("pubsub-interest-not-resent", &[PUBSUB]),
+    ("pubsub-not-resent", &[PUBSUB, THREE_REGIONS]),
     ("pubsub-not-relayed", &[PUBSUB, THREE_REGIONS]),
     ("pass-without-quorum", &[FEEDS, "split", "isolate_one"]),
     ("expired-state-omitted", &[FEEDS, TOUCHES]),

@@ -295,8 +295,7 @@ impl PeerService {
                 Bytes::new(),
             ),
             (PeerRequest::Call(call), _) if PubSub::serves(&call) => {
-                let reply =
-                    Box::pin(self.pubsub.answer(from.peer, &call, payload, params.deadline));
+                let reply = Box::pin(self.pubsub.answer(from.peer, &call, payload));
                 (reply.await.into(), Bytes::new())
             }
             (PeerRequest::Call(call), _) if repair::Syncs::serves(&call) => {

@@ -12,7 +12,7 @@ use atoll_protocol::pubsub::{Announcement, Destination, RelayedInterest};
 use atoll_protocol::wire::{Feature, Features};
 
 use super::relay::{traffic_of, transfer_time};
-use super::{PubSub, State};
+use super::{Peer, PubSub, State};
 use crate::cluster::net::PeerLink;
 use crate::mutants::{Mutant, seeded_bug};
 
@@ -38,7 +38,13 @@ impl PubSub {
                 return state.forget(node);
             }
             state.interest.on_connected(node, boot);
-            if state.peers.insert(node, from.id) != Some(from.id) {
+            let before = state.peers.insert(node, Peer { link: from.id, boot, features });
+            if before.is_some_and(|peer| peer.boot != boot) {
+                for route in Vec::from_iter(state.senders.keys().copied()) {
+                    state.with_sender(route, |sender, _| sender.give_up(node));
+                }
+            }
+            if before.is_none_or(|peer| peer.link != from.id) {
                 let group = dc.filter(|_| features.has(Feature::LargeClusters));
                 let is_skipped = seeded_bug(Mutant::PubSubInterestNotResent);
                 let version = if is_skipped { 0 } else { state.registry.version };
@@ -120,7 +126,8 @@ impl PubSub {
         let payload =
             codec::encode_payload(&sent.counts).expect("the registry's limit fits a frame");
         if let Destination::Node(node) = to {
-            let deadline = self.deps.env.mono().after(CONFIRM_TIMEOUT + transfer_time(&payload));
+            let deadline =
+                self.deps.env.mono().after(CONFIRM_TIMEOUT + transfer_time(payload.len()));
             let traffic = traffic_of(&sent.counts, deadline);
             let reply = self.call(node, &sent.update, payload, traffic, deadline).await;
             return BTreeSet::from_iter((reply != Ok(Some(true))).then_some(node));

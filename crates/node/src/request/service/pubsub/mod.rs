@@ -7,6 +7,8 @@
 
 mod subscriber;
 mod transfer;
+mod delivery;
+mod calls;
 mod announce;
 mod relay;
 mod registry;
@@ -17,12 +19,14 @@ use std::sync::{Arc, Once};
 use atoll_protocol::codec;
 use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::pubsub::{
-    Audience, Batch, Destination, Inbox, InterestIndex, InterestUpdate, Outbox, RelayedInterest,
-    Topic, topics_in,
+    Audience, Batch, Destination, Inbox, InterestIndex, InterestUpdate, RelayedInterest,
+    RetainedBatch, Sender, Topic, topics_in,
 };
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wan::Traffic;
-use atoll_protocol::wire::{Call, Failure, Method, PeerReply, PeerRequest, from_json, to_json};
+use atoll_protocol::wire::{
+    Call, Failure, Features, Method, PeerReply, PeerRequest, from_json, to_json,
+};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
@@ -30,6 +34,7 @@ use tokio::sync::{Notify, Semaphore};
 use super::grants::right_to;
 use crate::cluster::net::{CallError, LinkId};
 use crate::deps::Deps;
+use calls::OnLoss;
 use registry::Registry;
 
 pub(super) use registry::Owner;
@@ -39,7 +44,7 @@ pub(super) use subscriber::Registration;
 /// The bytes of received batches that wait for a predecessor or are being relayed: the full windows of 16 publishing nodes.
 const RECEIVING_BYTES_MAX: usize = 64 << 20;
 
-/// The destination of an outbox.
+/// The destination of a sender.
 type Route = (DcIndex, KeyspaceId);
 
 /// The subscribers of one node, and its exchange with the others.
@@ -60,21 +65,30 @@ struct State {
     /// The topology that the subscribers and peers were last checked against.
     epoch: Epoch,
     registry: Registry,
-    /// The peers that support the feature, with the connection of their last introduction.
-    peers: BTreeMap<NodeIndex, LinkId>,
+    /// The peers that support the feature.
+    peers: BTreeMap<NodeIndex, Peer>,
     interest: InterestIndex,
     audience: Audience,
     /// The destinations that a task sends interest updates to.
     announcing: BTreeSet<Destination>,
-    outboxes: BTreeMap<Route, Outbox>,
-    /// The bytes in all outboxes.
-    outbox_bytes: usize,
-    /// The outboxes that a task takes batches from.
+    senders: BTreeMap<Route, Sender>,
+    /// The bytes in all senders.
+    sender_bytes: usize,
+    /// The senders that a task takes batches from.
     flushing: BTreeSet<Route>,
-    /// The number of the latest batch of any outbox.
+    /// The number of the latest batch of any sender.
     sequence: u64,
     inbox: Inbox,
     totals: Totals,
+}
+
+/// A peer's last introduction.
+#[derive(Clone, Copy)]
+struct Peer {
+    link: LinkId,
+    boot: u64,
+    /// The features that both ends support.
+    features: Features,
 }
 
 /// Counts of the messages that were published at this node.
@@ -109,7 +123,8 @@ impl PubSub {
 
     /// Whether `call` is for [`Self::answer`].
     pub(super) fn serves(call: &Call) -> bool {
-        [Batch::NAME, InterestUpdate::NAME, RelayedInterest::NAME].contains(&call.method.as_str())
+        [RetainedBatch::NAME, Batch::NAME, InterestUpdate::NAME, RelayedInterest::NAME]
+            .contains(&call.method.as_str())
     }
 
     /// Executes a peer's call.
@@ -118,11 +133,14 @@ impl PubSub {
         from: NodeIndex,
         call: &Call,
         payload: Bytes,
-        deadline: MonoTime,
     ) -> PeerReply {
         let result = async {
             Ok::<_, codec::CodecError>(if call.method == Batch::NAME {
-                to_json(&self.on_batch(&from_json(&call.params)?, &payload, deadline).await)
+                let batch = from_json(&call.params)?;
+                to_json(&self.on_batch(&batch, &payload, OnLoss::Skip).await.is_empty())
+            } else if call.method == RetainedBatch::NAME {
+                let RetainedBatch { batch, .. } = from_json(&call.params)?;
+                to_json(&self.on_batch(&batch, &payload, OnLoss::Resend).await)
             } else if call.method == RelayedInterest::NAME {
                 to_json(&self.relay_interest(&from_json(&call.params)?, &payload).await)
             } else {
@@ -154,7 +172,7 @@ impl PubSub {
 
     /// Whether messages are in transit from or through this node.
     pub(super) fn is_busy(&self) -> bool {
-        !self.state.lock().outboxes.is_empty()
+        !self.state.lock().senders.is_empty()
             || self.receiving.available_permits() < RECEIVING_BYTES_MAX
     }
 
@@ -163,7 +181,7 @@ impl PubSub {
         Statistics {
             totals: state.totals.clone(),
             subscriptions: state.registry.topics().values().map(BTreeSet::len).sum(),
-            queued_bytes: state.registry.queued_bytes() + state.outbox_bytes,
+            queued_bytes: state.registry.queued_bytes() + state.sender_bytes,
             delivered: state.registry.delivered,
             slow_subscribers: state.registry.slow_subscribers,
         }
@@ -222,6 +240,26 @@ impl PubSub {
 }
 
 impl State {
+    /// Runs `change` on the sender of `route`, if there is one, and accounts for the messages that have left it.
+    fn with_sender<T>(
+        &mut self,
+        route: Route,
+        change: impl FnOnce(&mut Sender, &Self) -> T,
+    ) -> Option<T> {
+        let (dc, _) = route;
+        let mut sender = self.senders.remove(&route)?;
+        let before = sender.bytes();
+        let result = change(&mut sender, self);
+        self.sender_bytes -= before - sender.bytes();
+        let finished = sender.take_finished();
+        *self.totals.sent.entry(dc).or_default() += finished.messages;
+        *self.totals.unconfirmed.entry(dc).or_default() += finished.unconfirmed;
+        if sender.bytes() > 0 {
+            self.senders.insert(route, sender);
+        }
+        Some(result)
+    }
+
     fn forget(&mut self, node: NodeIndex) {
         self.peers.remove(&node);
         self.interest.remove(node);

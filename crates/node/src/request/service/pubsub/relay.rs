@@ -22,7 +22,7 @@ const FORWARD_TIMEOUT: Duration = Duration::from_millis(250);
 const BYTES_PER_SECOND_MIN: u64 = 32 << 10;
 
 /// How much faster a payload travels within a datacenter: 1 MiB/s.
-const LOCAL_SPEEDUP: u32 = 32;
+pub(super) const LOCAL_SPEEDUP: u32 = 32;
 
 impl PubSub {
     /// Has one recipient relay `call`. Returns those that have not confirmed it, or `None` if the relay has failed.
@@ -44,7 +44,7 @@ impl PubSub {
             .filter(|node| self.accepts_relayed(*node))
             .min_by_key(|node| (peers.is_quiet(*node, now), peers.is_impaired(*node, now)))?;
         let expected = peers.rtt(relay).unwrap_or_default() + FORWARD_TIMEOUT;
-        let deadline = now.after(expected * 3 / 2 + transfer_time(&payload));
+        let deadline = now.after(expected * 3 / 2 + transfer_time(payload.len()));
         self.call(relay, call, payload, traffic_of(counts, deadline), deadline).await.ok()?
     }
 
@@ -56,8 +56,11 @@ impl PubSub {
     ) -> BTreeSet<NodeIndex> {
         let mut unconfirmed = BTreeSet::from_iter(call.recipients.iter().copied());
         let Ok(counts) = codec::decode_payload::<Counts>(payload) else { return unconfirmed };
-        let deadline =
-            self.deps.env.mono().after(FORWARD_TIMEOUT + transfer_time(payload) / LOCAL_SPEEDUP);
+        let deadline = self
+            .deps
+            .env
+            .mono()
+            .after(FORWARD_TIMEOUT + transfer_time(payload.len()) / LOCAL_SPEEDUP);
         let traffic = traffic_of(&counts, deadline);
         let own = self.deps.cluster.own();
         if unconfirmed.contains(&own)
@@ -82,8 +85,8 @@ impl PubSub {
     }
 }
 
-pub(super) fn transfer_time(payload: &Bytes) -> Duration {
-    Duration::from_secs(payload.len() as u64 / BYTES_PER_SECOND_MIN)
+pub(super) fn transfer_time(bytes: usize) -> Duration {
+    Duration::from_secs(bytes as u64 / BYTES_PER_SECOND_MIN)
 }
 
 pub(super) fn traffic_of(counts: &Counts, deadline: MonoTime) -> Traffic {

@@ -1,0 +1,104 @@
+//! Sends one batch to one peer, and decides how long to wait for the answer.
+//!
+//! Invariant: the time that a batch spends on a slow link to another datacenter does not count against it.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::pubsub::{Batch, Outcome, RetainedBatch};
+use atoll_protocol::wan::{Class, PROBE_INTERVAL, Scope, Traffic};
+use atoll_protocol::wire::Feature;
+use bytes::Bytes;
+
+use super::{Peer, PubSub, State};
+use crate::cluster::net::CallError;
+
+/// The pause before a batch is offered again to a full connection.
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+/// The deadline of a call: a full window at 10 kbit/s. Callers stop waiting as soon as it makes no progress.
+const CALL_TIMEOUT: Duration = Duration::from_secs(3_600);
+
+/// How often a call checks its progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
+
+/// What the publisher's node does with a batch that is not confirmed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OnLoss {
+    /// It sends it again, so recipients never skip it.
+    Resend,
+    /// It may be an older release, which gives it up.
+    Skip,
+}
+
+impl PubSub {
+    /// Calls `to`. The first poll queues the frame, or returns [`Outcome::NotSent`].
+    pub(super) async fn send_batch(
+        &self,
+        to: NodeIndex,
+        batch: &Batch,
+        payload: Bytes,
+        on_loss: OnLoss,
+    ) -> Outcome {
+        let Some(peer) = self.reachable(&self.state.lock(), to) else { return Outcome::Failed };
+        // A new process would deliver again what its predecessor has not confirmed. Its introduction discards that.
+        if self.deps.peers.boot(to).is_some_and(|boot| boot != peer.boot) {
+            return Outcome::NotSent;
+        }
+        let traffic = Traffic::new(Class::Replication, Scope::Keyspace(batch.origin.keyspace));
+        let deadline = self.deps.env.mono().after(CALL_TIMEOUT);
+        let missed = if on_loss == OnLoss::Resend && peer.features.has(Feature::PubSubResend) {
+            self.call(to, &RetainedBatch::new(batch.clone()), payload, traffic, deadline).await
+        } else {
+            // An older release also answers `false` to a duplicate, so asking it again would never end.
+            let is_final = on_loss == OnLoss::Resend && batch.nodes().eq([to]);
+            let missed = |is_confirmed: bool| {
+                BTreeSet::from_iter(batch.nodes().filter(|_| !is_confirmed && !is_final))
+            };
+            self.call(to, batch, payload, traffic, deadline).await.map(|reply| reply.map(missed))
+        };
+        match missed {
+            Ok(Some(missed)) => Outcome::Answered(missed),
+            Err(CallError::NotSent) => Outcome::NotSent,
+            Ok(None) | Err(_) => Outcome::Failed,
+        }
+    }
+
+    /// The introduction of `node`, if it is a live member.
+    pub(super) fn reachable(&self, state: &State, node: NodeIndex) -> Option<Peer> {
+        let is_live = || self.deps.cluster.view().topology.has(node) && self.deps.lives(node);
+        state.peers.get(&node).copied().filter(|_| is_live())
+    }
+
+    /// Resolves `timeout` after `node` has received the frames that are queued now, or when it becomes unreachable.
+    pub(super) async fn overdue(&self, node: NodeIndex, timeout: Duration) {
+        let queued = self.deps.env.mono();
+        let mut waited = Duration::ZERO;
+        while waited < timeout && self.deps.lives(node) {
+            self.deps.env.sleep(PROGRESS_INTERVAL).await;
+            if self.deps.peers.progress(node, Class::Replication).has_received(queued) {
+                waited += PROGRESS_INTERVAL;
+            }
+        }
+    }
+
+    /// Resolves when `node` has been silent for `limit` and three round trips, although it was probed.
+    pub(super) async fn silent(&self, node: NodeIndex, limit: Duration) {
+        let peers = &self.deps.peers;
+        // Intervals are counted, so that a pause of this process is not taken for silence.
+        let mut silence = Duration::ZERO;
+        loop {
+            let heard = peers.last_heard(node);
+            self.deps.env.sleep(PROBE_INTERVAL).await;
+            let is_heard = peers.last_heard(node) > heard;
+            silence = if is_heard { Duration::ZERO } else { silence + PROBE_INTERVAL };
+            let Some(rtt) = peers.rtt(node).filter(|rtt| silence < limit + *rtt * 3) else {
+                return;
+            };
+            if silence > rtt + PROBE_INTERVAL {
+                peers.probe(node);
+            }
+        }
+    }
+}
