@@ -33,6 +33,11 @@ atoll_seeded_bug::mutants! {
     DisputedClockSetsExpiry = "disputed-clock-sets-expiry", "Atoll 2026-12", "P1", Tests("scenarios", "sick::a_wrong_clock"),
         "new values expire early";
 
+    /// A node relies on its clock before it has heard any peer (`healing/data_dir/clock`).
+    /// Circumstance: the whole cluster restarts, and the first node up has a wrong clock.
+    UncomparedClockErases = "uncompared-clock-erases", "Atoll 2026-12", "P10", Tests("scenarios", "clocks::a_dropped_keyspace"),
+        "a dropped keyspace is erased before its retention ends";
+
     /// Hints do not count as replication lag (`request/coordinator/lag`).
     /// Circumstance: a cut link that returns with a backlog.
     LagIgnoresHints = "lag-ignores-hints", "Atoll 2026-12", "P7", Tests("scenarios", "wan::"),

@@ -28,6 +28,11 @@ atoll_seeded_bug::mutants! {
     OwnClockBreaksTie = "own-clock-breaks-tie", "Atoll 2026-12", "P1", Tests("scenarios", "sick::a_wrong_clock"),
         "one wrong clock frees locks early";
 
+    /// A node does not read a peer's clock again when a request shows that it has stepped (`protocol/clocks`).
+    /// Circumstance: clocks that are corrected one by one.
+    PeerClockStepIgnored = "peer-clock-step-ignored", "Atoll 2026-12", "P1", Tests("scenarios", "sick::corrected_clocks"),
+        "a node keeps the old time, and acknowledges values that have already expired";
+
     /// A copy that is still in transit counts as failed (`protocol/put/relays`).
     /// Circumstance: a full link between datacenters.
     SlowLinkResends = "slow-link-resends", "Atoll 2026-12", "P7", Tests("scenarios", "wan::"),
@@ -524,6 +529,11 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a crash with periodic durability.
     UnsyncedPosition = "unsynced-position", "feeds Atoll design", "P3", Tests("atoll_protocol", "feed::"),
         "a feed misses writes that reuse sequence numbers";
+
+    /// A node reports that it has all writes below any position (`feed/history`).
+    /// Circumstance: all data directories are replaced by older copies.
+    RollbackIgnored = "rollback-ignored", "feeds Atoll design", "P3", Cluster,
+        "a feed continues across a rollback";
 
     /// Keys that were written during a pass are left out (`feed/candidate`).
     /// Circumstance: a key is overwritten during a pass.

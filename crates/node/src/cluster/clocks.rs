@@ -1,27 +1,69 @@
-//! Reports wrong clocks. Every introduction carries the sender's time, and each node raises a condition for a clock that differs
-//! from the majority's. The time that the node uses is decided in `healing/data_dir/clock.rs`.
+//! The readings of the peers' clocks, and the conditions for those that differ from the majority's.
+//!
+//! `healing/data_dir/clock.rs` takes the readings, and publishes the time that follows from them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use atoll_protocol::clocks::{agree, agreed, base};
+use atoll_protocol::clocks::{ClockAnchor, agree, agreed, base};
 use atoll_protocol::ids::{Name, NodeIndex};
-use atoll_protocol::time::WallTime;
-use parking_lot::Mutex;
+use atoll_protocol::time::{MonoTime, WallTime};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::runtime::env::Env;
 use crate::telemetry::conditions::{ConditionKind, Conditions};
 
 /// The peers' wall clocks, as offsets (*bases*) from this process's monotonic clock.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Clocks {
-    others: Mutex<BTreeMap<NodeIndex, (Name, i64)>>,
+    anchor: Mutex<ClockAnchor>,
+    /// The members that have answered since the start. Never locked while `anchor` is.
+    names: Mutex<BTreeMap<NodeIndex, Name>>,
+}
+
+impl Default for Clocks {
+    fn default() -> Self {
+        Self::new(0)
+    }
 }
 
 impl Clocks {
+    /// Starts at the `machine`'s clock.
+    pub(crate) fn new(machine: i64) -> Self {
+        Self { anchor: Mutex::new(ClockAnchor::new(machine)), names: Mutex::default() }
+    }
+
+    pub(crate) fn anchor(&self) -> MutexGuard<'_, ClockAnchor> {
+        self.anchor.lock()
+    }
+
     /// Records the wall-clock time that a peer has just reported.
     pub fn note(&self, env: &Env, (node, name): (NodeIndex, &Name), wall: WallTime) {
-        self.others.lock().insert(node, (name.clone(), base(wall, env.mono())));
+        self.note_reply(env, node, name, wall, env.mono());
+    }
+
+    /// Records the time in the reply to a request that was sent at `asked`.
+    pub(crate) fn note_reply(
+        &self,
+        env: &Env,
+        node: NodeIndex,
+        name: &Name,
+        wall: WallTime,
+        asked: MonoTime,
+    ) {
+        let mut anchor = self.anchor();
+        let now = env.mono();
+        anchor.on_reading(node, wall, asked, now);
+        if anchor.has_news(now) {
+            env.request_clock_check();
+        }
+        drop(anchor);
+        self.names.lock().insert(node, name.clone());
+    }
+
+    /// Whether any member has answered since the start.
+    pub(crate) fn has_heard_a_peer(&self) -> bool {
+        !self.names.lock().is_empty()
     }
 
     /// How far this machine's clock is from that of most nodes, in seconds; negative if it is behind.
@@ -31,33 +73,35 @@ impl Clocks {
     )]
     pub fn difference(&self, env: &Env) -> Option<f64> {
         let own = base(env.machine_wall(), env.mono());
-        let others = self.others.lock();
-        let bases: Vec<i64> = others.values().map(|(_, base)| *base).chain([own]).collect();
+        let bases: Vec<i64> =
+            self.anchor().precise_readings().map(|(_, base)| base).chain([own]).collect();
         agreed(&bases).map(|agreed| own.saturating_sub(agreed) as f64 / 1e6)
     }
 
     /// Forgets the clocks of nodes that have left the cluster.
     pub(crate) fn retain(&self, conditions: &Conditions, is_member: impl Fn(NodeIndex) -> bool) {
-        for (_, (name, _)) in self.others.lock().extract_if(.., |node, _| !is_member(*node)) {
+        for (node, name) in self.names.lock().extract_if(.., |node, _| !is_member(*node)) {
+            self.anchor().forget(node);
             conditions.clear(ConditionKind::ClockWrong, name.as_str());
         }
     }
 
     /// Raises or clears the condition of each clock.
     pub fn look(&self, env: &Env, conditions: &Conditions) {
-        let others = self.others.lock().clone();
+        let others: BTreeMap<NodeIndex, i64> = self.anchor().precise_readings().collect();
+        let names = self.names.lock().clone();
         let own = base(env.machine_wall(), env.mono());
-        let mut bases: Vec<i64> = others.values().map(|(_, base)| *base).collect();
+        let mut bases: Vec<i64> = others.values().copied().collect();
         bases.push(own);
         let agreed = agreed(&bases);
 
         // Without a majority, as with two clocks, compare against the local clock.
         let right = agreed.unwrap_or(own);
-        for (name, base) in others.values() {
-            if agree(*base, right) {
+        for (node, name) in &names {
+            let Some(base) = others.get(node).filter(|base| !agree(**base, right)) else {
                 conditions.clear(ConditionKind::ClockWrong, name.as_str());
                 continue;
-            }
+            };
             let other = if agreed.is_some() { "that of most nodes" } else { "this node's" };
             let detail = format!(
                 "the clock of {name} is {} {other}; check its time synchronisation",

@@ -2,9 +2,15 @@
 //!
 //! A node uses its machine's clock only while that is close to the anchor, so a step has no effect until other nodes confirm it.
 //!
-//! Invariant (I40): once the anchor is confirmed, it takes two clocks to move it.
+//! The anchor also decides whom to ask ([`ClockAnchor::take_due`]). A request carries the sender's time, so the questions of a node
+//! whose clock has stepped tell every peer to read that clock again.
+//!
+//! Invariants
+//! - I40: once the anchor is confirmed, it takes two clocks to move it.
+//! - One stepped clock costs every other node one question.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::{agree, agreed, are_close, base};
@@ -21,7 +27,13 @@ const COUNTED_FOR: Duration = Duration::from_secs(95);
 /// Slower readings are ignored once the anchor is confirmed.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
-/// The time of one node in a cluster of at least three.
+/// How long a step stays in doubt if no peer answers. A node without peers must not refuse writes indefinitely.
+const DOUBT_MAX: Duration = Duration::from_secs(3);
+
+/// The pause between rounds while the readings contradict the anchor.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The time of one node, and its readings of the peers' clocks.
 #[derive(Debug)]
 pub struct ClockAnchor {
     base: i64,
@@ -29,7 +41,15 @@ pub struct ClockAnchor {
     /// The machine's clock after its last step, and when that was noticed.
     machine: i64,
     stepped_at: MonoTime,
+    /// The machine's clock after the last step that is no longer in doubt.
+    checked: i64,
     readings: BTreeMap<NodeIndex, Reading>,
+    /// The peers whose reading may be outdated.
+    due: BTreeSet<NodeIndex>,
+    /// When all peers were last asked.
+    round_at: MonoTime,
+    /// When a reading last differed from the peer's previous one.
+    peer_stepped_at: MonoTime,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +67,21 @@ struct Reading {
     asked: MonoTime,
 }
 
+impl Reading {
+    /// The possible value that is nearest to `expected`. The delay of a reply is no evidence against a clock.
+    fn nearest(&self, expected: i64) -> i64 {
+        expected.clamp(self.earliest, self.latest)
+    }
+
+    fn allows(&self, clock: i64) -> bool {
+        are_close(self.nearest(clock), clock)
+    }
+
+    fn is_precise(&self) -> bool {
+        Duration::from_micros(self.latest.abs_diff(self.earliest)) < ROUND_TRIP_MAX
+    }
+}
+
 impl ClockAnchor {
     /// An unconfirmed anchor at the `machine`'s clock.
     pub fn new(machine: i64) -> Self {
@@ -55,7 +90,11 @@ impl ClockAnchor {
             status: Status::Unconfirmed,
             machine,
             stepped_at: MonoTime::ZERO,
+            checked: machine,
             readings: BTreeMap::new(),
+            due: BTreeSet::new(),
+            round_at: MonoTime::ZERO,
+            peer_stepped_at: MonoTime::ZERO,
         }
     }
 
@@ -75,24 +114,129 @@ impl ClockAnchor {
         self.stepped_at
     }
 
+    /// The machine's clock as it was last compared with the peers. A clock that agrees with neither this nor the anchor is *in
+    /// doubt*: either it is wrong, or the monotonic clock has stood still.
+    pub fn checked(&self) -> i64 {
+        self.checked
+    }
+
+    /// The earliest and the latest of the peers' clocks, unless most clocks agree with the anchor.
+    pub fn spread(&self) -> Option<RangeInclusive<i64>> {
+        if self.majority().is_some_and(|majority| agree(majority, self.base)) {
+            return None;
+        }
+        Some(self.peer_clocks().min()?..=self.peer_clocks().max()?)
+    }
+
+    /// The peers' clocks that are known to within a second.
+    pub fn precise_readings(&self) -> impl Iterator<Item = (NodeIndex, i64)> {
+        let precise = self.readings.iter().filter(|(_, reading)| reading.is_precise());
+        precise.map(|(peer, reading)| (*peer, reading.earliest))
+    }
+
     /// The clock of `peer` showed `wall` at some time between `asked` and `now`.
     pub fn on_reading(&mut self, peer: NodeIndex, wall: WallTime, asked: MonoTime, now: MonoTime) {
         assert!(asked <= now, "the clock is monotonic");
-        if self.status != Status::Confirmed || now.since(asked) < ROUND_TRIP_MAX {
-            self.readings.insert(
-                peer,
-                Reading { earliest: base(wall, now), latest: base(wall, asked), asked },
-            );
+        let reading = Reading { earliest: base(wall, now), latest: base(wall, asked), asked };
+        let previous = self.readings.get(&peer);
+        if previous.is_some_and(|previous| previous.asked > asked) {
+            return;
         }
+        let has_stepped =
+            previous.is_some_and(|previous| !previous.allows(reading.nearest(previous.earliest)));
+        if self.status != Status::Confirmed || reading.is_precise() {
+            self.readings.insert(peer, reading);
+            if has_stepped {
+                self.peer_stepped_at = now;
+            }
+        } else if has_stepped {
+            self.due.insert(peer);
+        }
+    }
+
+    /// A request of `peer` carries the time `wall`. Its delay is unknown, so it can only be a reason to ask.
+    pub fn on_request(&mut self, peer: NodeIndex, wall: WallTime, now: MonoTime) {
+        if self.readings.get(&peer).is_some_and(|reading| !reading.allows(base(wall, now)))
+            && !seeded_bug(Mutant::PeerClockStepIgnored)
+        {
+            self.due.insert(peer);
+        }
+    }
+
+    /// `peer` is heard again after a silence. If its machine was frozen, only a question tells it that time has passed.
+    pub fn on_return(&mut self, peer: NodeIndex, now: MonoTime) {
+        if self.readings.get(&peer).is_some_and(|reading| now.since(reading.asked) > FRESH_FOR) {
+            self.due.insert(peer);
+        }
+    }
+
+    /// Whether there is evidence that should not wait for the next periodic [`update`](Self::update).
+    pub fn has_news(&self, now: MonoTime) -> bool {
+        !self.due.is_empty() || self.checked != self.machine || self.peer_stepped_at >= now
+    }
+
+    /// Which of `peers` to ask now. Without evidence, all are asked once per `period`.
+    pub fn take_due(
+        &mut self,
+        peers: impl Iterator<Item = NodeIndex>,
+        period: Duration,
+        now: MonoTime,
+    ) -> Vec<NodeIndex> {
+        // Only fresh readings move the anchor, and clocks may be corrected minutes apart.
+        let is_contradicted = self.is_disputed()
+            || self.majority().is_some_and(|majority| !are_close(majority, self.base));
+        let interval = if is_contradicted { RETRY_INTERVAL } else { period };
+        let is_round = self.stepped_at > self.round_at
+            || (is_contradicted && self.peer_stepped_at > self.round_at)
+            || now.since(self.round_at) > interval;
+        if is_round {
+            self.round_at = now;
+        }
+        let due = std::mem::take(&mut self.due);
+        peers.filter(|peer| is_round || due.contains(peer)).collect()
+    }
+
+    /// Forgets a node that has left the cluster.
+    pub fn forget(&mut self, peer: NodeIndex) {
+        self.readings.remove(&peer);
+    }
+
+    /// Adopts the `machine`'s clock, in a cluster that is too small to have a majority.
+    pub fn follow(&mut self, machine: i64, now: MonoTime) {
+        self.advance(machine, now);
+        (self.base, self.checked, self.status) = (machine, self.machine, Status::Unconfirmed);
     }
 
     /// Compares the `machine`'s clock with the readings.
     pub fn update(&mut self, machine: i64, now: MonoTime) {
+        self.advance(machine, now);
+        self.count_votes(machine, now);
+        let confirms = |reading: &Reading| {
+            reading.asked >= self.stepped_at && agree(reading.nearest(self.base), self.base)
+        };
+        if now.since(self.stepped_at) >= DOUBT_MAX || self.readings.values().any(confirms) {
+            self.checked = self.machine;
+        }
+    }
+
+    fn advance(&mut self, machine: i64, now: MonoTime) {
         if !are_close(machine, self.machine) {
             self.machine = machine;
             self.stepped_at = now;
         }
         self.readings.retain(|_, reading| now.since(reading.asked) < COUNTED_FOR);
+    }
+
+    fn peer_clocks(&self) -> impl Iterator<Item = i64> {
+        self.readings.values().map(|reading| reading.nearest(self.base))
+    }
+
+    /// The time by the latest readings, however old they are.
+    fn majority(&self) -> Option<i64> {
+        agreed(&Vec::from_iter(self.peer_clocks().chain([self.machine])))
+    }
+
+    fn count_votes(&mut self, machine: i64, now: MonoTime) {
         let votes = self.readings.values().map(|reading| self.vote(reading, machine, now));
         let clocks = Vec::from_iter(votes.chain([machine]));
         (self.base, self.status) = match (agreed(&clocks), &clocks[..]) {
@@ -116,9 +260,8 @@ impl ClockAnchor {
         if is_confirmed && is_stale {
             return self.base;
         }
-        // The delay of a reply is no evidence against a clock.
         let expected = if is_confirmed { self.base } else { machine };
-        let nearest = expected.clamp(reading.earliest, reading.latest);
+        let nearest = reading.nearest(expected);
         if are_close(nearest, expected) { nearest } else { reading.earliest }
     }
 }
@@ -184,5 +327,68 @@ mod tests {
         }
         anchor.update(RIGHT, now);
         assert_eq!(anchor.base(), RIGHT);
+    }
+
+    fn at(second: u64) -> MonoTime {
+        MonoTime::ZERO.after(Duration::from_secs(second))
+    }
+
+    /// The number of questions at `second`, with four peers.
+    fn questions(anchor: &mut ClockAnchor, second: u64) -> usize {
+        anchor.take_due((1..=4).map(NodeIndex), Duration::from_secs(90), at(second)).len()
+    }
+
+    #[test]
+    fn all_are_asked_only_once_most_clocks_have_been_corrected() {
+        let anchor = &mut ClockAnchor::new(RIGHT);
+        round(anchor, 1, 0, &[0; 4]);
+        for (peer, second, further) in [(1, 10, 0), (2, 20, 0), (3, 30, 4)] {
+            let (peer, now) = (NodeIndex(peer), at(second));
+            anchor.on_request(peer, wall(RIGHT, now), now);
+            assert_eq!(questions(anchor, second), 0);
+            let corrected = wall(RIGHT + 600 * SECOND, now);
+            anchor.on_request(peer, corrected, now);
+            assert_eq!(questions(anchor, second), 1);
+            anchor.on_reading(peer, corrected, now, now);
+            anchor.update(RIGHT, now);
+            assert_eq!(questions(anchor, second), further);
+        }
+        assert!(anchor.spread().is_some());
+        assert_eq!(round(anchor, 31, 0, &[600, 600, 600, 0]), 600);
+        assert_eq!((questions(anchor, 40), anchor.spread()), (0, None));
+    }
+
+    #[test]
+    fn a_step_is_in_doubt_until_a_peer_confirms_the_anchor_or_none_answers() {
+        for (second, peers, is_checked) in [
+            (11, &[][..], false),
+            (11, &[600], false),
+            (11, &[0], true),
+            (11, &[600, 600], true),
+            (13, &[], true),
+        ] {
+            let anchor = &mut ClockAnchor::new(RIGHT);
+            round(anchor, 9, 0, &[0; 4]);
+            round(anchor, 10, 600, &[]);
+            round(anchor, second, 600, peers);
+            assert_eq!(anchor.checked() != RIGHT, is_checked, "{peers:?} at {second}");
+        }
+    }
+
+    #[test]
+    fn losing_peers_is_no_doubt() {
+        let anchor = &mut ClockAnchor::new(RIGHT);
+        round(anchor, 1, 0, &[0, 0]);
+        round(anchor, 500, 0, &[]);
+        assert_eq!((anchor.checked(), anchor.spread(), anchor.is_disputed()), (RIGHT, None, false));
+    }
+
+    #[test]
+    fn one_of_two_nodes_follows_its_clock_but_knows_the_other() {
+        let anchor = &mut ClockAnchor::new(RIGHT);
+        anchor.on_reading(NodeIndex(1), wall(RIGHT, at(1)), at(1), at(1));
+        let ahead = RIGHT + 7_200 * SECOND;
+        anchor.follow(ahead, at(2));
+        assert_eq!((anchor.base(), anchor.spread()), (ahead, Some(RIGHT..=RIGHT)));
     }
 }

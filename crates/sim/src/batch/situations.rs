@@ -34,6 +34,7 @@ pub const KNOWN_FAULTS: &[&str] = &[
     "short read",
     "short write",
     "slow processor",
+    "suspension",
     "torn sector",
     "wipe",
 ];

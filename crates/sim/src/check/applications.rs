@@ -10,10 +10,14 @@ use crate::plan::{Fault, FaultKind};
 
 pub(crate) const AVAILABLE: &str = "I39 one sick node fails no request";
 pub(crate) const UNEXPIRED: &str = "I40 one wrong clock expires nothing early";
+pub(crate) const LIVES: &str = "I51 a new value lives for its TTL";
 pub(crate) const COUNTED_ONCE: &str = "I25 a change takes effect at most once";
 
 /// The documented time in which requests learn to avoid a sick node.
 const DETECTION: Duration = Duration::from_secs(2);
+
+/// The documented time in which all nodes follow a step of most clocks.
+const CATCH_UP: Duration = Duration::from_secs(1);
 
 /// How long before and after its fault a node does not count as healthy: a restart, an idle timeout and a redial.
 const MARGIN: Range<Duration> = Duration::from_secs(1)..Duration::from_secs(6);
@@ -29,6 +33,31 @@ pub(crate) fn may_fail(faults: &[Fault], during: &Range<Duration>) -> bool {
                 | FaultKind::Degrade { loss_per_mille: 0, .. }
         );
         is_sudden && at <= during.end && during.start <= at + DETECTION
+    })
+}
+
+/// Whether some node has to catch up with the cluster's time: a machine is suspended, or several clocks step.
+pub(crate) fn changes_time(faults: &[Fault]) -> bool {
+    let mut first = None;
+    faults.iter().any(|fault| match fault.kind {
+        FaultKind::Suspend { .. } => true,
+        FaultKind::ClockJump { node, .. } => *first.get_or_insert(node) != node,
+        _ => false,
+    })
+}
+
+/// Whether all nodes must have the same time `during` this part of the safety phase (I51). An ordinary suspension excuses nothing.
+pub(crate) fn is_time_settled(faults: &[Fault], during: &Range<Duration>) -> bool {
+    faults.iter().all(|fault| {
+        let at = Duration::from_millis(fault.at_ms);
+        let lasting = match fault.kind {
+            FaultKind::ClockJump { .. } => CATCH_UP,
+            FaultKind::Suspend { frozen: true, .. } => {
+                Duration::from_millis(fault.for_ms) + MARGIN.end
+            }
+            _ => return true,
+        };
+        during.end < at || at + lasting < during.start
     })
 }
 

@@ -10,7 +10,7 @@
 //! | `session` | I2/P4 session guarantees hold |
 //! | `keyspaces` | I9/P1 definitions stay, and what they held is reachable; P11 a refused one is not there |
 //! | `available` | I32 a request succeeds if enough replicas for its level serve |
-//! | `applications` | I39 one sick node fails no request; I40 one wrong clock expires nothing |
+//! | `applications` | I39 one sick node fails no request; I40 one wrong clock expires nothing; I51 a new value lives for its TTL |
 //! | `pubsub` | I41 to I43, I56 published messages arrive once and in order, and cross once |
 //! | `converged` | I3/P7 owners end with identical bytes |
 //!

@@ -1,7 +1,7 @@
 //! The clocks of a process: monotonic from its start, and a wall clock that is wrong.
 //!
 //! Both run `ppm` parts per million too fast. Monotonic time goes on while a process is paused, as CLOCK_MONOTONIC
-//! does during SIGSTOP.
+//! does during SIGSTOP. A [`Suspension`] stops timers, and may stop the clocks.
 
 use atoll_protocol::time::{MonoTime, WallTime};
 
@@ -19,20 +19,60 @@ pub struct ClockSetting {
     pub drift_ppm: i32,
 }
 
+/// What stands still with a machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Suspension {
+    /// System sleep.
+    Timers,
+    /// A frozen virtual machine. Its wall clock stays behind afterwards.
+    TimersAndClocks,
+}
+
 pub(super) struct Clock {
     offset_micros: i64,
     drift_ppm: i32,
     booted: u64,
+    /// The current suspension, and its start.
+    suspension: Option<(Suspension, u64)>,
+    /// The total length of earlier suspensions.
+    pub(super) suspended_nanos: u64,
 }
 
 impl Clock {
     pub(super) fn new(setting: ClockSetting) -> Self {
         let offset_micros = setting.skew_ms.saturating_mul(1_000);
-        Self { offset_micros, drift_ppm: setting.drift_ppm, booted: 0 }
+        Self {
+            offset_micros,
+            drift_ppm: setting.drift_ppm,
+            booted: 0,
+            suspension: None,
+            suspended_nanos: 0,
+        }
     }
 
     pub(super) fn boot(&mut self, now: u64) {
+        self.resume(now);
         self.booted = now;
+    }
+
+    pub(super) fn suspend(&mut self, suspension: Suspension, now: u64) {
+        self.suspension.get_or_insert((suspension, now));
+    }
+
+    pub(super) fn resume(&mut self, now: u64) {
+        let Some((suspension, since)) = self.suspension.take() else { return };
+        let nanos = now - since;
+        self.suspended_nanos += nanos;
+        if suspension == Suspension::TimersAndClocks {
+            self.booted += nanos;
+            self.offset_micros =
+                self.offset_micros.saturating_sub_unsigned(self.run(nanos) / 1_000);
+        }
+    }
+
+    /// When the clocks stopped, if they stand still.
+    pub(super) fn frozen_at(&self) -> Option<u64> {
+        self.suspension.filter(|(of, _)| *of == Suspension::TimersAndClocks).map(|(_, since)| since)
     }
 
     pub(super) fn jump(&mut self, by_ms: i64) {
@@ -41,6 +81,7 @@ impl Clock {
 
     /// Time since the process started, by its own clock.
     pub(super) fn mono(&self, now: u64) -> MonoTime {
+        let now = self.frozen_at().unwrap_or(now);
         MonoTime::from_nanos(self.run(now.saturating_sub(self.booted)))
     }
 
@@ -55,6 +96,7 @@ impl Clock {
     }
 
     pub(super) fn wall(&self, now: u64) -> WallTime {
+        let now = self.frozen_at().unwrap_or(now);
         let micros = EPOCH_MICROS.saturating_add(self.run(now) / 1_000);
         WallTime::from_micros(micros.saturating_add_signed(self.offset_micros))
     }

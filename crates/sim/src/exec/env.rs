@@ -43,8 +43,9 @@ impl EnvBackend for SimEnv {
         let state = self.exec.shared.state.lock();
         let process = state.processes.get(self.owner.process.0);
         let at = process.map_or(u64::MAX, |process| process.clock.world(at));
+        let suspended_nanos = state.suspended_nanos(self.owner.process);
         drop(state);
-        Box::pin(Sleep::new(self.exec.clone(), self.owner, at))
+        Box::pin(Sleep::new(self.exec.clone(), self.owner, at, suspended_nanos))
     }
 
     fn random(&self, out: &mut [u8]) {

@@ -9,7 +9,7 @@ use atoll_prng::Prng;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::wire::Features;
 
-use super::clock::{Clock, ClockSetting};
+use super::clock::{Clock, ClockSetting, Suspension};
 use super::env::SimEnv;
 use super::process::{Death, Owner, Process, ProcessId};
 use super::{Exec, State, unwind};
@@ -96,12 +96,28 @@ impl Exec {
         }
     }
 
+    /// Suspends the machine of a process until [`resume`](Self::resume).
+    pub(crate) fn suspend(&self, id: ProcessId, suspension: Suspension) {
+        let state = &mut *self.shared.state.lock();
+        if let Some(process) = state.processes.get_mut(id.0) {
+            process.is_paused = true;
+            process.clock.suspend(suspension, state.now);
+        }
+    }
+
+    /// Whether the clocks of a process stand still.
+    pub(crate) fn is_frozen(&self, id: ProcessId) -> bool {
+        let state = self.shared.state.lock();
+        state.processes.get(id.0).is_some_and(|process| process.clock.frozen_at().is_some())
+    }
+
     /// Lets a paused process go on: SIGCONT.
     pub fn resume(&self, id: ProcessId) {
         let mut state = self.shared.state.lock();
         let state = &mut *state;
         let Some(process) = state.processes.get_mut(id.0) else { return };
         process.is_paused = false;
+        process.clock.resume(state.now);
         let tasks = std::mem::take(&mut process.parked_tasks);
         let events = std::mem::take(&mut process.parked_events);
         state.ready.extend(tasks);
@@ -159,6 +175,10 @@ impl Exec {
 }
 
 impl State {
+    pub(super) fn suspended_nanos(&self, id: ProcessId) -> u64 {
+        self.processes.get(id.0).map_or(0, |process| process.clock.suspended_nanos)
+    }
+
     pub(super) fn wall(&self, id: ProcessId) -> WallTime {
         let clock = self.processes.get(id.0).map(|process| &process.clock);
         clock.map_or(WallTime::from_micros(0), |clock| clock.wall(self.now))

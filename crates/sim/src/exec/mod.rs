@@ -35,6 +35,7 @@ use atoll_protocol::time::MonoTime;
 use parking_lot::Mutex;
 
 pub use clock::ClockSetting;
+pub(crate) use clock::Suspension;
 pub use process::{Death, Owner, ProcessId};
 pub(crate) use profile::{Profile, cpu_time};
 pub use trace::{Notes, Trace};

@@ -10,30 +10,39 @@ use parking_lot::Mutex;
 use super::Exec;
 use super::process::{Event, Owner};
 
-/// Resolves at an instant of the world.
+/// Resolves at an instant of the world, which a suspension of the machine postpones.
 pub(super) struct Sleep {
     exec: Exec,
     owner: Owner,
     at: u64,
+    /// The suspensions that `at` accounts for.
+    suspended_nanos: u64,
     /// The task to wake; `None` before the first poll.
     slot: Option<Arc<Mutex<Option<Waker>>>>,
 }
 
 impl Sleep {
-    pub(super) fn new(exec: Exec, owner: Owner, at: u64) -> Self {
-        Self { exec, owner, at, slot: None }
+    pub(super) fn new(exec: Exec, owner: Owner, at: u64, suspended_nanos: u64) -> Self {
+        Self { exec, owner, at, suspended_nanos, slot: None }
     }
 }
 
 impl Future for Sleep {
     type Output = ();
 
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        let mut state = self.exec.shared.state.lock();
-        if state.now >= self.at {
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        let this = self.get_mut();
+        let mut state = this.exec.shared.state.lock();
+        let delay = state.suspended_nanos(this.owner.process) - this.suspended_nanos;
+        if delay > 0 {
+            this.suspended_nanos += delay;
+            this.at = this.at.saturating_add(delay);
+            this.slot = None;
+        }
+        if state.now >= this.at {
             return Poll::Ready(());
         }
-        if let Some(slot) = &self.slot {
+        if let Some(slot) = &this.slot {
             *slot.lock() = Some(context.waker().clone());
             return Poll::Pending;
         }
@@ -45,9 +54,9 @@ impl Future for Sleep {
                 waker.wake();
             }
         };
-        state.schedule(self.at, Event { owner: Some(self.owner), action: Box::new(wake) });
+        state.schedule(this.at, Event { owner: Some(this.owner), action: Box::new(wake) });
         drop(state);
-        self.slot = Some(slot);
+        this.slot = Some(slot);
         Poll::Pending
     }
 }

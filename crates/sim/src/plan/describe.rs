@@ -97,6 +97,8 @@ impl Display for FaultKind {
             }
             Self::Clone { node } => write!(f, "run a copy of n{node} beside it"),
             Self::Pause { node } => write!(f, "pause n{node}"),
+            Self::Suspend { node, frozen: false } => write!(f, "suspend n{node}"),
+            Self::Suspend { node, frozen: true } => write!(f, "freeze n{node} with its clocks"),
             Self::Slow { node, factor } => write!(f, "n{node} {factor} times slower"),
             Self::Cut { from, to } => write!(f, "cut {} -> {}", names(from), names(to)),
             Self::Degrade {

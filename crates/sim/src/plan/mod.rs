@@ -391,6 +391,13 @@ pub enum FaultKind {
         /// The node.
         node: u16,
     },
+    /// The machine is suspended: like a pause, but its timers stand still.
+    Suspend {
+        /// The node.
+        node: u16,
+        /// Whether all its clocks stand still too, as in a frozen virtual machine.
+        frozen: bool,
+    },
     /// The wall clock jumps.
     ClockJump {
         /// The node.

@@ -117,7 +117,7 @@ pub(super) fn cache_bytes() -> u64 {
 
 impl FaultKind {
     /// The name of every kind that ordinary plans draw, as plan files and summaries write it.
-    pub const NAMES: [&'static str; 17] = [
+    pub const NAMES: [&'static str; 18] = [
         "kill",
         "kill_at_disk_call",
         "stop",
@@ -126,6 +126,7 @@ impl FaultKind {
         "restore",
         "clone",
         "pause",
+        "suspend",
         "slow",
         "cut",
         "degrade",
@@ -148,6 +149,7 @@ impl FaultKind {
             Self::Restore { .. } => "restore",
             Self::Clone { .. } => "clone",
             Self::Pause { .. } => "pause",
+            Self::Suspend { .. } => "suspend",
             Self::Slow { .. } => "slow",
             Self::Cut { .. } => "cut",
             Self::Degrade { .. } => "degrade",
@@ -166,6 +168,7 @@ impl FaultKind {
     pub fn spares_nodes(&self) -> bool {
         match self {
             Self::Pause { .. }
+            | Self::Suspend { .. }
             | Self::Slow { .. }
             | Self::Cut { .. }
             | Self::Degrade { .. }
@@ -237,6 +240,7 @@ impl FaultKind {
             | Self::Restore { node, .. }
             | Self::Clone { node }
             | Self::Pause { node }
+            | Self::Suspend { node, .. }
             | Self::Slow { node, .. }
             | Self::DiskErrors { node, .. }
             | Self::DiskFull { node }

@@ -107,6 +107,7 @@ fn softer_kinds(kind: &FaultKind) -> Vec<FaultKind> {
         | FaultKind::Restore { .. }
         | FaultKind::Clone { .. }
         | FaultKind::Pause { .. }
+        | FaultKind::Suspend { .. }
         | FaultKind::Cut { .. }
         | FaultKind::DiskErrors { .. }
         | FaultKind::DiskFull { .. }

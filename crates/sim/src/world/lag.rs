@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use super::World;
 use crate::history::{Affected, Outage};
-use crate::plan::FaultKind;
 
 const INVARIANT: &str = "I38 the reported lag is never too low";
 
@@ -61,7 +60,7 @@ impl World {
             if age >= Duration::from_secs(12) {
                 self.recorder.reach("write unreplicated for 12 s");
             }
-            if reported + error >= age || node.is_removed() || self.has_unknown_downtime(number) {
+            if reported + error >= age || node.is_removed() {
                 continue;
             }
             if self
@@ -79,13 +78,5 @@ impl World {
                 self.recorder.find(INVARIANT, detail);
             }
         }
-    }
-
-    /// Only the wall clock tells a node how long it was down, so it cannot know if that clock was set back.
-    fn has_unknown_downtime(&self, number: usize) -> bool {
-        let mut faults = self.plan.faults.iter();
-        let is_set_back = faults.any(|fault| matches!(fault.kind, FaultKind::ClockJump { node, by_ms: ..0 } if usize::from(node) == number));
-        let life = self.nodes.get(number).and_then(|member| member.life.as_ref());
-        is_set_back && life.is_some_and(|(owner, _)| owner.life > 1)
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::member::{DiskHealth, Member, Stop};
 use super::{Command, World};
 use crate::disk::{DiskFaults, Loss, Space};
-use crate::exec::ProcessId;
+use crate::exec::{ProcessId, Suspension};
 use crate::net::{Effect, FaultId, Impairment};
 use crate::plan::{DiskCalls, FaultKind, Release};
 
@@ -96,6 +96,8 @@ impl World {
             FaultKind::Pause { node } => {
                 self.with(*node, "pause", |world, process| world.exec.pause(process));
             }
+            FaultKind::Suspend { node, frozen: false } => self.suspend(*node, Suspension::Timers),
+            FaultKind::Suspend { node, .. } => self.suspend(*node, Suspension::TimersAndClocks),
             FaultKind::Slow { node, factor } => {
                 self.with(*node, "slow processor", |world, process| {
                     world.exec.set_slowness(process, *factor);
@@ -140,6 +142,10 @@ impl World {
         true
     }
 
+    fn suspend(&mut self, node: u16, suspension: Suspension) {
+        self.with(node, "suspension", |world, process| world.exec.suspend(process, suspension));
+    }
+
     fn jump_clock(&mut self, node: u16, by_ms: i64) {
         let Some(index) = self.nodes.get(usize::from(node)).map(|member| member.own.0) else {
             return;
@@ -147,6 +153,7 @@ impl World {
         self.recorder.note_clock(index);
         self.with(node, "clock jump", |world, process| world.exec.jump_clock(process, by_ms));
         self.recorder.note_clock(index);
+        self.note_clock_doubt(node);
     }
 
     fn begin_process_fault(&mut self, kind: &FaultKind, lasting: Duration) {
@@ -224,7 +231,7 @@ impl World {
         let Some(fault) = self.plan.faults.get(number).cloned() else { return };
         self.exec.notes().note("fault over", [number as u64, 0, 0, 0], String::new);
         match fault.kind {
-            FaultKind::Pause { node } => {
+            FaultKind::Pause { node } | FaultKind::Suspend { node, .. } => {
                 self.quietly(node, |world, process| world.exec.resume(process));
                 self.forget_short_pause(node);
             }

@@ -8,6 +8,7 @@ use atoll_protocol::directory::ServingState;
 
 use super::World;
 use super::member::{Member, Stop};
+use super::verdicts::LOOK;
 use crate::history::{Affected, Outage};
 use crate::plan::{Fault, FaultKind};
 
@@ -68,6 +69,15 @@ impl World {
                 if is_dead { Affected::Dead(member.own.0) } else { Affected::Node(member.own.0) },
                 next,
             );
+        }
+    }
+
+    /// Records a node that doubts its clock after a step. The doubt may end before the next sample.
+    pub(super) fn note_clock_doubt(&self, node: u16) {
+        if let Some(member) = self.nodes.get(usize::from(node))
+            && member.life.as_ref().is_some_and(|(_, node)| node.is_clock_disputed())
+        {
+            self.note_outage(Affected::Node(member.own.0), LOOK);
         }
     }
 

@@ -126,7 +126,8 @@ impl World {
     }
 
     fn condition(&self, member: &Member) -> Condition {
-        if member.life.is_none() || member.stop != Stop::No {
+        // Unlike a paused node, a frozen one cannot tell afterwards that it stood still.
+        if member.life.is_none() || member.stop != Stop::No || self.exec.is_frozen(member.process) {
             Condition::Down
         } else if self.exec.is_paused(member.process) {
             Condition::Paused

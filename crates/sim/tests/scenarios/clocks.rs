@@ -1,6 +1,10 @@
 //! Clocks that are wrong.
 
+use atoll_sim::plan::FaultKind;
+use atoll_sim::run::Drill;
+
 use crate::builder::Scenario;
+use crate::trouble::{cut, kill};
 
 /// Ten minutes.
 const SKEW_MS: i64 = 600_000;
@@ -15,4 +19,27 @@ fn last_write_wins_with_clocks_ten_minutes_apart() {
         .run()
         .everything_succeeded()
         .nothing_was_lost();
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_dropped_keyspace_survives_a_restart_with_a_fast_clock() {
+    Scenario::nodes(3).seeds(1..=2).drill(Drill::RestartWithFastClock);
+}
+
+/// I38, for a step that is shorter than the downtime and for one that is longer.
+#[test]
+#[ignore = "slow"]
+fn lag_includes_the_downtime_of_a_node_whose_clock_was_set_back() {
+    for by_ms in [-1_500, -SKEW_MS] {
+        Scenario::dcs(&[1, 1])
+            .seeds(1..=2)
+            .lasting(8_000)
+            .adjusted(|plan| plan.workload.levels = vec!["LOCAL_QUORUM".to_owned()])
+            .during(0..8_000, cut(&[0], &[1]))
+            .during(2_000..6_000, kill(0))
+            .at(3_000, FaultKind::ClockJump { node: 0, by_ms })
+            .run()
+            .all_had(&["lag compared with a missing write"]);
+    }
 }

@@ -72,6 +72,26 @@ fn a_wrong_clock_expires_nothing() {
     }
 }
 
+/// I51: the first node is outvoted after its own step, and must notice those of the others.
+#[test]
+#[ignore = "slow"]
+fn corrected_clocks_lose_no_new_value() {
+    for by_ms in [600_000, -600_000] {
+        check((0..3).fold(applications().seeds(1..=2).lasting(14_000), |scenario, node| {
+            scenario.at(1_000 + 2_500 * u64::from(node), FaultKind::ClockJump { node, by_ms })
+        }));
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_resumed_machine_loses_no_new_value() {
+    for (frozen, end) in [(false, 8_000), (true, 5_200), (true, 8_000)] {
+        let scenario = applications().seeds(1..=2).lasting(18_000);
+        check(scenario.during(1_000..end, FaultKind::Suspend { node: 0, frozen }));
+    }
+}
+
 /// A restarted node that cannot hear one peer does not vote at first.
 #[test]
 #[ignore = "slow"]

@@ -29,7 +29,10 @@ impl Eraser {
 impl Worker for Eraser {
     async fn step(&mut self, report: &Report) -> Next {
         let topology = self.moves.inner.deps.cluster.view().topology.clone();
-        let now = self.moves.inner.deps.env.wall();
+        let Some(bounds) = self.moves.inner.deps.env.wall_bounds() else {
+            return Next::Wait(POLL_INTERVAL);
+        };
+        let now = *bounds.start();
         // A replication factor change in progress must finish first.
         let is_due = |id| topology.next_factors(id).is_none();
         let dropped = topology.dropped_keyspaces();

@@ -1,51 +1,74 @@
-//! Keeps this node on the cluster's time ([`ClockAnchor`]), from the clock readings in introductions.
+//! Keeps this node on the cluster's time, from the clock readings in introductions. `protocol::clocks::ClockAnchor` decides
+//! whom to ask and what the time is.
 
-use std::pin::pin;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use atoll_protocol::clocks::{ClockAnchor, are_close, base};
+use atoll_protocol::clocks::{are_close, base};
+use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::{MonoTime, WallTime};
+use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::{Directory, INTRODUCE_EVERY};
 use crate::cluster::state::Impairment;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::env::PeerClocks;
 
-/// How soon the peers are asked to confirm a step of the machine's clock. Until they do, the step is ignored.
+/// How soon a node notices a step of its machine's clock if no request does.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The pause between introductions while the clocks are disputed, so that a correction is noticed.
-const DISPUTE_INTERVAL: Duration = Duration::from_secs(2);
-
-/// Slower replies are too imprecise to report a clock as wrong.
-const REPORT_DELAY_MAX: Duration = Duration::from_secs(1);
+/// The shortest pause between checks, each of which visits every clock.
+const CHECK_PAUSE: Duration = Duration::from_millis(5);
 
 impl Directory {
     /// Compares clocks periodically and after each step. It does not wait for a refill or for the disk. Never returns.
     pub(super) async fn watch_clock(self) {
-        let env = &self.inner.deps.env;
-        let mut compared = env.mono();
-        let mut period = self.introduction_period();
+        let deps = &self.inner.deps;
+        let period = self.introduction_period();
+        let mut quiet = BTreeSet::new();
+        // Bounded by the reply timeout. A silent peer must not delay the next question to the others.
+        let mut questions = FuturesUnordered::new();
         loop {
-            env.sleep(CHECK_INTERVAL).await;
-            self.update_clock();
-            let is_due = {
-                let anchor = self.inner.anchor.lock();
-                let interval = if anchor.is_disputed() { DISPUTE_INTERVAL } else { period };
-                anchor.stepped_at() > compared || env.mono().since(compared) > interval
+            let replies = async {
+                while questions.next().await.is_some() {}
+                std::future::pending::<()>().await;
             };
-            if is_due {
-                compared = env.mono();
-                period = self.introduction_period();
-                let mut round = pin!(self.introduce_again());
-                // A reading is fresh for a shorter time than a silent peer delays the round.
-                while env.until(env.mono().after(CHECK_INTERVAL), &mut round).await.is_none() {
-                    self.update_clock();
-                }
-                self.update_clock();
-                self.report_clocks();
+            tokio::select! {
+                biased;
+                () = replies => {}
+                () = self.next_clock_check() => {}
+            }
+            self.note_returned_peers(&mut quiet);
+            self.update_clock();
+            let due = self.inner.clocks.anchor().take_due(self.peers(), period, deps.env.mono());
+            for peer in due {
+                questions.push(self.introduce_again_to(peer));
             }
         }
+    }
+
+    async fn next_clock_check(&self) {
+        let env = &self.inner.deps.env;
+        let due = env.mono().after(CHECK_INTERVAL);
+        if env.until(due, env.clock_check_requested()).await.is_some() {
+            env.sleep(self.batching_pause().max(CHECK_PAUSE)).await;
+        }
+    }
+
+    /// Finds the peers that are no longer `quiet`. In an overloaded large cluster that would add quadratic traffic, so it relies
+    /// on the introductions of new connections.
+    fn note_returned_peers(&self, quiet: &mut BTreeSet<NodeIndex>) {
+        if self.is_large() {
+            return;
+        }
+        let deps = &self.inner.deps;
+        let now = deps.env.mono();
+        let current = self.peers().filter(|peer| deps.peers.is_quiet(*peer, now)).collect();
+        for peer in quiet.difference(&current) {
+            self.inner.clocks.anchor().on_return(*peer, now);
+        }
+        *quiet = current;
     }
 
     /// Random in a large cluster, whose nodes would otherwise all introduce themselves at once after starting together.
@@ -60,12 +83,8 @@ impl Directory {
     /// Records the clock reading in the reply of `peer` to an introduction sent at `asked`.
     pub(super) fn note_clock(&self, peer: NodeIndex, wall: WallTime, asked: MonoTime) {
         let deps = &self.inner.deps;
-        let now = deps.env.mono();
-        self.inner.anchor.lock().on_reading(peer, wall, asked, now);
-        if now.since(asked) < REPORT_DELAY_MAX
-            && let Some(name) = deps.cluster.view().node_name(peer)
-        {
-            self.inner.clocks.note(&deps.env, (peer, name), wall);
+        if let Some(name) = deps.cluster.view().node_name(peer) {
+            self.inner.clocks.note_reply(&deps.env, peer, name, wall, asked);
         }
         // Both visit every clock, so a large cluster leaves them to the periodic checks.
         if !self.is_large() {
@@ -74,9 +93,23 @@ impl Directory {
         }
     }
 
+    /// Compares the time in an introduction from `peer` with the last reading of its clock.
+    pub(super) fn note_announced_clock(&self, peer: NodeIndex, wall: WallTime) {
+        let env = &self.inner.deps.env;
+        let mut anchor = self.inner.clocks.anchor();
+        let now = env.mono();
+        anchor.on_request(peer, wall, now);
+        if anchor.has_news(now) {
+            env.request_clock_check();
+        }
+    }
+
     pub(super) fn update_clock(&self) {
         let deps = &self.inner.deps;
-        let mut anchor = self.inner.anchor.lock();
+        let is_compared = self.inner.clocks.has_heard_a_peer()
+            || self.decides_alone()
+            || seeded_bug(Mutant::UncomparedClockErases);
+        let mut anchor = self.inner.clocks.anchor();
         let now = deps.env.mono();
         let machine = base(deps.env.machine_wall(), now);
         // Fewer than three clocks have no majority.
@@ -84,12 +117,26 @@ impl Directory {
         if has_majority {
             anchor.update(machine, now);
         } else {
-            *anchor = ClockAnchor::new(machine);
+            anchor.follow(machine, now);
         }
         let is_unguarded =
             seeded_bug(Mutant::ClockStepFollowed) && are_close(machine, anchor.base());
         deps.env.go_by((has_majority && !is_unguarded).then(|| anchor.base()));
+        let peers = match anchor.spread() {
+            Some(bases) => PeerClocks::Spread(bases),
+            None if is_compared => PeerClocks::Agreeing,
+            None => PeerClocks::Unknown,
+        };
+        deps.env.set_clock_comparison(anchor.checked(), peers);
         deps.cluster.health.update(&[(Impairment::ClockDisputed, anchor.is_disputed())]);
+    }
+
+    /// Whether this node has no peers, or is the only voter and has tried to reach them.
+    fn decides_alone(&self) -> bool {
+        let deps = &self.inner.deps;
+        self.peers().next().is_none()
+            || (deps.cluster.view().topology.voters() == [deps.cluster.own()]
+                && deps.replica.standing() != ServingState::Undecided)
     }
 
     /// Updates the conditions for wrong clocks.

@@ -76,18 +76,25 @@ impl Directory {
 
     /// Sends this node's introduction to all peers again.
     pub(super) async fn introduce_again(&self) {
+        futures_util::future::join_all(self.peers().map(|peer| self.introduce_again_to(peer)))
+            .await;
+    }
+
+    pub(super) async fn introduce_again_to(&self, peer: NodeIndex) {
         let deps = &self.inner.deps;
-        let view = deps.cluster.view();
-        let others = view.topology.node_indices().filter(|node| *node != deps.cluster.own());
-        let asked = others.map(async |node| {
-            let request = PeerRequest::Introduce(self.introduction());
-            let asked = deps.env.mono();
-            let deadline = asked.after(REPLY_TIMEOUT);
-            // An unreachable peer gets the introduction when it reconnects.
-            if let Ok((reply, _)) = deps.peers.call(node, &request, Bytes::new(), deadline).await {
-                self.take_reply(node, asked, reply).await;
-            }
-        });
-        futures_util::future::join_all(asked).await;
+        let request = PeerRequest::Introduce(self.introduction());
+        let asked = deps.env.mono();
+        let deadline = asked.after(REPLY_TIMEOUT);
+        // An unreachable peer gets the introduction when it reconnects.
+        if let Ok((reply, _)) = deps.peers.call(peer, &request, Bytes::new(), deadline).await {
+            self.take_reply(peer, asked, reply).await;
+        }
+    }
+
+    /// All other members.
+    pub(super) fn peers(&self) -> impl Iterator<Item = NodeIndex> {
+        let cluster = &self.inner.deps.cluster;
+        let own = cluster.own();
+        cluster.view().topology.node_indices().filter(move |node| *node != own)
     }
 }

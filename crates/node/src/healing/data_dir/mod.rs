@@ -32,13 +32,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_protocol::clocks::{ClockAnchor, base};
+use atoll_protocol::clocks::base;
 use atoll_protocol::directory::{Opinion, Origin, Progress, ServingState, Verdict, standing};
-use atoll_protocol::feed::Position;
+use atoll_protocol::feed::{Position, StartHistory};
 use atoll_protocol::ids::{Epoch, Incarnation, Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
-use atoll_protocol::wire::Introduction;
+use atoll_protocol::wire::{Feature, Introduction};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -99,6 +99,7 @@ struct Inner {
     /// This process's boot ID.
     boot: u64,
     started: MonoTime,
+    history: StartHistory,
     /// Withholds reads regardless of the verdicts (`founding.rs`).
     hold: Mutex<Hold>,
     first_start: Mutex<Option<FirstStart>>,
@@ -109,7 +110,6 @@ struct Inner {
     /// When a new peer was last asked for the features of others.
     features_asked: Mutex<Option<MonoTime>>,
     clocks: Clocks,
-    anchor: Mutex<ClockAnchor>,
     /// Notified when a verdict arrives or a peer's state changes.
     changed: Notify,
 }
@@ -181,16 +181,23 @@ impl Directory {
         let others = Others::new(&deps.cluster, known_nodes);
         let own = Mutex::new(Own { directory, origin, resumable, claimed: None });
         let (started, changed) = (deps.env.mono(), Notify::new());
-        let clocks = Clocks::default();
-        let anchor = Mutex::new(ClockAnchor::new(base(deps.env.machine_wall(), started)));
+        let clocks = Clocks::new(base(deps.env.machine_wall(), started));
         let first_start =
             deps.meta.first_start().unwrap_or_else(|error| deps.env.exit(&error.to_string()));
+        // Releases without the feature do not maintain it.
+        let history = match deps.env.features().has(Feature::FeedHistory) {
+            true => {
+                deps.meta.start_history().unwrap_or_else(|error| deps.env.exit(&error.to_string()))
+            }
+            false => StartHistory::default(),
+        };
         let hold = Mutex::new(Hold::at_start(&deps, directory.standing, first_start));
         let inner = Inner {
             deps,
             repair,
             boot,
             started,
+            history,
             hold,
             first_start: Mutex::new(first_start),
             own,
@@ -198,7 +205,6 @@ impl Directory {
             features: Mutex::default(),
             features_asked: Mutex::default(),
             clocks,
-            anchor,
             changed,
         };
         let this = Self { inner: Arc::new(inner) };
@@ -210,6 +216,8 @@ impl Directory {
             );
         }
         this.apply_verdicts();
+        // Before any worker can erase data by a clock that was never compared.
+        this.update_clock();
         this
     }
 
@@ -219,7 +227,6 @@ impl Directory {
         let now = env.mono();
         let watcher = Watcher { directory: self.clone(), announced: None, flushed_at: now };
         workers.start(tasks, "data-directory", watcher);
-        self.update_clock();
         tasks.spawn_until_stopped("clock", self.clone().watch_clock());
         tasks.spawn_until_stopped("features", self.clone().watch_features());
     }
@@ -227,6 +234,7 @@ impl Directory {
     /// Checks a peer's data directory, persists the result and returns the verdict. The caller must have ruled out a duplicate
     /// process for that node.
     pub async fn judge(&self, from: &PeerLink, theirs: Introduction) -> Verdict {
+        self.note_announced_clock(from.peer, theirs.wall);
         let verdict = self.inner.others.judge(&self.inner.deps, self.memory(), from, theirs).await;
         if let Verdict::Outdated { .. } = verdict {
             let view = self.inner.deps.cluster.view();
@@ -263,6 +271,11 @@ impl Directory {
             generation,
             progress: Progress { directory: id, starts, boot: self.inner.boot, sequence },
         }
+    }
+
+    /// The recent starts, including that of this process.
+    pub(crate) fn history(&self) -> &StartHistory {
+        &self.inner.history
     }
 
     /// Persists the peers' current state. Blocks on disk.

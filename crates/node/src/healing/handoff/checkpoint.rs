@@ -46,6 +46,7 @@ impl Handoff {
 
     /// Stores that every write before `replicated` has reached every datacenter.
     pub(crate) fn checkpoint(&self, replicated: WallTime) {
+        self.inner.stamps.lost_time().forget_before(replicated);
         // If this fails, the previous checkpoint is still a bound.
         let _ = self
             .inner

@@ -41,6 +41,7 @@ mod writer;
 mod store;
 mod backlog;
 mod stamps;
+mod lost_time;
 
 #[cfg(test)]
 mod tests;
@@ -180,6 +181,11 @@ impl Handoff {
     /// The stamp for a new write (`stamps.rs`).
     pub(crate) fn stamp(&self) -> WallTime {
         self.inner.stamps.next()
+    }
+
+    /// An upper bound for the time since `stamp` was taken, also across restarts and clock steps.
+    pub(crate) fn age_bound(&self, stamp: WallTime) -> Duration {
+        self.age(stamp) + self.inner.stamps.lost_time().since(stamp)
     }
 
     /// The time since `stamp` was taken.

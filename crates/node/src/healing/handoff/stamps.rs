@@ -7,21 +7,27 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use atoll_protocol::clocks::base;
 use atoll_protocol::time::{MonoTime, WallTime};
+use parking_lot::{Mutex, MutexGuard};
 
+use super::lost_time::LostTime;
 use crate::runtime::env::Env;
 
 pub(super) struct Stamps {
     env: Env,
     start: (MonoTime, WallTime),
     last: AtomicU64,
+    lost: Mutex<LostTime>,
 }
 
 impl Stamps {
     /// Stamps that are greater than `stored`.
     pub(super) fn new(env: Env, stored: WallTime) -> Self {
-        let first = env.wall().max(stored);
-        Self { start: (env.mono(), first), last: AtomicU64::new(first.as_micros()), env }
+        let (wall, now) = (env.wall(), env.mono());
+        let first = wall.max(stored);
+        let lost = Mutex::new(LostTime::new(stored, wall, base(wall, now)));
+        Self { start: (now, first), last: AtomicU64::new(first.as_micros()), lost, env }
     }
 
     pub(super) fn next(&self) -> WallTime {
@@ -32,6 +38,14 @@ impl Stamps {
     pub(super) fn age(&self, stamp: WallTime) -> Duration {
         let now = self.now().max(self.last.load(Ordering::Acquire));
         Duration::from_micros(now.saturating_sub(stamp.as_micros()))
+    }
+
+    /// The time that ages may miss, as of now.
+    pub(super) fn lost_time(&self) -> MutexGuard<'_, LostTime> {
+        let mut lost = self.lost.lock();
+        let now = self.now().max(self.last.load(Ordering::Acquire));
+        lost.observe(base(self.env.wall(), self.env.mono()), WallTime::from_micros(now));
+        lost
     }
 
     fn now(&self) -> u64 {

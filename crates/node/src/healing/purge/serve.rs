@@ -46,9 +46,10 @@ impl Purge {
         let id = env.random_u64();
         // Start tracking minted timestamps before reading the clock.
         replica.frontiers().begin_cut(id, partitions);
-        let (wall, incarnation) = (env.wall(), replica.incarnation());
+        let bounds = env.wall_bounds().ok_or("it has not compared its clock with a peer yet")?;
+        let (wall, incarnation) = (*bounds.start(), replica.incarnation());
         for partition in partitions {
-            replica.frontiers().end_terms(*partition, Timestamp(wall.as_micros()));
+            replica.frontiers().end_terms(*partition, Timestamp(env.wall().max(wall).as_micros()));
         }
         let minted = partitions.iter().map(|partition| replica.minted_durably(*partition));
         let minted = join_all(minted).await.into_iter().collect::<Result<_, _>>();

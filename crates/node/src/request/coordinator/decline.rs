@@ -40,6 +40,10 @@ impl Coordinator {
 
     /// Declines a write that may compute an expiry time while this node does not know the time.
     pub(crate) fn check_clock(&self, target: &Target) -> Result<(), Failure> {
+        if self.inner.env.is_clock_in_doubt() {
+            self.inner.env.request_clock_check();
+            return Err(self.not_serving("its clock has just stepped, and it is asking its peers for the time; retry the request"));
+        }
         if self.inner.cluster.health.has(Impairment::ClockDisputed)
             && target.replicas.nodes.len() >= 3
             && !seeded_bug(Mutant::DisputedClockSetsExpiry)

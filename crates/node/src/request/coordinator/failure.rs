@@ -79,7 +79,7 @@ impl Coordinator {
         self.not_serving("it is stopping")
     }
 
-    pub(super) fn not_serving(&self, reason: &str) -> Failure {
+    pub(crate) fn not_serving(&self, reason: &str) -> Failure {
         let view = self.inner.cluster.view();
         match view.node_name(self.inner.cluster.own()) {
             Some(node) => Failure::NotServing { node: node.clone(), reason: reason.to_owned() },

@@ -9,16 +9,15 @@
 //! - [`Env::mono`] never decreases.
 
 mod real;
+mod time;
 mod memory;
 mod io;
 
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use atoll_protocol::clocks;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wire::Features;
 use tokio::sync::oneshot;
@@ -26,6 +25,7 @@ use tokio::sync::oneshot;
 pub(crate) use io::IoKind;
 pub use memory::Memory;
 pub use real::{RealEnv, spare_processors, stop_at_panics};
+pub(crate) use time::PeerClocks;
 
 /// A boxed future, for the traits that the simulator replaces.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -94,49 +94,20 @@ pub struct Env {
 }
 
 struct Shared {
-    /// The offset of cluster time from the monotonic clock (a *base* in `protocol::clocks`), or [`OWN_CLOCK`].
-    clock: AtomicI64,
+    time: time::ClusterTime,
     io: io::IoCounters,
 }
-
-/// Means that no cluster time is set, so the machine's clock is used.
-const OWN_CLOCK: i64 = i64::MIN;
 
 impl Env {
     /// An environment on `backend`.
     pub fn new(backend: Arc<dyn EnvBackend>) -> Self {
-        let shared = Shared { clock: AtomicI64::new(OWN_CLOCK), io: io::IoCounters::default() };
+        let shared = Shared { time: time::ClusterTime::new(), io: io::IoCounters::default() };
         Self { backend, shared: Arc::new(shared) }
     }
 
-    /// Time since the process started; never decreases.
+    /// Time since the process started, including suspensions of the machine; never decreases.
     pub fn mono(&self) -> MonoTime {
         self.backend.mono()
-    }
-
-    /// The wall clock; may jump either way. It is the machine's clock while that is close to the cluster's time.
-    pub fn wall(&self) -> WallTime {
-        let machine = self.backend.wall();
-        let anchor = self.shared.clock.load(Ordering::Relaxed);
-        if anchor == OWN_CLOCK {
-            return machine;
-        }
-        let now = self.backend.mono();
-        if clocks::are_close(clocks::base(machine, now), anchor) {
-            machine
-        } else {
-            clocks::wall(anchor, now)
-        }
-    }
-
-    /// The machine's wall clock, without correction towards cluster time.
-    pub fn machine_wall(&self) -> WallTime {
-        self.backend.wall()
-    }
-
-    /// Sets the cluster's time. With `None`, the machine's clock is used whatever it shows.
-    pub fn go_by(&self, base: Option<i64>) {
-        self.shared.clock.store(base.unwrap_or(OWN_CLOCK), Ordering::Relaxed);
     }
 
     /// Resolves at `at`, or at once if that has passed.

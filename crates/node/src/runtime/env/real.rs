@@ -15,7 +15,8 @@ const EXIT_INTERNAL: i32 = 1;
 
 /// The environment of a real process. Must be used inside a tokio runtime.
 pub struct RealEnv {
-    start: Instant,
+    /// By a clock that counts suspensions. To deadlines, ages and the cluster's time, a suspension is then an ordinary pause.
+    start: Duration,
     runtime: tokio::runtime::Handle,
     background: BackgroundThreads,
 }
@@ -53,10 +54,9 @@ impl Drop for BackgroundThreads {
 
 impl RealEnv {
     /// The environment of this process, on the current tokio runtime.
-    #[expect(clippy::disallowed_methods, reason = "this is the real Env")]
     pub fn create() -> Env {
         Env::new(Arc::new(Self {
-            start: Instant::now(),
+            start: atoll_platform::boot_time(),
             runtime: tokio::runtime::Handle::current(),
             background: BackgroundThreads::default(),
         }))
@@ -87,7 +87,8 @@ pub fn spare_processors(nodes: usize) -> usize {
 
 impl EnvBackend for RealEnv {
     fn mono(&self) -> MonoTime {
-        let nanos = u64::try_from(self.start.elapsed().as_nanos()).unwrap_or(u64::MAX);
+        let elapsed = atoll_platform::boot_time().saturating_sub(self.start);
+        let nanos = u64::try_from(elapsed.as_nanos()).unwrap_or(u64::MAX);
         MonoTime::from_nanos(nanos)
     }
 
@@ -98,8 +99,13 @@ impl EnvBackend for RealEnv {
         WallTime::from_micros(u64::try_from(since_epoch.as_micros()).unwrap_or(u64::MAX))
     }
 
+    #[expect(clippy::disallowed_methods, reason = "this is the real Env")]
     fn sleep_until(&self, at: MonoTime) -> BoxFuture<'static, ()> {
-        let instant = self.start + Duration::from_nanos(at.as_nanos());
+        // tokio's clock omits suspensions, so the offset between the two clocks is not constant.
+        let mono = self.mono();
+        let now = Instant::now();
+        // A time in the past stays there, or the timer would wait for tokio's next tick.
+        let instant = now.checked_sub(mono.since(at)).unwrap_or(now) + at.since(mono);
         Box::pin(tokio::time::sleep_until(instant.into()))
     }
 

@@ -159,7 +159,7 @@ impl Node {
 
     /// Whether it declines writes with a TTL because it does not know the time.
     pub fn is_clock_disputed(&self) -> bool {
-        self.deps.cluster.health.has(Impairment::ClockDisputed)
+        self.deps.cluster.health.has(Impairment::ClockDisputed) || self.deps.env.is_clock_in_doubt()
     }
 
     /// The anti-entropy component.

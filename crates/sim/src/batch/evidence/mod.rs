@@ -48,6 +48,8 @@ const WITNESSES: &[(&str, &str)] = &[
     ("lag-forgotten-at-crash", "I38 the reported lag is never too low"),
     ("stalled-disk-unnoticed", "I39 one sick node fails no request"),
     ("own-clock-breaks-tie", "I40 one wrong clock expires nothing early"),
+    ("peer-clock-step-ignored", "I51 a new value lives for its TTL"),
+    ("uncompared-clock-erases", "I51 a dropped keyspace is kept for its retention"),
     ("audit-not-synced", "I44 an acknowledged change is in the audit log"),
     ("sync-asks-one-source", "I45 after a sync, the targets have the source's writes"),
     (
@@ -63,6 +65,7 @@ const WITNESSES: &[(&str, &str)] = &[
     ("voters-never-spread", "I49 administration survives the loss of one of three datacenters"),
     ("keyspace-before-its-table", "I50/P1 owners change only by moves"),
     ("table-dropped-unconfirmed", "I50/P1 owners change only by moves"),
+    ("rollback-ignored", "I55/P3 a cursor expires after a rollback, and survives crashes"),
     (
         "expected-keyspace-ignored",
         "I52/P6 a write reaches only the keyspace that it was prepared for",

@@ -273,6 +273,7 @@ impl Check {
             | FaultKind::Restore { .. }
             | FaultKind::Clone { .. }
             | FaultKind::Pause { .. }
+            | FaultKind::Suspend { .. }
             | FaultKind::DiskFull { .. }
             | FaultKind::DiskStall { .. }
             | FaultKind::DiskHang { .. }

@@ -28,7 +28,7 @@ const fn trouble(
     FaultChoice { name, percent, times_max, strike }
 }
 
-const TROUBLES: [FaultChoice; 28] = [
+const TROUBLES: [FaultChoice; 30] = [
     trouble("kill", 150, 4, processes::kill),
     trouble("kill_at_disk_call", 120, 4, processes::kill_at_disk_call),
     trouble("kill_during_recovery", 80, 2, processes::kill_during_recovery),
@@ -57,6 +57,8 @@ const TROUBLES: [FaultChoice; 28] = [
     trouble("misdirect", 60, 2, storage::misdirect),
     trouble("clock_jump", 100, 3, processes::clock_jump),
     trouble("clock_days", 80, 2, processes::clock_days),
+    trouble("corrected_clocks", 40, 1, processes::corrected_clocks),
+    trouble("suspend", 40, 2, processes::suspend),
 ];
 
 /// The names of all kinds.
@@ -100,6 +102,7 @@ fn gentle(mut fault: Fault, plan: &Plan) -> Option<Fault> {
         | FaultKind::Restore { .. }
         | FaultKind::Clone { .. }
         | FaultKind::Pause { .. }
+        | FaultKind::Suspend { .. }
         | FaultKind::Slow { .. }
         | FaultKind::Cut { .. }
         | FaultKind::Degrade { .. }

@@ -135,6 +135,23 @@ pub(super) fn clock_days(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     [jump(at_ms, by_ms), jump(back_ms, -by_ms)].into_iter().flatten().collect()
 }
 
+/// All wall clocks step by the same amount, one after another, as when time synchronization is repaired.
+pub(super) fn corrected_clocks(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
+    let by_ms = either_sign(prng, JUMP_MS_MAX);
+    let at_ms = scene.begin(prng);
+    let within_ms = prng.between(0, 6_000);
+    let step = |node| {
+        scene.fault(at_ms + prng.between(0, within_ms), 0, FaultKind::ClockJump { node, by_ms })
+    };
+    (0..scene.plan.shape.nodes()).filter_map(step).collect()
+}
+
+pub(super) fn suspend(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
+    let kind = FaultKind::Suspend { node: scene.node(prng), frozen: false };
+    let at_ms = scene.begin(prng);
+    Vec::from_iter(scene.fault(at_ms, skewed(prng, 500, 15_000), kind))
+}
+
 fn calls(prng: &mut Prng, most: u64) -> u32 {
     u32::try_from(skewed(prng, 0, most)).unwrap_or(0)
 }

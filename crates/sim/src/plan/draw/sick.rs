@@ -14,6 +14,9 @@ const RECOVERY_MS: u64 = 9_000;
 /// Two hours, which is twice the TTL of the applications' values.
 const CLOCK_STEP_MS: i64 = 7_200_000;
 
+/// Ten minutes, which those values outlive.
+const CORRECTION_MS: i64 = 600_000;
+
 impl Plan {
     pub(super) fn draw_sick(&mut self) {
         let mut prng = Prng::stream(self.seed, "plan/sick");
@@ -49,6 +52,34 @@ impl Plan {
             self.add_sickness(&mut prng, at_ms, for_ms);
             self.safety_ms = at_ms + for_ms + 3_000;
             at_ms += for_ms + RECOVERY_MS;
+        }
+        self.draw_time_change(at_ms);
+    }
+
+    /// May append a correction of all clocks, or a suspension.
+    fn draw_time_change(&mut self, mut at_ms: u64) {
+        let mut prng = Prng::stream(self.seed, "plan/sick/time");
+        let nodes = self.shape.nodes();
+        let first = u16::try_from(prng.below(nodes.into())).unwrap_or(0);
+        match prng.below(8) {
+            0 => {
+                let by_ms = if prng.per_mille(500) { CORRECTION_MS } else { -CORRECTION_MS };
+                for node in (first..nodes).chain(0..first) {
+                    let kind = FaultKind::ClockJump { node, by_ms };
+                    self.faults.push(Fault { at_ms, for_ms: 0, kind });
+                    at_ms += prng.between(700, 9_000 / u64::from(nodes));
+                }
+                self.safety_ms = at_ms + 4_000;
+            }
+            1 => {
+                // Until a peer answers, a node that was frozen cannot know its replication lag.
+                let frozen = prng.per_mille(500) && self.shape.dcs.len() == 1;
+                let for_ms = prng.between(500, 8_000);
+                let kind = FaultKind::Suspend { node: first, frozen };
+                self.faults.push(Fault { at_ms, for_ms, kind });
+                self.safety_ms = at_ms + for_ms + RECOVERY_MS;
+            }
+            _ => {}
         }
     }
 

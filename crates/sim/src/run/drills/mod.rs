@@ -2,6 +2,7 @@
 //!
 //! A function that returns `None` has recorded a finding, and ends the drill.
 
+mod clocks;
 mod founders;
 mod newcomers;
 mod releases;
@@ -9,6 +10,7 @@ mod steps;
 mod tables;
 mod voters;
 
+use super::feeds::roll_back;
 use super::phases::warm_up;
 use crate::world::World;
 
@@ -34,6 +36,10 @@ pub enum Drill {
     KeyspaceWithoutVoters,
     /// The same with five replicas, in a cluster of `297eb6ba` whose upgrade is finalized just after the cut.
     KeyspaceDuringFinalization,
+    /// A cluster of any shape is rolled back to copies of its disks, while a consumer holds cursors.
+    ClusterRollback,
+    /// Three nodes restart while a dropped keyspace is kept. The first one up has a clock that is past the retention.
+    RestartWithFastClock,
 }
 
 impl Drill {
@@ -52,6 +58,8 @@ impl Drill {
             Self::FirstDatacenterLost => voters::lose_first_datacenter,
             Self::KeyspaceWithoutVoters => tables::create_without_voters,
             Self::KeyspaceDuringFinalization => tables::create_during_finalization,
+            Self::RestartWithFastClock => clocks::restart_with_fast_clock,
+            Self::ClusterRollback => roll_back,
             Self::SlowNewcomers => newcomers::start_slowly,
             Self::ManyNewcomers => newcomers::start_together,
         };

@@ -21,7 +21,9 @@ use parking_lot::Mutex;
 
 use super::client::{SerialClient, keyspace};
 use super::redis::{DATABASE, Failed, command};
-use crate::check::applications::{AVAILABLE, COUNTED_ONCE, UNEXPIRED, is_healthy, may_fail};
+use crate::check::applications::{
+    AVAILABLE, COUNTED_ONCE, LIVES, UNEXPIRED, changes_time, is_healthy, is_time_settled, may_fail,
+};
 use crate::clients::LOAD_KEYSPACE;
 use crate::clients::sdk::Sdk;
 use crate::exec::Exec;
@@ -31,6 +33,12 @@ use crate::world::World;
 
 /// Longer than any run, and shorter than a clock step.
 const TTL: Duration = Duration::from_secs(3_600);
+
+/// Shorter than a correction of the clocks, and longer than a freeze that no peer notices.
+const SHORT_TTL: Duration = Duration::from_secs(4);
+
+/// How soon such a value must have been read for its absence to count.
+const READ_BACK_MAX: Duration = Duration::from_millis(500);
 
 /// The counters of each application.
 const COUNTERS: u64 = 8;
@@ -97,19 +105,8 @@ impl Application {
         let counter = format!("app-{}-{}", self.number, pick % COUNTERS);
         match random % 6 {
             0 => {
-                let keyspace = Name::new(LOAD_KEYSPACE).expect("a legal name");
-                let put = PutRequest {
-                    keyspace: keyspace.clone(),
-                    key: key.clone(),
-                    level: Level::LocalQuorum,
-                    context: None,
-                    body: PutBody::Value,
-                    ttl: Some(TTL),
-                    quorum: QuorumKind::Strict,
-                    at_least: None,
-                };
-                if self.send(&Request::Put(put), "1".into(), gateway).await.is_ok() {
-                    self.live.lock().push((keyspace, key));
+                if self.send(&put(key.clone(), TTL), "1".into(), gateway).await.is_ok() {
+                    self.live.lock().push((plain_keyspace(), key));
                 }
             }
             1 => {
@@ -135,6 +132,7 @@ impl Application {
                 };
                 self.increment(counter, &Request::Redis(request), payload, gateway).await;
             }
+            4 if changes_time(&self.faults) => self.read_back(key, gateway).await,
             _ => self.check_live(pick, gateway).await,
         }
     }
@@ -161,18 +159,29 @@ impl Application {
         }
     }
 
+    /// Writes a value with a short TTL, and reads it at once through the SDK.
+    async fn read_back(&self, key: Bytes, gateway: Option<NodeIndex>) {
+        let start = self.now();
+        if self.send(&put(key.clone(), SHORT_TTL), "1".into(), gateway).await.is_err() {
+            return;
+        }
+        let reply = self.send(&get(plain_keyspace(), key), Bytes::new(), None).await;
+        let during = start..self.now();
+        if during.end < start + READ_BACK_MAX
+            && is_time_settled(&self.faults, &during)
+            && matches!(reply, Ok(Reply::Get { cells, .. }) if cells.is_empty())
+        {
+            self.recorder.find(LIVES, format!("{during:?}, gateway {gateway:?}: it has expired"));
+        }
+    }
+
     /// Reads one of the latest values, or tries to take a lock again.
     async fn check_live(&self, pick: u64, gateway: Option<NodeIndex>) {
         let age = usize::try_from(pick % 8).unwrap_or(0);
         let Some((name, key)) = self.live.lock().iter().rev().nth(age).cloned() else { return };
         let request = match name == keyspace() && pick & 8 == 0 {
             true => lock(key),
-            false => Request::Get(GetRequest {
-                keyspace: name,
-                key,
-                level: Level::LocalQuorum,
-                at_least: None,
-            }),
+            false => get(name, key),
         };
         let is_gone = match self.send(&request, Bytes::new(), gateway).await {
             Ok(Reply::Get { cells, .. }) => cells.is_empty(),
@@ -217,6 +226,27 @@ impl Application {
     fn now(&self) -> Duration {
         self.exec.now().since(self.started)
     }
+}
+
+fn plain_keyspace() -> Name {
+    Name::new(LOAD_KEYSPACE).expect("a legal name")
+}
+
+fn put(key: Bytes, ttl: Duration) -> Request {
+    Request::Put(PutRequest {
+        keyspace: plain_keyspace(),
+        key,
+        level: Level::LocalQuorum,
+        context: None,
+        body: PutBody::Value,
+        ttl: Some(ttl),
+        quorum: QuorumKind::Strict,
+        at_least: None,
+    })
+}
+
+fn get(keyspace: Name, key: Bytes) -> Request {
+    Request::Get(GetRequest { keyspace, key, level: Level::LocalQuorum, at_least: None })
 }
 
 fn lock(key: Bytes) -> Request {

@@ -98,7 +98,7 @@ impl Coordinator {
             .filter_map(|node| inner.peers.rtt(node))
             .min()
             .map(|rtt| rtt / 2);
-        let age = missing.bound.map(|stamp| inner.handoff.age(stamp));
+        let age = missing.bound.map(|stamp| inner.handoff.age_bound(stamp));
         age.max(silence).max(one_way).unwrap_or_default()
     }
 

@@ -1,11 +1,12 @@
 //! Reads and changes the topology for a client.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use atoll_protocol::change::Change;
 use atoll_protocol::identity::Role;
 use atoll_protocol::ids::{Epoch, Name};
-use atoll_protocol::time::MonoTime;
+use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::{KeyspaceEdit, Topology};
 use atoll_protocol::wire::{ChangeReport, Failure, Reply};
 use bytes::Bytes;
@@ -17,6 +18,9 @@ use crate::control::topology::ChangeError;
 use crate::deps::Deps;
 use crate::request::service::grants::hidden_from;
 use crate::request::service::reply::ReplyTo;
+
+/// How often a waiting drop checks whether the time is known.
+const CLOCK_POLL: Duration = Duration::from_millis(50);
 
 impl AdminService {
     pub(super) fn send_topology(&self, form: Form, reply_to: ReplyTo) {
@@ -54,7 +58,10 @@ impl AdminService {
                         .await
                 }
                 Change::DropKeyspace { keyspace, keep } => {
-                    let drop = KeyspaceEdit::Drop(service.parts.deps.env.wall().after(*keep));
+                    let drop = match service.retention_end(*keep, deadline).await {
+                        Ok(until) => KeyspaceEdit::Drop(until),
+                        Err(failure) => return reply_to.fail(failure),
+                    };
                     service
                         .change_keyspace(
                             &client,
@@ -73,6 +80,27 @@ impl AdminService {
             }
             form.answer(&service.parts.deps, changed, reply_to).await;
         });
+    }
+
+    /// Until when a keyspace that is dropped now is kept. A slow clock must not shorten `keep`.
+    async fn retention_end(&self, keep: Duration, deadline: MonoTime) -> Result<WallTime, Failure> {
+        let env = &self.parts.deps.env;
+        if keep.is_zero() {
+            return Ok(env.wall_bounds().map_or_else(|| env.wall(), |bounds| *bounds.start()));
+        }
+        let now = env.mono();
+        let end = now.after(deadline.since(now) / 2);
+        loop {
+            if let Some(bounds) = env.wall_bounds() {
+                return Ok(bounds.end().after(keep));
+            }
+            if env.mono() >= end {
+                let reason =
+                    "it reaches no peer to compare its clock with; check `atoll status`, and retry";
+                return Err(self.parts.coordinator.not_serving(reason));
+            }
+            env.sleep(CLOCK_POLL).await;
+        }
     }
 
     /// Waits for `epoch` for up to half of the remaining time: the client may have planned with another node's topology.
