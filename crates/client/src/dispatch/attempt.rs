@@ -7,9 +7,13 @@
 use std::time::{Duration, Instant};
 
 use atoll_protocol::dispatch::{Silence, budget_for};
+use atoll_protocol::feed::CancelFeed;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::Epoch;
-use atoll_protocol::wire::{self, Envelope, Extended, Failure, Feature, Features, Kind, Reply};
+use atoll_protocol::wire::{
+    self, Call, Envelope, Extended, Failure, Feature, Features, Kind, Reply, Request,
+};
+use bytes::Bytes;
 use tokio::sync::SemaphorePermit;
 
 use super::{Answer, Job};
@@ -17,10 +21,21 @@ use crate::error::{Error, Operation};
 use crate::link::{Link, Ticket};
 use crate::runtime;
 
-/// A request in flight. Dropping it abandons the request.
+/// A request in flight. Dropping it abandons the request, and cancels a long poll on the node.
 pub(super) struct Sent<'a> {
     pub(super) ticket: Ticket<'a>,
-    _long_poll: Option<SemaphorePermit<'a>>,
+    link: &'a Link,
+    long_poll: Option<SemaphorePermit<'a>>,
+}
+
+impl Drop for Sent<'_> {
+    fn drop(&mut self) {
+        if self.long_poll.is_some()
+            && let Some(request) = self.ticket.unanswered()
+        {
+            cancel(self.link, request);
+        }
+    }
 }
 
 /// Why an attempt has no answer.
@@ -76,7 +91,7 @@ pub(super) fn send<'a>(
     let frame: Frame = job
         .to_frame(features, envelope)
         .map_err(|error| Unanswered::Hopeless(Error::message(&error)))?;
-    Ok(Sent { ticket: link.send(frame).map_err(Unanswered::NotSent)?, _long_poll: long_poll })
+    Ok(Sent { ticket: link.send(frame).map_err(Unanswered::NotSent)?, link, long_poll })
 }
 
 /// Decodes the reply to `job`.
@@ -115,5 +130,17 @@ pub(super) fn read(link: &Link, job: &Job, frame: Frame) -> Result<Answer, Box<U
             })
         }
         Err(error) => Err(malformed(error.to_string())),
+    }
+}
+
+/// Asks the node to end a long poll. If that fails, the poll keeps its slot there until its wait ends.
+#[cold]
+fn cancel(link: &Link, request: u64) {
+    let cancel = Request::Call(Call::new(&CancelFeed::new(request)));
+    let envelope = Envelope { request: 0, epoch: Epoch(0), budget: None };
+    if link.features().has(Feature::FeedHistory)
+        && let Ok(frame) = wire::to_frame(&cancel, Bytes::new(), envelope)
+    {
+        drop(link.send(frame));
     }
 }

@@ -42,6 +42,7 @@ struct Slot {
 pub(crate) struct Ticket<'a> {
     id: u64,
     pending: &'a Pending,
+    is_done: bool,
 }
 
 impl Table {
@@ -61,7 +62,7 @@ impl Pending {
         });
         table.slot(id)?.id = id;
         self.count.fetch_add(1, Ordering::Relaxed);
-        Some(Ticket { id, pending: self })
+        Some(Ticket { id, pending: self, is_done: false })
     }
 
     /// Gives each frame to the request that it answers, and appends the tasks to wake. Other frames are dropped.
@@ -96,6 +97,11 @@ impl Ticket<'_> {
         self.id
     }
 
+    /// The request's id, unless [`reply`](Self::reply) has returned.
+    pub(crate) fn unanswered(&self) -> Option<u64> {
+        (!self.is_done).then_some(self.id)
+    }
+
     /// The reply; `None` when the connection ended first.
     pub(crate) fn reply(&mut self) -> impl Future<Output = Option<Frame>> {
         poll_fn(|context| {
@@ -106,7 +112,10 @@ impl Ticket<'_> {
                     slot.waker = Some(context.waker().clone());
                     Poll::Pending
                 }
-                slot => Poll::Ready(slot.and_then(|slot| slot.reply.take())),
+                slot => {
+                    self.is_done = true;
+                    Poll::Ready(slot.and_then(|slot| slot.reply.take()))
+                }
             }
         })
     }

@@ -41,6 +41,13 @@ async fn a_long_poll_outlasts_timeouts_and_cancelled_calls() {
     }
     assert_eq!(polled_nodes(&cluster).len(), 1);
     assert_eq!(client.counters().retries, 0);
+    drop(feed);
+    cluster
+        .arrived(
+            1,
+            |request| matches!(request, Request::Call(call) if call.method == "feed.cancel"),
+        )
+        .await;
 }
 
 #[tokio::test]

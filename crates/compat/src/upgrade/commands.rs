@@ -34,6 +34,10 @@ pub(super) async fn check(cluster: &Cluster, stage: &str) -> Result<()> {
         if typed.code != 2 || !typed.stderr.contains("Redis hash") {
             return Err(format!("{build:?} does not report a typed value: {typed:?}").into());
         }
+        // One cursor continues through all stages.
+        cluster
+            .atoll(build, "changes --prefix old/ --cursor feed.cursor --until-caught-up")
+            .await?;
         let repository = format!("backup-{name} --no-encryption");
         cluster.atoll(build, &format!("backup create {repository} -k redis")).await?;
         cluster.atoll(Build::New, &format!("backup verify {repository}")).await?;

@@ -17,6 +17,7 @@ use hyper::http::request::Parts;
 use hyper::{HeaderMap, Version};
 
 use super::body;
+use super::hang_up::HangUp;
 use super::origin::Origins;
 use super::problem::{Code, Problem};
 use super::reply::Reply;
@@ -40,6 +41,7 @@ const REQUEST_BYTES: usize = 4 << 10;
 pub(super) struct Peer {
     pub(super) caller: Caller,
     pub(super) slot: Arc<Slot>,
+    pub(super) hang_up: HangUp,
 }
 
 impl Peer {

@@ -10,6 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::hang_up::HangUp;
 use super::json::{Value, rfc3339, text_or_base64, values_of};
 use super::params::Options;
 use super::problem::{Code, Problem};
@@ -98,6 +99,7 @@ pub(super) async fn serve(
     keyspace: Keyspace,
     options: &Options,
     body: &[u8],
+    hang_up: &HangUp,
 ) -> Result<Reply, Problem> {
     let request: ChangesRequest = match body {
         [] => ChangesRequest::default(),
@@ -115,7 +117,13 @@ pub(super) async fn serve(
     if let Some(limit) = options.scan.limit {
         feed = feed.page_size(limit);
     }
-    let page = feed.next_page().await.map_err(problem_of)?;
+    let page = tokio::select! {
+        biased;
+        page = feed.next_page() => page,
+        // A client that has closed only its sending side still expects a page.
+        () = hang_up.wait() => feed.wait(Duration::ZERO).next_page().await,
+    };
+    let page = page.map_err(problem_of)?;
     Ok(Reply::json(&ChangesPage {
         states: page.states().iter().map(FeedState::from).collect(),
         cursor: page.cursor().to_string(),

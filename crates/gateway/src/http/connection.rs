@@ -23,6 +23,7 @@ use tower_service::Service;
 
 use super::api::{Api, Peer};
 use super::corked::Corked;
+use super::hang_up::{HangUp, ReadAhead};
 use super::router::router;
 use crate::connections::Slot;
 use crate::console::WebConsole;
@@ -108,8 +109,13 @@ impl HttpServer {
         slot: &Arc<Slot>,
     ) -> io::Result<()> {
         tcp.set_nodelay(true)?;
-        let peer =
-            |chain| Arc::new(Peer { caller: Caller::new(remote, chain), slot: slot.clone() });
+        let peer = |chain| {
+            Arc::new(Peer {
+                caller: Caller::new(remote, chain),
+                slot: slot.clone(),
+                hang_up: HangUp::default(),
+            })
+        };
         let Some(tls) = &self.tls else {
             let version = if first == *b"PRI" { Version::Http2 } else { Version::Http1 };
             return self.exchange(tcp, version, peer(Vec::new())).await;
@@ -135,18 +141,22 @@ impl HttpServer {
         peer: Arc<Peer>,
     ) -> io::Result<()> {
         let (router, slot) = (self.router.clone(), peer.slot.clone());
+        let extension = peer.clone();
         let service = service_fn(move |mut request: Request<Incoming>| {
-            request.extensions_mut().insert(peer.clone());
+            request.extensions_mut().insert(extension.clone());
             router.clone().call(request)
         });
         match version {
             Version::Http1 => {
+                let stream = ReadAhead::new(stream);
                 let connection = http1::Builder::new()
                     .half_close(true)
                     .header_read_timeout(None)
                     .max_buf_size(HEADER_BYTES_MAX.into())
-                    .serve_connection(TokioIo::new(stream), service);
-                self.drive(&slot, pin!(connection), |it| it.graceful_shutdown()).await
+                    .serve_connection(TokioIo::new(&stream), service);
+                let connection = pin!(connection);
+                let driven = pin!(self.drive(&slot, connection, |it| it.graceful_shutdown()));
+                stream.run(&peer.hang_up, driven).await
             }
             Version::Http2 => {
                 let corked = Corked::new(stream);

@@ -11,7 +11,7 @@ use super::params::Param::{
 /// The body of a batch: two values of the largest size in base64, or a thousand of 4 KiB.
 const BATCH_BYTES_MAX: usize = 4 << 20;
 
-/// The body of a feed request: a cursor with two positions for each of 1,024 nodes.
+/// The body of a feed request: a cursor with three positions for each of 1,024 nodes.
 const CHANGES_BYTES_MAX: usize = 256 << 10;
 
 /// What an endpoint does.

@@ -19,6 +19,7 @@ mod keys;
 mod scan;
 mod cluster;
 mod session_tokens;
+mod hang_up;
 mod body;
 mod preconditions;
 mod endpoints;

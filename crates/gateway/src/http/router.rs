@@ -60,7 +60,8 @@ pub(super) fn router(api: Arc<Api>, web: &WebConsole, tasks: &Tasks) -> Router {
 }
 
 /// An authenticated caller, and a client with its rights.
-struct Login {
+struct Login<'a> {
+    peer: &'a Peer,
     client: Client,
     role: Role,
 }
@@ -84,7 +85,7 @@ impl Api {
             false => Box::pin(body::read(body, operation.body_bytes_max(), &mut memory)).await?,
         };
         let _executing = peer.slot.execute();
-        let login = Login { client: self.logins.client(role.clone()).await?, role };
+        let login = Login { peer, client: self.logins.client(role.clone()).await?, role };
         let mut reply =
             self.execute(operation, &login, keyspace, &mut options, body, &mut memory).await?;
         if operation == Operation::Changes {
@@ -106,7 +107,7 @@ impl Api {
     async fn execute(
         &self,
         operation: Operation,
-        Login { client, role }: &Login,
+        Login { peer, client, role }: &Login<'_>,
         keyspace: &str,
         options: &mut Options,
         body: Bytes,
@@ -134,7 +135,8 @@ impl Api {
             }
             Operation::Scan => Box::pin(scan::serve(client.keyspace(keyspace), options)).await,
             Operation::Changes => {
-                Box::pin(changes::serve(client.keyspace(keyspace), options, &body)).await
+                Box::pin(changes::serve(client.keyspace(keyspace), options, &body, &peer.hang_up))
+                    .await
             }
             Operation::Keyspaces => Box::pin(cluster::keyspaces(&self.host, client, role)).await,
             Operation::Keyspace => {

@@ -42,6 +42,14 @@ pub struct ReadFeed {
     pub wait: Duration,
 }
 
+/// Ends a long poll on the same connection, whose reply is no longer needed. Does nothing if it has ended already.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct CancelFeed {
+    /// The request ID of the poll.
+    pub request: u64,
+}
+
 /// Where a page starts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -136,6 +144,23 @@ impl Method for ReadFeed {
 
     fn rule(&self) -> Rule<'_> {
         Rule::Grant(&self.keyspace, Right::Read)
+    }
+}
+
+impl CancelFeed {
+    /// Cancels the poll with this request ID.
+    pub fn new(request: u64) -> Self {
+        Self { request }
+    }
+}
+
+impl Method for CancelFeed {
+    const NAME: &'static str = "feed.cancel";
+    const EFFECT: Effect = Effect::Report;
+    type Reply = ();
+
+    fn rule(&self) -> Rule<'_> {
+        Rule::Anyone
     }
 }
 

@@ -3,8 +3,9 @@
 //! ```text
 //! offset size field
 //!      0    1 kind       'F'
-//!      1    1 version    1
+//!      1    1 version    1 or 2
 //!      2    … cursor     the control-plane encoding of `Cursor`
+//!      …    … latest     in version 2: the latest positions, in the same encoding
 //!      …    8 checksum   xxh3 of everything before
 //! ```
 
@@ -23,11 +24,11 @@ use crate::codec::{self, CodecError};
 use crate::ids::{DcIndex, KeyspaceId, NodeIndex};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::quorum::Level;
+use crate::topology::ClusterVersion;
 use crate::topology::digest::Canonical;
 use crate::wire::{ErrorCode, Failure, Invalid};
 
-/// The kind and the version.
-const HEADER: [u8; 2] = [b'F', 1];
+const KIND: u8 = b'F';
 
 /// The feed that a cursor belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +52,9 @@ pub struct Cursor {
     pass: Option<Pass>,
     /// The ID of the last wait, which some nodes may still have.
     pub wait: u64,
+    /// How far each node was in its last list, unless another position says so. Empty before cluster version 3.
+    #[serde(skip)]
+    latest: BTreeMap<NodeIndex, Position>,
 }
 
 /// A pass in progress.
@@ -106,6 +110,11 @@ pub enum CursorError {
         /// The shortest retention since then.
         retention: Duration,
     },
+    /// The replicas may lack states that were delivered.
+    #[error(
+        "the cluster's data was rolled back, or a quorum of replicas may have lost writes; discard your copy, and read from the start"
+    )]
+    RolledBack,
 }
 
 impl Scope {
@@ -129,6 +138,7 @@ impl Cursor {
             current: BTreeSet::new(),
             pass: None,
             wait: 0,
+            latest: BTreeMap::new(),
         }
     }
 
@@ -139,9 +149,15 @@ impl Cursor {
     pub fn decode(bytes: &[u8], scope: Scope) -> Result<Self, CursorError> {
         let intact =
             bytes.split_last_chunk().filter(|(body, sum)| xxh3_64(body).to_le_bytes() == **sum);
-        let body = intact.and_then(|(body, _)| body.strip_prefix(&HEADER));
-        let cursor: Self =
-            body.and_then(|body| codec::decode(body).ok()).ok_or(CursorError::Damaged)?;
+        let cursor = intact.and_then(|(body, _)| match body {
+            [KIND, 1, rest @ ..] => codec::decode(rest).ok(),
+            [KIND, 2, rest @ ..] => {
+                let (cursor, latest): (Self, _) = codec::decode(rest).ok()?;
+                Some(Self { latest, ..cursor })
+            }
+            _ => None,
+        });
+        let cursor: Self = cursor.ok_or(CursorError::Damaged)?;
         match cursor.scope {
             Scope { keyspace, .. } if keyspace != scope.keyspace => Err(CursorError::OtherKeyspace),
             Scope { query, .. } if query != scope.query => Err(CursorError::OtherFeed),
@@ -155,7 +171,11 @@ impl Cursor {
     /// # Errors
     /// [`CodecError::TooLarge`] if it has far more positions than a cluster has nodes.
     pub fn encode(&self) -> Result<Bytes, CodecError> {
-        let mut bytes = [&HEADER[..], &codec::encode(self)?].concat();
+        let (version, body) = match self.latest.is_empty() {
+            true => (1, codec::encode(self)?),
+            false => (2, codec::encode(&(self, &self.latest))?),
+        };
+        let mut bytes = [&[KIND, version][..], &body].concat();
         bytes.extend(xxh3_64(&bytes).to_le_bytes());
         debug_assert_eq!(Self::decode(&bytes, self.scope).as_ref(), Ok(self));
         Ok(bytes.into())
@@ -176,6 +196,12 @@ impl Cursor {
         self.positions.get(&node).copied()
     }
 
+    /// The furthest that `node` is known to have been. The consumer may have its writes up to there.
+    pub fn latest(&self, node: NodeIndex) -> Option<Position> {
+        let next = || self.pass.as_ref()?.next.get(&node);
+        self.latest.get(&node).or_else(next).copied().or_else(|| self.position(node))
+    }
+
     /// All positions, including the next ones of a pass.
     pub fn all_positions(&self) -> impl Iterator<Item = &Position> {
         self.positions.values().chain(self.pass.iter().flat_map(|pass| pass.next.values()))
@@ -189,6 +215,7 @@ impl Cursor {
     /// Forgets the nodes that `exists` rejects.
     pub fn retain_nodes(&mut self, exists: impl Fn(NodeIndex) -> bool) {
         self.positions.retain(|node, _| exists(*node));
+        self.latest.retain(|node, _| exists(*node));
     }
 
     /// Checks its `age` against the shortest `retention` since its stamp.
@@ -254,12 +281,38 @@ impl Cursor {
         self.stamp = Some(pass.stamp);
         Some(pass.covered)
     }
+
+    /// Records how far the nodes were in `lists`, after their page has advanced this cursor from `before`.
+    pub fn note_latest(
+        &mut self,
+        before: &Self,
+        lists: &BTreeMap<NodeIndex, List>,
+        version: ClusterVersion,
+    ) {
+        let mut latest = std::mem::take(&mut self.latest);
+        if version < ClusterVersion::V3 {
+            return;
+        }
+        for (node, next) in before.pass.iter().flat_map(|pass| &pass.next) {
+            latest.entry(*node).or_insert(*next);
+        }
+        for (node, list) in lists {
+            let mut reached = list.position;
+            let listed = list.entries.iter().map(|(_, revision)| revision.sequence);
+            reached.progress.sequence = listed.fold(reached.progress.sequence, u64::max);
+            latest.insert(*node, reached);
+        }
+        latest.retain(|node, position| self.latest(*node) != Some(*position));
+        self.latest = latest;
+    }
 }
 
 impl From<CursorError> for Failure {
     fn from(error: CursorError) -> Self {
         let code = match error {
-            CursorError::Expired { .. } | CursorError::OtherCluster => ErrorCode::CursorExpired,
+            CursorError::Expired { .. } | CursorError::OtherCluster | CursorError::RolledBack => {
+                ErrorCode::CursorExpired
+            }
             CursorError::OtherDatacenter => ErrorCode::CursorNotLocal,
             _ => ErrorCode::CursorInvalid,
         };

@@ -9,6 +9,7 @@
 //! - A record that a node holds at or below its position was delivered, or is covered by a delivered state, or predates the feed.
 //! - Only states that a quorum holds are delivered, so the states of a key never go back.
 //! - A page is refused once a deletion that the consumer lacks may have been purged.
+//! - A page is refused if the data was rolled back to before the previous page (I55, [`StartHistory`]).
 //!
 //! Source: `docs/internals/decisions/0062-change-feeds.md`.
 
@@ -16,13 +17,15 @@ mod candidate;
 mod cursor;
 mod expiry;
 pub mod peer;
+mod history;
 mod position;
 mod client;
 #[cfg(test)]
 mod tests;
 
 pub use candidate::{Candidate, Step, merge};
-pub use client::{FeedPage, FeedStart, FeedState, Mark, ReadFeed, WAIT_MAX};
+pub use client::{CancelFeed, FeedPage, FeedStart, FeedState, Mark, ReadFeed, WAIT_MAX};
 pub use cursor::{Cursor, CursorError, Scope};
 pub use expiry::{Clock, Stamp};
+pub use history::{Continuity, StartHistory, SyncMode};
 pub use position::Position;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::history::Continuity;
 use super::position::Position;
 use crate::ids::KeyspaceId;
 use crate::scan::KeyFilter;
@@ -60,6 +61,10 @@ pub enum Query {
         /// The consumer's previous wait, which ends now.
         replaces: u64,
     },
+    /// Checks a position of an earlier process. Needs [`Feature::FeedHistory`](crate::wire::Feature::FeedHistory).
+    Continuity(Position),
+    /// Ends the wait with this ID. Needs the same feature.
+    EndWait(u64),
 }
 
 /// The reply to a [`Query`].
@@ -73,6 +78,8 @@ pub enum Answer {
     Records(Vec<Option<Bytes>>),
     /// The wait has ended.
     Woken,
+    /// Whether the node still has the writes below the position.
+    Continuity(Continuity),
 }
 
 /// Identifies a node's record of a key.

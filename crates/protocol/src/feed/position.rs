@@ -17,8 +17,8 @@ pub struct Position {
 impl Position {
     /// What this position means to a node whose process began at `start`: later writes have higher sequence numbers.
     ///
-    /// A crash may lose unsynced writes, whose numbers are then reused. A node knows that only for its last start, so an older
-    /// position counts as 0.
+    /// A crash may lose unsynced writes, whose numbers are then reused. `start` shows that only for the process before it, so an
+    /// older position counts as 0.
     pub fn resolve(&self, start: &Self) -> u64 {
         let Progress { directory, starts, boot, sequence } = self.progress;
         let is_same = directory == start.progress.directory && self.generation == start.generation;

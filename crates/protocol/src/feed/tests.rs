@@ -11,6 +11,7 @@ use crate::directory::Progress;
 use crate::ids::{DcIndex, DirectoryId, Epoch, KeyspaceId, Name, NodeIndex};
 use crate::quorum::Level;
 use crate::time::WallTime;
+use crate::topology::ClusterVersion;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -167,4 +168,77 @@ fn a_stored_cursor_of_version_1_is_read() {
     let stored = sample().encode().unwrap();
     assert_eq!(format!("{stored:x}\n"), include_str!("cursor-1.hex"));
     assert_eq!(Cursor::decode(&stored, scope(1, Level::LocalQuorum, 0)), Ok(sample()));
+}
+
+/// The sample after a further page, in which node 0 lists a concurrent write and node 2 is silent.
+fn continued(version: ClusterVersion) -> Cursor {
+    let mut cursor = sample();
+    let lists = by_node([list(11, &[("n", 12, 1)], None), list(20, &[], None)]);
+    cursor.note_page(&lists, &BTreeSet::new(), stamp());
+    cursor.advance(None);
+    cursor.note_latest(&sample(), &lists, version);
+    cursor
+}
+
+#[test]
+fn a_cursor_keeps_the_latest_positions_once_the_upgrade_is_finalized() {
+    assert!(continued(ClusterVersion::V2).encode().unwrap().starts_with(b"F\x01"));
+    let stored = continued(ClusterVersion::V3).encode().unwrap();
+    let cursor = Cursor::decode(&stored, scope(1, Level::LocalQuorum, 0)).unwrap();
+    let latest = [0, 1, 2].map(|node| cursor.latest(NodeIndex(node)).unwrap().progress.sequence);
+    assert_eq!(latest, [12, 20, 30]);
+    assert_eq!(format!("{stored:x}\n"), include_str!("cursor-2.hex"));
+}
+
+fn history(mode: SyncMode, starts: impl IntoIterator<Item = (u64, u64)>) -> StartHistory {
+    let mut history = StartHistory::default();
+    for (starts, sequence) in starts {
+        history.push(position(starts, sequence).progress, mode);
+    }
+    history
+}
+
+#[test]
+fn the_history_of_starts_tells_a_rollback_from_crashes_and_refills() {
+    use Continuity::{Doubtful, Intact, RolledBack};
+    // An older release made the third start.
+    let starts = [(1, 0), (2, 50), (4, 70), (5, 90)];
+    let current = position(5, 90);
+    let check = |mode, seen: Position, generation| {
+        let (history, current) = (history(mode, starts), Position { generation, ..current });
+        (history.continuity(&seen, &current), history.resolve(&seen, &current))
+    };
+    let foreign = |starts| Position {
+        progress: Progress { boot: 99, ..position(starts, 60).progress },
+        ..current
+    };
+    for (starts, sequence, resolved) in [(1, 50, 50), (2, 60, 0), (3, 70, 70), (5, 95, 95)] {
+        assert_eq!(check(SyncMode::Always, position(starts, sequence), 0), (Intact, resolved));
+        assert_eq!(check(SyncMode::Always, position(starts, sequence), 1), (Intact, 0));
+    }
+    for seen in [foreign(4), foreign(5), foreign(6)] {
+        assert_eq!(check(SyncMode::Periodic, seen, 0), (RolledBack, 0));
+        assert_eq!(check(SyncMode::Periodic, seen, 1), (Doubtful, 0));
+    }
+    assert_eq!(check(SyncMode::Always, position(1, 51), 0), (RolledBack, 50), "a snapshot");
+    assert_eq!(check(SyncMode::Periodic, position(1, 51), 0), (Doubtful, 50), "a power loss");
+    let mut wiped = foreign(6);
+    wiped.progress.directory = DirectoryId(8);
+    assert_eq!(check(SyncMode::Always, wiped, 1), (Intact, 0));
+}
+
+#[test]
+fn a_forgotten_start_is_doubtful() {
+    let last = history::STARTS_MAX as u64 + 1;
+    let history = history(SyncMode::Always, (1..=last).map(|starts| (starts, 9)));
+    let found = [1, 2].map(|starts| history.continuity(&position(starts, 9), &position(last, 9)));
+    assert_eq!(found, [Continuity::Doubtful, Continuity::Intact]);
+}
+
+#[test]
+fn a_stored_history_of_starts_is_read() {
+    let mut stored = [1, 7, 2, 2, 50].map(u64::to_le_bytes).concat();
+    stored.extend([1, 0, 0, 0]);
+    let decoded: StartHistory = crate::codec::decode(&stored).unwrap();
+    assert_eq!(decoded, history(SyncMode::Periodic, [(2, 50)]));
 }

@@ -27,6 +27,12 @@ const OVERHEAD_BYTES: usize = 128;
 /// Limits an idle mirror to 20 requests per second, whatever its staleness bound.
 const WAIT_MIN: Duration = Duration::from_millis(50);
 
+/// The time to replace a dead coordinator: up to 5 s until its request fails, and 3 s for a pass without it.
+const FAILOVER_TIME: Duration = Duration::from_secs(8);
+
+/// Leaving that time never shortens a wait below this.
+const FAILOVER_WAIT_MIN: Duration = Duration::from_secs(1);
+
 /// How often expired keys are freed while there is enough space.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -85,14 +91,16 @@ impl Mirror {
         &self.start
     }
 
-    /// How long the next request may wait for a change. The age spans two requests, and a third of `max_staleness` is left for delays.
+    /// How long the next request may wait for a change. The age spans two requests. A third of `max_staleness` is left for delays,
+    /// and if possible enough for a failover.
     pub fn wait(&self, now: MonoTime, max_staleness: Duration) -> Duration {
         if self.loading.is_some() || self.pass_sent.is_some() {
             return Duration::ZERO;
         }
         debug_assert!(self.complete_as_of.is_some(), "loading ends with a complete pass");
         let third = (max_staleness / 3).clamp(WAIT_MIN, WAIT_MAX);
-        third.min((third * 2).saturating_sub(self.age(now)))
+        let spare = (max_staleness.saturating_sub(FAILOVER_TIME) / 2).max(FAILOVER_WAIT_MIN);
+        third.min(spare).min((third * 2).saturating_sub(self.age(now)))
     }
 
     /// Applies the reply to a request that was `sent` for [`start`](Self::start).

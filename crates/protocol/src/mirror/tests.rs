@@ -117,3 +117,14 @@ fn a_copy_that_would_not_fit_ages_until_a_reload_fits() {
     mirror.on_page(last(&[value("c", None)]), at(3), at(3)).unwrap();
     assert_eq!(keys(&mirror, at(3)), ["c"]);
 }
+
+#[test]
+fn a_bound_of_ten_seconds_leaves_time_to_replace_a_dead_node() {
+    for bound in (10..100).map(Duration::from_secs) {
+        let mut mirror = loaded(0, &[]);
+        let replied = at(0).after(mirror.wait(at(0), bound));
+        mirror.on_page(last(&[]), at(0), replied).unwrap();
+        let died = replied.after(mirror.wait(replied, bound));
+        assert!(mirror.view(died.after(FAILOVER_TIME), bound).is_some(), "{bound:?}");
+    }
+}

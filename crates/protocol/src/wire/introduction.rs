@@ -71,6 +71,8 @@ pub enum Feature {
     Finalization = 28,
     /// Cluster version 3, and the messages that keep large clusters cheap, such as topology differences.
     LargeClusters = 29,
+    /// Checks of feed cursors against the history of starts, and the cancellation of long polls.
+    FeedHistory = 33,
     /// Published messages that are sent again until each recipient confirms them.
     PubSubResend = 34,
 }
@@ -161,6 +163,7 @@ impl Features {
         .with(Feature::Recovery)
         .with(Feature::Policy)
         .with(Feature::Feeds)
+        .with(Feature::FeedHistory)
         .with(Feature::ReadBatches)
         .with(Feature::Finalization)
         .with(Feature::LargeClusters);

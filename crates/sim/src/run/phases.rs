@@ -28,7 +28,7 @@ use super::barrier::{Barrier, check_barrier, start_barrier};
 use super::churn::retire_nodes;
 use super::epochs::{Changes, RETRY_DELAY, change_topology, check_topology};
 use super::factors::{change_factors, check_dropped, check_factors};
-use super::feeds::{Feeds, check_feeds, start_feeds};
+use super::feeds::{Feeds, check_feeds, draw_rollback, start_feeds};
 use super::finalization::finish_upgrade;
 use super::keyspaces::{Deeds, check_keyspaces, create_keyspaces};
 use super::losses::{Losses, check_losses, lose_machines};
@@ -94,6 +94,7 @@ pub(super) fn execute(world: &mut World) {
     check_health(world);
     write_finals(world, &keys);
     world.recorder.note_engines();
+    draw_rollback(world);
 }
 
 /// Waits for the cluster to start, and returns the workload's keys once a node knows their keyspaces.

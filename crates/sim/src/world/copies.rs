@@ -74,11 +74,46 @@ impl World {
         self.kill(number, Loss::ProcessKilled);
         let is_noticed = self.plan.has_witness(fault);
         let how = if is_noticed { LossKind::Replaced } else { LossKind::Unnoticed };
+        self.put_copy(number, disk, how);
+        self.boot_after(number, RESTART_AFTER);
+    }
+
+    /// Takes a snapshot of every disk.
+    pub(crate) fn snapshot_all(&mut self) {
+        (0..self.nodes.len()).for_each(|number| self.take_copy(number));
+    }
+
+    /// Restarts every node, and copies its disk while it is stopped.
+    pub(crate) fn stop_and_copy_all(&mut self) {
+        (0..self.nodes.len()).for_each(|number| self.stop_and_copy(number));
+    }
+
+    /// Kills and restarts every process, without a power loss.
+    pub(crate) fn crash_all(&mut self) {
+        for number in 0..self.nodes.len() {
+            self.kill(number, Loss::ProcessKilled);
+            self.boot_after(number, RESTART_AFTER);
+        }
+    }
+
+    /// Restarts the whole cluster on the copies of its disks.
+    pub(crate) fn roll_back_all(&mut self) {
+        self.count("cluster rolled back");
+        self.crash_all();
+        for number in 0..self.nodes.len() {
+            if let Some(member) = self.nodes.get_mut(number)
+                && let DiskCopy::Taken(disk) = std::mem::replace(&mut member.copy, DiskCopy::None)
+            {
+                self.put_copy(number, disk, LossKind::Unnoticed);
+            }
+        }
+    }
+
+    fn put_copy(&mut self, number: usize, disk: SimDisk, how: LossKind) {
         self.put_disk(number, disk, how);
         if let Some(member) = self.nodes.get_mut(number) {
             member.age = DiskAge::Older;
         }
-        self.boot_after(number, RESTART_AFTER);
     }
 
     /// Starts a second process on a copy of a running node's disk.

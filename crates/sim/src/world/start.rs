@@ -116,7 +116,7 @@ impl World {
             admin: None,
             data_dir: None,
             started: env.mono(),
-            boot: env.random_u64(),
+            boot: data.boot(),
         };
         let provider = SimProvider { machines: self.machines.clone(), env: env.clone() };
         let parts = NodeParts {

@@ -14,6 +14,7 @@ mod barrier;
 mod clocks;
 mod clusters;
 mod detection;
+mod feeds;
 mod incidents;
 mod large;
 mod lifecycle;

@@ -135,8 +135,8 @@ impl LoadMirror {
         Self { feed: self.feed.deadline(deadline), ..self }
     }
 
-    /// Sets the lowest bound that reads will use; an idle mirror polls three times within it. Defaults
-    /// to 3 s. A read with a lower bound lowers it from the next poll on.
+    /// Sets the lowest bound that reads will use; an idle mirror polls at least three times within it.
+    /// Defaults to 3 s. A read with a lower bound lowers it from the next poll on.
     pub fn max_staleness(self, max_staleness: Duration) -> Self {
         Self { max_staleness, ..self }
     }

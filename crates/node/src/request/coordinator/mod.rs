@@ -90,7 +90,7 @@ use timers::TimerQueue;
 pub use budget::{GETS_PER_READ, IN_ADVANCE};
 pub(crate) use decline::Source;
 pub(crate) use failure::overloaded;
-pub(crate) use feed::{Changed, Feed, Feeds};
+pub(crate) use feed::{Changed, Feed, Feeds, Page as ChangePage};
 pub use operations::Operations;
 pub use redis::{RedisCall, RedisScan};
 pub use request::{Get, GetAnswer, Put};

@@ -1,6 +1,6 @@
 //! The reply to one request of a client: there is exactly one.
 //!
-//! A request is read only when the connection's outbox has a free slot ([`ClientLink`](crate::cluster::net::ClientLink)), which
+//! A request is read only when the connection's outbox has a free slot ([`ClientLink`]), which
 //! is enough for a small reply. If a larger reply does not fit, a read fails as overloaded, and any other reply waits for space.
 //!
 //! Invariant: dropping an unanswered [`ReplyTo`] sends an internal error, since the outcome is unknown.
@@ -29,7 +29,7 @@ use super::audited::outcome_of;
 use super::keyspace_sync::KeyspaceSync;
 use super::reports::Reports;
 use super::values::{ValueForm, visible_cells};
-use crate::cluster::net::{Link, RequestPermit, SendFailure};
+use crate::cluster::net::{ClientLink, Link, RequestPermit, SendFailure};
 use crate::request::coordinator::{Answer, GetAnswer, overloaded};
 use crate::store::replica::StoredKey;
 use crate::telemetry::audit::Entry;
@@ -50,7 +50,7 @@ pub(super) struct ReplyContext {
 pub(super) struct ReplyTo {
     /// `None` once it is answered.
     permit: Option<RequestPermit>,
-    request: u64,
+    pub(super) request: u64,
     context: Arc<ReplyContext>,
     /// Whether the reply may have extensions.
     pub(super) accepts_extensions: bool,
@@ -90,8 +90,12 @@ impl ReplyTo {
         self.known_topology.as_deref().copied()
     }
 
+    pub(super) fn connection(&self) -> &ClientLink {
+        self.permit.as_ref().expect("sending the answer consumes it").client()
+    }
+
     pub(super) fn link(&self) -> &Arc<dyn Link> {
-        self.permit.as_ref().expect("sending the answer consumes it").link()
+        self.connection().link()
     }
 
     pub(super) fn send(mut self, reply: &Reply, payload: Bytes) {

@@ -12,11 +12,12 @@
 
 use std::sync::Arc;
 
+use atoll_protocol::feed::SyncMode;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::keyspace::KeyspaceMap;
 use atoll_protocol::topology::Topology;
 use atoll_protocol::wire::Feature;
-use atoll_storage::{Disk, Engine, Options};
+use atoll_storage::{Disk, Durability, Engine, Options};
 
 use super::error::StartError;
 use super::opening::{self, StartState};
@@ -50,6 +51,8 @@ pub struct Data {
     /// The directory itself.
     pub root: Arc<dyn Disk>,
     owner: Owner,
+    boot: u64,
+    sync_mode: SyncMode,
 }
 
 /// The disks of a data directory.
@@ -124,7 +127,17 @@ impl Data {
             keyspaces,
             root: places.root,
             owner: claim.owner,
+            boot: env.random_u64(),
+            sync_mode: match options.durability {
+                Durability::Fsync => SyncMode::Always,
+                Durability::Periodic => SyncMode::Periodic,
+            },
         })
+    }
+
+    /// The random boot ID that the directory records for this start. The node must run under it.
+    pub fn boot(&self) -> u64 {
+        self.boot
     }
 
     /// Begins a new incarnation (`opening.rs`). Call this after every other step that can fail, so that a failed start does not
@@ -133,7 +146,7 @@ impl Data {
     /// # Errors
     /// [`StartError`]; nothing may be served then.
     pub fn begin_incarnation(&self, env: &Env) -> Result<StartState, StartError> {
-        let beginning = opening::begin(env, &self.engine, &self.meta)?;
+        let beginning = opening::begin(env, &self.engine, &self.meta, self.boot, self.sync_mode)?;
         let life = &beginning.life;
         let (node, incarnation) = (&self.owner, life.incarnation);
         match life.last_stop {

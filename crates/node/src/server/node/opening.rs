@@ -2,12 +2,14 @@
 //!
 //! 1. The metadata and the store refer to each other, and are checked for consistency (`protocol::directory::Found`).
 //! 2. A directory that has lost either of them gets a new ID and discards its purge frontiers.
-//! 3. The start counter is incremented, which distinguishes this directory from an older copy of it.
+//! 3. The start is counted and recorded, which distinguishes this directory from an older copy of it.
 //! 4. The node starts under a new incarnation, because the directory may be such a copy. It resumes the incarnation of the last
 //!    clean stop once its peers confirm that they have seen no later state.
 
-use atoll_protocol::directory::{Found, Memory, Opening};
+use atoll_protocol::directory::{Found, Memory, Opening, Progress};
+use atoll_protocol::feed::SyncMode;
 use atoll_protocol::ids::{DirectoryId, Incarnation};
+use atoll_protocol::wire::Feature;
 use atoll_storage::{Batch, Engine};
 
 use super::error::StartError;
@@ -27,11 +29,25 @@ pub struct StartState {
 }
 
 /// Begins an incarnation on an open data directory.
-pub(super) fn begin(env: &Env, engine: &Engine, meta: &Meta) -> Result<StartState, StartError> {
+pub(super) fn begin(
+    env: &Env,
+    engine: &Engine,
+    meta: &Meta,
+    boot: u64,
+    mode: SyncMode,
+) -> Result<StartState, StartError> {
     // A clean stop leaves no log, so a torn log tail may hold writes made after that stop.
     let is_whole = engine.statistics().torn_bytes == 0;
     let sequence = engine.sequence();
     let (directory, opening) = identify(env, engine, meta)?;
+    if env.features().has(Feature::FeedHistory) {
+        let OwnDirectory { id, starts, sequence, .. } = directory;
+        let mut history = meta.start_history()?;
+        history.push(Progress { directory: id, starts, boot, sequence }, mode);
+        meta.store_start(&directory, &history)?;
+    } else {
+        meta.store_directory(&directory)?;
+    }
     let fresh = Incarnation(env.random_u64());
     let mut life = meta.begin_incarnation(fresh, is_whole.then_some(sequence))?;
     let mut resumable = None;
@@ -52,7 +68,7 @@ pub(super) fn begin(env: &Env, engine: &Engine, meta: &Meta) -> Result<StartStat
     Ok(StartState { life, directory })
 }
 
-/// Identifies the directory, and durably increments its start counter.
+/// Identifies the directory, and returns its state for this start.
 fn identify(
     env: &Env,
     engine: &Engine,
@@ -100,6 +116,5 @@ fn identify(
             None => Memory::Partial,
         },
     };
-    meta.store_directory(&directory)?;
     Ok((directory, opening))
 }

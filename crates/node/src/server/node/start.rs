@@ -102,7 +102,7 @@ impl NodeOptions {
             pid: std::process::id(),
             admin: admin.as_ref().map(AdminSocket::address),
             started: env.mono(),
-            boot: env.random_u64(),
+            boot: data.boot(),
         };
         let (tracer, spans) = tracer(&env, config, data.syncs.clone());
         let parts = NodeParts {

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use atoll_protocol::directory::{Memory, Noted, Remembered, ServingState};
+use atoll_protocol::feed::StartHistory;
 use atoll_protocol::ids::{DirectoryId, Incarnation, Name};
 use atoll_protocol::wire::Features;
 use redb::ReadableDatabase;
@@ -15,6 +16,9 @@ use super::{FACTS, Meta, MetaError};
 
 /// The key of the entry for this node's directory.
 const OWN: &str = "directory";
+
+/// The key of its recent starts.
+const STARTS: &str = "starts";
 
 /// The key range of the entries for other nodes; `0` is the character after `/`.
 const OTHERS: std::ops::Range<&str> = "node/".."node0";
@@ -77,6 +81,24 @@ impl Meta {
     /// [`MetaError`].
     pub fn store_directory(&self, directory: &OwnDirectory) -> Result<(), MetaError> {
         self.write(OWN, directory)
+    }
+
+    /// The recent starts of this node's data directory.
+    pub(crate) fn start_history(&self) -> Result<StartHistory, MetaError> {
+        Ok(self.read(STARTS)?.unwrap_or_default())
+    }
+
+    /// Stores a start durably, in one transaction.
+    pub(crate) fn store_start(
+        &self,
+        directory: &OwnDirectory,
+        history: &StartHistory,
+    ) -> Result<(), MetaError> {
+        let (directory, history) = (encode(directory)?, encode(history)?);
+        self.change(|table| {
+            table.insert(OWN, directory.as_slice())?;
+            table.insert(STARTS, history.as_slice()).map(|_| ())
+        })
     }
 
     /// Whether a node of any version has ever started on this metadata.

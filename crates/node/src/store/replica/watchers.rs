@@ -79,6 +79,11 @@ impl Watchers {
         Some(Watcher { watchers: self, id, woken })
     }
 
+    /// Wakes the watcher `id`.
+    pub(super) fn end(&self, id: u64) {
+        self.table.lock().remove(id);
+    }
+
     /// When a long poll that may `wait` from `now` ends. Polls that end together share packets and wake-ups for their passes, their
     /// replies and the next requests.
     pub(super) fn timeout(&self, now: MonoTime, wait: Duration) -> MonoTime {
@@ -158,7 +163,7 @@ impl Table {
 
 impl Drop for Watcher<'_> {
     fn drop(&mut self) {
-        self.watchers.table.lock().remove(self.id);
+        self.watchers.end(self.id);
     }
 }
 

@@ -52,6 +52,7 @@ const NEEDS: &[(&str, &[&str])] = &[
     ("pubsub-not-relayed", &[PUBSUB, THREE_REGIONS]),
     ("pass-without-quorum", &[FEEDS, "split", "isolate_one"]),
     ("expired-state-omitted", &[FEEDS, TOUCHES]),
+    ("rollback-ignored", &[FEEDS]),
     ("removed-key-kept", &[BACKUPS, PURGES]),
     ("partial-backup-displaces", &[BACKUPS]),
     ("drop-fails-backup", &[BACKUPS]),

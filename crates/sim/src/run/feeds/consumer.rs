@@ -13,6 +13,7 @@ use atoll_protocol::topology::Topology;
 use atoll_protocol::wire::{Call, ErrorCode, Failure, Invalid, Reply, Request};
 use bytes::Bytes;
 
+use super::rollback::{ONE_HISTORY, is_rolled_back};
 use crate::check::promise;
 use crate::exec::{Exec, Owner};
 use crate::record::Recorder;
@@ -150,6 +151,9 @@ impl Consumer {
         match (failure.code(), failure) {
             (Some(ErrorCode::CursorExpired), _) => {
                 self.recorder.reach("feed cursor expired");
+                if is_rolled_back(failure) && self.recorder.state().history.forgettings.is_empty() {
+                    self.recorder.find(ONE_HISTORY, format!("no disk lost data, but: {failure}"));
+                }
                 self.restart(self.level);
             }
             // Its datacenter no longer has replicas.

@@ -9,6 +9,7 @@
 mod compare;
 mod observe;
 mod consumer;
+mod rollback;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -28,6 +29,7 @@ use super::visitor::PATIENCE;
 use crate::plan::FaultKind;
 use crate::world::World;
 use consumer::Consumer;
+pub(super) use rollback::{draw_rollback, roll_back};
 
 /// The longest `keep_deletions`, in milliseconds: several times `purge_after`, and less than most runs.
 const KEEP_MS_MAX: u64 = 12_000;

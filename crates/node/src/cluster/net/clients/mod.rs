@@ -14,6 +14,7 @@
 //! - If a client stops reading replies, the node stops reading its requests. Other clients are unaffected.
 //! - One client name cannot exhaust the shared limits on bytes or cluster-wide queries (`protocol::sharing::may_hold`).
 
+mod long_polls;
 #[cfg(test)]
 mod tests;
 
@@ -31,6 +32,7 @@ use parking_lot::Mutex;
 
 use super::Link;
 use crate::mutants::{Mutant, seeded_bug};
+use long_polls::LongPolls;
 
 /// Requests that are read at once: the client works on the answers to one burst while this node serves the next one.
 const BATCH_REQUESTS: NonZeroUsize =
@@ -74,6 +76,7 @@ struct Holdings {
 
 /// A client connection and its resource usage.
 pub struct ClientLink {
+    pub(crate) long_polls: LongPolls,
     link: Arc<dyn Link>,
     requests_max: usize,
     requests: AtomicUsize,
@@ -109,6 +112,7 @@ impl Clients {
             by_name.entry(link.identity().role.clone()).or_default().clone();
         holdings.links.fetch_add(1, Ordering::Relaxed);
         Arc::new(ClientLink {
+            long_polls: LongPolls::default(),
             holdings,
             link,
             requests_max,
@@ -140,6 +144,7 @@ impl ClientLink {
                 tokio::task::yield_now().await;
             }
         }
+        self.long_polls.close();
     }
 
     /// Waits until the outbox has a slot for each request in flight, plus one.

@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use atoll_protocol::feed::Cursor;
 use atoll_protocol::feed::peer::{Answer, List, Query, Selection};
+use atoll_protocol::feed::{Continuity, Cursor, CursorError};
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::quorum::Shortfall;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::Failure;
+use atoll_protocol::wire::{Failure, Feature};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
@@ -20,6 +20,7 @@ use super::plan::Plan;
 use crate::cluster::state::Impairment;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::Coordinator;
+use crate::telemetry::counters::Counter;
 
 /// The time for a node's disk reads, on top of the round trip, before a page continues without it.
 const DISK_ALLOWANCE: Duration = Duration::from_millis(500);
@@ -28,7 +29,7 @@ const DISK_ALLOWANCE: Duration = Duration::from_millis(500);
 pub(super) type Lists = BTreeMap<NodeIndex, List>;
 
 impl Feeds<'_> {
-    /// Lists that meet the level in every partition of the feed.
+    /// Lists that meet the level in every partition of the feed. Fails if they do not continue the history that `cursor` has seen.
     pub(super) async fn list_everywhere(
         &self,
         plan: &Plan<'_>,
@@ -39,23 +40,22 @@ impl Feeds<'_> {
         let live = plan.nodes.iter().copied().filter(|node| self.deps.lives(*node));
         let mut awaited: BTreeSet<NodeIndex> =
             live.clone().filter(|node| self.is_healthy(*node)).collect();
-        let mut pending = FuturesUnordered::from_iter(live.map(|node| async move {
-            let query = Query::List {
-                selection: selection.clone(),
-                since: cursor.position(node),
-                keys_max: plan.feed.states_max,
-            };
-            (node, self.ask(node, query, plan.epoch(), plan.deadline).await)
-        }));
+        let mut pending = FuturesUnordered::from_iter(
+            live.map(|node| async move { (node, self.list(node, plan, selection, cursor).await) }),
+        );
         let patience = self.patience(plan);
         let mut lists = Lists::new();
+        let mut setbacks = BTreeMap::new();
         loop {
             let until = if awaited.is_empty() { plan.deadline } else { patience };
             match env.until(until, pending.next()).await.flatten() {
                 Some((node, answer)) => {
                     awaited.remove(&node);
-                    if let Some(Answer::List(list)) = answer {
+                    if let Some((list, continuity)) = answer {
                         lists.insert(node, list);
+                        setbacks.extend(
+                            (continuity != Continuity::Intact).then_some((node, continuity)),
+                        );
                     }
                 }
                 None => awaited.clear(),
@@ -68,7 +68,7 @@ impl Feeds<'_> {
             let Some(Shortfall { dc, needed, have }) =
                 short.filter(|_| lists.is_empty() || !seeded_bug(Mutant::PassWithoutQuorum))
             else {
-                return Ok(lists);
+                return self.check_history(plan, &setbacks).map(|()| lists);
             };
             let level = plan.feed.level;
             let dc = dc.and_then(|dc| plan.view.dc_name(dc).cloned());
@@ -91,6 +91,47 @@ impl Feeds<'_> {
     /// The round-trip time to the farthest node.
     pub(super) fn round_trip(&self, plan: &Plan<'_>) -> Option<Duration> {
         plan.nodes.iter().filter_map(|node| self.deps.peers.rtt(*node)).max()
+    }
+
+    /// The list of `node`. If the node has restarted since the cursor saw it, it must also say whether it has lost writes.
+    async fn list(
+        &self,
+        node: NodeIndex,
+        plan: &Plan<'_>,
+        selection: &Selection,
+        cursor: &Cursor,
+    ) -> Option<(List, Continuity)> {
+        let ask = |query| self.ask(node, query, plan.epoch(), plan.deadline);
+        let query = Query::List {
+            selection: selection.clone(),
+            since: cursor.position(node),
+            keys_max: plan.feed.states_max,
+        };
+        let Answer::List(list) = ask(query).await? else { return None };
+        let earlier = cursor.latest(node).filter(|seen| {
+            seen.progress.boot != list.position.progress.boot
+                && self.supports(node, Feature::FeedHistory)
+        });
+        let Some(seen) = earlier else { return Some((list, Continuity::Intact)) };
+        let Answer::Continuity(continuity) = ask(Query::Continuity(seen)).await? else {
+            return None;
+        };
+        Some((list, continuity))
+    }
+
+    /// Checks that no delivered state can be lost. `setbacks` has the nodes that are not intact.
+    fn check_history(
+        &self,
+        plan: &Plan<'_>,
+        setbacks: &BTreeMap<NodeIndex, Continuity>,
+    ) -> Result<(), Failure> {
+        if setbacks.values().any(|continuity| *continuity == Continuity::RolledBack)
+            || !setbacks.is_empty() && plan.is_quorum_anywhere(&|node| setbacks.contains_key(&node))
+        {
+            self.deps.counters.increment(Counter::FeedCursorsExpired);
+            return Err(CursorError::RolledBack.into());
+        }
+        Ok(())
     }
 
     fn is_healthy(&self, node: NodeIndex) -> bool {

@@ -88,7 +88,7 @@ impl Feeds<'_> {
             let deadline = feed.deadline.min(env.mono().after(self.purge_after));
             let plan = Plan::new(feed, cluster.view(), deadline)?;
             let basis = self.coordinator.plan_basis(&plan.view, plan.nodes.iter().copied());
-            let failure = match self.planned_page(&plan, cursor.clone()).await {
+            let failure = match self.planned_page(&plan, cursor).await {
                 Err(failure) if failure.is_retryable() => failure,
                 result => return result,
             };
@@ -96,7 +96,8 @@ impl Feeds<'_> {
         }
     }
 
-    async fn planned_page(&self, plan: &Plan<'_>, mut cursor: Cursor) -> Result<Page, Failure> {
+    async fn planned_page(&self, plan: &Plan<'_>, before: &Cursor) -> Result<Page, Failure> {
+        let mut cursor = before.clone();
         let env = &self.deps.env;
         let wall = env.wall();
         let began = env.mono();
@@ -140,6 +141,7 @@ impl Feeds<'_> {
                 covered.iter().filter_map(|dc| plan.view.dc_name(*dc).cloned()).collect(),
             )
         });
+        cursor.note_latest(before, &lists, plan.view.topology.cluster_version());
         let examined = lists.values().map(|list| list.examined).max().unwrap_or(0);
         Ok(Page { changed: resolved.changed, cursor, mark, examined })
     }

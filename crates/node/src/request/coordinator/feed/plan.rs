@@ -108,6 +108,13 @@ impl<'a> Plan<'a> {
         shortfall(replicas, self.feed.level, self.feed.local, counts).is_none()
     }
 
+    /// Whether the selected nodes meet the level in some partition of the feed.
+    pub(super) fn is_quorum_anywhere(&self, counts: Counts<'_>) -> bool {
+        self.partitions.clone().map(Partition).any(|partition| {
+            self.is_quorum(&self.view.replicas(&self.feed.keyspace, partition), counts)
+        })
+    }
+
     /// The shortfall in a partition of the feed where the selected nodes do not meet the level, if any.
     pub(super) fn shortfall(&self, checks: &QuorumChecks, counts: Counts<'_>) -> Option<Shortfall> {
         self.shortfall_at(checks, self.feed.level, self.feed.local, counts)

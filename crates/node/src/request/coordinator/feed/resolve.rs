@@ -2,7 +2,7 @@
 //!
 //! 1. Where the listers agree but are no quorum, the other replicas report their revisions, in one batch per node.
 //! 2. Records that a quorum holds are fetched from the nearest holder, in one batch per node.
-//! 3. All other keys are reconciled individually (`reconcile.rs`).
+//! 3. All other keys are reconciled individually (`reconcile.rs`), as many at once as their sizes allow.
 //!
 //! The page ends early when it is full, or before a key that cannot be read.
 
@@ -32,6 +32,9 @@ const PAGE_BYTES_MAX: usize = 1_024 * 1_024;
 /// The most keys that are reconciled concurrently. With large records, there are fewer.
 const READS_AT_ONCE: usize = 64;
 
+/// The size of the records that are reconciled concurrently. Only a single record can exceed it.
+const READ_BYTES_MAX: usize = 4 * PAGE_BYTES_MAX;
+
 /// The extra time for looking up one key: a disk read. If a lookup times out, its keys are delivered although they may be repeats.
 const LOOKUP_ALLOWANCE: Duration = Duration::from_millis(2);
 
@@ -49,6 +52,14 @@ struct Item {
     candidate: Candidate,
     target: Target,
     step: Step,
+}
+
+/// The result of fetching an item from one holder.
+struct Fetched {
+    /// `None` if the item has to be reconciled.
+    changed: Option<Changed>,
+    /// The size of the holder's record, or else the keyspace's limit.
+    bytes: usize,
 }
 
 impl Feeds<'_> {
@@ -78,17 +89,17 @@ impl Feeds<'_> {
 
         let env = &self.deps.env;
         let until = env.mono().after(plan.deadline.since(env.mono()) / 2);
-        let differing = items.iter().zip(&fetched).filter(|(_, fetched)| fetched.is_none());
+        let differing = items.iter().zip(&fetched).filter(|(_, fetched)| fetched.changed.is_none());
+        let fitting = reads_at_once(differing.clone().map(|(_, fetched)| fetched.bytes).collect());
         let reads: Vec<_> = differing
             .map(|(item, _)| self.reconcile(plan, lists, &item.candidate, &item.target))
             .collect();
-        let fitting = 4 * PAGE_BYTES_MAX / plan.feed.keyspace.record_bytes_max.max(1) as usize;
-        let mut reads = stream::iter(reads).buffered(fitting.clamp(1, READS_AT_ONCE));
+        let mut reads = stream::iter(reads).buffered(fitting);
         let mut resolved = Resolved::default();
         let mut bytes = 0;
         for fetched in fetched {
             let is_first = resolved.changed.is_empty();
-            let read = match fetched {
+            let read = match fetched.changed {
                 Some(changed) => Some((changed, Vec::new())),
                 None if is_first => reads.next().await.transpose()?,
                 None => env.until(until, reads.next()).await.flatten().and_then(Result::ok),
@@ -146,15 +157,19 @@ impl Feeds<'_> {
         }
     }
 
-    /// The records of the first items, as far as the replies reach; `None` for one that has to be reconciled.
-    async fn fetch(&self, plan: &Plan<'_>, lists: &Lists, items: &[Item]) -> Vec<Option<Changed>> {
+    /// The records of the first items, as far as the replies reach.
+    async fn fetch(&self, plan: &Plan<'_>, lists: &Lists, items: &[Item]) -> Vec<Fetched> {
+        let bytes_max = plan.feed.keyspace.record_bytes_max as usize;
+        // Differing records are fetched only to learn their sizes, where the limit alone would reduce the concurrency.
+        let differing = items.iter().filter(|item| item.step == Step::Reconcile).count();
+        let needs_sizes = differing.min(READS_AT_ONCE) * bytes_max > READ_BYTES_MAX;
         let mut nearest: Vec<NodeIndex> = lists.keys().copied().collect();
         nearest.sort_by_cached_key(|node| {
             (*node != self.deps.cluster.own(), self.deps.peers.rtt(*node))
         });
         let source = |item: &Item| {
             let holder = nearest.iter().copied().find(|node| item.candidate.is_held_by(*node));
-            holder.filter(|_| item.step != Step::Reconcile)
+            holder.filter(|_| needs_sizes || item.step != Step::Reconcile)
         };
         let mut wanted = BTreeMap::<NodeIndex, Vec<Bytes>>::new();
         for item in items {
@@ -172,12 +187,27 @@ impl Feeds<'_> {
             }
         });
         let mut replies: BTreeMap<_, _> = join_all(fetches).await.into_iter().flatten().collect();
-        let take = |item: &Item| match source(item).and_then(|node| replies.get_mut(&node)) {
-            Some(records) => Some(records.next()?.and_then(|record| agreed(item, record))),
-            None => Some(None),
+        let take = |item: &Item| {
+            let record = match source(item).and_then(|node| replies.get_mut(&node)) {
+                Some(records) => records.next()?,
+                None => None,
+            };
+            let bytes = record.as_ref().map_or(bytes_max, Bytes::len);
+            Some(Fetched { changed: record.and_then(|record| agreed(item, record)), bytes })
         };
         items.iter().map_while(take).collect()
     }
+}
+
+/// How many records of these sizes can be read concurrently, even if the largest ones coincide.
+pub(super) fn reads_at_once(mut sizes: Vec<usize>) -> usize {
+    sizes.sort_unstable();
+    let mut bytes = 0;
+    let fitting = sizes.into_iter().rev().take(READS_AT_ONCE).take_while(|size| {
+        bytes += size;
+        bytes <= READ_BYTES_MAX
+    });
+    fitting.count().max(1)
 }
 
 /// The state of `item`, if `encoded` is still the record that the quorum listed.

@@ -5,7 +5,7 @@ use atoll_protocol::feed::Position;
 use atoll_protocol::feed::peer::{self, Answer, List, Query};
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{Failure, PeerReply};
+use atoll_protocol::wire::{Failure, Feature, PeerReply};
 use bytes::Bytes;
 
 use super::Feeds;
@@ -42,6 +42,14 @@ impl Feeds<'_> {
         decode_payload(&payload).ok()
     }
 
+    /// Whether `feature` can be used with `node`, which may be this one.
+    pub(super) fn supports(&self, node: NodeIndex, feature: Feature) -> bool {
+        match node == self.deps.cluster.own() {
+            true => self.deps.env.features().has(feature),
+            false => self.directory.knows(node, feature),
+        }
+    }
+
     /// Answers the encoded query of a peer.
     pub(crate) async fn answer_peer(
         &self,
@@ -70,7 +78,9 @@ impl Feeds<'_> {
         let replica = &self.deps.replica;
         replica.decided(deadline).await;
         let start = self.serving_position(planned)?;
-        let resolve = |since: Option<Position>| since.map_or(0, |since| since.resolve(&start));
+        let history = self.directory.history();
+        let resolve =
+            |since: Option<Position>| since.map_or(0, |since| history.resolve(&since, &start));
         let answer = match query {
             Query::List { selection, since, keys_max } => {
                 let mut position = start;
@@ -98,6 +108,15 @@ impl Feeds<'_> {
                 Answer::Revisions(replica.revisions(keys, deadline).await?)
             }
             Query::Records(keys) => Answer::Records(replica.first_records(keys, deadline).await?),
+            Query::Continuity(seen) => Answer::Continuity(history.continuity(&seen, &start)),
+            Query::EndWait(id) => {
+                replica.end_wait(id);
+                Answer::Woken
+            }
+            // After a restart, a pass must check the cursor.
+            Query::Wait { since: Some(since), .. } if since.progress.boot != self.boot => {
+                Answer::Woken
+            }
             Query::Wait { selection, since, id, replaces } => {
                 let wait =
                     replica.wait_for_change(selection, resolve(since), id, replaces, deadline);

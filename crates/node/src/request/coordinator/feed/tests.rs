@@ -191,3 +191,12 @@ async fn a_serial_cell_under_a_promise_is_not_delivered_without_a_vote() {
     trio.feed.deadline = trio.nodes[0].deps.env.mono().after(Duration::from_secs(1));
     assert!(trio.pass().await.is_err());
 }
+
+#[test]
+fn concurrent_reads_are_limited_by_the_largest_records() {
+    let with_large =
+        |count, bytes| resolve::reads_at_once([vec![100; 200], vec![bytes; count]].concat());
+    assert_eq!(with_large(3, 1 << 20), 64);
+    assert_eq!(with_large(9, 1 << 20), 4);
+    assert_eq!(with_large(1, 8 << 20), 1);
+}

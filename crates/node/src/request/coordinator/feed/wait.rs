@@ -5,7 +5,9 @@ use std::time::Duration;
 use atoll_protocol::feed::Cursor;
 use atoll_protocol::feed::peer::Query;
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::wire::Feature;
 use futures_util::StreamExt;
+use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 
 use super::plan::Plan;
@@ -50,5 +52,16 @@ impl Feeds<'_> {
             // The keys may have moved, or the grant may have been revoked.
             _ = self.deps.cluster.later_epoch(epoch) => {}
         }
+    }
+
+    /// Ends the abandoned wait `id` on the other nodes. One that misses this keeps it until its deadline.
+    pub(crate) async fn end_wait(&self, feed: &Feed, id: u64) {
+        let Ok(plan) = Plan::new(feed, self.deps.cluster.view(), feed.deadline) else { return };
+        let deadline = self.patience(&plan);
+        let nodes = plan.nodes.iter().copied();
+        let nodes = nodes
+            .filter(|node| self.deps.lives(*node) && self.supports(*node, Feature::FeedHistory));
+        join_all(nodes.map(|node| self.ask(node, Query::EndWait(id), plan.epoch(), deadline)))
+            .await;
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use atoll_protocol::change::Change;
 use atoll_protocol::codec::CodecError;
-use atoll_protocol::feed::ReadFeed;
+use atoll_protocol::feed::{CancelFeed, ReadFeed};
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::keyspace::ExpectedKeyspace;
@@ -53,6 +53,7 @@ pub(super) enum Operation {
     Scan(ScanRequest, ValueForm),
     Records(RecordsRequest, ValueForm),
     Feed(Box<ReadFeed>),
+    CancelFeed(CancelFeed),
     Redis(RedisRequest),
     Admin(Box<AdminRequest>),
 }
@@ -81,6 +82,10 @@ pub(super) fn decode(frame: &Frame, reply_to: &mut ReplyTo) -> Result<ClientRequ
     if let Operation::Feed(feed) = &operation {
         requirements = Access { rule: feed.rule(), class: Class::Data }.into();
     }
+    if let Operation::CancelFeed(cancel) = &operation {
+        // It frees resources, so no limit applies.
+        requirements = Access { rule: cancel.rule(), class: Class::Discovery }.into();
+    }
     let trace = request.extensions.trace.filter(|trace| trace.is_sampled());
     Ok(ClientRequest {
         operation,
@@ -103,6 +108,7 @@ impl Operation {
             | Self::Scan(..)
             | Self::Records(..)
             | Self::Feed(_)
+            | Self::CancelFeed(_)
             | Self::Admin(_) => &[],
         }
     }
@@ -126,6 +132,7 @@ impl Operation {
             | Self::Scan(..)
             | Self::Records(..)
             | Self::Feed(_)
+            | Self::CancelFeed(_)
             | Self::Admin(_) => None,
         }
     }
@@ -192,6 +199,9 @@ fn convert(request: Request, expected: Option<Epoch>) -> Result<Operation, Failu
         Request::ConsoleLink(token) => admin(AdminRequest::ConsoleLink(token)),
         Request::Call(call) if call.method == ReadFeed::NAME => {
             Operation::Feed(Box::new(call_params(&call)?))
+        }
+        Request::Call(call) if call.method == CancelFeed::NAME => {
+            Operation::CancelFeed(call_params(&call)?)
         }
         Request::Call(call) => admin(AdminRequest::Call(decode_call(&call)?)),
     })

@@ -4,18 +4,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::feed::peer::{KEYS_MAX, Selection};
-use atoll_protocol::feed::{Cursor, FeedPage, FeedStart, FeedState, ReadFeed, Scope, WAIT_MAX};
+use atoll_protocol::feed::{
+    CancelFeed, Cursor, FeedPage, FeedStart, FeedState, ReadFeed, Scope, WAIT_MAX,
+};
 use atoll_protocol::identity::Identity;
 use atoll_protocol::limits::{KEY_BYTES_MAX, META_BYTES_MAX, PAYLOAD_BYTES_MAX};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::Right;
 use atoll_protocol::version::Context;
-use atoll_protocol::wire::{Failure, Feature, Invalid, Pace, Reply, ScanRequest, Wanted};
+use atoll_protocol::wire::{Failure, Feature, Invalid, Pace, Reply, ScanRequest, Wanted, to_json};
+use bytes::Bytes;
+use tokio_util::sync::CancellationToken;
 
 use super::ClientService;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::request::coordinator::{Changed, Feed};
+use crate::request::coordinator::{ChangePage, Changed, Feed};
 use crate::request::service::check::check_key;
 use crate::request::service::grants::check_grant;
 use crate::request::service::params::RequestParams;
@@ -43,8 +47,10 @@ impl ClientService {
         // A long poll is no load, and its duration is no sign of overload.
         reply_to.slot.take_if(|_| !request.wait.is_zero());
         let service = self.clone();
+        let abandoned = reply_to.connection().long_polls.begin(reply_to.request);
         self.parts.deps.tasks.spawn("feed", async move {
-            let page = service.read_feed(&request, reply_to.client(), params).await;
+            let page = service.read_feed(&request, reply_to.client(), params, &abandoned).await;
+            reply_to.connection().long_polls.end(reply_to.request);
             match page.and_then(|page| page.encode().map_err(internal)) {
                 Ok((json, states)) => reply_to.send(&Reply::Call(json), states),
                 Err(failure) => reply_to.fail(failure),
@@ -57,6 +63,7 @@ impl ClientService {
         request: &ReadFeed,
         client: &Identity,
         params: RequestParams,
+        abandoned: &CancellationToken,
     ) -> Result<FeedPage, Failure> {
         let deps = &self.parts.deps;
         let feeds = self.parts.feeds();
@@ -76,6 +83,10 @@ impl ClientService {
             tokio::select! {
                 biased;
                 () = self.draining() => return Err(self.is_stopping()),
+                () = abandoned.cancelled() => {
+                    Box::pin(feeds.end_wait(&feed, cursor.wait)).await;
+                    return Err(Invalid::Message { detail: "the client cancelled the request".to_owned() }.into());
+                }
                 () = feeds.wait(&feed, &mut cursor, until) => {}
             }
             let page = Box::pin(feeds.page(&feed, &cursor)).await?;
@@ -97,6 +108,11 @@ impl ClientService {
             }
             pause = EMPTY_PASS_PAUSE;
         };
+        self.feed_reply(&feed, page)
+    }
+
+    fn feed_reply(&self, feed: &Feed, page: ChangePage) -> Result<FeedPage, Failure> {
+        let deps = &self.parts.deps;
         let mut reply = FeedPage::new(
             feed.keyspace.id,
             page.cursor.encode().map_err(internal)?,
@@ -105,7 +121,7 @@ impl ClientService {
         reply.states = page
             .changed
             .iter()
-            .map(|changed| state(&feed, changed, reply.now))
+            .map(|changed| state(feed, changed, reply.now))
             .collect::<Result<_, _>>()?;
         if seeded_bug(Mutant::ExpiredStateOmitted) {
             let is_live = |at: Option<WallTime>| at.is_none_or(|at| at > deps.env.wall());
@@ -170,6 +186,12 @@ impl ClientService {
             deadline: params.deadline,
         })
     }
+}
+
+/// Ends a long poll of the same connection.
+pub(super) fn cancel(poll: CancelFeed, reply_to: ReplyTo) {
+    reply_to.connection().long_polls.end(poll.request);
+    reply_to.send(&Reply::Call(to_json(&())), Bytes::new());
 }
 
 fn state(feed: &Feed, changed: &Changed, now: WallTime) -> Result<FeedState, Failure> {

@@ -138,6 +138,7 @@ impl ClientService {
             Operation::Scan(scan, form) => self.scan(scan, form, params, reply_to),
             Operation::Records(records, form) => self.records(records, form, params, reply_to),
             Operation::Feed(feed) => self.feed(feed, params, reply_to),
+            Operation::CancelFeed(cancel) => feed::cancel(cancel, reply_to),
             Operation::Redis(redis) => self.redis_from_frame(redis, &payload, params, reply_to),
             Operation::Admin(request) => self.admin.execute(*request, params.deadline, reply_to),
         }

@@ -1,4 +1,7 @@
 //! Lists, reads and awaits changed keys for change feeds.
+//!
+//! The engine lists recent writes cheaply, but stops after passing over many keys of other keyspaces. The list of a small keyspace
+//! then continues through the key index.
 
 #[cfg(test)]
 mod tests;
@@ -21,6 +24,9 @@ const BYTES_MAX: usize = 768 * 1_024;
 /// Up to this many records are read without a thread switch if they are in memory.
 const INLINE_KEYS_MAX: usize = 64;
 
+/// The indexed keys that are looked up for each requested one, as in a page of the engine.
+const LOOKUPS_PER_KEY: usize = 16;
+
 /// Changed keys, in order.
 #[derive(Debug, Default)]
 pub(crate) struct ChangedKeys {
@@ -28,6 +34,32 @@ pub(crate) struct ChangedKeys {
     pub(crate) next: Option<Bytes>,
     /// Keys of other keyspaces are not counted, because the client may have no right to know of them.
     pub(crate) examined: u64,
+}
+
+impl ChangedKeys {
+    /// Appends those of `keys` that were written after `since`, until the list is full.
+    fn look_up(
+        &mut self,
+        engine: &Engine,
+        keys: Vec<Bytes>,
+        since: u64,
+        limit: ScanLimit,
+    ) -> Result<(), Error> {
+        let size = |key: &Bytes| key.len() + size_of::<Revision>();
+        let mut bytes: usize = self.entries.iter().map(|(key, _)| size(key)).sum();
+        for key in keys {
+            if self.entries.len() >= limit.entries_max || bytes >= limit.bytes_max {
+                self.next = Some(key);
+                break;
+            }
+            self.examined += 1;
+            if let Some(found) = engine.revision(&key)?.filter(|found| found.sequence > since) {
+                bytes += size(&key);
+                self.entries.push((key, revision(found)));
+            }
+        }
+        Ok(())
+    }
 }
 
 impl Replica {
@@ -44,16 +76,19 @@ impl Replica {
         }
         let Selection { keyspace, range, keys } = selection;
         let limit = ScanLimit { entries_max: keys_max.min(KEYS_MAX), bytes_max: BYTES_MAX };
+        let inner = self.inner.clone();
         let list = move |engine: &Engine| {
             let examined = Cell::new(0);
+            let matches =
+                |stored: &[u8]| StoredKey::key_in(stored).is_some_and(|key| keys.takes(key));
             let takes = |stored: &[u8]| {
                 let is_own = StoredKey::keyspace_in(stored) == Some(keyspace);
                 examined.set(examined.get() + u64::from(is_own));
-                is_own && StoredKey::key_in(stored).is_some_and(|key| keys.takes(key))
+                is_own && matches(stored)
             };
             let page =
                 engine.changed_since(&range.start[..]..&range.end[..], since, limit, &takes)?;
-            Ok(ChangedKeys {
+            let mut changed = ChangedKeys {
                 entries: page
                     .entries
                     .into_iter()
@@ -61,7 +96,17 @@ impl Replica {
                     .collect(),
                 next: page.next.map(Bytes::from),
                 examined: examined.get(),
-            })
+            };
+            if changed.entries.len() < limit.entries_max
+                && let Some(start) = changed.next.take()
+            {
+                let lookups = KEYS_MAX.min(limit.entries_max * LOOKUPS_PER_KEY);
+                let (indexed, next) =
+                    inner.key_index.select(keyspace, start..range.end, lookups, &matches);
+                changed.next = next;
+                changed.look_up(engine, indexed, since, limit)?;
+            }
+            Ok(changed)
         };
         self.on_list_thread(deadline, list).await
     }
@@ -119,6 +164,11 @@ impl Replica {
             self.inner.env.until(deadline, &mut watcher.woken).await;
         }
         Ok(())
+    }
+
+    /// Ends the wait `id`, if it exists.
+    pub(crate) fn end_wait(&self, id: u64) {
+        self.inner.watchers.end(id);
     }
 
     async fn on_list_thread<T: Send + 'static>(

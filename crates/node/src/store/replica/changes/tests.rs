@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use atoll_protocol::ids::Incarnation;
+use atoll_protocol::ids::{Incarnation, KeyspaceId};
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::merkle::record_digest;
 use atoll_protocol::record::{CellBody, Record};
 use atoll_protocol::scan::KeyFilter;
-use atoll_protocol::token::Token;
+use atoll_protocol::token::{Partition, Token};
+use atoll_storage::Batch;
 use futures_util::FutureExt;
 
 use super::*;
@@ -102,6 +103,9 @@ async fn a_wait_ends_on_a_matching_write_an_ingestion_or_its_replacement() {
     flags.await.unwrap();
     ingest(&bench, "flag/1").await;
     replacement.await.unwrap();
+    let abandoned = wait("flag", 5, 0);
+    bench.replica.end_wait(5);
+    abandoned.await.unwrap();
     bench.replica.wait_for_change(selection("user/"), 0, 4, 0, deadline(&bench)).await.unwrap();
 }
 
@@ -123,4 +127,30 @@ async fn consecutive_listings_keep_all_siblings() {
         let stored = bench.replica.inner.engine.get(key("k").as_bytes()).unwrap();
         assert_eq!(stored, Some(expected.encode()));
     }
+}
+
+#[tokio::test]
+async fn a_small_keyspace_is_listed_in_one_page_once_it_is_indexed() {
+    let (bench, mut batch) = (Bench::new(), Batch::new());
+    put(&bench, "old").await;
+    let since = bench.replica.sequence();
+    let names = ["a", "b", "c", "d", "e"];
+    for name in names {
+        put(&bench, name).await;
+    }
+    for number in 0..1_000_u32 {
+        batch.put(StoredKey::new(KeyspaceId(2), &number.to_le_bytes()).as_bytes(), b"");
+    }
+    bench.replica.inner.engine.write(batch).unwrap();
+    let first_page =
+        |prefix| bench.replica.changed_keys(selection(prefix), since, 6, deadline(&bench));
+    assert!(first_page("").await.unwrap().next.is_some());
+    assert_eq!(changed(&bench, since).await.0, names);
+
+    assert_eq!(bench.replica.index_page(Partition(0), None).unwrap().1, None);
+    for (prefix, count) in [("", 5), ("c", 1), ("old", 0)] {
+        let page = first_page(prefix).await.unwrap();
+        assert_eq!((page.entries.len(), page.next), (count, None));
+    }
+    assert_eq!(changed(&bench, since).await.0, names);
 }

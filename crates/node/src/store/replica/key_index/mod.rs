@@ -1,5 +1,5 @@
-//! An in-memory index of the keys of small keyspaces. Stored keys are in token order, so without it a scan of one keyspace passes
-//! over the keys of all others.
+//! An in-memory index of the keys of small keyspaces. Stored keys are in token order, so without it a scan or feed of one keyspace
+//! passes over the keys of all others.
 //!
 //! Writes add their keys, and one pass after startup adds the stored ones. A keyspace that outgrows its share of a partition is no
 //! longer indexed there until the next start.
@@ -94,6 +94,42 @@ impl KeyIndex {
         let Some(indexed) = part.keyspaces.get(&keyspace) else { return Some(Vec::new()) };
         let bounds = (Bound::Included(range.start), Bound::Excluded(range.end));
         Some(indexed.as_ref()?.0.range::<[u8], _>(bounds).take(limit).cloned().collect())
+    }
+
+    /// The first `limit` keys of `keyspace` that may exist in `range` and that `takes` selects, and where to continue. The list ends
+    /// before a partition in which the keyspace is not indexed.
+    pub(super) fn select(
+        &self,
+        keyspace: KeyspaceId,
+        range: Range<Bytes>,
+        limit: usize,
+        takes: &dyn Fn(&[u8]) -> bool,
+    ) -> (Vec<Bytes>, Option<Bytes>) {
+        let mut found = Vec::new();
+        let Some(head) = StoredKey::head(&range.start) else { return (found, Some(range.start)) };
+        let first = self.partitions.partition_of(head);
+        for (number, part) in (first.0..).zip(self.parts.iter().skip(first.0 as usize)) {
+            let Some((token, _)) = self.partitions.token_range(Partition(number)) else { break };
+            let token = token.0.to_be_bytes();
+            let start: &[u8] = std::cmp::max(&token[..], &range.start[..]);
+            if range.end <= start {
+                break;
+            }
+            let part = part.lock();
+            let keys = match part.keyspaces.get(&keyspace) {
+                Some(Some((keys, _))) if part.is_usable() => keys,
+                None if part.is_usable() => continue,
+                _ => return (found, Some(Bytes::copy_from_slice(start))),
+            };
+            let bounds = (Bound::Included(start), Bound::Excluded(&range.end[..]));
+            for key in keys.range::<[u8], _>(bounds).filter(|key| takes(key)) {
+                if found.len() == limit {
+                    return (found, Some(key.clone()));
+                }
+                found.push(key.clone());
+            }
+        }
+        (found, None)
     }
 
     /// The first and last of the next partitions in `from..=to` that one read covers: a single one whose [keys](Self::keys) are
