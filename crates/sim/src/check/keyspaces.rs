@@ -80,8 +80,9 @@ pub fn applied_though_refused(creations: &[Creation], lasting: &KeyspaceMap) -> 
     };
     let refused = &with(Created::Refused) - &with(Created::Maybe);
     let applied = refused.into_iter().filter_map(|id| lasting.by_id(id));
-    let told = applied.map(|known| format!("keyspace {} was refused, and is there", known.name));
-    told.collect()
+    let problems =
+        applied.map(|known| format!("keyspace {} was refused, and is there", known.name));
+    problems.collect()
 }
 
 /// Acknowledged values that are not among those that were `found`, by key.
@@ -89,12 +90,12 @@ pub fn unreachable(deposits: &[Deposit], found: &BTreeMap<Bytes, Vec<Bytes>>) ->
     let is_found =
         |one: &&Deposit| found.get(&one.key).is_some_and(|values| values.contains(&one.value));
     let lost = deposits.iter().filter(|one| !is_found(one));
-    let told = lost.map(|Deposit { keyspace, key, .. }| {
+    let problems = lost.map(|Deposit { keyspace, key, .. }| {
         format!(
             "what was acknowledged for {key:?} in keyspace {keyspace} is under none of its names"
         )
     });
-    told.collect()
+    problems.collect()
 }
 
 #[cfg(test)]
@@ -117,19 +118,19 @@ mod tests {
     }
 
     #[test]
-    fn a_definition_that_is_gone_or_went_to_a_later_one_is_told() {
+    fn a_lost_or_replaced_definition_is_reported() {
         let (first, second) = (keyspace(7, 1), keyspace(8, 2));
         let both = map(&[first.clone(), second.clone()]);
         assert_eq!(forgotten(&first, &both), None);
         assert_eq!(forgotten(&second, &both), None);
-        let told = |seen, lasting: &[Keyspace]| forgotten(seen, &map(lasting)).unwrap();
-        assert!(told(&first, &[]).contains("is gone"));
-        assert!(told(&second, std::slice::from_ref(&first)).contains("is gone"));
-        assert!(told(&first, std::slice::from_ref(&second)).contains("a later one"));
+        let problems = |seen, lasting: &[Keyspace]| forgotten(seen, &map(lasting)).unwrap();
+        assert!(problems(&first, &[]).contains("is gone"));
+        assert!(problems(&second, std::slice::from_ref(&first)).contains("is gone"));
+        assert!(problems(&first, std::slice::from_ref(&second)).contains("a later one"));
     }
 
     #[test]
-    fn a_refused_definition_that_is_there_is_told() {
+    fn an_applied_but_refused_definition_is_reported() {
         let known = map(&[keyspace(7, 1)]);
         let of = |outcome| Creation { id: KeyspaceId(7 << 32), outcome };
         let refused = [of(Created::Refused)];
@@ -140,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_is_found_nowhere_is_told() {
+    fn a_missing_value_is_reported() {
         let name = |text| Name::new(text).unwrap();
         let (key, value) = (Bytes::from("k"), Bytes::from("v"));
         let one = Deposit { keyspace: name("extra-1"), key: key.clone(), value: value.clone() };

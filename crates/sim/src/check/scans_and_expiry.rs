@@ -32,39 +32,40 @@ pub(super) fn missed_by_scans(view: &KeyView<'_>) -> Vec<Violation> {
 /// Values that expire sooner than their put, or an earlier answer, has said.
 pub(super) fn expired_early(view: &KeyView<'_>) -> Vec<Violation> {
     let mut violations = Vec::new();
-    for told in view.reads() {
-        for cell in told.cells.iter().filter(|cell| cell.expires_at.is_some()) {
+    for earlier in view.reads() {
+        for cell in earlier.cells.iter().filter(|cell| cell.expires_at.is_some()) {
             let dot = cell.dot;
             if view.writer_of(dot).and_then(|id| view.op(id)).is_some_and(is_for_ever) {
                 let detail = format!("{dot} was put for ever, and expires");
-                violations.push(view.violation(promise::SHORTENED, &[told.id], detail));
+                violations.push(view.violation(promise::SHORTENED, &[earlier.id], detail));
             }
-            let mut later = view.reads().filter(|read| told.end < read.op.start);
+            let mut later = view.reads().filter(|read| earlier.end < read.op.start);
             let is_wrong = |read: &Read<'_>| {
-                is_shortened(view, cell, read) && meets(view, told.op, (asked(read.op), read.end))
+                is_shortened(view, cell, read)
+                    && meets(view, earlier.op, (asked(read.op), read.end))
             };
-            if writes_back(told.op.level)
+            if writes_back(earlier.op.level)
                 && let Some(read) = later.find(is_wrong)
             {
                 let detail = format!("{dot} was to live until {:?}", cell.expires_at);
-                violations.push(view.violation(promise::SHORTENED, &[told.id, read.id], detail));
+                violations.push(view.violation(promise::SHORTENED, &[earlier.id, read.id], detail));
             }
         }
     }
     violations
 }
 
-/// Whether `read` has an earlier expiry than `told`, or lacks the value before its time.
-fn is_shortened(view: &KeyView<'_>, told: &ReadCell, read: &Read<'_>) -> bool {
-    let Some(until) = told.expires_at else { return false };
-    if let Some(cell) = read.cells.iter().find(|cell| cell.dot == told.dot) {
+/// Whether `read` has an earlier expiry than `earlier`, or lacks the value before its time.
+fn is_shortened(view: &KeyView<'_>, earlier: &ReadCell, read: &Read<'_>) -> bool {
+    let Some(until) = earlier.expires_at else { return false };
+    if let Some(cell) = read.cells.iter().find(|cell| cell.dot == earlier.dot) {
         return cell.expires_at.is_some_and(|at| at < until);
     }
     // The reader's clock may be behind those of the owners.
     let mut purges = view.history.purges.get(&view.id).into_iter().flatten();
     read.wall.1 < until
         && !purges.any(|purge| purge.at < read.end && until <= purge.expired_by)
-        && !may_be_replaced(view, told.dot, read.end)
+        && !may_be_replaced(view, earlier.dot, read.end)
 }
 
 fn is_for_ever(op: &Op) -> bool {

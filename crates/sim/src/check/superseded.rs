@@ -22,7 +22,7 @@ use super::view::{AckedWrite, KeyView, Read};
 use crate::history::{OpId, OpKind, ValueId, Violation};
 
 /// The cells in one reply, or in one owner's final record.
-struct Sight {
+struct Observation {
     /// A description of the source, for reports.
     whose: String,
     /// The operation of a client; `None` for an owner.
@@ -73,37 +73,41 @@ pub(super) fn promise_of(write: &AckedWrite<'_>) -> &'static str {
 
 /// Finds siblings that are not concurrent: the writer of one had seen the other.
 pub(super) fn not_concurrent(view: &KeyView<'_>) -> Vec<Violation> {
-    let blame = |sight: Sight| {
+    let blame = |observation: Observation| {
         let context_of = |dot| view.op(view.writer_of(dot)?)?.context();
-        let pairs = sight.live.iter().flat_map(|&b| sight.live.iter().map(move |&a| (a, b)));
+        let pairs =
+            observation.live.iter().flat_map(|&b| observation.live.iter().map(move |&a| (a, b)));
         let mut covered =
             pairs.filter(|&(a, b)| a != b && context_of(b).is_some_and(|seen| seen.covers(a)));
         let (a, b) = covered.next()?;
-        let detail = format!("{} shows {a} beside {b}, whose writer had seen it", sight.whose);
-        let writers = [sight.op, view.writer_of(a), view.writer_of(b)];
+        let detail =
+            format!("{} shows {a} beside {b}, whose writer had seen it", observation.whose);
+        let writers = [observation.op, view.writer_of(a), view.writer_of(b)];
         let ops: Vec<OpId> = writers.into_iter().flatten().collect();
         Some(view.violation(promise::TOGETHER, &ops, detail))
     };
-    sights(view).into_iter().filter_map(blame).collect()
+    observations(view).into_iter().filter_map(blame).collect()
 }
 
 /// Contexts that claim more than was seen.
 pub(super) fn dishonest_contexts(view: &KeyView<'_>) -> Vec<Violation> {
-    sights(view)
+    observations(view)
         .iter()
-        .filter_map(|sight| hidden(view, sight).or_else(|| visible_again(view, sight)))
+        .filter_map(|observation| {
+            hidden(view, observation).or_else(|| visible_again(view, observation))
+        })
         .collect()
 }
 
 /// A covered dot that is neither visible nor superseded.
-fn hidden(view: &KeyView<'_>, sight: &Sight) -> Option<Violation> {
-    let is_missing = |dot: Dot| sight.context.covers(dot) && !sight.live.contains(&dot);
+fn hidden(view: &KeyView<'_>, observation: &Observation) -> Option<Violation> {
+    let is_missing = |dot: Dot| observation.context.covers(dot) && !observation.live.contains(&dot);
     let is_excused = |dot: Dot| {
-        view.is_superseded(dot, sight.at)
-            || view.minter_forgot(dot, sight.at)
-            || view.is_purged(dot, sight.at)
+        view.is_superseded(dot, observation.at)
+            || view.minter_forgot(dot, observation.at)
+            || view.is_purged(dot, observation.at)
     };
-    let is_due = |dot: Dot, value: Option<ValueId>| match sight.reads_at {
+    let is_due = |dot: Dot, value: Option<ValueId>| match observation.reads_at {
         Some(latest) => value.is_some() && view.is_lasting(dot, latest),
         None => true,
     };
@@ -111,38 +115,38 @@ fn hidden(view: &KeyView<'_>, sight: &Sight) -> Option<Violation> {
     let (dot, _) = missing.find(|(dot, value)| is_due(*dot, *value))?;
     let detail = format!(
         "the context of {} covers {dot}, which is not there, and no write had seen it",
-        sight.whose
+        observation.whose
     );
-    let ops = sight.op.into_iter().chain(view.writer_of(*dot)).collect::<Vec<_>>();
+    let ops = observation.op.into_iter().chain(view.writer_of(*dot)).collect::<Vec<_>>();
     Some(view.violation(promise::DISHONEST, &ops, detail))
 }
 
 /// A visible dot that a covered write had seen.
-fn visible_again(view: &KeyView<'_>, sight: &Sight) -> Option<Violation> {
+fn visible_again(view: &KeyView<'_>, observation: &Observation) -> Option<Violation> {
     for &(id, op) in &view.ops {
         let (Some(seen), Some(own)) = (op.context(), view.dot_of(id)) else {
             continue;
         };
-        if !sight.context.covers(own) || view.minter_forgot(own, sight.at) {
+        if !observation.context.covers(own) || view.minter_forgot(own, observation.at) {
             continue;
         }
-        if let Some(dot) = sight.live.iter().find(|dot| seen.covers(**dot)) {
+        if let Some(dot) = observation.live.iter().find(|dot| seen.covers(**dot)) {
             let detail = format!(
                 "{} shows {dot}; its context covers {own}, whose writer had seen that",
-                sight.whose
+                observation.whose
             );
-            let ops: Vec<OpId> = sight.op.into_iter().chain([id]).collect();
+            let ops: Vec<OpId> = observation.op.into_iter().chain([id]).collect();
             return Some(view.violation(promise::DISHONEST, &ops, detail));
         }
     }
     None
 }
 
-fn sights(view: &KeyView<'_>) -> Vec<Sight> {
+fn observations(view: &KeyView<'_>) -> Vec<Observation> {
     if view.is_lww() {
         return Vec::new();
     }
-    let reads = view.reads().map(|read: Read<'_>| Sight {
+    let reads = view.reads().map(|read: Read<'_>| Observation {
         whose: "a get".to_owned(),
         op: Some(read.id),
         reads_at: Some(read.wall.1),
@@ -151,7 +155,7 @@ fn sights(view: &KeyView<'_>) -> Vec<Sight> {
         live: read.cells.iter().map(|cell| cell.dot).collect(),
     });
     let writes = view.acked_writes().filter_map(|write| {
-        Some(Sight {
+        Some(Observation {
             whose: "an acknowledgement".to_owned(),
             op: Some(write.id),
             reads_at: None,
@@ -162,7 +166,7 @@ fn sights(view: &KeyView<'_>) -> Vec<Sight> {
     });
     let owners = view.final_records().filter_map(|(node, record)| {
         let record = record?;
-        Some(Sight {
+        Some(Observation {
             whose: format!("n{}'s final record", node.0),
             op: None,
             reads_at: None,

@@ -83,10 +83,10 @@ impl Recorder {
         };
         self.reach("deletion purged");
         for (node, record) in &held {
-            let was_told = self.state().purges.told.contains(&(*node, key));
+            let was_ordered = self.state().purges.ordered.contains(&(*node, key));
             // The owner may have purged part of it in an earlier sweep that this leader missed.
-            let left = if was_told { self.not_purged_before(key, whole) } else { whole.clone() };
-            let has_seen = record.as_ref().map_or(was_told, |record| has_seen(record, &left));
+            let left = if was_ordered { self.not_purged_before(key, whole) } else { whole.clone() };
+            let has_seen = record.as_ref().map_or(was_ordered, |record| has_seen(record, &left));
             // A node that lost data is repaired before the next round.
             let forgot = self.state().history.has_forgotten(*node);
             if !has_seen && !forgot {
@@ -139,7 +139,7 @@ impl Recorder {
 
     fn note_purges(&self, key: KeyId, owners: &[(NodeIndex, DcIndex)], purges: Vec<Purge>) {
         let mut state = self.state();
-        state.purges.told.extend(owners.iter().map(|(node, _)| (*node, key)));
+        state.purges.ordered.extend(owners.iter().map(|(node, _)| (*node, key)));
         state.history.purges.entry(key).or_default().extend(purges);
     }
 

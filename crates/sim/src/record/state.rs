@@ -107,7 +107,7 @@ pub(super) struct Watched {
 #[derive(Default)]
 pub(super) struct Purges {
     /// Keys that an owner was told to purge.
-    pub(super) told: BTreeSet<(NodeIndex, KeyId)>,
+    pub(super) ordered: BTreeSet<(NodeIndex, KeyId)>,
     /// Hints for owners at the last cut that each leader asked for.
     pub(super) at_cut: BTreeSet<Waiting>,
     /// When that cut was sent, and its partitions. It goes to many nodes in one instant.

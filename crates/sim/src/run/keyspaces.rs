@@ -42,11 +42,11 @@ const DEFINITIONS: [(Conflict, u32); 3] = [
 ];
 
 /// What the administrators of a run did.
-pub(super) type Deeds = Arc<Mutex<Ledger>>;
+pub(super) type SharedLedger = Arc<Mutex<Ledger>>;
 
 /// Starts administrators that create `count` keyspaces each.
-pub(super) fn create_keyspaces(world: &World, control: &Control, count: u32) -> Deeds {
-    let deeds = Deeds::default();
+pub(super) fn create_keyspaces(world: &World, control: &Control, count: u32) -> SharedLedger {
+    let ledger = SharedLedger::default();
     let nodes = world.members().len();
     let seats = [0, nodes - 1, nodes / 2];
     for (seat, definition) in seats.into_iter().zip(DEFINITIONS) {
@@ -54,7 +54,7 @@ pub(super) fn create_keyspaces(world: &World, control: &Control, count: u32) -> 
             break;
         }
         let Some((admin, owner)) = Admin::new(world) else { break };
-        let (told, control) = ((deeds.clone(), world.recorder.clone()), control.clone());
+        let (shared, control) = ((ledger.clone(), world.recorder.clone()), control.clone());
         let topology = world.topology.clone();
         let work = async move {
             let mut admin = admin;
@@ -69,14 +69,14 @@ pub(super) fn create_keyspaces(world: &World, control: &Control, count: u32) -> 
                     if number % 2 == 0 { definition } else { DEFINITIONS[0] };
                 let Ok(name) = Name::new(&format!("extra-{number}")) else { return };
                 let keyspace = wanted(&topology, name, (conflict, record_bytes_max));
-                admin.create(seat, &keyspace, &told).await;
+                admin.create(seat, &keyspace, &shared).await;
                 let deposit = admin.deposit(seat, keyspace.name).await;
-                told.0.lock().deposits.extend(deposit);
+                shared.0.lock().deposits.extend(deposit);
             }
         };
         world.exec.spawn(owner, "admin", Box::pin(work));
     }
-    deeds
+    ledger
 }
 
 pub(super) fn wanted(topology: &Topology, name: Name, definition: (Conflict, u32)) -> Keyspace {
@@ -99,8 +99,13 @@ pub(super) fn creation(keyspace: &Keyspace) -> Request {
 }
 
 impl Admin {
-    async fn create(&mut self, node: usize, keyspace: &Keyspace, told: &(Deeds, Recorder)) {
-        let (deeds, recorder) = told;
+    async fn create(
+        &mut self,
+        node: usize,
+        keyspace: &Keyspace,
+        shared: &(SharedLedger, Recorder),
+    ) {
+        let (ledger, recorder) = shared;
         let request = creation(keyspace);
         let reply = self.ask(node, &request, Bytes::new()).await;
         let outcome = match &reply {
@@ -112,7 +117,7 @@ impl Admin {
             }
             _ => Created::Maybe,
         };
-        deeds.lock().creations.push(Creation { id: keyspace.id, outcome });
+        ledger.lock().creations.push(Creation { id: keyspace.id, outcome });
         if !matches!(reply, Some((Reply::KeyspaceCreated { .. }, _))) {
             return;
         }
@@ -162,43 +167,43 @@ impl Admin {
 
 /// The keyspaces and values that the nodes report at the end.
 #[derive(Default)]
-struct Said {
+struct FinalReports {
     maps: Vec<Option<KeyspaceMap>>,
     found: BTreeMap<Bytes, Vec<Bytes>>,
-    is_all: bool,
+    is_complete: bool,
 }
 
 /// Every acknowledged keyspace is known everywhere with all that was written to it, and all nodes agree (I9).
-pub(super) fn check_keyspaces(world: &mut World, deeds: &Deeds) {
+pub(super) fn check_keyspaces(world: &mut World, ledger: &SharedLedger) {
     let Some((mut admin, owner)) = Admin::new(world) else { return };
-    let (said, count) = (Arc::new(Mutex::new(Said::default())), world.members().len());
-    let (told, deposits) = (said.clone(), deeds.lock().deposits.clone());
+    let (reports, count) = (Arc::new(Mutex::new(FinalReports::default())), world.members().len());
+    let (shared, deposits) = (reports.clone(), ledger.lock().deposits.clone());
     let work = async move {
         let ask = |node, mut admin: Admin| async move {
             admin.view(node).await.map(|view| view.keyspaces)
         };
         let asked: Vec<_> = (0..count).map(|node| ask(node, admin.sibling())).collect();
         let maps = join_all(asked).await;
-        told.lock().maps = maps;
-        let known = told.lock().maps.iter().flatten().next().cloned().unwrap_or_default();
+        shared.lock().maps = maps;
+        let known = shared.lock().maps.iter().flatten().next().cloned().unwrap_or_default();
         for deposit in deposits {
             for keyspace in known.iter().filter(|keyspace| deposit.may_be_in(&keyspace.name)) {
                 let values = admin.values(&keyspace.name, &deposit.key).await;
-                told.lock().found.entry(deposit.key.clone()).or_default().extend(values);
+                shared.lock().found.entry(deposit.key.clone()).or_default().extend(values);
             }
         }
-        told.lock().is_all = true;
+        shared.lock().is_complete = true;
     };
     world.exec.spawn(owner, "reader", Box::pin(work));
     let end = world.exec.now().after(PATIENCE);
-    let all = said.clone();
-    world.run_until(end, move |_| all.lock().is_all);
-    judge(world, &said.lock(), &deeds.lock());
+    let all = reports.clone();
+    world.run_until(end, move |_| all.lock().is_complete);
+    judge(world, &reports.lock(), &ledger.lock());
 }
 
-fn judge(world: &World, said: &Said, deeds: &Ledger) {
+fn judge(world: &World, reports: &FinalReports, ledger: &Ledger) {
     let recorder = &world.recorder;
-    let digests: Vec<u64> = said.maps.iter().flatten().map(KeyspaceMap::digest).collect();
+    let digests: Vec<u64> = reports.maps.iter().flatten().map(KeyspaceMap::digest).collect();
     let is_short = digests.len() < world.members().len();
     if is_short || digests.windows(2).any(|pair| pair.first() != pair.last()) {
         recorder.find("I9 membership", format!("nodes disagree on the keyspaces: {digests:?}"));
@@ -207,8 +212,8 @@ fn judge(world: &World, said: &Said, deeds: &Ledger) {
         let state = recorder.state();
         (state.keyspaces_acked.clone(), !state.history.forgettings.is_empty())
     };
-    for map in said.maps.iter().flatten() {
-        for problem in applied_though_refused(&deeds.creations, map) {
+    for map in reports.maps.iter().flatten() {
+        for problem in applied_though_refused(&ledger.creations, map) {
             recorder.find("P11 a refused keyspace is not created", problem);
         }
         // The one node that knew it may have been wiped: a definition is acknowledged by one node.
@@ -224,7 +229,7 @@ fn judge(world: &World, said: &Said, deeds: &Ledger) {
     if has_forgotten {
         return;
     }
-    for problem in unreachable(&deeds.deposits, &said.found) {
+    for problem in unreachable(&ledger.deposits, &reports.found) {
         recorder.find("I9/P1 what a keyspace held is reachable", problem);
     }
 }

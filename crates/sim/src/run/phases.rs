@@ -30,7 +30,7 @@ use super::epochs::{Changes, RETRY_DELAY, change_topology, check_topology};
 use super::factors::{change_factors, check_dropped, check_factors};
 use super::feeds::{Feeds, check_feeds, draw_rollback, start_feeds};
 use super::finalization::finish_upgrade;
-use super::keyspaces::{Deeds, check_keyspaces, create_keyspaces};
+use super::keyspaces::{SharedLedger, check_keyspaces, create_keyspaces};
 use super::losses::{Losses, check_losses, lose_machines};
 use super::new_features::try_new_features;
 use super::pubsub::{check_pubsub, settle_pubsub, start_pubsub};
@@ -56,7 +56,7 @@ pub(super) const LWW: &str = "lww";
 
 /// What administrators did during the safety phase.
 struct Done {
-    deeds: Deeds,
+    ledger: SharedLedger,
     changes: Changes,
     altered: Altered,
     backups: Backups,
@@ -233,7 +233,7 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     let serial = start_serial(world);
     let deadline = Duration::from_millis(workload.deadline_ms);
     let (control, draw) = start_clients(world, keys);
-    let deeds = create_keyspaces(world, &control, workload.keyspaces);
+    let ledger = create_keyspaces(world, &control, workload.keyspaces);
     let changes = change_topology(world, &control, workload.topology_changes);
     change_factors(world, &control, workload.factor_changes);
     steer_moves(world, &control);
@@ -260,13 +260,13 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     if let Some(load) = load {
         check_drains(world, &load);
     }
-    Done { deeds, changes, altered, backups, losses, serial, incident, feeds, barrier }
+    Done { ledger, changes, altered, backups, losses, serial, incident, feeds, barrier }
 }
 
 /// Checks that the healed cluster recovers and that every key can be read.
 fn liveness(
     world: &mut World,
-    (keys, Done { deeds, changes, altered, backups, losses, serial, feeds, barrier, .. }): (
+    (keys, Done { ledger, changes, altered, backups, losses, serial, feeds, barrier, .. }): (
         &[KeyId],
         &Done,
     ),
@@ -318,7 +318,7 @@ fn liveness(
     world.judge_refills();
     check_belief_stands(world);
     check_repair(world);
-    check_keyspaces(world, deeds);
+    check_keyspaces(world, ledger);
     check_serial(world, serial);
     check_pubsub(world);
 }

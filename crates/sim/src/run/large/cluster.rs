@@ -12,7 +12,7 @@ use crate::exec::ProcessId;
 use crate::history::KeyId;
 use crate::plan::Plan;
 use crate::run::factors::check_dropped;
-use crate::run::keyspaces::{Deeds, check_keyspaces};
+use crate::run::keyspaces::{SharedLedger, check_keyspaces};
 use crate::run::recovery::{Operator, check_health};
 use crate::run::scans::check_scans;
 use crate::run::{Report, Trace, phases, rest, run_with};
@@ -131,7 +131,7 @@ fn check_data(world: &mut World, keys: &[KeyId]) {
         world.recorder.find("I13 liveness", "not every key could be read at ALL".to_owned());
     }
     check_dropped(world, keys);
-    check_keyspaces(world, &Deeds::default());
+    check_keyspaces(world, &SharedLedger::default());
 }
 
 /// The two cycles of anti-entropy are also the time in which the last tasks end.

@@ -18,7 +18,7 @@ use crate::exec::ProcessId;
 use crate::net::{Effect, FaultId, Impairment};
 use crate::run::admin::Admin;
 use crate::run::epochs::{Changes, Fate, change_topology, check_topology};
-use crate::run::keyspaces::{Deeds, check_keyspaces, wanted};
+use crate::run::keyspaces::{SharedLedger, check_keyspaces, wanted};
 use crate::run::{Trace, alterations, incidents, phases, rest, scaling, serial, wan};
 use crate::world::World;
 
@@ -155,20 +155,20 @@ fn an_emptied_founder_that_answers_alone_is_reported() {
 #[test]
 fn keyspaces_that_contradict_the_replies_are_reported() {
     let mut world = started(&plan(1, 1));
-    let deeds = Deeds::default();
-    check_keyspaces(&mut world, &deeds);
+    let ledger = SharedLedger::default();
+    check_keyspaces(&mut world, &ledger);
     assert_clean(&world);
     let Keyspace { id, name: keyspace, .. } = Keyspace::default_for(&world.topology);
-    deeds.lock().creations.push(Creation { id, outcome: Created::Refused });
-    deeds.lock().deposits.push(Deposit { keyspace, key: "k".into(), value: "v".into() });
+    ledger.lock().creations.push(Creation { id, outcome: Created::Refused });
+    ledger.lock().deposits.push(Deposit { keyspace, key: "k".into(), value: "v".into() });
     let missing = wanted(&world.topology, name("missing"), (Conflict::Lww, 1_000));
     world.recorder.state().keyspaces_acked.push(missing.into());
-    check_keyspaces(&mut world, &deeds);
+    check_keyspaces(&mut world, &ledger);
     assert_reported("P11 a refused keyspace is not created", &world);
     assert_reported("I9/P1 what a keyspace held is reachable", &world);
     assert_reported("I9/P1 keyspaces", &world);
     freeze(&world);
-    check_keyspaces(&mut world, &deeds);
+    check_keyspaces(&mut world, &ledger);
     assert_reported("I9 membership", &world);
 }
 
