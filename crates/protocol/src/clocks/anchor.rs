@@ -38,7 +38,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 pub struct ClockAnchor {
     base: i64,
     status: Status,
-    /// The machine's clock after its last step, and when that was noticed.
+    /// The offset of the machine's clock since its last step, which was noticed at `stepped_at`.
     machine: i64,
     stepped_at: MonoTime,
     /// The machine's clock after the last step that is no longer in doubt.

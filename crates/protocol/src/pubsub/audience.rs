@@ -34,7 +34,7 @@ pub struct Announcement {
     pub update: InterestUpdate,
     /// Its payload.
     pub counts: Counts,
-    /// The peers that must apply it; at least one.
+    /// The peers that must apply the update. Never empty.
     pub recipients: Vec<NodeIndex>,
 }
 

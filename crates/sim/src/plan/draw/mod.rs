@@ -43,25 +43,25 @@ pub use sick::SICK;
 pub use sizes::{MANY_PARTITIONS, RETIRED_NODES};
 pub use wan::WAN;
 
-/// Runs of 1 000 with sloppy writes.
+/// The share of runs with sloppy writes.
 const SLOPPY_PER_MILLE: u32 = 250;
 
-/// Runs of 1 000 in which hints alone have to make replicas equal: no process ends in them, and no disk fails.
+/// The share of runs in which hints alone have to make replicas equal: no process ends in them, and no disk fails.
 const HINTS_ALONE_PER_MILLE: u32 = 100;
 
 /// The maximum request deadline in hints-only runs.
 const HINTS_ALONE_DEADLINE_MS: u64 = 600;
 
-/// Runs of 1 000 in which deletions are purged while clients go on; and those of them whose clients mostly delete and
+/// The share of runs in which deletions are purged while clients go on; and those of them whose clients mostly delete and
 /// write again.
 const PURGES_PER_MILLE: u32 = 700;
 const RECREATES_PER_MILLE: u32 = 400;
 
-/// Runs of 1 000 with new keyspaces that begin with a cut between their creators; and how long it lasts, in milliseconds.
+/// The share of runs with new keyspaces that begin with a cut between their creators; and how long it lasts, in milliseconds.
 const CREATED_APART_PER_MILLE: u32 = 600;
 const APART_MS: (u64, u64) = (2_000, 8_000);
 
-/// Runs of 1 000 in which a node's disk is copied, and a second process runs on the copy; and for how long, in milliseconds.
+/// The share of runs in which a node's disk is copied, and a second process runs on the copy; and for how long, in milliseconds.
 const CLONES_PER_MILLE: u32 = 40;
 const CLONED_MS: (u64, u64) = (1_000, 10_000);
 

@@ -18,7 +18,7 @@ use bytes::Bytes;
 
 use super::{Replica, ReplicaError, StoredKey};
 
-/// The bytes after which a list of keys or records ends.
+/// The size limit of one batch of keys or records. The last entry may exceed it.
 const BYTES_MAX: usize = 768 * 1_024;
 
 /// Up to this many records are read without a thread switch if they are in memory.
