@@ -24,10 +24,10 @@ groups:
         annotations:
           summary: 'the last backup on {{ $labels.instance }} lacks {{ $value }} keyspaces'
           runbook_url: docs/recover/alerts.md#atollbackuppartial
-      # Only with --follow. It fires before a cursor expires, which takes ten minutes by default.
+      # Only with --follow. It fires before a cursor expires, which takes ten minutes by default. A future mark does not count.
       - alert: AtollBackupChangesBehind
         expr: |
-          time() - (atoll_backup_restorable_timestamp_seconds > 0
+          time() - (atoll_backup_restorable_timestamp_seconds > 0 < time() + 300
             or (min_over_time(atoll_backup_start_timestamp_seconds[1h]) and atoll_backup_restorable_timestamp_seconds)) > 60
         for: 2m
         labels:

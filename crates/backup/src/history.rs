@@ -4,19 +4,16 @@
 //! backups that have greater IDs, and names the cluster's data directories.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::DEFAULT_KEYSPACE_ID;
 use atoll_protocol::time::WallTime;
 
+use crate::clock::CLOCK_TOLERANCE;
 use crate::error::{Error, ErrorKind};
 use crate::format::{Manifest, ObjectRef};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::repository::{Folder, Repository};
-
-/// Clocks that differ by less than this count as correct.
-pub(crate) const CLOCK_TOLERANCE: Duration = Duration::from_mins(5);
 
 /// All backups of a repository.
 #[derive(Default)]

@@ -27,6 +27,7 @@ mod diff;
 mod salvage;
 mod runs;
 mod history;
+mod clock;
 mod repository;
 mod format;
 mod reader;

@@ -52,4 +52,14 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: the rules keep fewer backups than `--keep-changes` spans.
     PruneBreaksChain = "prune-breaks-chain", "backups Atoll design", "P1", Tests("atoll_backup", "kept_period"),
         "a time within the retention cannot be restored";
+
+    /// A restore to the latest time ignores changes that have no base (`timeline`).
+    /// Circumstance: an object of the change log is lost.
+    OmissionNotReported = "omission-not-reported", "backups Atoll 2026-12", "P1", Cluster,
+        "a restore leaves out recorded writes, and reports success";
+
+    /// The age of changes is judged by the follower's clock alone (`prune`).
+    /// Circumstance: that clock jumps ahead.
+    PruneTrustsOwnClock = "prune-trusts-own-clock", "backups Atoll 2026-12", "P1", Tests("atoll_backup", "wrong_clock"),
+        "pruning deletes recent changes";
 }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures_util::TryStreamExt;
 
 use crate::error::{Error, ErrorKind};
+use crate::format::changes::Link;
 use crate::format::{Key, Manifest, ObjectRef, envelope};
 use crate::host::{Host, timeout};
 use crate::store::{Listed, Store};
@@ -33,7 +34,7 @@ pub(crate) enum Folder {
     /// The lock and the heartbeat of each running backup.
     Locks,
     Data,
-    /// An empty object for each data object that `verify` found damaged.
+    /// An empty object for each object with data or changes that `verify` found damaged, or without its predecessor.
     Damaged,
     /// The change log. Earlier releases never list it.
     Changes,
@@ -148,9 +149,10 @@ impl Repository {
         ))
     }
 
-    /// The names of the data objects that are marked as damaged.
+    /// The names of the objects that are marked as damaged.
     pub(crate) async fn damaged(&self) -> Result<BTreeSet<String>, Error> {
-        Ok(self.list(Folder::Damaged).await?.keys().map(|id| Folder::Data.name(id)).collect())
+        let folder = |id: &str| Link::parse(id).map_or(Folder::Data, |_| Folder::Changes);
+        Ok(self.list(Folder::Damaged).await?.keys().map(|id| folder(id).name(id)).collect())
     }
 
     /// The content of an object; `None` if there is none.
@@ -241,9 +243,12 @@ impl Repository {
     }
 }
 
-/// The name of the object that marks the data object `name` as damaged.
+/// The name of the object that marks the object `name` as damaged.
 pub(crate) fn damage_marker(name: &str) -> Option<String> {
-    Folder::Data.id_in(name).map(|id| Folder::Damaged.name(id))
+    Folder::Data
+        .id_in(name)
+        .or_else(|| Folder::Changes.id_in(name))
+        .map(|id| Folder::Damaged.name(id))
 }
 
 pub(crate) fn not_found(cause: impl Into<String>) -> Error {

@@ -184,7 +184,7 @@ pub(super) async fn verify(args: VerifyArgs, console: &mut Console) -> Result<()
     Err(atoll_backup::Error::new(
         ErrorKind::Damaged,
         cause,
-        "make a backup that needs none of them: atoll backup create; `atoll backup restore --salvage` restores the undamaged keys of the others",
+        "make a backup that needs none of them: atoll backup create. A running follower replaces its own backup within a minute; `atoll backup restore --salvage` restores the undamaged keys of the others",
     )
     .into())
 }

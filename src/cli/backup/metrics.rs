@@ -154,6 +154,17 @@ impl<'f> Metrics<'f> {
             )
         });
         let lines = metrics.into_iter().chain(restorable).map(|(name, kind, help, value)| format!("# HELP atoll_backup_{name} {help}\n# TYPE atoll_backup_{name} {kind}\natoll_backup_{name} {value}\n"));
-        response.body(lines.collect())
+        response.body(lines.chain(self.follower.map(uncovered)).collect())
     }
+}
+
+fn uncovered(follower: &Follower<'_>) -> String {
+    let name = "atoll_backup_uncovered_since_timestamp_seconds";
+    let help = "Later LOCAL_QUORUM writes in this datacenter may not be restorable; absent while it is covered.";
+    let mut text = format!("# HELP {name} {help}\n# TYPE {name} gauge\n");
+    for (dc, mark) in follower.uncovered() {
+        let seconds = between(WallTime::default(), mark).as_secs_f64();
+        text += &format!("{name}{{datacenter=\"{dc}\"}} {seconds}\n");
+    }
+    text
 }

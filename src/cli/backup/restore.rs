@@ -5,8 +5,8 @@ use std::ffi::OsString;
 
 use atoll_admin::plan::syntax::parse_replicas;
 use atoll_backup::{
-    Choice, ErrorKind, Event, Host, KeyspaceSource, OnDamage, OnExisting, RestoreOptions,
-    RestoreReport, RestoreTime, RestoredCounts, Scratch, format_time,
+    Choice, ErrorKind, Event, Host, KeyspacePoint, KeyspaceSource, OnDamage, OnExisting,
+    RestoreOptions, RestoreReport, RestoreTime, RestoredCounts, Scratch, format_time,
 };
 use atoll_protocol::ids::Name;
 use clap::Args;
@@ -30,7 +30,7 @@ pub(super) struct RestoreArgs {
     /// The backup, as shown by `atoll backup list` [default: the newest that has the keyspaces]
     #[arg(long, value_name = "ID")]
     backup: Option<String>,
-    /// Restore to this time, such as 2027-01-31T18:00:00Z, or to `latest`. Needs the changes of `create --follow`
+    /// Restore to this time, such as 2027-01-31T18:00:00Z, or each keyspace to its `latest` point. Needs the changes of `create --follow`
     #[arg(long, value_name = "TIME")]
     at: Option<RestoreTime>,
     /// Restore only this keyspace; can be repeated [default: all, with passwords]
@@ -75,6 +75,9 @@ struct Restored<'a> {
     unavailable: &'a [Name],
     at: Option<String>,
     marks: BTreeMap<&'a Name, String>,
+    times: BTreeMap<&'a Name, String>,
+    uncovered: BTreeMap<&'a Name, BTreeMap<&'a Name, Option<String>>>,
+    left_out: BTreeMap<Name, String>,
 }
 
 pub(super) async fn restore(args: RestoreArgs, console: &mut Console) -> Result<(), Error> {
@@ -89,9 +92,12 @@ pub(super) async fn restore(args: RestoreArgs, console: &mut Console) -> Result<
         None => &repository.choose(backup, &args.keyspaces).await?,
     };
     let at = point.as_ref().map(|point| format_time(point.time));
-    let followed = point.iter().flat_map(|point| &point.keyspaces);
-    let marks = followed.map(|keyspace| (&keyspace.name, format_time(keyspace.mark))).collect();
-    announce(choice, at.as_deref(), &marks, &terminal);
+    let followed = point.as_ref().map(|point| point.keyspaces.as_slice()).unwrap_or_default();
+    let left_out = point.as_ref().map(|point| point.left_out.clone()).unwrap_or_default();
+    announce(choice, at.as_deref(), followed, &terminal);
+    for (name, what) in &left_out {
+        terminal.warn(&[format!("keyspace `{name}` will lack {what}")]);
+    }
     let options = RestoreOptions {
         keyspaces: args.keyspaces,
         rename: args.rename,
@@ -129,7 +135,10 @@ pub(super) async fn restore(args: RestoreArgs, console: &mut Console) -> Result<
         sources: &choice.sources,
         unavailable: &choice.unavailable,
         at,
-        marks,
+        marks: followed.iter().map(|of| (&of.name, format_time(of.mark))).collect(),
+        times: followed.iter().map(|of| (&of.name, format_time(of.time))).collect(),
+        uncovered: followed.iter().map(|of| (&of.name, uncovered(of))).collect(),
+        left_out,
     };
     let printed =
         if args.repository.is_json() { console.json(&restored) } else { print(&report, console) };
@@ -139,7 +148,7 @@ pub(super) async fn restore(args: RestoreArgs, console: &mut Console) -> Result<
 fn announce(
     Choice { manifest, sources, warnings, .. }: &Choice,
     at: Option<&str>,
-    marks: &BTreeMap<&Name, String>,
+    followed: &[KeyspacePoint],
     terminal: &Terminal,
 ) {
     let say = |notice: String| terminal.report(Event::Notice(&notice));
@@ -151,8 +160,7 @@ fn announce(
             (named, []) => format!("; passing over {}", named.join(", ")),
             (named, more) => format!("; passing over {} and {} more", named.join(", "), more.len()),
         };
-        let changes =
-            marks.get(keyspace).map(|mark| format!(", and all writes acknowledged before {mark}"));
+        let changes = followed.iter().find(|point| point.name == *keyspace).map(describe_mark);
         say(format!(
             "keyspace `{keyspace}`: backup {backup}{others}{}",
             changes.unwrap_or_default()
@@ -162,13 +170,32 @@ fn announce(
     terminal.warn(warnings);
 }
 
-fn check_complete(Restored { report, unavailable, .. }: &Restored<'_>) -> Result<(), Error> {
+fn describe_mark(point: &KeyspacePoint) -> String {
+    let mut text = format!(", and all writes acknowledged before {}", format_time(point.mark));
+    for (dc, mark) in uncovered(point) {
+        let after = mark.map(|mark| format!(" after {mark}")).unwrap_or_default();
+        text += &format!("; writes at LOCAL_QUORUM in datacenter `{dc}`{after} may be missing");
+    }
+    text
+}
+
+/// The last mark of each uncovered datacenter, if it has one.
+fn uncovered(point: &KeyspacePoint) -> BTreeMap<&Name, Option<String>> {
+    let marks = point.uncovered.iter();
+    marks.map(|(dc, mark)| (dc, (mark.as_micros() > 0).then(|| format_time(*mark)))).collect()
+}
+
+fn check_complete(
+    Restored { report, unavailable, at, left_out, .. }: &Restored<'_>,
+) -> Result<(), Error> {
     let total = |count: fn(&RestoredCounts) -> u64| {
         Some(report.keyspaces.iter().map(count).sum::<u64>()).filter(|total| *total > 0)
     };
-    let mut gaps = Vec::from_iter(
-        unavailable.iter().map(|name| format!("keyspace `{name}`, which no backup has")),
-    );
+    let reason = if at.is_some() { "has no restorable changes" } else { "no backup has" };
+    let mut gaps =
+        Vec::from_iter(unavailable.iter().map(|name| format!("keyspace `{name}`, which {reason}")));
+    let incomplete = left_out.keys().filter(|name| !report.skipped.contains(name));
+    gaps.extend(incomplete.map(|name| format!("later changes of keyspace `{name}`")));
     gaps.extend(total(|counts| counts.lost_keys).map(|keys| counted(keys, "damaged key")));
     gaps.extend(total(|counts| counts.refused_keys).map(|keys| counted(keys, "refused key")));
     gaps.extend(

@@ -214,7 +214,7 @@ async fn an_expired_cursor_causes_a_backup_and_a_gap_in_its_keyspace_only() {
     })
     .await;
     run_all(&cli, &["keyspace alter mail --keep-deletions 1h"]).await;
-    let follower = vault.spawn(&cli, FOLLOW, "second.log");
+    let mut follower = vault.spawn(&cli, FOLLOW, "second.log");
     follower.prints(&["`mail` have a gap"]).await;
     caught_up(&follower).await;
     assert!(periods(&cli, "mail").await.iter().map(|period| &period["status"]).eq([
@@ -235,4 +235,16 @@ async fn an_expired_cursor_causes_a_backup_and_a_gap_in_its_keyspace_only() {
     )
     .await;
     assert_eq!(pairs(&cli, "copy").await, ["b=2"]);
+
+    // Without the backups after the gap, `mail` ends before it.
+    follower.kill();
+    let backups = run(&cli, "backup list -o json").await.expect_code(0).json();
+    for backup in &backups.as_array().unwrap()[1..] {
+        let remove = format!("backup remove --backup {}", backup["id"].as_str().unwrap());
+        run(&cli, &remove).await.expect_code(0).expect_words(&["was a base"]);
+    }
+    let restore = "backup restore --at latest -k mail --as early -o json";
+    let report = run(&cli, restore).await.expect_code(8).json();
+    assert!(report["left_out"]["mail"].is_string(), "{report}");
+    assert_eq!(pairs(&cli, "early").await, ["a=1"]);
 }

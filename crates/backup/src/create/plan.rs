@@ -5,9 +5,9 @@ use atoll_protocol::wire::RecordDetail;
 use futures_util::future::join_all;
 
 use super::{Job, backup_id};
+use crate::clock::CLOCK_TOLERANCE;
 use crate::error::{Error, ErrorKind};
 use crate::format::{KeyspaceBackup, Manifest, SegmentBackup};
-use crate::history::CLOCK_TOLERANCE;
 use crate::reader::cost_of;
 use crate::repository::Folder;
 

@@ -3,7 +3,6 @@
 //! Invariant: a backup without a requested keyspace is partial, unless the cluster has confirmed that the keyspace was dropped.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use atoll_protocol::change::RestoreMarker;
 use atoll_protocol::ids::Name;
@@ -12,10 +11,10 @@ use atoll_protocol::quorum::Level;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::wire::{Catalog, Feature, KeyspaceReport};
 
+use crate::clock::{self, CLOCK_TOLERANCE};
 use crate::cluster::Cluster;
 use crate::error::{Error, ErrorKind};
 use crate::format::{KeyspaceBackup, Manifest, MissingKeyspace, Origin, PartialBackup};
-use crate::history::CLOCK_TOLERANCE;
 use crate::mutants::{Mutant, seeded_bug};
 
 /// The definitions of the requested keyspaces.
@@ -39,7 +38,7 @@ pub(crate) async fn describe(
     let Some(latest) = found.last() else {
         return Err(refused.into_iter().next().map_or_else(Error::bad_reply, |(_, error)| error));
     };
-    let warnings = Vec::from_iter(check_clock(cluster.host.wall(), latest.now));
+    let clock_offset = Some(clock::offset(started, cluster.host.wall(), latest.now));
     let identity = cluster.identity().await?;
     let mut manifest = Manifest {
         origin: Some(Origin {
@@ -47,6 +46,7 @@ pub(crate) async fn describe(
             directories: identity.directories,
             datacenters: latest.datacenters.iter().map(|(dc, _)| dc.clone()).collect(),
             follows: BTreeSet::new(),
+            clock_offset,
         }),
         id,
         cluster: latest.cluster.clone(),
@@ -55,12 +55,17 @@ pub(crate) async fn describe(
         started,
         finished: started,
         added_bytes: 0,
-        warnings,
+        warnings: Vec::new(),
         keyspaces: Vec::new(),
         passwords: latest.passwords.clone(),
         partial: None,
         anchor: None,
     };
+    if let Some(doubt) = manifest.clock_doubt(CLOCK_TOLERANCE) {
+        manifest.warnings.push(format!(
+            "the clock of the backup's machine is {doubt}, so its date may be wrong"
+        ));
+    }
     if level != cluster.level {
         manifest.make_partial();
         manifest.warnings.push("only a local majority of nodes answered, so the list of keyspaces, grants and passwords may be outdated".to_owned());
@@ -118,14 +123,6 @@ async fn is_dropped(cluster: &Cluster, keyspace: &Keyspace) -> bool {
     let catalog = cluster.catalog(None).await;
     catalog.is_ok_and(|catalog| {
         catalog.keyspaces.iter().all(|other| other.definition.id != keyspace.id)
-    })
-}
-
-fn check_clock(own: WallTime, cluster: WallTime) -> Option<String> {
-    let difference = Duration::from_secs(own.as_micros().abs_diff(cluster.as_micros()) / 1_000_000);
-    let direction = if own > cluster { "ahead of" } else { "behind" };
-    (difference > CLOCK_TOLERANCE).then(|| {
-        format!("the clock of the backup's machine is {} {direction} the cluster's, so its date may be wrong", humantime::format_duration(difference))
     })
 }
 

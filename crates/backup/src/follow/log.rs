@@ -5,16 +5,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::ids::Name;
 use atoll_protocol::time::WallTime;
 use bytes::Bytes;
 
 use crate::chain::Base;
+use crate::clock::CLOCK_STEP_MAX;
 use crate::format::Manifest;
-use crate::format::changes::{Changes, End, Feed, Header, Link, Page, Pass};
+use crate::format::changes::{
+    Changes, End, Feed, FormerName, Header, Link, Overlap, Page, Pass, Uncovered,
+};
 use crate::timeline::Branch;
-
-/// If the clock is set back by more than this, a new chain begins.
-const CLOCK_STEP_MAX: Duration = Duration::from_secs(10);
 
 pub(super) struct Log {
     chain: String,
@@ -25,7 +26,10 @@ pub(super) struct Log {
     /// An object whose write has not succeeded yet. It is retried unchanged.
     sealed: Option<Arc<(Link, Changes)>>,
     pub(super) stored: Option<(Link, Header)>,
-    bases: Vec<Base>,
+    /// The newest backup of each feed, newest first.
+    pub(super) bases: Vec<Base>,
+    /// The chain is known to be broken before this time.
+    intact_from: WallTime,
 }
 
 /// A page of a feed, with its entries encoded.
@@ -35,6 +39,8 @@ pub(super) struct Received {
     pub(super) entries: Vec<u8>,
     pub(super) cursor: Bytes,
     pub(super) ends_pass: bool,
+    /// The datacenters whose `LOCAL_QUORUM` writes that pass may lack.
+    pub(super) uncovered: Vec<Name>,
     pub(super) version_max: Option<u64>,
 }
 
@@ -43,11 +49,12 @@ impl Log {
         Self {
             chain: catalog.id.clone(),
             clock: catalog.started,
-            header: Header { catalog, feeds: Vec::new(), pages: Vec::new() },
+            header: Header { catalog, feeds: Vec::new(), pages: Vec::new(), follows: Vec::new() },
             body: Vec::new(),
             sealed: None,
             stored: None,
             bases: Vec::new(),
+            intact_from: WallTime::default(),
         }
     }
 
@@ -60,9 +67,33 @@ impl Log {
             sealed: None,
             stored: Some((branch.head, branch.header)),
             bases: branch.bases,
+            intact_from: WallTime::default(),
         };
         log.begin_object();
+        log.trim_bases();
         log
+    }
+
+    /// The chain, and a time that none of its objects exceeds.
+    pub(super) fn end(&self) -> (String, WallTime) {
+        (self.chain.clone(), self.clock)
+    }
+
+    /// Records that the next objects succeed the chains with these `ends`, where their times do not show it.
+    pub(super) fn succeed(
+        &mut self,
+        ends: Vec<(String, WallTime)>,
+        catalog: &Manifest,
+        now: WallTime,
+    ) {
+        let follows = &mut self.header.follows;
+        follows.retain(|known| ends.iter().any(|(chain, _)| *chain == known.chain));
+        let is_confirmed = catalog.clock_doubt(CLOCK_STEP_MAX).is_none();
+        for (chain, to) in ends {
+            if to >= now && !follows.iter().any(|known| known.chain == chain && known.to >= to) {
+                follows.push(Overlap { chain, from: now, to, is_confirmed });
+            }
+        }
     }
 
     /// Whether this chain can continue with a `catalog` that was just read.
@@ -78,9 +109,13 @@ impl Log {
     pub(super) fn set_catalog(&mut self, catalog: Manifest, now: WallTime) {
         let time = self.advance(now);
         for feed in self.header.feeds.iter_mut().filter(|feed| feed.end.is_none()) {
-            match catalog.keyspaces.iter().find(|keyspace| keyspace.definition.id == feed.keyspace)
-            {
-                Some(keyspace) => feed.name = keyspace.definition.name.clone(),
+            match catalog.keyspace_by_id(feed.keyspace).map(|keyspace| &keyspace.definition.name) {
+                Some(name) if *name == feed.name => {}
+                Some(name) => feed.former_names.push(FormerName {
+                    name: std::mem::replace(&mut feed.name, name.clone()),
+                    until: time,
+                    last_pass: feed.last_pass.clone(),
+                }),
                 None => feed.end = Some(End::Dropped(time)),
             }
         }
@@ -101,6 +136,7 @@ impl Log {
                 last_pass: None,
                 version_max: None,
                 end: None,
+                former_names: Vec::new(),
             });
         }
         self.header.catalog = Manifest { finished: self.advance(now), ..catalog };
@@ -122,28 +158,35 @@ impl Log {
         feed.version_max = feed.version_max.max(page.version_max);
         feed.open_pass.get_or_insert(page.asked);
         let mark = feed.open_pass.take_if(|_| page.ends_pass);
+        let mut uncovered = Uncovered::new();
+        for dc in page.uncovered {
+            let covered =
+                feed.last_pass.as_ref().map(|last| *last.uncovered.get(&dc).unwrap_or(&last.mark));
+            uncovered.insert(dc, covered.unwrap_or_default());
+        }
         if let Some(mark) = mark {
             feed.ready.get_or_insert(time);
-            feed.last_pass = Some(Pass { mark, ended: time });
+            feed.last_pass = Some(Pass { mark, ended: time, uncovered: uncovered.clone() });
         }
-        self.header.pages.push(Page { feed: id, time, mark, bytes: page.entries.len() });
+        self.header.pages.push(Page { feed: id, time, mark, uncovered, bytes: page.entries.len() });
         self.body.extend(page.entries);
     }
 
     pub(super) fn add_backup(&mut self, manifest: &Manifest) {
-        if manifest.anchor.as_ref().is_some_and(|anchor| anchor.chain == self.chain) {
-            // The latest backups are enough to tell whether another one is needed.
-            let mut bases = Vec::from_iter(Base::of(manifest));
-            for base in std::mem::take(&mut self.bases) {
-                let is_needed = |feed: &Feed| {
-                    base.supports(feed) && !bases.iter().any(|newer| newer.supports(feed))
-                };
-                if self.feeds().any(is_needed) {
-                    bases.push(base);
-                }
-            }
-            self.bases = bases;
+        if manifest.anchor.as_ref().is_some_and(|anchor| anchor.chain == self.chain)
+            && let Some(base) = Base::of(manifest).filter(|base| base.anchor >= self.intact_from)
+        {
+            self.bases.insert(0, base);
+            self.trim_bases();
         }
+    }
+
+    /// Forgets the `broken` backups, and those that need an object before `intact_from`. Returns whether there were any.
+    pub(super) fn discard_bases(&mut self, broken: &[String], intact_from: WallTime) -> bool {
+        let count = self.bases.len();
+        self.intact_from = intact_from;
+        self.bases.retain(|base| base.anchor >= intact_from && !broken.contains(&base.id));
+        self.bases.len() < count
     }
 
     /// Whether a backup waits for the current object, or a write must be retried.
@@ -180,10 +223,11 @@ impl Log {
     /// Whether a backup that starts now would open a window.
     pub(super) fn needs_backup(&self) -> bool {
         let Some((link, _)) = &self.stored else { return false };
-        self.feeds().any(|feed| {
-            feed.ready.is_some_and(|ready| ready < link.time)
-                && !self.bases.iter().any(|base| base.supports(feed))
-        })
+        link.time >= self.intact_from
+            && self.feeds().any(|feed| {
+                feed.ready.is_some_and(|ready| ready < link.time)
+                    && !self.bases.iter().any(|base| base.supports(feed))
+            })
     }
 
     /// The oldest mark of the stored object, if all keyspaces can be restored to its time.
@@ -194,8 +238,32 @@ impl Log {
                 .iter()
                 .find(|feed| feed.keyspace == keyspace.definition.id && feed.end.is_none())?;
             self.bases.iter().find(|base| base.finished <= link.time && base.supports(feed))?;
-            Some(oldest.min(feed.last_pass?.mark))
+            Some(oldest.min(feed.last_pass.as_ref()?.mark))
         })
+    }
+
+    /// The datacenters that the stored object does not cover, each with its oldest mark.
+    pub(super) fn uncovered(&self) -> Uncovered {
+        let feeds = self.stored.iter().flat_map(|(_, header)| &header.feeds);
+        let passes = feeds.filter(|feed| feed.end.is_none()).flat_map(|feed| &feed.last_pass);
+        let mut uncovered = Uncovered::new();
+        for (dc, mark) in passes.flat_map(|pass| &pass.uncovered) {
+            let oldest = uncovered.entry(dc.clone()).or_insert(*mark);
+            *oldest = (*oldest).min(*mark);
+        }
+        uncovered
+    }
+
+    /// Keeps the backups that a restore to the latest time would use.
+    fn trim_bases(&mut self) {
+        for base in std::mem::take(&mut self.bases) {
+            let is_needed = |feed: &Feed| {
+                base.supports(feed) && !self.bases.iter().any(|newer| newer.supports(feed))
+            };
+            if self.bases.is_empty() || self.feeds().any(is_needed) {
+                self.bases.push(base);
+            }
+        }
     }
 
     fn begin_object(&mut self) {

@@ -1,7 +1,7 @@
 //! Records the change feeds of a cluster between and during its backups.
 //!
-//! Three kinds of loops share a log (`log.rs`): one reads the catalog, one for each keyspace reads its feed (`page.rs`), and one writes
-//! objects. So an unavailable keyspace does not delay the others.
+//! Four kinds of loops share a log (`log.rs`): one reads the catalog, one for each keyspace reads its feed (`page.rs`), one writes
+//! objects, and one checks that they can still be restored (`audit.rs`). So an unavailable keyspace does not delay the others.
 //!
 //! Invariants
 //! - An object is written only after its predecessor.
@@ -9,9 +9,11 @@
 //!
 //! Source: `docs/internals/decisions/0063-point-in-time-restore.md`.
 
+mod audit;
 mod page;
 mod log;
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -31,6 +33,7 @@ use crate::format::{Anchor, Manifest};
 use crate::host::{Event, race, timeout};
 use crate::repository::Repository;
 use crate::timeline::Timeline;
+use audit::LastAudit;
 use log::Log;
 
 /// The time between two reads of the catalog, in pass intervals.
@@ -66,6 +69,7 @@ pub struct Follower<'a> {
     changed: Notify,
     pages: Semaphore,
     mark: Mutex<Option<WallTime>>,
+    last_audit: Mutex<LastAudit>,
 }
 
 /// What a feed does after a request.
@@ -93,6 +97,7 @@ impl<'a> Follower<'a> {
             changed: Notify::new(),
             pages: Semaphore::new(PAGES_IN_FLIGHT),
             mark: Mutex::default(),
+            last_audit: Mutex::default(),
         }
     }
 
@@ -103,7 +108,9 @@ impl<'a> Follower<'a> {
     pub fn run<'b>(&'b self, cluster: &'b Cluster) -> BoxFuture<'b, Result<Infallible, Error>> {
         let read = async move {
             self.open(cluster).await?;
-            race(Box::pin(self.watch_catalog(cluster)), self.read_feeds(cluster)).await
+            let watch =
+                race(Box::pin(self.watch_catalog(cluster)), Box::pin(self.watch_repository()));
+            race(watch, self.read_feeds(cluster)).await
         };
         Box::pin(race(Box::pin(self.write_objects()), Box::pin(read)))
     }
@@ -117,7 +124,7 @@ impl<'a> Follower<'a> {
         Ok(())
     }
 
-    /// Resolves once recorded changes lack a backup: at the start of a chain, and after a gap.
+    /// Resolves once recorded changes lack a backup: at the start of a chain, after a gap, and after a loss in the repository.
     pub async fn backup_needed(&self) {
         self.until(Log::needs_backup).await;
     }
@@ -146,6 +153,14 @@ impl<'a> Follower<'a> {
         *self.mark.lock()
     }
 
+    /// The datacenters whose `LOCAL_QUORUM` writes the [mark](Self::mark) does not cover, each with the last mark that did, or zero.
+    pub fn uncovered(&self) -> BTreeMap<Name, WallTime> {
+        let mut uncovered = self.log.lock().as_ref().map(Log::uncovered).unwrap_or_default();
+        let mark = self.mark().unwrap_or_default();
+        uncovered.values_mut().for_each(|covered| *covered = mark.min(*covered));
+        uncovered
+    }
+
     /// Chooses the chain, and reads the catalog.
     pub(crate) async fn open(&self, cluster: &Cluster) -> Result<(), Error> {
         if !cluster.supports(Feature::Feeds).await? {
@@ -160,10 +175,14 @@ impl<'a> Follower<'a> {
         }
         let mut branches = Timeline::read(self.repository).await?.branches;
         let now = self.now();
+        branches.retain(|branch| branch.header.catalog.cluster == catalog.cluster);
+        let mut ends = Vec::from_iter(self.log.lock().as_ref().map(Log::end));
+        ends.extend(branches.iter().map(|branch| (branch.head.chain.clone(), branch.head.time)));
         branches.retain(|branch| branch.head.time < now);
-        branches.sort_by_key(|branch| branch.head.time);
-        let resumed = branches.into_iter().map(Log::resume).rfind(|log| log.accepts(&catalog, now));
-        *self.log.lock() = Some(resumed.unwrap_or_else(|| Log::new(catalog.clone())));
+        let resumed = branches.into_iter().map(Log::resume).find(|log| log.accepts(&catalog, now));
+        let mut log = resumed.unwrap_or_else(|| Log::new(catalog.clone()));
+        log.succeed(ends, &catalog, now);
+        *self.log.lock() = Some(log);
         *self.mark.lock() = self.update(|log| log.mark()).flatten();
         self.set_catalog(&catalog);
         Ok(())

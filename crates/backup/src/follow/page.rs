@@ -42,11 +42,19 @@ pub(super) async fn read(
         };
         Entry::from(record.ok_or_else(Error::bad_reply)?).encode(Part::Values, &mut entries);
     }
+    // A serial keyspace has no writes at `LOCAL_QUORUM`.
+    let factors = keyspace
+        .replication_factor
+        .iter()
+        .filter(|(_, factor)| **factor > 0 && !keyspace.id.is_serial());
+    let mut uncovered = Vec::from_iter(factors.map(|(dc, _)| dc.clone()));
+    uncovered.retain(|dc| page.mark.as_ref().is_some_and(|mark| !mark.datacenters.contains(dc)));
     Ok(Received {
         asked,
         entries,
         cursor: page.cursor,
         ends_pass: page.mark.is_some(),
+        uncovered,
         version_max,
     })
 }
@@ -56,7 +64,7 @@ pub(super) fn gap_reason(error: &SendError) -> Option<&'static str> {
     let SendError::Failed(failure) = error else { return None };
     match failure.code()? {
         ErrorCode::CursorExpired => Some(
-            "its cursor has expired; to allow longer interruptions, use `atoll keyspace alter NAME --keep-deletions DURATION`",
+            "its cursor has expired after an interruption or a rollback of the cluster; to allow longer interruptions, use `atoll keyspace alter NAME --keep-deletions DURATION`",
         ),
         ErrorCode::CursorNotLocal => Some("it was followed at LOCAL_QUORUM in another datacenter"),
         ErrorCode::CursorInvalid => Some("it was replaced, or its cursor is no longer valid"),

@@ -8,6 +8,8 @@
 //! Each header has the follower's whole state, so a chain can be continued or pruned at any object. Times are those of the follower's
 //! clock. Except for marks, they increase strictly along a chain, and also serve as IDs.
 
+use std::collections::BTreeMap;
+
 use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::time::WallTime;
 use bytes::{Buf, BufMut, Bytes};
@@ -45,7 +47,24 @@ pub(crate) struct Header {
     /// The feeds after the last page.
     pub(crate) feeds: Vec<Feed>,
     pub(crate) pages: Vec<Page>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) follows: Vec<Overlap>,
 }
+
+/// Objects that already existed when a follower began, although their times were still to come.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Overlap {
+    pub(crate) chain: String,
+    /// When the follower began.
+    pub(crate) from: WallTime,
+    /// The time of the last of these objects.
+    pub(crate) to: WallTime,
+    /// Whether the cluster's clock agreed with `from`, so that the times of these objects are the wrong ones.
+    pub(crate) is_confirmed: bool,
+}
+
+/// The datacenters whose `LOCAL_QUORUM` writes a pass may lack, each with the last mark that covered it, or zero.
+pub(crate) type Uncovered = BTreeMap<Name, WallTime>;
 
 /// One keyspace, followed without a gap.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -65,15 +84,28 @@ pub(crate) struct Feed {
     /// In a serial keyspace, an upper bound for the versions so far.
     pub(crate) version_max: Option<u64>,
     pub(crate) end: Option<End>,
+    /// Oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) former_names: Vec<FormerName>,
+}
+
+/// The state of a feed when its keyspace was found renamed.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct FormerName {
+    pub(crate) name: Name,
+    pub(crate) until: WallTime,
+    pub(crate) last_pass: Option<Pass>,
 }
 
 /// A complete pass.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Pass {
     /// When its first request was sent.
     pub(crate) mark: WallTime,
     /// The time of its last page.
     pub(crate) ended: WallTime,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) uncovered: Uncovered,
 }
 
 /// Why a feed has ended.
@@ -93,6 +125,8 @@ pub(crate) struct Page {
     pub(crate) time: WallTime,
     /// Set if it completes a pass.
     pub(crate) mark: Option<WallTime>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) uncovered: Uncovered,
     /// The encoded size of its entries.
     pub(crate) bytes: usize,
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use atoll_protocol::ids::Name;
+use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::scan::Segment;
 use atoll_protocol::time::WallTime;
@@ -77,6 +77,9 @@ pub(crate) struct Origin {
     pub(crate) datacenters: BTreeSet<Name>,
     /// Earlier backups whose IDs are greater, because one of the two clocks was wrong.
     pub(crate) follows: BTreeSet<String>,
+    /// By how many microseconds the machine's clock was ahead of the cluster's at the start. Earlier releases omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) clock_offset: Option<i64>,
 }
 
 /// Ties a backup to the last object of the change log that was stored before the backup began.
@@ -186,6 +189,10 @@ impl Manifest {
 
     pub(crate) fn keyspace(&self, name: &Name) -> Option<&KeyspaceBackup> {
         self.keyspaces.iter().find(|keyspace| keyspace.definition.name == *name)
+    }
+
+    pub(crate) fn keyspace_by_id(&self, id: KeyspaceId) -> Option<&KeyspaceBackup> {
+        self.keyspaces.iter().find(|keyspace| keyspace.definition.id == id)
     }
 
     pub(crate) fn objects(&self) -> impl Iterator<Item = &ObjectRef> {

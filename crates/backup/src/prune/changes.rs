@@ -1,7 +1,7 @@
 //! Which changes are kept, and which backups they need.
 //!
 //! The period to keep is stored in the follower's backups, and ends with the newest backup of the series. So nothing ages out while
-//! backups fail.
+//! backups fail. A change must be old enough by both the follower's clock and the cluster's.
 //!
 //! Invariant: a chain loses only objects before the anchor of a backup that stays, or else all objects.
 
@@ -39,6 +39,7 @@ impl Plan {
         now: WallTime,
     ) -> Self {
         let mut plan = Self::default();
+        let confirmed = history.backups.first().map(earliest_start).unwrap_or_default().min(now);
         for chain in chains.values() {
             let bases = Vec::from_iter(
                 history
@@ -49,7 +50,7 @@ impl Plan {
             let ends = bases.iter().map(|(base, _)| base.finished);
             let end = ends.chain(chain.0.keys().next_back().copied()).max().unwrap_or_default();
             let Some((_, newest)) = bases.first() else {
-                if end.after(ORPHAN_TTL) < now {
+                if end.after(ORPHAN_TTL) < confirmed {
                     plan.cut(chain, &bases, None);
                 }
                 continue;
@@ -62,12 +63,12 @@ impl Plan {
                 continue;
             }
             let horizon = horizon(&series, now);
-            let oldest = bases
-                .iter()
-                .position(|(base, backup)| base.finished <= horizon && is_complete(backup));
+            let oldest = bases.iter().position(|(base, backup)| {
+                backup.manifest.latest(base.finished) <= horizon && is_complete(backup)
+            });
             let kept = bases.iter().take(oldest.map_or(bases.len(), |index| index + 1));
             let first = kept.map(|(base, _)| base.anchor).min();
-            plan.cut(chain, &bases, first.filter(|_| end >= horizon));
+            plan.cut(chain, &bases, first.filter(|_| newest.manifest.latest(end) >= horizon));
         }
         plan
     }
@@ -97,8 +98,16 @@ fn horizon(series: &[&Summary], now: WallTime) -> WallTime {
     let keep =
         anchor.and_then(|anchor| u64::try_from(anchor.keep.as_micros()).ok()).unwrap_or(u64::MAX);
     let newest = series.iter().find(|backup| is_complete(backup));
-    let end = newest.map_or(0, |backup| backup.manifest.finished.min(now).as_micros());
+    let end = newest.map_or(0, |backup| earliest_start(backup).min(now).as_micros());
     WallTime::from_micros(end.saturating_sub(keep))
+}
+
+/// The clocks are compared only at the start of a backup, so its end proves nothing.
+fn earliest_start(Summary { manifest, .. }: &Summary) -> WallTime {
+    if seeded_bug(Mutant::PruneTrustsOwnClock) {
+        return manifest.started;
+    }
+    manifest.earliest(manifest.started)
 }
 
 fn is_complete(backup: &Summary) -> bool {

@@ -14,13 +14,16 @@ mod retention;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use atoll_protocol::time::WallTime;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use serde::Serialize;
 
+use crate::chain::Chain;
 use crate::error::{Error, ErrorKind};
 use crate::format::Manifest;
 use crate::history::{History, Summary};
+use crate::host::Event;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::repository::{Folder, Repository, damage_marker, not_found};
 pub use retention::Retention;
@@ -74,6 +77,8 @@ pub struct PruneReport {
 struct Job<'a> {
     repository: &'a Repository,
     options: PruneOptions<'a>,
+    /// The time by which locks and checkpoints expire: this machine's, less any lead that the newest backup has measured.
+    now: WallTime,
     /// Data objects, with their sizes, that no manifest so far needs.
     unneeded: BTreeMap<String, u64>,
     /// The names of the manifests and checkpoints of step 2.
@@ -99,21 +104,25 @@ pub fn prune<'a>(
         if let Some((_, error)) = history.unreadable.pop_last() {
             return Err(nothing_pruned(error));
         }
-        if history.backups.is_empty() {
-            return Err(not_found("the repository has no backup"));
+        let newest =
+            history.backups.first().ok_or_else(|| not_found("the repository has no backup"))?;
+        let chains = repository.chains().await?;
+        let mut gone = damaged;
+        gone.retain(|name| !inventory.0.contains_key(name));
+        for link in chains.values().flat_map(Chain::links) {
+            gone.remove(&link.name());
         }
-        let gone = damaged.iter().filter(|name| !inventory.0.contains_key(*name));
-        let mut obsolete = Vec::from_iter(gone.filter_map(|name| damage_marker(name)));
+        let mut obsolete = Vec::from_iter(gone.iter().filter_map(|name| damage_marker(name)));
         let mut job = Job {
             repository,
             options,
+            now: newest.manifest.earliest(repository.host.wall()),
             unneeded: inventory.0,
             seen: BTreeSet::new(),
             report: PruneReport::default(),
         };
         let own = options.series_of.map(|own| own.id.as_str());
-        let changes =
-            changes::Plan::new(&repository.chains().await?, &history, own, repository.host.wall());
+        let changes = changes::Plan::new(&chains, &history, own, repository.host.wall());
         obsolete
             .extend(job.select_backups(&history, &changes.bases).await.map_err(nothing_pruned)?);
         obsolete.extend(job.select_checkpoints(&history).await.map_err(nothing_pruned)?);
@@ -137,14 +146,22 @@ pub fn prune<'a>(
 /// # Errors
 /// The store fails, or one of them does not exist. In the latter case nothing is deleted.
 pub async fn remove(repository: &Repository, ids: &[String]) -> Result<(), Error> {
+    let mut bases = BTreeSet::new();
     for id in ids {
         match repository.manifest(id).await {
             Err(error) if error.kind != ErrorKind::Damaged => return Err(error),
+            Ok(manifest) if manifest.anchor.is_some() => _ = bases.insert(id),
             Ok(_) | Err(_) => {}
         }
     }
     for id in ids {
         repository.delete(&Folder::Backups.name(id)).await?;
+        if bases.contains(id) {
+            let notice = format!(
+                "backup {id} was a base for recorded changes; `atoll backup list --windows` shows the times that remain restorable"
+            );
+            repository.host.report(Event::Notice(&notice));
+        }
     }
     Ok(())
 }
@@ -193,7 +210,7 @@ impl Job<'_> {
 
     /// The same for checkpoints.
     async fn select_checkpoints(&mut self, history: &History) -> Result<Vec<String>, Error> {
-        let now = self.repository.host.wall();
+        let now = self.now;
         let mut obsolete = Vec::new();
         for object in self.repository.list(Folder::Checkpoints).await?.into_values() {
             let Some(checkpoint) = self.repository.read_manifest(&object.name).await? else {
@@ -220,10 +237,10 @@ impl Job<'_> {
     /// Removes expired locks, and says why no data may be deleted now.
     async fn find_running_backup(&self) -> Result<Option<String>, Error> {
         let timeout = self.options.lock_timeout;
-        let (locks, now) =
-            (self.repository.list(Folder::Locks).await?, self.repository.host.wall());
-        if let Some(held) =
-            locks.values().find(|lock| !timeout.is_zero() && now <= lock.modified.after(timeout))
+        let locks = self.repository.list(Folder::Locks).await?;
+        if let Some(held) = locks
+            .values()
+            .find(|lock| !timeout.is_zero() && self.now <= lock.modified.after(timeout))
             && !seeded_bug(Mutant::PruneIgnoresMarker)
         {
             let (name, timeout) = (&held.name, humantime::format_duration(timeout));

@@ -1,13 +1,14 @@
 //! Which backups are kept.
 //!
 //! The rules are applied several times to each series, and a backup stays if any pass keeps it: to all backups, to the complete and
-//! intact ones, and to the intact copies of each keyspace.
+//! intact ones, and to the intact copies of each keyspace. All passes are repeated without the backups whose date is in doubt.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use atoll_protocol::time::WallTime;
 use time::OffsetDateTime;
 
+use crate::clock::CLOCK_TOLERANCE;
 use crate::history::{History, Summary};
 use crate::mutants::{Mutant, seeded_bug};
 
@@ -44,8 +45,12 @@ impl Retention {
                 (cluster, manifest.requested(), manifest.keys() == 0, manifest.is_in_future(now));
             all_series.entry(key).or_default().push(backup);
         }
+        let mut well_dated = Vec::from_iter(all_series.values().cloned());
+        for series in &mut well_dated {
+            series.retain(|backup| backup.manifest.clock_doubt(CLOCK_TOLERANCE).is_none());
+        }
         let mut kept = Vec::new();
-        for series in all_series.values() {
+        for series in all_series.values().chain(&well_dated) {
             kept.extend(self.select(series, |_| true));
             if seeded_bug(Mutant::PartialBackupDisplaces) {
                 continue;

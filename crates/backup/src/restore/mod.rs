@@ -34,7 +34,6 @@ use crate::host::Event;
 use crate::rate::RateLimiter;
 use crate::repository::{Repository, not_found};
 use crate::timeline::RestorePoint;
-use crate::timestamp::format_time;
 use replay::Replay;
 pub use replay::Scratch;
 use target::Target;
@@ -290,7 +289,7 @@ impl Job<'_> {
         let passwords = self.passwords(catalog, &mut report.warnings);
         Box::pin(self.fill_and_publish(&targets, passwords, report)).await.map_err(|error| {
             let option = match self.replay {
-                Some(replay) => format!("--at {}", format_time(replay.point.time)),
+                Some(replay) => format!("--at {}", replay.point.argument),
                 None => format!("--backup {}", self.manifest.id),
             };
             let resume = format!(

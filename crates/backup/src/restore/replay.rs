@@ -81,12 +81,16 @@ impl<'a> Replay<'a> {
             buffered_bytes: 0,
             keyspaces: BTreeMap::new(),
         };
-        repository.host.report(Event::Begin(point.links.len() as u64));
-        for links in point.links.chunks(READS_IN_FLIGHT) {
+        let mut all = Vec::new();
+        for (branch, links) in &point.links {
+            all.extend(links.iter().map(|link| (branch, link)));
+        }
+        repository.host.report(Event::Begin(all.len() as u64));
+        for links in all.chunks(READS_IN_FLIGHT) {
             let objects =
-                try_join_all(links.iter().map(|link| repository.read_changes(link))).await?;
-            for (link, changes) in links.iter().zip(objects) {
-                let bytes = replay.add(&changes, prefix).ok_or_else(|| link.malformed())?;
+                try_join_all(links.iter().map(|(_, link)| repository.read_changes(link))).await?;
+            for ((branch, link), changes) in links.iter().zip(objects) {
+                let bytes = replay.add(branch, &changes, prefix).ok_or_else(|| link.malformed())?;
                 repository.host.report(Event::Advance { units: 1, bytes });
                 if replay.buffered_bytes >= replay.buffer_bytes as u64 {
                     replay.spill().await.map_err(scratch_failed)?;
@@ -120,11 +124,15 @@ impl<'a> Replay<'a> {
     }
 
     /// Buffers the selected entries of one object, and returns their size. `None` if it is malformed.
-    fn add(&mut self, changes: &Changes, prefix: &[u8]) -> Option<u64> {
+    fn add(&mut self, branch: &str, changes: &Changes, prefix: &[u8]) -> Option<u64> {
         let mut bytes = 0;
         for page in changes.pages() {
             let (page, entries) = page?;
-            let keyspace = self.point.keyspaces.iter().find(|keyspace| keyspace.feed == page.feed);
+            let keyspace = self
+                .point
+                .keyspaces
+                .iter()
+                .find(|keyspace| keyspace.feed == page.feed && keyspace.branch == branch);
             let Some(keyspace) = keyspace.filter(|keyspace| keyspace.pages.contains(&page.time))
             else {
                 continue;

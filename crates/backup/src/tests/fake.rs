@@ -36,6 +36,8 @@ pub(super) struct Fake {
     pub(super) racing: Mutex<Data>,
     pub(super) marker: Mutex<Option<RestoreMarker>>,
     pub(super) notices: Mutex<Vec<String>>,
+    /// By how many seconds the host's clock is ahead of the cluster's.
+    pub(super) lead: Mutex<i64>,
     ticks: AtomicU64,
 }
 
@@ -55,7 +57,16 @@ impl Fake {
         self.data.lock().keys().map(|key| (Token::of(ID, key), key.clone())).collect()
     }
 
-    fn catalog(&self) -> Catalog {
+    /// The cluster's time.
+    pub(super) fn now(&self) -> WallTime {
+        WallTime::from_micros(self.ticks.fetch_add(1_000, Ordering::Relaxed))
+    }
+
+    pub(super) fn skip_seconds(&self, seconds: u64) {
+        self.ticks.fetch_add(seconds * 1_000_000, Ordering::Relaxed);
+    }
+
+    pub(super) fn catalog(&self) -> Catalog {
         let name = Name::new("default").unwrap();
         let definition = Keyspace {
             id: ID,
@@ -70,7 +81,7 @@ impl Fake {
         let keyspaces = vec![KeyspaceReport { definition, grants, dropped_until: None }];
         Catalog {
             cluster: name,
-            now: self.wall(),
+            now: self.now(),
             datacenters: Vec::new(),
             keyspaces,
             hides_grants: false,
@@ -167,7 +178,9 @@ impl Transport for Fake {
 
 impl Host for Fake {
     fn wall(&self) -> WallTime {
-        WallTime::from_micros(self.ticks.fetch_add(1_000, Ordering::Relaxed))
+        WallTime::from_micros(
+            self.now().as_micros().saturating_add_signed(*self.lead.lock() * 1_000_000),
+        )
     }
 
     fn mono(&self) -> MonoTime {
@@ -179,7 +192,7 @@ impl Host for Fake {
     }
 
     fn random(&self) -> u64 {
-        xxh3_64(&self.wall().as_micros().to_le_bytes())
+        xxh3_64(&self.now().as_micros().to_le_bytes())
     }
 
     fn report(&self, event: Event<'_>) {

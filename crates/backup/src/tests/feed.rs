@@ -4,17 +4,19 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use atoll_protocol::feed::{CursorError, FeedPage, FeedStart, FeedState, Mark, ReadFeed};
-use atoll_protocol::ids::Incarnation;
-use atoll_protocol::keyspace::DEFAULT_KEYSPACE_ID;
+use atoll_protocol::ids::{Incarnation, Name};
+use atoll_protocol::keyspace::{DEFAULT_KEYSPACE_ID, Keyspace};
 use atoll_protocol::record::ValueType;
 use atoll_protocol::version::{Dot, Timestamp};
-use atoll_protocol::wire::{CellMeta, Feature, Features, Reply, Request};
+use atoll_protocol::wire::{
+    CellMeta, Feature, Features, KeyspaceReport, RecordsReply, Reply, Request,
+};
 use bytes::{Buf, Bytes};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
 use super::fake::{Data, Fake};
-use crate::{Host, SendError, Transport};
+use crate::{SendError, Transport};
 
 const PAGE_STATES: usize = 10;
 
@@ -25,23 +27,34 @@ pub(super) struct WithFeed {
     fake: Arc<Fake>,
     /// `None` if that cursor has expired.
     copies: Mutex<Vec<Option<Data>>>,
+    /// The first has the data, and the others are empty.
+    pub(super) keyspaces: Mutex<Vec<Keyspace>>,
+    /// The datacenters of the marks.
+    pub(super) covered: Mutex<Vec<Name>>,
 }
 
 impl WithFeed {
     pub(super) fn new(fake: Arc<Fake>) -> Self {
-        Self { fake, copies: Mutex::default() }
+        let keyspaces = Mutex::new(vec![fake.catalog().keyspaces.remove(0).definition]);
+        Self { fake, copies: Mutex::default(), keyspaces, covered: Mutex::default() }
     }
 
     pub(super) fn expire_cursors(&self) {
         self.copies.lock().fill(None);
     }
 
+    pub(super) fn expire_last_cursor(&self) {
+        *self.copies.lock().last_mut().unwrap() = None;
+    }
+
     pub(super) fn pages(&self) -> usize {
         self.copies.lock().len()
     }
 
-    fn page(&self, start: &FeedStart) -> Result<FeedPage, CursorError> {
-        let data = self.fake.data.lock();
+    fn page(&self, ReadFeed { keyspace, start, .. }: &ReadFeed) -> Result<FeedPage, CursorError> {
+        let id = self.keyspaces.lock().iter().find(|known| known.name == *keyspace).unwrap().id;
+        let data =
+            if id == DEFAULT_KEYSPACE_ID { self.fake.data.lock().clone() } else { Data::new() };
         let mut copies = self.copies.lock();
         let mut copy = match start {
             FeedStart::Cursor(cursor) => copies[cursor.clone().get_u32() as usize]
@@ -51,14 +64,14 @@ impl WithFeed {
             _ => Data::new(),
         };
         let cursor = u32::try_from(copies.len()).unwrap().to_be_bytes().to_vec();
-        let mut page = FeedPage::new(DEFAULT_KEYSPACE_ID, cursor.into(), self.fake.wall());
+        let mut page = FeedPage::new(id, cursor.into(), self.fake.now());
         let changed = data.keys().chain(copy.keys()).filter(|key| data.get(*key) != copy.get(*key));
         for key in BTreeSet::from_iter(changed.cloned()).into_iter().take(PAGE_STATES) {
             page.states.push(state(&key, data.get(&key)));
             copy.remove(&key);
             copy.extend(data.get(&key).map(|value| (key, value.clone())));
         }
-        page.mark = (copy == *data).then(|| Mark::new(page.now, Vec::new()));
+        page.mark = (copy == data).then(|| Mark::new(page.now, self.covered.lock().clone()));
         copies.push(Some(copy));
         Ok(page)
     }
@@ -74,6 +87,17 @@ impl Transport for WithFeed {
             Request::Features => Box::pin(async {
                 Ok((Reply::Features(Features::default().with(Feature::Feeds)), Bytes::new()))
             }),
+            Request::Catalog { .. } => {
+                let report =
+                    |definition| KeyspaceReport { definition, grants: None, dropped_until: None };
+                let mut catalog = self.fake.catalog();
+                catalog.keyspaces = self.keyspaces.lock().iter().cloned().map(report).collect();
+                Box::pin(async { Ok((Reply::Catalog(catalog), Bytes::new())) })
+            }
+            Request::Records(read) if read.id != DEFAULT_KEYSPACE_ID => {
+                let empty = RecordsReply { items: Vec::new(), cursor: None, is_busy: false };
+                Box::pin(async { Ok((Reply::Records(empty), Bytes::new())) })
+            }
             _ => self.fake.send(request, payload),
         }
     }
@@ -82,9 +106,7 @@ impl Transport for WithFeed {
         &'a self,
         request: &'a ReadFeed,
     ) -> BoxFuture<'a, Result<FeedPage, SendError>> {
-        Box::pin(async {
-            self.page(&request.start).map_err(|error| SendError::Failed(error.into()))
-        })
+        Box::pin(async { self.page(request).map_err(|error| SendError::Failed(error.into())) })
     }
 }
 

@@ -20,15 +20,15 @@ use crate::*;
 /// A time, and the keys that a restore to it must have.
 type Moment = (WallTime, Data);
 
-struct Followed {
-    lab: Lab,
-    feed: Arc<WithFeed>,
-    cluster: Cluster,
-    options: FollowOptions,
+pub(super) struct Followed {
+    pub(super) lab: Lab,
+    pub(super) feed: Arc<WithFeed>,
+    pub(super) cluster: Cluster,
+    pub(super) options: FollowOptions,
 }
 
 impl Followed {
-    fn new(keys: u64) -> Self {
+    pub(super) fn new(keys: u64) -> Self {
         let lab = Lab::new(keys);
         let feed = Arc::new(WithFeed::new(lab.source.clone()));
         let cluster =
@@ -39,7 +39,7 @@ impl Followed {
     }
 
     /// Starts a follower, and takes a backup if it needs one.
-    async fn start(&self) -> Follower<'_> {
+    pub(super) async fn start(&self) -> Follower<'_> {
         let follower = Follower::new(&self.lab.repository, self.options.clone());
         follower.open(&self.cluster).await.unwrap();
         self.record(&follower).await;
@@ -49,7 +49,7 @@ impl Followed {
         follower
     }
 
-    async fn back_up(&self, follower: &Follower<'_>) -> Manifest {
+    pub(super) async fn back_up(&self, follower: &Follower<'_>) -> Manifest {
         follower.back_up(&self.cluster, Box::pin(pending())).await.unwrap()
     }
 
@@ -63,7 +63,7 @@ impl Followed {
     }
 
     /// Changes some keys, and stores a pass.
-    async fn record(&self, follower: &Follower<'_>) -> Moment {
+    pub(super) async fn record(&self, follower: &Follower<'_>) -> Moment {
         let first = self.lab.source.random() % 50;
         self.lab.write(first..first + 12);
         self.lab.source.data.lock().remove((self.lab.source.random() % 50).to_string().as_bytes());
@@ -96,18 +96,18 @@ impl Followed {
         Ok(target.data.lock().clone())
     }
 
-    async fn check(&self, moments: &[Moment]) {
+    pub(super) async fn check(&self, moments: &[Moment]) {
         for (time, data) in moments {
             assert_eq!(self.restored(*time).await.unwrap(), *data, "{time:?}");
         }
     }
 
-    async fn links(&self) -> Vec<Link> {
+    pub(super) async fn links(&self) -> Vec<Link> {
         let chains = self.lab.repository.chains().await.unwrap();
         chains.values().flat_map(|chain| chain.links().cloned()).collect()
     }
 
-    async fn problems(&self) -> Vec<Problem> {
+    pub(super) async fn problems(&self) -> Vec<Problem> {
         verify(&self.lab.repository, None, 100).await.unwrap().problems
     }
 }
@@ -141,11 +141,13 @@ async fn every_pass_can_be_restored_across_backups_and_kills() {
 }
 
 #[tokio::test]
-async fn an_open_pass_is_not_restored() {
+async fn an_open_pass_is_restored_only_up_to_the_time() {
     let followed = Followed::new(50);
     let follower = followed.start().await;
-    let (_, before) = followed.record(&follower).await;
-    followed.lab.write(0..30);
+    let (_, mut before) = followed.record(&follower).await;
+    followed.lab.write(10..40);
+    let first_page = |key: &[u8]| key.len() == 2 && key[0] == b'1';
+    before.extend(followed.lab.data().into_iter().filter(|(key, _)| first_page(key)));
     assert_eq!(followed.page(&follower).await, Next::Page);
     let time = followed.lab.source.wall();
     followed.lab.source.data.lock().clear();

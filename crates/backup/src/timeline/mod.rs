@@ -3,20 +3,26 @@
 //! A window opens when a backup that supports a feed has finished, and closes with that feed. Only the heads of the chains and the
 //! objects in which a feed ends are read. `list` and `restore` use the same windows.
 
+mod choose;
+mod latest;
+mod at;
 mod point;
+mod branch;
 
-use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::WallTime;
 
-use crate::chain::{Base, Chain};
+use crate::chain::Chain;
 use crate::error::{Error, ErrorKind};
-use crate::format::changes::{End, Feed, Header, Link};
+use crate::format::changes::{Header, Link};
 use crate::history::History;
 use crate::host::Event;
 use crate::repository::Repository;
+pub(crate) use branch::Branch;
+use branch::Span;
 pub use point::{KeyspacePoint, RestorePoint};
 
 /// A period in which a keyspace can be restored to any time.
@@ -39,20 +45,10 @@ pub struct Window {
 #[derive(Default)]
 pub(crate) struct Timeline {
     history: History,
+    /// The one that was written last comes first.
     pub(crate) branches: Vec<Branch>,
-}
-
-/// An unbroken sequence of objects.
-pub(crate) struct Branch {
-    /// Oldest first.
-    links: Vec<Link>,
-    pub(crate) head: Link,
-    /// The header of `head`.
-    pub(crate) header: Header,
-    /// The last state of each feed.
-    feeds: Vec<Feed>,
-    /// Newest first.
-    pub(crate) bases: Vec<Base>,
+    /// The objects that were found unreadable.
+    damaged: Vec<Link>,
 }
 
 impl Repository {
@@ -72,18 +68,29 @@ impl Timeline {
             return Ok(Self::default());
         }
         let history = History::read(repository, |_| true).await?;
+        let marked = repository.damaged().await?;
         let mut branches = Vec::new();
+        let mut damaged = Vec::new();
         for mut chain in chains.into_values() {
-            let headers = read_headers(repository, &mut chain).await?;
+            let headers = read_headers(repository, &mut chain, &marked, &mut damaged).await?;
             for head in chain.heads() {
                 branches.extend(Branch::new(&chain, head, &headers, &history));
             }
         }
-        Ok(Self { history, branches })
+        let overlaps =
+            Vec::from_iter(branches.iter().flat_map(|branch| branch.header.follows.clone()));
+        let now = repository.host.wall();
+        branches.iter_mut().for_each(|branch| branch.note_successors(&overlaps, now));
+        branches.sort_by_key(|branch| Reverse(branch.rank(branch.head.time)));
+        Ok(Self { history, branches, damaged })
+    }
+
+    fn spans(&self) -> Vec<Span<'_>> {
+        self.branches.iter().flat_map(Branch::spans).collect()
     }
 
     fn windows(&self) -> Vec<Window> {
-        let mut windows = Vec::from_iter(self.branches.iter().flat_map(Branch::windows));
+        let mut windows = Vec::from_iter(self.spans().iter().filter_map(Window::of));
         windows.sort();
         windows.dedup_by(|next, kept| {
             let overlaps = next.cluster == kept.cluster
@@ -99,16 +106,20 @@ impl Timeline {
     }
 }
 
-/// Reads the headers with the last state of a feed. Damaged objects are taken out of `chain`, which makes their predecessors heads.
+/// Reads the headers with the last state of a feed, and those that `verify` has `marked`. Unreadable objects move from `chain` to
+/// `damaged`, which makes their predecessors heads.
 async fn read_headers(
     repository: &Repository,
     chain: &mut Chain,
+    marked: &BTreeSet<String>,
+    damaged: &mut Vec<Link>,
 ) -> Result<BTreeMap<WallTime, Header>, Error> {
     let mut headers = BTreeMap::new();
+    let is_notable = |link: &Link| link.ends_feed || marked.contains(&link.name());
     loop {
         let mut unread = Vec::from_iter(chain.heads().into_iter().cloned());
-        unread.retain(|link| !link.ends_feed);
-        unread.extend(chain.links().filter(|link| link.ends_feed).cloned());
+        unread.retain(|link| !is_notable(link));
+        unread.extend(chain.links().filter(|link| is_notable(link)).cloned());
         unread.retain(|link| !headers.contains_key(&link.time));
         if unread.is_empty() {
             return Ok(headers);
@@ -121,6 +132,7 @@ async fn read_headers(
                         .host
                         .report(Event::Notice(&format!("{error}; its changes cannot be restored")));
                     chain.0.remove(&link.time);
+                    damaged.push(link);
                 }
                 Err(error) => return Err(error),
             }
@@ -128,54 +140,10 @@ async fn read_headers(
     }
 }
 
-impl Branch {
-    fn new(
-        chain: &Chain,
-        head: &Link,
-        headers: &BTreeMap<WallTime, Header>,
-        history: &History,
-    ) -> Option<Self> {
-        let links = chain.path_to(head);
-        let mut feeds = BTreeMap::new();
-        for header in links.iter().filter_map(|link| headers.get(&link.time)) {
-            feeds.extend(header.feeds.iter().map(|feed| (feed.id, feed)));
-        }
-        let mut bases = Vec::from_iter(
-            history.backups.iter().filter_map(|backup| chain.base(&backup.manifest)),
-        );
-        bases.retain(|base| links.binary_search_by_key(&base.anchor, |link| link.time).is_ok());
-        Some(Self {
-            links,
-            head: head.clone(),
-            header: headers.get(&head.time)?.clone(),
-            feeds: feeds.into_values().cloned().collect(),
-            bases,
-        })
-    }
-
-    fn windows(&self) -> impl Iterator<Item = Window> {
-        self.feeds.iter().filter_map(|feed| {
-            let (from, to) = self.period(feed)?.into_inner();
-            let cluster = self.header.catalog.cluster.clone();
-            Some(Window {
-                cluster,
-                keyspace: feed.name.clone(),
-                from,
-                to,
-                mark: feed.last_pass?.mark,
-            })
-        })
-    }
-
-    /// The times to which `feed` can restore its keyspace.
-    fn period(&self, feed: &Feed) -> Option<RangeInclusive<WallTime>> {
-        let bases = self.bases.iter().filter(|base| base.supports(feed));
-        let from = bases.map(|base| base.finished).min()?.max(feed.ready?);
-        let to = match feed.end {
-            None => self.head.time,
-            Some(End::Dropped(time)) => time,
-            Some(End::Gap) => feed.last_pass?.ended,
-        };
-        (from <= to).then_some(from..=to)
+impl Window {
+    fn of(span: &Span<'_>) -> Option<Self> {
+        let (from, to) = span.period()?.into_inner();
+        let cluster = span.branch.header.catalog.cluster.clone();
+        Some(Self { cluster, keyspace: span.name.clone(), from, to, mark: span.last_pass?.mark })
     }
 }

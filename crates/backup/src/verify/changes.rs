@@ -1,10 +1,10 @@
 //! Checks the change log: after the anchor of a backup, every object must have its predecessor and be readable.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 
-use super::VerifyReport;
+use super::{VerifyReport, mark_damage};
 use crate::chain::READS_IN_FLIGHT;
 use crate::error::Error;
 use crate::format::Anchor;
@@ -48,14 +48,15 @@ pub(super) async fn verify(
     }
     // A prune may have run meanwhile, and a listing can miss an object that is written during it.
     let remaining = needed(repository, anchors).await?;
-    report.problems.extend(
-        failed.problems.into_iter().filter(|problem| remaining.contains_key(&problem.object)),
-    );
-    for (name, object) in remaining {
+    failed.problems.retain(|problem| remaining.contains_key(&problem.object));
+    report.problems.extend_from_slice(&failed.problems);
+    let mut damaged = BTreeSet::from_iter(failed.problems.iter().map(|problem| &problem.object));
+    for (name, object) in &remaining {
         if object.lacks_predecessor
-            && listed.get(&name).is_some_and(|object| object.lacks_predecessor)
+            && listed.get(name).is_some_and(|object| object.lacks_predecessor)
         {
-            let Link { chain, previous, .. } = object.link;
+            damaged.insert(name);
+            let Link { chain, previous, .. } = object.link.clone();
             let name = format!("changes/{chain}/{:016}-*", previous.as_micros());
             let error = Error::damaged(
                 &name,
@@ -63,6 +64,11 @@ pub(super) async fn verify(
             );
             report.add(name, error, Vec::new())?;
         }
+    }
+    let sampled = Vec::from_iter(sample.iter().map(|object| object.link.name()));
+    if let Err(error) = mark_damage(repository, &sampled, &damaged).await {
+        let notice = format!("the result was not recorded for the follower: {error}");
+        repository.host.report(Event::Notice(&notice));
     }
     Ok(())
 }

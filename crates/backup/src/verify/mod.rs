@@ -115,7 +115,8 @@ pub fn verify<'a>(
             remaining.contains(id)
                 && !report.problems.iter().any(|problem| problem.backups.contains(id))
         });
-        if let Err(error) = mark_damage(repository, &sampled, &report.problems).await {
+        let damaged = report.problems.iter().map(|problem| &problem.object).collect();
+        if let Err(error) = mark_damage(repository, &sampled, &damaged).await {
             host.report(Event::Notice(&format!("the result was not recorded, so only `atoll backup create --full` replaces damaged data: {error}")));
         }
         changes::verify(repository, &anchors, percent, &mut report).await?;
@@ -162,15 +163,14 @@ pub fn compare<'a>(
     })
 }
 
-/// Marks the damaged objects among those that were `read`, so that backups stop sharing them. Unmarks those that were repaired.
+/// Marks the `damaged` objects, so that backups and followers stop relying on them. Unmarks the others that were `read`.
 async fn mark_damage(
     repository: &Repository,
     read: &[String],
-    problems: &[Problem],
+    damaged: &BTreeSet<&String>,
 ) -> Result<(), Error> {
     let marked = repository.damaged().await?;
-    let damaged = BTreeSet::from_iter(problems.iter().map(|problem| &problem.object));
-    for name in read {
+    for name in BTreeSet::from_iter(read.iter().chain(damaged.iter().copied())) {
         match (damage_marker(name), marked.contains(name), damaged.contains(name)) {
             (Some(marker), false, true) => _ = repository.write(&marker, &[]).await?,
             (Some(marker), true, false) => repository.delete(&marker).await?,

@@ -43,7 +43,10 @@ pub(super) async fn check(cluster: &Cluster) -> Result<()> {
         return Err("the last release has altered the change log".into());
     }
     backup(Build::New, "verify").await?;
-    backup(Build::New, "restore --at latest --as journal-new").await?;
+    match backup(Build::New, "restore --at latest --as journal-new").await {
+        Err(error) if error.to_string().contains("the newer backup") => {}
+        other => return Err(format!("the restore must name the later backup: {other:?}").into()),
+    }
     cluster.atoll(Build::New, "get key -k journal-new").await.map(drop)
 }
 

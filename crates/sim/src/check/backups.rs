@@ -10,6 +10,9 @@ use bytes::Bytes;
 /// The name of the invariant.
 pub const INVARIANT: &str = "I27 a backup restores";
 
+/// The invariant for a change log that has lost an object.
+pub const OMISSIONS: &str = "I54 a restore names what it leaves out";
+
 /// The values of one key with their expiry times.
 pub type Values = BTreeMap<Bytes, Option<WallTime>>;
 

@@ -36,6 +36,7 @@ const WITNESSES: &[(&str, &str)] = &[
     ("lease-renewal-unnoticed", "I24 a lease has one holder"),
     ("expired-state-omitted", "I26/P3 a feed keeps its copy current"),
     ("restore-takes-default-ttl", "I27 a backup restores"),
+    ("omission-not-reported", "I54 a restore names what it leaves out"),
     ("touch-shortens", "I29/P1 no value expires early"),
     ("unheard-keyspace-denied", "I32 a keyspace that exists is not denied"),
     ("get-speculates-once", "I32 a request succeeds if its level can be met"),

@@ -58,6 +58,7 @@ const NEEDS: &[(&str, &[&str])] = &[
     ("drop-fails-backup", &[BACKUPS]),
     ("backups-ordered-by-clock", &[BACKUPS]),
     ("manifest-first", &[BACKUPS]),
+    ("omission-not-reported", &[BACKUPS, FEEDS]),
     ("prune-ignores-marker", &[BACKUPS]),
     ("restore-takes-default-ttl", &[BACKUPS]),
     ("expiry-counts-as-write", &[REDIS]),

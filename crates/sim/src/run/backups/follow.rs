@@ -3,6 +3,7 @@
 //! 1. Under faults, the follower is killed and restarted while an application writes. One time is restored.
 //! 2. Once everything has healed, the last write must become restorable, and the repository must verify.
 //! 3. The latest time and some within each window must restore correctly.
+//! 4. In half of the runs, an object is lost. A restore must say so (I54), and the follower must take a new backup.
 //!
 //! One run in four keeps no deletions, so that cursors expire.
 
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 use atoll_backup::{
     CreateOptions, Error, ErrorKind, FollowOptions, Follower, Key, MemoryStore, PruneMode,
-    PruneOptions, Repository, RestoreOptions, RestoreTime, Retention, Scratch, Window,
+    PruneOptions, Repository, RestoreOptions, RestoreTime, Retention, Scratch, Store, Window,
 };
 use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::Conflict;
@@ -21,13 +22,14 @@ use atoll_protocol::topology::KeyspaceSettings;
 use atoll_protocol::wire::methods::AlterKeyspace;
 use atoll_protocol::wire::{Call, Failure, Invalid, Reply, Request};
 use bytes::Bytes;
+use futures_util::TryStreamExt;
 use futures_util::future::{join, select};
 use parking_lot::Mutex;
 
 use super::Operator;
 use super::machine::STORE_TIMEOUT;
 use super::writer::Writer;
-use crate::check::backups::INVARIANT;
+use crate::check::backups::{INVARIANT, OMISSIONS};
 
 /// The followers that run one after the other under faults.
 const ROUNDS: u32 = 4;
@@ -46,6 +48,7 @@ const KEEP_DELETIONS: Duration = Duration::from_secs(300);
 
 pub(super) struct Journal<'a> {
     operator: &'a Operator,
+    store: MemoryStore,
     repository: Repository,
     writer: Writer,
     options: FollowOptions,
@@ -63,14 +66,16 @@ impl<'a> Journal<'a> {
         });
         options.pass_interval = Duration::from_millis(300);
         options.keep = if machine.below(2) == 0 { span / 4 } else { 100 * span };
+        let store = machine.store();
         Some(Self {
             operator,
             repository: Repository::new(
-                Arc::new(machine.store()),
+                Arc::new(store.clone()),
                 machine.clone(),
                 Key::parse(&"7a".repeat(32)),
                 STORE_TIMEOUT,
             ),
+            store,
             writer: Writer { machine, keyspace, written: Mutex::default() },
             options,
         })
@@ -118,6 +123,44 @@ impl<'a> Journal<'a> {
             }
             self.restore(self.within(window), &format!("time-{number}")).await?;
         }
+        if machine.below(2) == 0 {
+            Box::pin(self.lose_object(&follower)).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the last object but one.
+    async fn lose_object(&self, follower: &Follower<'_>) -> Result<(), Error> {
+        let Operator { machine, recorder, .. } = self.operator;
+        let latest = || self.repository.choose_at(RestoreTime::Latest, None, &[]);
+        let recorded = latest().await?.keyspaces.first().map(|keyspace| keyspace.mark);
+        let objects: Vec<_> = self.store.list("changes").try_collect().await.expect("no faults");
+        let [.., lost, _] = objects.as_slice() else { return Ok(()) };
+        self.store.delete(&lost.name).await.expect("no faults");
+        match latest().await {
+            Ok(point) => {
+                let mark = self.restore(RestoreTime::Latest, "after-loss").await?;
+                if mark < recorded && point.left_out.is_empty() {
+                    recorder.find(
+                        OMISSIONS,
+                        format!("without {}, it silently ends at {mark:?}", lost.name),
+                    );
+                }
+            }
+            Err(error) if error.kind == ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+        }
+        self.keep_deletions(KEEP_DELETIONS).await;
+        let now = machine.env.wall();
+        let repaired = async {
+            let is_current = |window: &Window| window.mark > now;
+            while !self.repository.windows().await.unwrap_or_default().iter().any(is_current) {
+                self.operator.pause().await;
+            }
+        };
+        // No scheduled backup comes in time.
+        select(Box::pin(self.follow(follower, Duration::from_hours(1))), Box::pin(repaired)).await;
+        self.keep_deletions(Duration::ZERO).await;
         Ok(())
     }
 

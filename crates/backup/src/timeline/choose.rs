@@ -1,0 +1,61 @@
+//! Chooses the point of a restore: the latest one of each keyspace (`latest.rs`), or one time for all (`at.rs`).
+//!
+//! Invariant (I54): a point has all that was recorded up to the requested time, or names what it leaves out.
+
+use atoll_protocol::ids::Name;
+use futures_util::future::BoxFuture;
+
+use super::{RestorePoint, Timeline};
+use crate::error::{Error, ErrorKind};
+use crate::repository::Repository;
+use crate::timestamp::RestoreTime;
+
+impl Repository {
+    /// Chooses what restores `keyspaces`, or all, to `time`. With `backup`, the changes are applied to that backup.
+    ///
+    /// # Errors
+    /// The time is outside the [windows](Self::windows), it is unclear which cluster is meant, or the store fails.
+    pub fn choose_at<'a>(
+        &'a self,
+        time: RestoreTime,
+        backup: Option<&'a str>,
+        keyspaces: &'a [Name],
+    ) -> BoxFuture<'a, Result<RestorePoint, Error>> {
+        Box::pin(async move {
+            let mut timeline = Timeline::read(self).await?;
+            for branch in &mut timeline.branches {
+                branch.bases.retain(|base| backup.is_none_or(|id| id == base.id));
+            }
+            let found = match time {
+                RestoreTime::At(time) => timeline.at(self, time, keyspaces).await?,
+                RestoreTime::Latest => timeline.latest(self, keyspaces).await?,
+            };
+            let mut point = found.ok_or_else(|| timeline.refuse(time, backup, keyspaces))?;
+            if time == RestoreTime::Latest && backup.is_none() {
+                // The newest changes may be those of a rebuilt cluster that is still empty.
+                timeline.history.default_choice(&[], &mut point.choice.warnings)?;
+            }
+            point.trim_links();
+            point.add_saved_keys(self).await?;
+            Ok(point)
+        })
+    }
+}
+
+impl Timeline {
+    fn refuse(&self, time: RestoreTime, backup: Option<&str>, keyspaces: &[Name]) -> Error {
+        let windows = self.windows();
+        let unknown =
+            keyspaces.iter().find(|name| windows.iter().all(|window| window.keyspace != **name));
+        if let (RestoreTime::At(time), None, [_, ..]) = (time, unknown, windows.as_slice()) {
+            return self.refuse_time(time, keyspaces);
+        }
+        let of = unknown.map(|name| format!(" of keyspace `{name}`")).unwrap_or_default();
+        let after = backup.map(|id| format!(" after backup {id}")).unwrap_or_default();
+        Error::new(
+            ErrorKind::NotFound,
+            format!("the repository has no restorable changes{of}{after}"),
+            "restore a backup without --at; changes are recorded by `atoll backup create --every 1h --follow`",
+        )
+    }
+}
