@@ -174,11 +174,18 @@ impl Coordinator {
         loop {
             let view = inner.cluster.view();
             let now = inner.env.mono();
-            let has_links = self.sample_links(&view, now);
-            if has_links && now >= checkpoint_at {
+            let coordinator = self.clone();
+            let sample = move || {
+                let has_links = coordinator.sample_links(&coordinator.inner.cluster.view(), now);
+                (has_links && now >= checkpoint_at).then(|| {
+                    let replicated = coordinator.replicated_until();
+                    coordinator.inner.lag.lock().sets.forget_before(replicated);
+                    replicated
+                })
+            };
+            let partitions = view.topology.partitions().count();
+            if let Some(replicated) = inner.env.walk(partitions, sample).await {
                 checkpoint_at = now.after(CHECKPOINT_PERIOD);
-                let replicated = self.replicated_until();
-                inner.lag.lock().sets.forget_before(replicated);
                 inner.handoff.checkpoint(replicated);
             }
             inner
