@@ -40,7 +40,7 @@ impl PutRouter {
         };
         let level = put.level;
         let mut refused = None;
-        let Deps { tracer, peers, cluster, .. } = &self.parts.deps;
+        let Deps { tracer, peers, .. } = &self.parts.deps;
         let span = arrival.trace.map(|trace| tracer.open(trace, arrival.at));
         let trace = span.map(|span| span.context());
         let request =
@@ -54,11 +54,7 @@ impl PutRouter {
                 continue;
             }
             let mut request = request.as_ref();
-            if cluster.all_know(Feature::Extensions)
-                || peers.link_supports(node, Feature::Extensions)
-            {
-                request.extensions.expected_keyspace = expected;
-            }
+            request.extensions.expected_keyspace = expected.filter(|_| self.takes_extensions(node));
             let reply =
                 peers.forward(node, target.planned(), request, value.clone(), deadline).await;
             let result = match reply {
@@ -98,6 +94,11 @@ impl PutRouter {
         answer(Err(
             refused.unwrap_or_else(|| self.parts.coordinator.no_coordinator(&target, level))
         ));
+    }
+
+    fn takes_extensions(&self, node: NodeIndex) -> bool {
+        let Deps { cluster, peers, .. } = &self.parts.deps;
+        cluster.all_know(Feature::Extensions) || peers.link_supports(node, Feature::Extensions)
     }
 
     /// The live replicas, nearest first. A remote replica coordinates only if no local one is healthy; it then reports any
