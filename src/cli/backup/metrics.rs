@@ -164,7 +164,7 @@ fn uncovered(follower: &Follower<'_>) -> String {
     let mut text = format!("# HELP {name} {help}\n# TYPE {name} gauge\n");
     for (dc, mark) in follower.uncovered() {
         let seconds = between(WallTime::default(), mark).as_secs_f64();
-        text += &format!("{name}{{datacenter=\"{dc}\"}} {seconds}\n");
+        text += &format!("{name}{{source_dc=\"{dc}\"}} {seconds}\n");
     }
     text
 }
