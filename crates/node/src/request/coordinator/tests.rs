@@ -132,7 +132,9 @@ async fn a_failed_request_is_traced_and_its_key_named_only_if_that_is_allowed() 
         deps.tracer = tracer;
         let (_, put) = requests(&deps, None);
         let token = put.target.stored.token().to_string();
-        // No other replica is connected.
+        for peer in [1, 2] {
+            deps.peers.note_trouble(NodeIndex(peer), "refused");
+        }
         coordinator(&folder, &deps).put(put, Box::new(drop));
         let [span] = &spans.take()[..] else { panic!("one span expected") };
         assert!(span.error.as_ref().is_some_and(|error| error.contains("ALL")), "{span:?}");

@@ -188,6 +188,7 @@ async fn an_unsettled_serial_record_is_no_answer() {
 #[tokio::test]
 async fn levels_do_not_share_a_batch() {
     let node = Fixture::new(1).await;
+    node.deps.peers.note_trouble(NodeIndex(2), "refused");
     let mut quorum = node.get("a", Level::Quorum);
     let mut all = node.get("b", Level::All);
     let [request] = node.sent().await;
