@@ -18,6 +18,7 @@ use super::available::keyspace;
 use super::client::SerialClient;
 use super::redis::command;
 use crate::run::epochs::RETRY_DELAY;
+use crate::run::visitor::PATIENCE;
 use crate::world::World;
 
 const INVARIANT: &str = "I53/P1 a delete removes exactly what it saw";
@@ -39,10 +40,16 @@ enum Expected {
 }
 
 impl Deletes {
-    /// Starts the client, if all nodes know that the cluster is finalized.
-    pub(super) fn start(world: &World) -> Arc<Self> {
+    /// Starts the client if the cluster is finalized, once all founders know that.
+    pub(super) fn start(world: &mut World) -> Arc<Self> {
         let deletes = Arc::new(Self::default());
-        if world.topologies().iter().all(|of| of.cluster_version() >= ClusterVersion::V3) {
+        let founders = usize::from(world.plan().shape.nodes());
+        let finalized = move |world: &World| {
+            let topologies = world.topologies().into_iter().take(founders);
+            topologies.filter(|of| of.cluster_version() >= ClusterVersion::V3).count()
+        };
+        let end = world.exec.now().after(PATIENCE);
+        if finalized(world) > 0 && world.run_until(end, |world| finalized(world) == founders) {
             let span = Duration::from_millis(world.plan().safety_ms);
             SerialClient::spawn(world, |client| deletes.clone().drive(client, span));
         }

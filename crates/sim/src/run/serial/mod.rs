@@ -130,12 +130,13 @@ fn start_collections(world: &mut World) -> Serial {
         Request::CreateKeyspace(definition(available::keyspace(), Conflict::Siblings)),
         id,
     );
+    let deletes = Deletes::start(world);
     let collections = Arc::new(Collections::new(world, id));
     for _ in 0..world.plan().workload.data.redis_clients {
         let collections = collections.clone();
         SerialClient::spawn(world, |client| async move { collections.drive(client).await });
     }
-    Serial::Collections(collections, Deletes::start(world))
+    Serial::Collections(collections, deletes)
 }
 
 pub(super) fn definition(name: Name, conflict: Conflict) -> KeyspaceRequest {
