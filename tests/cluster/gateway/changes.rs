@@ -1,12 +1,11 @@
 //! Change feeds over HTTP.
 
-use atoll_protocol::limits::CONNECTION_REQUESTS_MAX;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 
 use super::types::start;
 use super::{Gateway, Response, atoll};
-use crate::harness::Cluster;
+use crate::harness::{Cluster, counter};
 use crate::openapi::OpenApi;
 
 async fn poll(gateway: &Gateway, keyspace: &str, body: Value) -> Response {
@@ -84,24 +83,20 @@ async fn wrong_feed_requests_and_revoked_passwords_are_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
-async fn closed_long_polls_release_their_slots_in_the_gateway_and_the_node() {
-    const AT_ONCE: usize = 32;
+async fn a_half_closed_long_poll_gets_a_page_and_ends_in_the_node() {
     let mut cluster = Cluster::single().await;
     let gateway = Gateway::enable(&mut cluster, "").await;
     let first = poll(&gateway, "default", json!({"key": "k"})).await.is(200).json();
     let body = json!({"key": "k", "cursor": first["cursor"], "wait_seconds": 30}).to_string();
     let head = format!("POST /v1/keyspaces/default/changes\nContent-Length: {}", body.len());
     let request = gateway.head(&head) + &body;
-    for _ in 0..=CONNECTION_REQUESTS_MAX / AT_ONCE {
-        let mut streams = Vec::new();
-        for _ in 0..AT_ONCE {
-            let mut stream = gateway.connect().await;
-            stream.write_all(request.as_bytes()).await.unwrap();
-            stream.shutdown().await.unwrap();
-            streams.push(stream);
-        }
-        for mut stream in streams {
-            assert_eq!(Response::read(&mut stream).await.is(200).json()["states"], json!([]));
-        }
-    }
+    let mut stream = gateway.connect().await;
+    stream.write_all(request.as_bytes()).await.unwrap();
+    stream.shutdown().await.unwrap();
+    assert_eq!(Response::read(&mut stream).await.is(200).json()["states"], json!([]));
+
+    // A poll that was still waiting in the node would deliver this write too.
+    atoll(&cluster.cli(), "set k v").await;
+    poll(&gateway, "default", json!({"key": "k", "cursor": first["cursor"]})).await.is(200);
+    assert_eq!(counter(&cluster.client().await, "feed_states").await, 1);
 }

@@ -92,3 +92,24 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for &ReadAhead<S> {
         Pin::new(&mut *self.0.lock()).poll_shutdown(context)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn a_wait_ends_with_the_input_and_leaves_a_pipelined_request() {
+        for input in [&b""[..], b"G"] {
+            let (stream, hang_up) = (ReadAhead::new(input), HangUp::default());
+            let request = pin!(hang_up.wait().map(Ok));
+            let mut connection = pin!(stream.run(&hang_up, request));
+            assert!(connection.as_mut().now_or_never().is_none());
+            assert_eq!(connection.now_or_never().is_some(), input.is_empty());
+            assert_eq!(stream.0.lock().buffer(), input);
+        }
+    }
+}

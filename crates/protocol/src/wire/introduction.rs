@@ -228,12 +228,12 @@ mod tests {
 
     #[test]
     fn a_set_has_what_was_put_in() {
-        assert_eq!(Features::OWN, Features(0x3dff_ffff));
+        assert_eq!(Features::OWN, Features(0x6_3dff_ffff));
         assert!(Features::OWN.has(Feature::Introductions));
         assert!(!Features::NONE.has(Feature::Introductions));
         assert!(!Features(0b1).has(Feature::Traces), "a node that only knows introductions");
         // A newer release has additional features.
-        assert_eq!(Features(0x7fff_ffff).common(Features::OWN), Features::OWN);
+        assert_eq!(Features(u64::MAX).common(Features::OWN), Features::OWN);
         assert_eq!(Features(0x200_0000).common(Features::OWN), Features::NONE);
     }
 }

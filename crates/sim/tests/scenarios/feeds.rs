@@ -14,7 +14,7 @@ fn cursors_expire_after_a_rollback_of_the_cluster() {
 #[test]
 #[ignore = "slow"]
 fn cursors_expire_after_a_rollback_with_periodic_durability() {
-    Scenario::nodes(4).sync_every(100).seeds(1..=4).drill(Drill::ClusterRollback);
+    Scenario::nodes(4).replicas(3).sync_every(100).seeds(1..=4).drill(Drill::ClusterRollback);
 }
 
 #[test]
