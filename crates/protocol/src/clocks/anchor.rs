@@ -46,6 +46,14 @@ pub struct ClockAnchor {
     readings: BTreeMap<NodeIndex, Reading>,
     /// The peers whose reading may be outdated.
     due: BTreeSet<NodeIndex>,
+    /// The peers whose request has caused a question without a precise reply. On a slow link, questions would otherwise
+    /// trigger each other.
+    questioned: BTreeSet<NodeIndex>,
+    /// The peers whose clock has jumped ahead of the anchor while they were running.
+    jumped: BTreeSet<NodeIndex>,
+    boots: BTreeMap<NodeIndex, u64>,
+    /// The most clocks that have agreed with the anchor at one time.
+    support: usize,
     /// When all peers were last asked.
     round_at: MonoTime,
     /// When a reading last differed from the peer's previous one.
@@ -77,6 +85,10 @@ impl Reading {
         are_close(self.nearest(clock), clock)
     }
 
+    fn is_ahead_of(&self, clock: i64) -> bool {
+        self.earliest > clock && !agree(self.earliest, clock)
+    }
+
     fn is_precise(&self) -> bool {
         Duration::from_micros(self.latest.abs_diff(self.earliest)) < ROUND_TRIP_MAX
     }
@@ -93,6 +105,10 @@ impl ClockAnchor {
             checked: machine,
             readings: BTreeMap::new(),
             due: BTreeSet::new(),
+            questioned: BTreeSet::new(),
+            jumped: BTreeSet::new(),
+            boots: BTreeMap::new(),
+            support: 0,
             round_at: MonoTime::ZERO,
             peer_stepped_at: MonoTime::ZERO,
         }
@@ -103,10 +119,27 @@ impl ClockAnchor {
         self.base
     }
 
-    /// Whether the node has heard only one peer since its start, and their clocks disagree. The anchor is then the earlier
-    /// clock, which expires nothing early but must not be used to compute an expiry.
+    /// Whether the node has started among clocks that are evenly split between two times. The anchor is then the earlier
+    /// time, which expires nothing early but must not be used to compute an expiry.
     pub fn is_disputed(&self) -> bool {
         self.status == Status::Disputed
+    }
+
+    /// Whether the clocks of all `reachable` peers have jumped ahead, although they are too few to move the anchor. Either this
+    /// machine was frozen, or their clocks have stepped. In both cases their anchors are correct, so they should compute expiries.
+    pub fn may_be_behind(&self, reachable: impl Iterator<Item = NodeIndex>) -> bool {
+        let mut reachable = reachable.peekable();
+        !self.jumped.is_empty()
+            && agree(self.machine, self.base)
+            && reachable.peek().is_some()
+            && reachable.all(|peer| self.jumped.contains(&peer))
+    }
+
+    /// The latest message of `peer` is from the process `boot`. A new process has no anchor from before its clock jumped.
+    pub fn on_boot(&mut self, peer: NodeIndex, boot: u64) {
+        if self.boots.insert(peer, boot) != Some(boot) {
+            self.jumped.remove(&peer);
+        }
     }
 
     /// When the machine's clock was last found to have stepped. The peers should then be asked again.
@@ -144,12 +177,19 @@ impl ClockAnchor {
         }
         let has_stepped =
             previous.is_some_and(|previous| !previous.allows(reading.nearest(previous.earliest)));
+        let had_agreed = previous.is_some_and(|previous| previous.allows(self.base));
+        if reading.is_precise() {
+            self.questioned.remove(&peer);
+            if had_agreed && reading.is_ahead_of(self.base) {
+                self.jumped.insert(peer);
+            }
+        }
         if self.status != Status::Confirmed || reading.is_precise() {
             self.readings.insert(peer, reading);
             if has_stepped {
                 self.peer_stepped_at = now;
             }
-        } else if has_stepped {
+        } else if has_stepped && self.questioned.insert(peer) {
             self.due.insert(peer);
         }
     }
@@ -158,6 +198,7 @@ impl ClockAnchor {
     pub fn on_request(&mut self, peer: NodeIndex, wall: WallTime, now: MonoTime) {
         if self.readings.get(&peer).is_some_and(|reading| !reading.allows(base(wall, now)))
             && !seeded_bug(Mutant::PeerClockStepIgnored)
+            && self.questioned.insert(peer)
         {
             self.due.insert(peer);
         }
@@ -191,6 +232,7 @@ impl ClockAnchor {
             || now.since(self.round_at) > interval;
         if is_round {
             self.round_at = now;
+            self.questioned.clear();
         }
         let due = std::mem::take(&mut self.due);
         peers.filter(|peer| is_round || due.contains(peer)).collect()
@@ -199,18 +241,28 @@ impl ClockAnchor {
     /// Forgets a node that has left the cluster.
     pub fn forget(&mut self, peer: NodeIndex) {
         self.readings.remove(&peer);
+        self.boots.remove(&peer);
     }
 
     /// Adopts the `machine`'s clock, in a cluster that is too small to have a majority.
     pub fn follow(&mut self, machine: i64, now: MonoTime) {
         self.advance(machine, now);
         (self.base, self.checked, self.status) = (machine, self.machine, Status::Unconfirmed);
+        self.jumped.clear();
     }
 
     /// Compares the `machine`'s clock with the readings.
     pub fn update(&mut self, machine: i64, now: MonoTime) {
         self.advance(machine, now);
-        self.count_votes(machine, now);
+        match self.tie_since_start() {
+            Some(earlier) => (self.base, self.status) = (earlier, Status::Disputed),
+            None => self.count_votes(machine, now),
+        }
+        let agreeing = self.clocks().filter(|clock| agree(*clock, self.base)).count();
+        self.support = self.support.max(agreeing);
+        self.jumped.retain(|peer| {
+            self.readings.get(peer).is_some_and(|reading| reading.is_ahead_of(self.base))
+        });
         let confirms = |reading: &Reading| {
             reading.asked >= self.stepped_at && agree(reading.nearest(self.base), self.base)
         };
@@ -231,9 +283,25 @@ impl ClockAnchor {
         self.readings.values().map(|reading| reading.nearest(self.base))
     }
 
+    fn clocks(&self) -> impl Iterator<Item = i64> {
+        self.peer_clocks().chain([self.machine])
+    }
+
+    /// The earlier time, if four or more clocks are evenly split and most have never agreed with the anchor. Nodes that ran
+    /// before the split keep their anchors, and this one cannot tell which time that is.
+    fn tie_since_start(&self) -> Option<i64> {
+        let count = self.readings.len() + 1;
+        if count < 4 || self.support * 2 > count {
+            return None;
+        }
+        let (earliest, latest) = (self.clocks().min()?, self.clocks().max()?);
+        let is_half = |time| self.clocks().filter(|clock| agree(*clock, time)).count() * 2 == count;
+        (is_half(earliest) && is_half(latest)).then_some(earliest)
+    }
+
     /// The time by the latest readings, however old they are.
     fn majority(&self) -> Option<i64> {
-        agreed(&Vec::from_iter(self.peer_clocks().chain([self.machine])))
+        agreed(&Vec::from_iter(self.clocks()))
     }
 
     fn count_votes(&mut self, machine: i64, now: MonoTime) {
@@ -373,6 +441,56 @@ mod tests {
             round(anchor, second, 600, peers);
             assert_eq!(anchor.checked() != RIGHT, is_checked, "{peers:?} at {second}");
         }
+    }
+
+    #[test]
+    fn a_tie_is_disputed_only_by_a_node_that_started_during_it() {
+        for peers in [[600, 0, 0], [0, 600, 0], [0, 0, 600]] {
+            let restarted = &mut ClockAnchor::new(RIGHT + 600 * SECOND);
+            assert_eq!(round(restarted, 1, 600, &peers), 0);
+            assert!(restarted.is_disputed());
+            assert_eq!(round(restarted, 5, 600, &[600, 600, 0]), 600);
+            assert!(!restarted.is_disputed());
+
+            let running = &mut ClockAnchor::new(RIGHT);
+            round(running, 1, 0, &[0; 3]);
+            assert_eq!(round(running, 5, 600, &peers), 0);
+            assert!(!running.is_disputed());
+        }
+    }
+
+    #[test]
+    fn late_requests_cause_one_question_per_round() {
+        let anchor = &mut ClockAnchor::new(RIGHT);
+        round(anchor, 1, 0, &[0; 4]);
+        for (second, expected) in [(10, 1), (12, 0), (14, 0), (91, 4), (93, 1)] {
+            anchor.on_request(NodeIndex(1), wall(RIGHT, at(second - 1)), at(second));
+            assert_eq!(questions(anchor, second), expected);
+            anchor.on_reading(
+                NodeIndex(1),
+                wall(RIGHT, at(second + 1)),
+                at(second),
+                at(second + 2),
+            );
+        }
+    }
+
+    #[test]
+    fn a_frozen_node_defers_to_its_only_peer_unless_that_has_restarted() {
+        let is_behind =
+            |anchor: &ClockAnchor, peers| anchor.may_be_behind((1..=peers).map(NodeIndex));
+        let anchor = &mut ClockAnchor::new(RIGHT);
+        anchor.on_boot(NodeIndex(1), 7);
+        round(anchor, 1, 0, &[0, 0]);
+        round(anchor, 10, 0, &[-600]);
+        assert!(!is_behind(anchor, 1), "the peer of a frozen node serves");
+        round(anchor, 20, 0, &[0]);
+        round(anchor, 30, 0, &[600]);
+        anchor.on_boot(NodeIndex(1), 7);
+        assert_eq!([0, 1, 2].map(|peers| is_behind(anchor, peers)), [false, true, false]);
+        anchor.on_boot(NodeIndex(1), 8);
+        round(anchor, 40, 0, &[600]);
+        assert!(!is_behind(anchor, 1));
     }
 
     #[test]

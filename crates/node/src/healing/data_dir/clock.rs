@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use atoll_protocol::clocks::{are_close, base};
-use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::wire::Introduction;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
+use super::features::is_absent;
 use super::{Directory, INTRODUCE_EVERY};
 use crate::cluster::state::Impairment;
 use crate::mutants::{Mutant, seeded_bug};
@@ -81,10 +82,11 @@ impl Directory {
     }
 
     /// Records the clock reading in the reply of `peer` to an introduction sent at `asked`.
-    pub(super) fn note_clock(&self, peer: NodeIndex, wall: WallTime, asked: MonoTime) {
+    pub(super) fn note_clock(&self, peer: NodeIndex, theirs: &Introduction, asked: MonoTime) {
         let deps = &self.inner.deps;
         if let Some(name) = deps.cluster.view().node_name(peer) {
-            self.inner.clocks.note_reply(&deps.env, peer, name, wall, asked);
+            self.inner.clocks.note_reply(&deps.env, peer, name, theirs.wall, asked);
+            self.inner.clocks.anchor().on_boot(peer, theirs.directory.progress.boot);
         }
         // Both visit every clock, so a large cluster leaves them to the periodic checks.
         if !self.is_large() {
@@ -107,7 +109,7 @@ impl Directory {
     pub(super) fn update_clock(&self) {
         let deps = &self.inner.deps;
         let is_compared = self.inner.clocks.has_heard_a_peer()
-            || self.decides_alone()
+            || self.is_alone()
             || seeded_bug(Mutant::UncomparedClockErases);
         let mut anchor = self.inner.clocks.anchor();
         let now = deps.env.mono();
@@ -128,15 +130,16 @@ impl Directory {
             None => PeerClocks::Unknown,
         };
         deps.env.set_clock_comparison(anchor.checked(), peers);
-        deps.cluster.health.update(&[(Impairment::ClockDisputed, anchor.is_disputed())]);
+        let reachable =
+            self.peers().filter(|peer| deps.lives(*peer) && !deps.peers.is_quiet(*peer, now));
+        let is_disputed = anchor.is_disputed() || anchor.may_be_behind(reachable);
+        deps.cluster.health.update(&[(Impairment::ClockDisputed, is_disputed)]);
     }
 
-    /// Whether this node has no peers, or is the only voter and has tried to reach them.
-    fn decides_alone(&self) -> bool {
-        let deps = &self.inner.deps;
-        self.peers().next().is_none()
-            || (deps.cluster.view().topology.voters() == [deps.cluster.own()]
-                && deps.replica.standing() != ServingState::Undecided)
+    /// Whether there is no other clock to compare with.
+    fn is_alone(&self) -> bool {
+        let topology = &self.inner.deps.cluster.view().topology;
+        self.peers().all(|peer| is_absent(topology, peer))
     }
 
     /// Updates the conditions for wrong clocks.

@@ -280,6 +280,6 @@ impl FeatureTally {
 }
 
 /// Whether `node` has never started or was declared lost.
-fn is_absent(topology: &Topology, node: NodeIndex) -> bool {
+pub(super) fn is_absent(topology: &Topology, node: NodeIndex) -> bool {
     topology.member(node).never_came() || topology.is_lost(node)
 }

@@ -51,7 +51,7 @@ impl Directory {
         match reply {
             PeerReply::Introduced { introduction, verdict } => {
                 // Before the verdict, which may let the node serve.
-                self.note_clock(from, introduction.wall, asked);
+                self.note_clock(from, &introduction, asked);
                 let standing = introduction.directory.standing;
                 self.inner.others.take_opinion(from, Opinion::Said(verdict), standing);
 

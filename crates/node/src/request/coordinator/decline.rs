@@ -48,7 +48,7 @@ impl Coordinator {
             && target.replicas.nodes.len() >= 3
             && !seeded_bug(Mutant::DisputedClockSetsExpiry)
         {
-            return Err(self.not_serving("its clock disagrees with that of its only reachable peer; correct the wrong clock, or start a third node"));
+            return Err(self.not_serving("its clock disagrees with those of its peers, and no majority decides; correct the wrong clocks, or start the nodes that are down"));
         }
         Ok(())
     }
