@@ -13,6 +13,7 @@ use atoll_protocol::quorum::Shortfall;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Failure, Feature};
 use futures_util::StreamExt;
+use futures_util::future::{OptionFuture, join};
 use futures_util::stream::FuturesUnordered;
 
 use super::Feeds;
@@ -107,14 +108,25 @@ impl Feeds<'_> {
             since: cursor.position(node),
             keys_max: plan.feed.states_max,
         };
-        let Answer::List(list) = ask(query).await? else { return None };
-        let earlier = cursor.latest(node).filter(|seen| {
-            seen.progress.boot != list.position.progress.boot
-                && self.supports(node, Feature::FeedHistory)
-        });
-        let Some(seen) = earlier else { return Some((list, Continuity::Intact)) };
-        let Answer::Continuity(continuity) = ask(Query::Continuity(seen)).await? else {
-            return None;
+        let seen = cursor.latest(node).filter(|_| self.supports(node, Feature::FeedHistory));
+        let check = |boot: u64| async move {
+            let Some(seen) = seen.filter(|seen| seen.progress.boot != boot) else {
+                return Some(Continuity::Intact);
+            };
+            match ask(Query::Continuity(seen)).await? {
+                Answer::Continuity(continuity) => Some(continuity),
+                _ => None,
+            }
+        };
+        // The page's patience allows for one round trip, so a known restart is checked concurrently.
+        let peers = &self.deps.peers;
+        let expected = if node == self.deps.cluster.own() { None } else { peers.boot(node) };
+        let (listed, checked) = join(ask(query), OptionFuture::from(expected.map(check))).await;
+        let Answer::List(list) = listed? else { return None };
+        let boot = list.position.progress.boot;
+        let continuity = match checked.filter(|_| expected == Some(boot)) {
+            Some(continuity) => continuity?,
+            None => check(boot).await?,
         };
         Some((list, continuity))
     }
