@@ -44,7 +44,7 @@ impl Manifest {
         })
     }
 
-    fn on_cluster_clock(&self, time: WallTime) -> WallTime {
+    pub(crate) fn on_cluster_clock(&self, time: WallTime) -> WallTime {
         let correction = self.clock_offset().unwrap_or(0).saturating_neg();
         WallTime::from_micros(time.as_micros().saturating_add_signed(correction))
     }

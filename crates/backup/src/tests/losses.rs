@@ -220,10 +220,24 @@ async fn a_former_name_has_its_own_window_and_latest_point() {
     let names = [name("default"), name("renamed")];
     assert!(repository.windows().await.unwrap().iter().map(|window| &window.keyspace).eq(&names));
     let point = repository.choose_at(RestoreTime::Latest, None, &names[..1]).await.unwrap();
-    assert!(point.left_out.is_empty());
+    assert!(point.left_out[&names[0]].contains("`renamed`"));
     assert_eq!(followed.data_of(&point).await, rounds[1].data);
     let both = repository.choose_at(RestoreTime::Latest, None, &names).await;
     assert_eq!(both.unwrap_err().kind, ErrorKind::Invalid);
+}
+
+#[tokio::test]
+async fn a_later_backup_with_a_slow_clock_is_named() {
+    let followed = Followed::new(10);
+    let source = &followed.lab.source;
+    source.skip_seconds(DAY_SECONDS);
+    let follower = followed.start().await;
+    followed.record(&follower).await;
+    source.skip_seconds(30);
+    *source.lead.lock() = -120;
+    followed.lab.create().await;
+    *source.lead.lock() = 0;
+    assert!(followed.latest().await.left_out[&name("default")].contains("the newer backup"));
 }
 
 #[tokio::test]

@@ -12,6 +12,7 @@ use atoll_protocol::time::WallTime;
 
 use crate::chain::{Base, Chain};
 use crate::clock::CLOCK_TOLERANCE;
+use crate::format::Manifest;
 use crate::format::changes::{End, Feed, Header, Link, Overlap, Pass};
 use crate::history::History;
 
@@ -99,6 +100,11 @@ impl Branch {
             _ => self.overlaps_at(time).map(|overlap| overlap.from).min().unwrap_or(time),
         };
         Rank { not_after, successors: Reverse(self.overlaps_at(time).count()), time }
+    }
+
+    /// Whether `time`, by the follower's clock, is before the start of `backup`.
+    pub(super) fn precedes(&self, time: WallTime, backup: &Manifest) -> bool {
+        self.header.catalog.on_cluster_clock(time) < backup.on_cluster_clock(backup.started)
     }
 
     pub(super) fn has_all_keyspaces(&self) -> bool {

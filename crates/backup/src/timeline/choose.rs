@@ -2,13 +2,20 @@
 //!
 //! Invariant (I54): a point has all that was recorded up to the requested time, or names what it leaves out.
 
+use std::time::Duration;
+
 use atoll_protocol::ids::Name;
+use atoll_protocol::time::WallTime;
 use futures_util::future::BoxFuture;
 
+use super::point::LAG_WARNING;
 use super::{RestorePoint, Timeline};
 use crate::error::{Error, ErrorKind};
 use crate::repository::Repository;
 use crate::timestamp::RestoreTime;
+
+/// An idle follower stores an object every five seconds.
+const FOLLOWER_WAIT: Duration = Duration::from_secs(7);
 
 impl Repository {
     /// Chooses what restores `keyspaces`, or all, to `time`. With `backup`, the changes are applied to that backup.
@@ -23,6 +30,10 @@ impl Repository {
     ) -> BoxFuture<'a, Result<RestorePoint, Error>> {
         Box::pin(async move {
             let mut timeline = Timeline::read(self).await?;
+            if time == RestoreTime::Latest && timeline.awaits_follower(self.host.wall()) {
+                self.host.sleep(FOLLOWER_WAIT).await;
+                timeline = Timeline::read(self).await?;
+            }
             for branch in &mut timeline.branches {
                 branch.bases.retain(|base| backup.is_none_or(|id| id == base.id));
             }
@@ -43,6 +54,14 @@ impl Repository {
 }
 
 impl Timeline {
+    /// Whether a backup is newer than the change log, whose follower seems to be running.
+    fn awaits_follower(&self, now: WallTime) -> bool {
+        self.branches.first().zip(self.history.backups.first()).is_some_and(|(branch, backup)| {
+            let end = branch.head.time;
+            end.after(LAG_WARNING) >= now && branch.precedes(end, &backup.manifest)
+        })
+    }
+
     fn refuse(&self, time: RestoreTime, backup: Option<&str>, keyspaces: &[Name]) -> Error {
         let windows = self.windows();
         let unknown =

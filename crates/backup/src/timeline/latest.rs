@@ -142,10 +142,18 @@ impl<'a> Recording<'a> {
     /// The keyspace that had `name` last, up to when it lost that name.
     fn pick_by_name(&self, name: &'a Name) -> Option<Pick<'a>> {
         let last = self.spans.iter().rfind(|span| span.name == name)?;
-        self.pick(name, |span| {
+        let mut pick = self.pick(name, |span| {
             span.name == name
                 || (span.feed.keyspace == last.feed.keyspace && span.progress() <= last.progress())
-        })
+        })?;
+        // A follower that was behind records earlier writes under the new name.
+        let newest = self.spans.iter().rfind(|span| span.feed.keyspace == last.feed.keyspace)?;
+        if newest.name != name {
+            let renamed = format!("the changes recorded under its later name `{}`", newest.name);
+            let other = pick.left_out.map(|other| format!(", and {other}")).unwrap_or_default();
+            pick.left_out = Some(renamed + &other);
+        }
+        Some(pick)
     }
 
     fn pick(&self, name: &'a Name, is_related: impl Fn(&Span<'_>) -> bool) -> Option<Pick<'a>> {
@@ -190,7 +198,7 @@ impl<'a> Recording<'a> {
         let newest = backups.find(|backup| {
             backup.keyspace(span.name).is_some() && backup.is_of_cluster_of(self.catalog)
         })?;
-        (newest.started > span.to).then(|| {
+        span.branch.precedes(span.to, newest).then(|| {
             format!("the newer backup {}, which a restore without --at can use", newest.id)
         })
     }
