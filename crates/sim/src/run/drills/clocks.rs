@@ -32,10 +32,9 @@ pub(super) fn restart_with_fast_clock(world: &mut World) -> Option<()> {
     world.exec.jump_clock(FOUNDER, STEP_MS);
     OTHERS.into_iter().for_each(|node| world.exec.pause(node));
     world.run_until(world.exec.now().after(Duration::from_secs(2)), |_| false);
-    for node in OTHERS {
-        world.exec.resume(node);
-        pause(world);
-    }
+    // A proposal that the first node has made alone would now find its voters.
+    OTHERS.into_iter().for_each(|node| world.exec.resume(node));
+    pause(world);
     require(world, KEPT, "one fast clock has erased it", |world| !is_erased(world))?;
     OTHERS.into_iter().for_each(|node| world.exec.jump_clock(node, STEP_MS));
     require(world, KEPT, "it is not erased afterwards", |world| happens(world, is_erased))
