@@ -78,12 +78,12 @@ impl Error {
         move |source| Self::Io { action, source }
     }
 
-    /// Something is wrong with a file.
+    /// An error concerning a file.
     pub(crate) fn file(path: impl Into<PathBuf>, problem: impl ToString) -> Self {
         Self::File { path: path.into(), problem: problem.to_string() }
     }
 
-    /// True if the reader of the output is gone.
+    /// Whether the reader closed the output pipe.
     pub(crate) fn is_broken_pipe(&self) -> bool {
         matches!(self, Self::Output(error) if error.kind() == io::ErrorKind::BrokenPipe)
     }

@@ -58,12 +58,12 @@ atoll_seeded_bug::mutants! {
     DeltaBaseUnchecked = "delta-base-unchecked", "Atoll 2026-12", "P2", Tests("atoll_node", "request::delta::"),
         "a replica stores a value that was never written";
 
-    /// A new owner compares itself a last time before the old one refuses older requests (`control/rebalance/take_over`).
-    /// Circumstance: a put by a coordinator that has not heard of the move, acknowledged after that comparison.
+    /// A new owner runs its final repair before the old owner is sealed (`control/rebalance/take_over`).
+    /// Circumstance: a put from a coordinator that is unaware of the move, acknowledged after that repair.
     CopiedBeforeSeal = "copied-before-seal", "moves scylladb#6126", "P1", Cluster,
         "the last comparison of a move does not wait for the old owner to be sealed";
 
-    /// A new owner counts although its last comparison failed (`control/rebalance/take_over`).
+    /// A new owner counts towards quorums although its final repair failed (`control/rebalance/take_over`).
     /// Circumstance: the old owner is cut off while a partition is joint.
     IncompleteCounts = "incomplete-counts", "moves dalmatinerdb#126", "P1", Cluster,
         "a move is over although the new owner could not fetch everything";
@@ -83,7 +83,7 @@ atoll_seeded_bug::mutants! {
     OldPlanKept = "old-plan-kept", "moves beside a node that is down", "P9", Tests("atoll_node", "request::coordinator::"),
         "a request fails although the present owners could meet its level";
 
-    /// An owner that is being filled lets another node take a partition over from it (`control/rebalance/seal`).
+    /// An owner that is being refilled serves as the source of a move (`control/rebalance/seal`).
     /// Circumstance: the disk of an old owner is emptied while its partitions move.
     EmptySource = "empty-source", "moves ambry#3223", "P1", Tests("atoll_node", "control::rebalance::"),
         "a new owner counts with what it has copied from an emptied node";
@@ -118,48 +118,48 @@ atoll_seeded_bug::mutants! {
     ConnectingCountsAsDown = "connecting-counts-as-down", "Atoll 2026-12", "P9", Tests("scenarios", "scaling::servers_that_start"),
         "a starting server answers Unavailable although all replicas are alive";
 
-    /// A node that gives data away rests as long as other background work (`healing/repair/pace`).
+    /// The source of a move is throttled like other background work (`healing/repair/pace`).
     /// Circumstance: nodes join to relieve a node whose requests are slow.
     ReliefStarves = "relief-starves", "moves without a guaranteed share", "P9", Tests("atoll_node", "runtime::pacer::"),
         "a busy node hands over so slowly that help comes after the peak";
 
-    /// A node that owns a partition again goes on under the counters of its earlier copy (`control/rebalance/take_over`).
-    /// Circumstance: a partition that leaves a node and returns within one life of it.
+    /// A node that regains a partition reuses the counters of its earlier copy (`control/rebalance/take_over`).
+    /// Circumstance: a partition leaves a node and returns without a restart in between.
     RegainedUnderOldIncarnation = "regained-under-old-incarnation", "A1 riak_kv#679", "P1", Tests("cluster", "a_node_that_owns_a_partition_again"),
         "a node that regains a partition mints under the incarnation that it had";
 
-    /// What was held for a node that has left the owners of its key is forgotten (`healing/handoff/pass_on`).
+    /// Hints for a node that no longer owns their key are dropped (`healing/handoff/pass_on`).
     /// Circumstance: a sloppy put that a fallback keeps for an owner which then leaves.
     HeldForLeaverDropped = "held-for-leaver-dropped", "moves scylladb#20558", "P1", Tests("atoll_node", "healing::handoff::"),
         "a record that is kept for a node is forgotten once that node does not own the key any more";
 
-    /// A node is removed whatever hints it keeps (`healing/handoff/leaver`).
+    /// A node is removed although it has undelivered hints (`healing/handoff/leaver`).
     /// Circumstance: a fallback leaves before it has delivered the record of a sloppy put.
     LeaverForgetsHints = "leaver-forgets-hints", "moves CASSANDRA-8132", "P1", Tests("atoll_node", "healing::handoff::"),
         "a node leaves with records that it keeps for others";
 
-    /// Purging goes on in partitions that move (`healing/purge`).
+    /// Purging continues in moving partitions (`healing/purge`).
     /// Circumstance: a value that a new owner has copied, then deleted and purged before the last comparison.
     PurgedWhileMoving = "purged-while-moving", "B1 scylla#8970", "P6", Tests("scenarios", "purges::a_new_owner"),
         "what was deleted and purged comes back from a new owner that had copied it before";
 
-    /// Records that others own are dropped, and what says that they were seen stays (`control/rebalance/cleanup`).
+    /// Unowned records are dropped, but the purge frontier that covers them is kept (`control/rebalance/cleanup`).
     /// Circumstance: a node that owns a partition for some keyspaces only, after a purge, and later for all of them again.
     StrayFrontierKept = "stray-frontier-kept", "Atoll 2026-12", "P7", Tests("atoll_node", "control::rebalance::"),
         "what a node has dropped passes for purged once it owns it again";
 
-    /// A change is made again after it was decided and taken back (`control/topology/decide`).
-    /// Circumstance: a node that is added by a proposer which does not hear of it, and removed at once.
+    /// A change is applied again after it was decided and reverted (`control/topology/decide`).
+    /// Circumstance: a node is added and immediately removed, and the proposer misses the decision.
     DecidedAgain = "decided-again", "Atoll 2026-12", "P1 for changes of the topology", Tests("atoll_node", "control::topology::"),
         "a node that was removed comes back, because its addition is proposed once more";
 
-    /// What was planned for servers by an old topology is made to a later one (`control/topology/decide`).
-    /// Circumstance: a server that one node has join while another one gives its request up.
+    /// A scaling plan made for an old topology is applied to a newer one (`control/topology/decide`).
+    /// Circumstance: one node adds a server while another cancels the request for it.
     OldPlanCounts = "old-plan-counts", "Atoll 2026-12", "P1", Tests("atoll_node", "a_change_that_was_planned_in_an_earlier_epoch"),
         "a server joins whose request was given up, and its machine ends";
 
-    /// A scan ends with the first page that has no items (`request/coordinator/scan`).
-    /// Circumstance: a partition without a key that is asked for, and another one with some behind it.
+    /// A scan ends at the first empty page (`request/coordinator/scan`).
+    /// Circumstance: a partition without matching keys, followed by one with matching keys.
     EmptyPageIsTheEnd = "empty-page-is-the-end", "scans riak_cs#781", "P3", Cluster,
         "a scan takes an empty page for its end";
 
@@ -168,7 +168,7 @@ atoll_seeded_bug::mutants! {
     StaleNodeSkipsChange = "stale-node-skips-change", "Atoll 2026-12", "P10", Tests("atoll_node", "control::topology::"),
         "a node that was away acknowledges a change of a keyspace, and does not make it";
 
-    /// A replica takes a longer life for a value that has expired by its clock (`store/replica/stripe`).
+    /// A replica extends the TTL of a value that has expired by its clock (`store/replica/stripe`).
     /// Circumstance: an extension that arrives late, while the owners agree that the value is dead.
     ExtendedTooLate = "extended-too-late", "Atoll 2026-12", "P2", Tests("atoll_node", "store::replica::"),
         "one owner keeps a value that the others have agreed to forget";
@@ -193,29 +193,29 @@ atoll_seeded_bug::mutants! {
     ContextBoundToGroup = "context-bound-to-group", "Atoll 2026-12", "P2", Tests("atoll_node", "store::replica::"),
         "a context of one key discards values of another one of its group";
 
-    /// A machine ends as soon as its node begins to leave (`control/autoscale/supply`).
-    /// Circumstance: a server that came with the traffic leaves, and has data.
+    /// A machine is terminated as soon as its node begins to leave (`control/autoscale/supply`).
+    /// Circumstance: an autoscaled server leaves while it has data.
     MachineEndsWithData = "machine-ends-with-data", "scaling scylla-operator#3539", "P1", Cluster,
         "a server that is not needed ends before others have its data";
 
-    /// What the session saw is not asked for by a put (`request/coordinator/session`).
+    /// A put ignores the session's context (`request/coordinator/session`).
     /// Circumstance: a session that read or wrote a key, and then writes it at a replica that missed that.
     SessionPutForgotten = "session-put-forgotten", "U23 session after fail-over", "P4", Cluster,
         "a put of a session is minted by a replica that has seen less than the session";
 
-    /// Speculative reads are sent whether the budget allows them or not (`request/coordinator/budget`).
-    /// Circumstance: more slow reads in one life of a node than its budget begins with.
+    /// Speculative reads ignore their budget (`request/coordinator/budget`).
+    /// Circumstance: more slow reads since a node's start than its initial budget allows.
     HedgeBudgetIgnored = "hedge-budget-ignored", "U14 scylladb#7472", "P9", Cluster,
         "speculative reads go out without a budget";
 
-    /// The counter goes on from the stored record of the key instead of the partition's (`store/replica/stripe`).
-    /// Circumstance: two keys of one partition, or an `lww` key whose record lost our cell; what is lost shows after
-    /// storage was wiped or damaged and the identity kept.
+    /// The next counter is taken from the key's stored record instead of the partition (`store/replica/stripe`).
+    /// Circumstance: two keys of one partition, or an `lww` key whose record lost our cell. The loss shows after storage was
+    /// wiped or damaged while the node kept its identity.
     CounterRestart = "counter-restart", "A1 riak_kv#679", "P2 (a dot is minted once)", Cluster,
         "the counter restarts when the own record of a key is not found";
 
-    /// A record from elsewhere is written over what is stored (`store/replica/stripe`).
-    /// Circumstance: two coordinators of one key at once, or records of one that overtake each other.
+    /// A replicated record overwrites the stored one instead of merging with it (`store/replica/stripe`).
+    /// Circumstance: concurrent coordinators of one key, or reordered records from one coordinator.
     BlindApplyOverwrites = "blind-apply-overwrites", "B2 CASSANDRA-6503", "P1", Cluster,
         "a replica replaces its record by the one that a coordinator ships, older or not";
 
@@ -230,7 +230,7 @@ atoll_seeded_bug::mutants! {
     OnlyNewCellShipped = "only-new-cell-shipped", "A6 riak_kv#746", "P2", Cluster,
         "a record is shipped without its older siblings: contexts cover what no client read";
 
-    /// The limit of siblings is not asked (`store/replica/mint`).
+    /// The sibling limit is not checked (`store/replica/mint`).
     /// Circumstance: 65 puts without context on one key.
     SiblingsUnbounded = "siblings-unbounded", "A7 riak_kv#1648", "P9", Tests("scenarios", "requests::blind_puts"),
         "puts without a context pile up siblings beyond the limit";
@@ -241,7 +241,7 @@ atoll_seeded_bug::mutants! {
     MergeDropsSiblings = "merge-drops-siblings", "A9 Jepsen Riak", "P2", Cluster,
         "the merge operator keeps the record with the newest write and drops the other's siblings";
 
-    /// An engine that reports damage is read as having nothing (`store/replica`).
+    /// A corruption error from the engine is treated as a missing key (`store/replica`).
     /// Circumstance: bit rot in a table, then a get or a put of a key in the damaged block.
     CorruptReadsAsAbsent = "corrupt-reads-as-absent", "A1 riak_kv#679", "P8", Tests("scenarios", "requests::a_damaged_record"),
         "a damaged block is answered as not found, and put over";
@@ -257,12 +257,12 @@ atoll_seeded_bug::mutants! {
     CoordinatorAcksAtMint = "coordinator-acks-at-mint", "H3 RocksDB PR 10560", "P1", Cluster,
         "the coordinator's own write counts before it is durable";
 
-    /// A replica that says Refused is counted as one that says Durable (`request/coordinator/operations`).
+    /// A `Refused` reply is counted as `Durable` (`request/coordinator/operations`).
     /// Circumstance: a replica with a full disk, an overflowing queue, or on its way down.
     RefusedCountsAsAck = "refused-counts-as-ack", "B4 scylla#24415", "P1", Cluster,
         "a replica that refuses a record counts as an acknowledgement";
 
-    /// A level that was not reached in time is told as one that could not be tried (`request/coordinator/running_put`).
+    /// A put that timed out is reported as unavailable, as if it had not been attempted (`request/coordinator/running_put`).
     /// Circumstance: replicas lost between admission and answer, so that a put ends Unknown and stays readable.
     UnknownSaidUnavailable = "unknown-said-unavailable", "D3 Jepsen Scylla 4.2-rc3", "P11", Cluster,
         "an unknown outcome is reported as Unavailable, which means not applied";
@@ -287,7 +287,7 @@ atoll_seeded_bug::mutants! {
     IncarnationKept = "incarnation-kept", "A11 syncthing#6335", "P2 (a dot is minted once)", Cluster,
         "after a crash dots are minted again under the old incarnation";
 
-    /// The clean marker stays when a life begins (`store/meta`).
+    /// The clean marker is not removed at startup (`store/meta`).
     /// Circumstance: a clean stop, a start, puts, a crash, a start.
     CleanMarkerKept = "clean-marker-kept", "A5 riak_kv_vnode_status_mgr", "P2 (a dot is minted once)", Cluster,
         "a crash after a clean stop reuses the incarnation with the counters of that stop";
@@ -312,13 +312,13 @@ atoll_seeded_bug::mutants! {
     VoteNotStored = "vote-not-stored", "Lamport, Paxos Made Simple", "P1", Cluster,
         "a voter forgets in a restart what it has promised and accepted";
 
-    /// Request ids count to sixteen (`cluster/net/calls`).
+    /// Request IDs wrap around at sixteen (`cluster/net/calls`).
     /// Circumstance: a reply that comes after its caller gave up, while a later call under the same id waits.
     RequestIdReused = "request-id-reused", "H7 commonware#4260", "P3", Cluster,
         "a late reply answers another call: a get returns another key's record";
 
-    /// A coordinator's operation ids begin at the same number in every life (`request/coordinator`).
-    /// Circumstance: an acknowledgement for the last life arrives in this one. The simulator found it in Atoll itself.
+    /// A coordinator's operation IDs start at the same number after every restart (`request/coordinator`).
+    /// Circumstance: an acknowledgement from before a restart arrives after it. The simulator found this bug in Atoll itself.
     OperationIdsRestart = "operation-ids-restart", "Atoll 2026-11", "P1", Cluster,
         "an acknowledgement that was meant for a coordinator's last life counts for this one's operation";
 
@@ -342,17 +342,17 @@ atoll_seeded_bug::mutants! {
     LeafMarkLost = "leaf-mark-lost", "E1 riak_kv PR#473", "P7", Cluster,
         "a leaf is not hashed again after a record from a peer: replicas look equal and are not";
 
-    /// Repair fetches what is lacking here and sends nothing (`healing/repair/exchange`).
-    /// Circumstance: a replica that lacks something, of a partition that its peer asks about.
+    /// Repair fetches missing records but never sends any (`healing/repair/exchange`).
+    /// Circumstance: a replica lacks records in a partition whose repair its peer initiates.
     RepairNeverSends = "repair-never-sends", "C8 Dynomite#649", "P7", Cluster,
         "a replica that was away is compared with others and not repaired";
 
-    /// The leader of a partition has its owners agree without repairing them (`healing/purge`).
+    /// A partition's leader agrees on a purge with the owners without first repairing them (`healing/purge`).
     /// Circumstance: an owner that missed a deletion, and has not heard of it by the time that the others purge.
     PurgeUnrepaired = "purge-unrepaired", "B1 scylla#8970", "P6", Tests("atoll_node", "a_round_agrees_only_after_repairing"),
         "deletions are purged before every owner has seen them";
 
-    /// A round goes on without the nodes that are away, or cannot answer (`healing/purge`).
+    /// A purge round continues without nodes that are down or cannot answer (`healing/purge`).
     /// Circumstance: an owner away for longer than `purge_after` while others delete.
     PurgeWhileAway = "purge-while-away", "B4 CASSANDRA-6117", "P6", Tests("scenarios", "purges::an_isolated_owner"),
         "deletions are purged while an owner is away";
@@ -367,24 +367,24 @@ atoll_seeded_bug::mutants! {
     DrainedHintsForgotten = "drained-hints-forgotten", "Atoll 2026-12", "P6", Tests("atoll_node", "a_drained_node_is_asked"),
         "deletions are purged while a drained node has a hint for an owner";
 
-    /// A hint ends although its target did not answer (`healing/handoff/deliver`).
+    /// A hint is removed although its target did not acknowledge it (`healing/handoff/deliver`).
     /// Circumstance: a put that misses a replica, and a target that is lost, busy or slow as its hints are delivered.
     HintRemovedUnacked = "hint-removed-unacked", "C1 scylla#4122", "P7", Tests("atoll_node", "healing::handoff::"),
         "hints are removed once they were sent, whether or not they are held";
 
-    /// A hint ends because another node was asked to bring its record (`healing/handoff/deliver`).
-    /// Circumstance: two holders of hints for one key, of which the one that was asked is lost before it delivers. Clusters had
-    /// a record promised 512 times without that: it came, or anti-entropy brought it.
+    /// A hint is removed because another node was asked to deliver its record (`healing/handoff/deliver`).
+    /// Circumstance: two nodes hold hints for one key, and the chosen one is lost before it delivers. In 512 simulated cases the
+    /// record still arrived, directly or through anti-entropy.
     ComingCountsAsHeld = "coming-counts-as-held", "C1 scylla#4122", "P7", Tests("atoll_node", "healing::handoff::"),
         "hints are removed because another holder promised to deliver";
 
-    /// A put that misses the target while its hint is in flight leaves no trace (`healing/handoff/writer`).
-    /// Circumstance: a put that misses the target between the reading of the record of an earlier hint and the target's
-    /// answer. Clusters came there 439 times without what was missed being lost: it had been read, or came another way.
+    /// A missed put is not recorded while a hint for its key is in flight (`healing/handoff/writer`).
+    /// Circumstance: a put misses the target after an earlier hint's record was read and before the target replies. In 439
+    /// simulated cases nothing was lost: the write was already in that record, or arrived another way.
     TouchedHintForgotten = "touched-hint-forgotten", "C3 garage Merkle todo", "P7", Tests("atoll_node", "healing::handoff::"),
         "a hint that was added again while it was delivered is removed all the same";
 
-    /// A fallback acknowledges what it has not kept (`healing/handoff`).
+    /// A fallback acknowledges a write before storing it (`healing/handoff`).
     /// Circumstance: a sloppy put, and a fallback that dies, or has no room, before the record is written.
     HeldBeforeWritten = "held-before-written", "D2 riak_kv sloppy", "P1", Tests("scenarios", "requests::a_fallback"),
         "a fallback acknowledges before the record that it keeps is durable";
@@ -404,17 +404,17 @@ atoll_seeded_bug::mutants! {
     RetriesTakeAllDialSlots = "retries-take-all-dial-slots", "Atoll 2026-12", "P3", Tests("atoll_node", "cluster::membership::dial_pacer::"),
         "dead peers delay the connections to live ones";
 
-    /// The detector takes its own pause for the silence of others (`cluster/membership/detector`).
-    /// Circumstance: a process that stands still for longer than others may be silent.
+    /// The detector mistakes its own pause for the silence of its peers (`cluster/membership/detector`).
+    /// Circumstance: a process is paused for longer than the silence timeout.
     PauseUnguarded = "pause-unguarded", "U17 scylladb#2014", "P3", Cluster,
         "a node that stood still suspects all others when it goes on";
 
-    /// A node that was marked down stays down, whatever it says, and takes no next generation (`cluster/membership`).
+    /// A node that was marked down stays down, and never advances its generation (`cluster/membership`).
     /// Circumstance: a node that was marked down and comes back.
     DownStays = "down-stays", "U17 scylladb#7815", "P3", Cluster,
         "a node that was marked down once stays down after its return";
 
-    /// A generation that others know of this node is not outgrown (`cluster/membership/swim`).
+    /// A node does not advance its generation beyond the one that its peers remember (`cluster/membership/swim`).
     /// Circumstance: a restart after the wall clock was set back.
     GenerationNotOutgrown = "generation-not-outgrown", "F4 CASSANDRA-10969", "P3", Tests("atoll_node", "a_clock_that_was_set_back_keeps_no_node_out"),
         "a node that starts with its clock set back never joins again";
@@ -424,12 +424,12 @@ atoll_seeded_bug::mutants! {
     AckCoversRecord = "ack-covers-record", "A9 Jepsen Riak", "P2", Cluster,
         "the context of an acknowledgement covers siblings that its client never read";
 
-    /// The incarnation of a copied directory is minted under before another node has confirmed it (`node`).
-    /// Circumstance: a clean stop, a copy, a life on the original, and a start on the copy.
+    /// A copied directory's incarnation issues dots before another node has confirmed it (`node`).
+    /// Circumstance: a clean stop, a copy, a run on the original, and a start on the copy.
     CopiedIncarnationReused = "copied-incarnation-reused", "A11 syncthing#6335", "P1", Tests("scenarios", "a_clean_rolling_restart_keeps_the_incarnations"),
         "a restored copy mints the dots that its original has used";
 
-    /// An outdated copy keeps what the others have deleted and purged since (`repair`).
+    /// An outdated copy keeps records that the other replicas have since deleted and purged (`repair`).
     /// Circumstance: a deletion that is purged between the copy and its return.
     PurgedCopyKept = "purged-copy-kept", "B3 scylla#3560", "P6", Tests("scenarios", "an_older_copy_forgets_what_was_purged_since"),
         "a restored copy brings back what was deleted and purged since it was taken";
@@ -444,7 +444,7 @@ atoll_seeded_bug::mutants! {
     ReplyDropped = "reply-dropped", "U14 scylladb#7472", "P11", Tests("atoll_node", "cluster::net::"),
         "a reply that finds the outbox full is thrown away";
 
-    /// A node that has just started takes nodes that it is not connected to for down (`service`).
+    /// A node that has just started treats peers that are not yet connected as down (`service`).
     /// Circumstance: a request within a round trip of a start.
     UnconnectedCountsAsDown = "unconnected-counts-as-down", "Atoll 2026-12", "P11", Tests("scenarios", "a_rolling_restart_makes_no_node_say"),
         "a node that has just started says that too few replicas are alive";
@@ -459,7 +459,7 @@ atoll_seeded_bug::mutants! {
     ScanWaitsForSilent = "scan-waits-for-silent", "Atoll 2026-12", "P11", Tests("scenarios", "incidents::no_quorum_request"),
         "a scan reaches its deadline although enough replicas would answer";
 
-    /// A caller that the own topology does not have is refused unheard (`control/topology/strangers`).
+    /// A caller that is missing from the local topology is refused without being consulted (`control/topology/strangers`).
     /// Circumstance: the disk of a founder is emptied after the cluster has grown.
     StrangerNeverHeard = "stranger-never-heard", "Atoll 2026-12", "P3", Cluster,
         "an emptied founder starts a cluster of its own";

@@ -19,7 +19,7 @@ use crate::time::MonoTime;
 /// (`docs/internals/decisions/0067`).
 pub const BURST_REQUESTS_MAX: usize = 32;
 
-/// Longest pause within a burst: about one round trip in a datacenter. A request that comes later shares no packet.
+/// The maximum delay within a burst: about one round trip in a datacenter. A request that comes later shares no packet.
 pub const BURST_PAUSE_MAX: Duration = Duration::from_micros(100);
 
 /// The latest requests to one node.

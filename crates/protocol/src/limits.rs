@@ -37,7 +37,7 @@ pub const META_BYTES_MAX: usize = 1_024 * 1_024;
 /// Longest name of a cluster, datacenter, rack, node, client or keyspace, in bytes.
 pub const NAME_BYTES_MAX: usize = 48;
 
-/// Most nodes that belong to a cluster at one time; tables stay small.
+/// The maximum number of nodes in a cluster. Keeps the tables small.
 pub const NODES_MAX: usize = 1_024;
 
 /// Most nodes that a cluster ever had, removed ones included. Indices are 16 bit and are never reused; a removed node takes at most
@@ -56,7 +56,7 @@ pub const REPLICATION_FACTOR_MAX: u8 = 15;
 /// Most keyspaces in a cluster.
 pub const KEYSPACES_MAX: usize = 1_024;
 
-/// Most grants to clients, of all keyspaces together: they are a part of the topology, which is one message.
+/// The maximum number of grants across all keyspaces. Grants are part of the topology, which must fit in one message.
 pub const GRANTS_MAX: usize = 4_096;
 
 /// Most gateway passwords in a cluster. At under 100 bytes each, their list fits one message.

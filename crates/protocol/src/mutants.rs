@@ -99,7 +99,7 @@ atoll_seeded_bug::mutants! {
     LocalClauseAnyDc = "local-clause-any-dc", "D12 riak_kv PR#587", "P1", Cluster,
         "acknowledgements of another datacenter satisfy LOCAL_QUORUM and LOCAL_ONE";
 
-    /// A get answers before its answer stands on a quorum; stale replicas are repaired behind it (`protocol/quorum`).
+    /// A get replies before its result is stored on a quorum, and repairs stale replicas afterwards (`protocol/quorum`).
     /// Circumstance: a put that reached a minority, then two gets that ask different majorities.
     NoReadWriteBack = "no-read-write-back", "D2 scylla#20458", "P3", Tests("atoll_protocol", "get::tests::scenarios"),
         "a quorum get does not wait for its read repair: a later one returns less";
@@ -110,8 +110,8 @@ atoll_seeded_bug::mutants! {
     ReadFailureIsNotFound = "read-failure-is-not-found", "D4 riak_cs#170", "P3", Tests("scenarios", "requests::a_failed_read"),
         "a replica that fails a read counts as an answer of not found";
 
-    /// Once further replicas were asked, all replicas that were asked count as having answered (`protocol/get`).
-    /// Circumstance: a replica slower than the patience of a get: a pause, a cut, a clogged link.
+    /// After a speculative read, all queried replicas count as having answered (`protocol/get`).
+    /// Circumstance: a replica is overdue because of a pause, a cut or a congested link.
     OverdueReadCounts = "overdue-read-counts", "D5 CASSANDRA-16807", "P3", Cluster,
         "after the speculative read, replicas that were asked count as answered";
 
@@ -130,18 +130,18 @@ atoll_seeded_bug::mutants! {
     JointPutCountsOne = "joint-put-counts-one", "moves scylladb#6126", "P1", Tests("atoll_protocol", "put::"),
         "during a move, the level of a put is met among the old owners only";
 
-    /// While the replicas of a keyspace change in number, a level counts all of them alike (`protocol::quorum`).
-    /// Circumstance: a get that meets new replicas, which lack what the old ones have acknowledged.
+    /// During a replication factor change, quorums do not distinguish old from new replicas (`protocol::quorum`).
+    /// Circumstance: a get reads new replicas, which lack writes that the old ones acknowledged.
     NextReplicasCountAlike = "next-replicas-count-alike", "Cassandra, replication factor raised before a repair", "P3", Tests("atoll_protocol", "quorum::"),
         "a keyspace with more replicas than before reads from those that have no data yet";
 
-    /// While a partition changes its owners, a get stands on the old ones only (`protocol/get`).
+    /// During a partition move, a get requires a quorum of only the old owners (`protocol/get`).
     /// Circumstance: a get before, and one after a put that was planned under the new owners.
     JointGetCountsOne = "joint-get-counts-one", "Garage, Jepsen set2", "P3", Tests("atoll_protocol", "get::"),
         "during a move, the answer of a get stands on the old owners only";
 
-    /// A replica carries out whatever it is asked, however old the topology that it was planned by (`protocol/topology`).
-    /// Circumstance: a coordinator that has not heard of a move when its last comparison begins, or long after it.
+    /// A replica executes requests that were planned with an outdated topology (`protocol/topology`).
+    /// Circumstance: a coordinator is still unaware of a move when its final repair begins, or long afterwards.
     StalePlanAccepted = "stale-plan-accepted", "moves riak_kv#1754", "P1", Tests("atoll_protocol", "topology::owners::"),
         "an owner that has handed a partition over goes on serving those who do not know";
 
@@ -150,13 +150,13 @@ atoll_seeded_bug::mutants! {
     RemovedDirectoryReturns = "removed-directory-returns", "moves scylladb#11217", "P6", Tests("atoll_protocol", "topology::"),
         "a removed node is a member again with its old data";
 
-    /// A server that does not tell its load has none (`protocol/scale`).
+    /// A server that does not report its load is counted as idle (`protocol/scale`).
     /// Circumstance: a server that is too busy to answer.
     SilentNodeCountsIdle = "silent-node-counts-idle", "scaling kubernetes#104387", "P9", Tests("atoll_protocol", "scale::"),
         "no servers come while the busiest ones are silent";
 
-    /// Refused requests are no load (`protocol/scale`).
-    /// Circumstance: a server that refuses most of what it is asked.
+    /// Refused requests are not counted as load (`protocol/scale`).
+    /// Circumstance: a server that refuses most of its requests.
     RefusedLoadNotCounted = "refused-load-not-counted", "scaling dynamic-dynamodb#319", "P9", Tests("atoll_protocol", "scale::"),
         "too few servers come for traffic that is being refused";
 
@@ -215,17 +215,17 @@ atoll_seeded_bug::mutants! {
     KeyspaceNewestWins = "keyspace-newest-wins", "F7 CASSANDRA-7069", "P1", Cluster,
         "a later definition of a keyspace replaces the earlier one, and its data are gone";
 
-    /// A record of which one writer's part is covered passes for covered (`protocol/record/version`).
+    /// A record counts as covered if any one writer's part is covered (`protocol/record/version`).
     /// Circumstance: concurrent puts of one key at two replicas, then a get that knows the one and asks for the other.
     CoveredByAny = "covered-by-any", "D6 scylla#19101", "P3", Cluster,
         "a replica with a concurrent record answers that its record is older";
 
-    /// A replica that says its record is older passes for one that holds what is answered (`protocol/get`).
+    /// A replica that reports an older record is counted as up to date (`protocol/get`).
     /// Circumstance: a put that reached a minority, then two gets that ask different majorities.
     OlderCountsAsSame = "older-counts-as-same", "D2 scylla#20458", "P3", Tests("atoll_protocol", "get::"),
         "a get does not repair the replica that says its record is older";
 
-    /// What the session saw is not asked for by a get (`protocol/get/session`).
+    /// A get ignores the session's context (`protocol/get/session`).
     /// Circumstance: a session that writes or reads at one replica, and then reads at a weak level at another.
     SessionGetForgotten = "session-get-forgotten", "U23 session after fail-over", "P4", Cluster,
         "a get of a session answers with less than the session has seen";
@@ -235,12 +235,12 @@ atoll_seeded_bug::mutants! {
     AbsentIsEqual = "absent-is-equal", "E2 riak_core PR#828", "P7", Cluster,
         "keys that a replica lacks altogether are never repaired";
 
-    /// A piece of a long record raises floors as if it were all of it (`protocol/record`).
+    /// One piece of a large record raises floors as if it were the whole record (`protocol/record`).
     /// Circumstance: siblings that outgrow a frame once they are joined.
     PieceClaimsAll = "piece-claims-all", "A6 riak_kv#746", "P2", Tests("atoll_protocol", "record::"),
         "a piece of a record claims to have seen the siblings that it leaves out";
 
-    /// A directory is confirmed whatever is remembered of it (`protocol/directory`).
+    /// A directory is confirmed regardless of its recorded history (`protocol/directory`).
     /// Circumstance: a disk that was emptied or replaced by an older copy, and a replica that missed a write.
     OutdatedDirectoryConfirmed = "outdated-directory-confirmed", "D7 scylla#12099", "P3", Tests("atoll_protocol", "directory::tests::what_lacks_something"),
         "an emptied or restored data directory answers reads at once";
@@ -255,8 +255,8 @@ atoll_seeded_bug::mutants! {
     OneSourceIsEnough = "one-source-is-enough", "D7 scylla#10887", "P3", Tests("atoll_protocol", "directory::"),
         "a filled data directory serves before it has caught up with a majority of the others";
 
-    /// Metadata is believed although the store beside it is another one (`node/data`).
-    /// Circumstance: the folder of the store lost, or the metadata.
+    /// Metadata is trusted although it belongs to a different store (`node/data`).
+    /// Circumstance: the store's folder or the metadata is lost.
     StoreNotBound = "store-not-bound", "H14 etcd 3.5", "P1", Cluster,
         "metadata is believed beside a store that was lost";
 
@@ -265,12 +265,12 @@ atoll_seeded_bug::mutants! {
     ReplacedAckCounts = "replaced-ack-counts", "B4 scylla#24415", "P1", Tests("atoll_protocol", "put::"),
         "an acknowledgement counts after the data directory behind it was replaced";
 
-    /// Of two definitions of one keyspace, the later one goes, with its data (`protocol/keyspace`).
+    /// The later of two definitions of one keyspace is dropped with its data (`protocol/keyspace`).
     /// Circumstance: different definitions created on both sides of a partition.
     LostKeyspaceForgotten = "lost-keyspace-forgotten", "F7 CASSANDRA-7069", "P1", Cluster,
         "what was written under the other definition of a keyspace cannot be reached any more";
 
-    /// Asking a peer too much counts as its being dead (`coordinator`).
+    /// A peer whose queue is full is treated as dead (`coordinator`).
     /// Circumstance: more requests at once than the queue to a peer holds.
     FullCountsAsDead = "full-counts-as-dead", "D3 Jepsen Scylla 4.2-rc3", "P11", Tests("atoll_protocol", "get::"),
         "a replica that is asked too much is reported as not alive";
@@ -280,7 +280,7 @@ atoll_seeded_bug::mutants! {
     DeadWriterUncovered = "dead-writer-uncovered", "U23 session after fail-over", "P4", Tests("atoll_protocol", "purge::"),
         "a session can never go on after a purge, because the writer of what it saw has died";
 
-    /// A get backs overdue replicas up only once (`protocol/get`).
+    /// A get sends speculative reads only once (`protocol/get`).
     /// Circumstance: several replicas die at once, and are not marked down yet.
     GetSpeculatesOnce = "get-speculates-once", "Atoll 2026-12", "P11", Tests("scenarios", "requests::a_get_outlasts"),
         "a get reaches its deadline although enough replicas would answer";
@@ -340,7 +340,7 @@ atoll_seeded_bug::mutants! {
     VoteIgnoresTerm = "vote-ignores-term", "serial Atoll design", "P1", Cluster,
         "two conditional writes both succeed";
 
-    /// A get returns a cell that lies beside a later promise (`protocol::serial`).
+    /// A get returns a cell although a later promise is stored with it (`protocol::serial`).
     /// Circumstance: a cell that reaches a majority only after they have promised.
     GetIgnoresPromise = "get-ignores-promise", "serial Atoll design", "P3", Tests("atoll_protocol", "serial::"),
         "a get returns a value that is never decided";

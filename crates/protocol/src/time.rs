@@ -36,7 +36,7 @@ impl MonoTime {
         Self(self.0.saturating_add(nanos))
     }
 
-    /// How long after `earlier` this instant is; zero when it is not.
+    /// The time elapsed since `earlier`, saturating at zero.
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }

@@ -28,7 +28,7 @@ use std::fmt;
 
 use quinn::{ConnectionError, VarInt};
 
-/// Longest reason that is kept or sent, in bytes: it must fit in one packet of 1 200 bytes beside its headers.
+/// The maximum length of a close reason, in bytes. It must fit in one 1 200-byte packet together with the headers.
 pub(crate) const REASON_BYTES_MAX: usize = 512;
 
 /// Why a side closed the connection. The numbers in the module's table are on the wire.

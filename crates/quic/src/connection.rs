@@ -348,7 +348,7 @@ impl Connection {
         self.handle.link.outbox_room.is_closed()
     }
 
-    /// Waits until the connection has ended and says how.
+    /// Waits until the connection is closed, and returns the reason.
     ///
     /// # Cancellation
     /// Cancel safe.

@@ -58,7 +58,7 @@ pub struct Environment {
     pub wall: WallClock,
 }
 
-/// Where random numbers and wall time come from. Cheap to clone; clones share their stream of connection ids.
+/// The sources of randomness and wall time. Cheap to clone; clones share one sequence of connection IDs.
 #[derive(Clone)]
 pub(crate) enum Sources {
     Machine,

@@ -1,7 +1,7 @@
 //! QUIC with mutual TLS: certified identities, lanes of pipelined frames, emulated links.
 //!
-//! The transport of the node and of the client SDK alike. It moves [`atoll_protocol::frame::Frame`]s between two
-//! certified peers and knows nothing of what they mean.
+//! The transport used by both the node and the client SDK. It carries [`atoll_protocol::frame::Frame`]s between two authenticated
+//! peers without interpreting them.
 //!
 //! ```text
 //!   Endpoint::bind ──┬── connect ── TLS, expected identity, admitted ──┐

@@ -78,7 +78,7 @@ pub(crate) struct RunArgs {
 }
 
 impl RunArgs {
-    /// The kinds of trouble that every plan has: those that were asked for, and those without which `mutant` hardly ever shows.
+    /// The fault kinds that every plan includes: the requested ones, and those needed to trigger `mutant` reliably.
     pub(crate) fn needs(&self, mutant: Option<&str>) -> &'static [&'static str] {
         let asked = |kind: &&str| self.with.iter().any(|with| with == kind);
         let kinds = Plan::kinds().into_iter().filter(asked);
@@ -228,7 +228,7 @@ pub(crate) enum Verdict {
     Violated,
 }
 
-/// Why a command did not do what was asked.
+/// A command's error.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     #[error("{0}")]

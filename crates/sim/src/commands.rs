@@ -26,7 +26,7 @@ const TOLD_IN_FULL: usize = 5;
 /// The maximum number of failure files.
 const FILES_MAX: usize = 100;
 
-/// Pause between two lines of progress.
+/// The interval between progress lines.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Where failure files go, below the current folder.
@@ -149,7 +149,7 @@ fn failure_path(seed: u64) -> PathBuf {
     Path::new(FAILURE_FOLDER).join(format!("seed-{seed}.json"))
 }
 
-/// Hunts every mutant, or those that were asked for.
+/// Searches for every mutant, or only the requested ones.
 pub(crate) fn mutants(arguments: &MutantsArgs) -> Result<Verdict, Error> {
     let mut candidates = candidates().map_err(Error::Usage)?;
     let is_known = |name: &&String| candidates.iter().any(|candidate| candidate.name == *name);

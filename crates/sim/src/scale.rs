@@ -24,7 +24,7 @@ const RATIO: &str = "a ratio rule";
 /// The totals over all seeds for one traffic pattern and policy.
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
-    /// Scenarios.
+    /// The number of scenarios.
     pub runs: u64,
     /// Seeds of the scenarios in which requests were too slow at any time.
     pub slow: Vec<u64>,

@@ -251,7 +251,7 @@ pub(crate) struct Operation {
     pub(crate) key: Bytes,
     /// Value or operand; empty for a delete.
     pub(crate) value: Bytes,
-    /// Where the value begins in the encoded operations.
+    /// The offset of the value in the encoded operations.
     pub(crate) value_at: usize,
 }
 

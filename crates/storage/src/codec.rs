@@ -20,7 +20,7 @@ impl<'a> Reader<'a> {
         Reader { rest: bytes }
     }
 
-    /// Bytes not yet taken.
+    /// The number of unread bytes.
     pub(crate) fn remaining(&self) -> usize {
         self.rest.len()
     }

@@ -26,7 +26,7 @@ pub(crate) enum Value {
     Delete,
 }
 
-/// Where the bytes of a put or an operand are.
+/// The location of the bytes of a put or an operand.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Payload {
     /// In memory, or in the block of a table.
@@ -35,7 +35,7 @@ pub(crate) enum Payload {
     Logged {
         /// The bytes.
         bytes: Bytes,
-        /// Where they begin in the segment.
+        /// The offset in the segment.
         offset: u64,
         /// The digest, computed at write time so that a flush need not read the value.
         digest: u64,
@@ -49,7 +49,7 @@ pub(crate) enum Payload {
 pub(crate) struct Pointer {
     /// The value file.
     pub(crate) file_id: u64,
-    /// Where the value begins.
+    /// The offset of the value.
     pub(crate) offset: u64,
     /// Its uncompressed length.
     pub(crate) bytes: u32,

@@ -30,7 +30,7 @@ pub enum Error {
         path: String,
     },
 
-    /// Stored bytes are not what was written. The rest of the store stays readable, if the engine is open.
+    /// Stored data is corrupt. If the engine is open, the rest of the store stays readable.
     #[error("{file} is corrupt at offset {offset}: {what}")]
     Corrupt {
         /// The damaged file, relative to the disk's root.
@@ -95,7 +95,7 @@ pub enum Error {
         source: MergeError,
     },
 
-    /// The options contradict each other or leave no room to work.
+    /// The options are inconsistent or too restrictive.
     #[error("invalid storage options: {what}")]
     InvalidOptions {
         /// The rule that is broken.

@@ -76,7 +76,7 @@ impl FileKind {
     }
 }
 
-/// Where a file is written before [`publish`].
+/// The temporary name of a file before [`publish`].
 pub(crate) fn temporary(name: &str) -> String {
     format!("{name}{TEMPORARY}")
 }

@@ -60,7 +60,7 @@ impl fmt::Display for MergeError {
 
 impl std::error::Error for MergeError {}
 
-/// For tests in which nothing is joined.
+/// A placeholder for tests that merge nothing.
 #[cfg(test)]
 pub(crate) struct Unused;
 

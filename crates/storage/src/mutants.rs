@@ -8,7 +8,7 @@ atoll_seeded_bug::mutants! {
     AckBeforeFsync = "ack-before-fsync", "H6 fjall#282", "P1", Cluster,
         "a write is acknowledged before the log is synced";
 
-    /// A failed fsync is tried once more, and the engine goes on (`storage/engine/commit`).
+    /// A failed fsync is retried, and the engine continues (`storage/engine/commit`).
     /// Circumstance: an fsync of the log that fails once and drops the pages, then a crash.
     FsyncRetried = "fsync-retried", "H1 ATC'20 fsync study", "P1", Tests("engine", "io_errors::"),
         "a failed fsync of the log is retried instead of poisoning the engine";
@@ -23,9 +23,9 @@ atoll_seeded_bug::mutants! {
     SealedMemtableUnread = "sealed-memtable-unread", "B10 scylla test_data_resurrection_in_memtable", "P3", Cluster,
         "what is being flushed is invisible to gets until the flush is installed";
 
-    /// A part of a record that a full disk took stays behind the log's end (`storage/wal/segment`).
-    /// Circumstance: the disk fills up within an append, space returns, less is appended or the segment is sealed, and a
-    /// crash comes before the flush: recovery takes the rest for damage.
+    /// A partial record written to a full disk remains after the log's end (`storage/wal/segment`).
+    /// Circumstance: the disk fills up during an append, space is freed, a shorter record is appended or the segment is sealed,
+    /// and a crash precedes the flush. Recovery mistakes the leftover bytes for corruption.
     PartialAppendKept = "partial-append-kept", "H11 scylla#6653", "P1", Tests("atoll_storage", "wal::"),
         "after a full disk the log keeps half a record, and does not open after a crash";
 
@@ -74,7 +74,7 @@ atoll_seeded_bug::mutants! {
     BlockChecksumSkipped = "block-checksum-skipped", "H2 FAST'17 CORDS", "P8", Tests("atoll_storage", "sstable::frame::"),
         "a damaged block is read as if it were sound";
 
-    /// Checksums do not cover the place where bytes belong (`storage/checksum`).
+    /// Checksums do not cover the location of the data (`storage/checksum`).
     /// Circumstance: a misdirected write or read of well-formed bytes.
     ChecksumWithoutPlace = "checksum-without-place", "H7 commonware#4260", "P8", Tests("atoll_storage", "sstable::"),
         "a sound block in the wrong place passes its check";
@@ -121,13 +121,13 @@ atoll_seeded_bug::mutants! {
     ValueDigestSkipped = "value-digest-skipped", "H2 FAST'17 CORDS", "P8", Tests("engine", "values::a_damaged_value_fails_its_key_only"),
         "a damaged value is read as if it were sound";
 
-    /// A relocation takes its table for the bottom (`storage/compaction/execute`).
-    /// Circumstance: an operand or a delete in a table that is relocated, with older entries of the key a level deeper.
-    /// Clusters relocate everywhere but in such a table.
+    /// A relocation treats its table as the bottom level (`storage/compaction/execute`).
+    /// Circumstance: an operand or a delete in a relocated table, with older entries of the key one level deeper. Simulated
+    /// clusters never relocate such a table.
     RelocationTakesBottom = "relocation-takes-bottom", "B1 CASSANDRA-18507", "P2", Tests("engine", "values_kept::"),
         "a relocation drops deletes and floors although deeper levels hold the key";
 
-    /// A value that cannot be read is relocated as something else, under the digest of that (`storage/compaction/outputs`).
+    /// An unreadable value is relocated with wrong contents and a matching digest (`storage/compaction/outputs`).
     /// Circumstance: bit rot in a value, its relocation, then a read.
     RelocationBlessesDamage = "relocation-blesses-damage", "H2 lsm-tree#300", "P8", Tests("engine", "values_kept::"),
         "a relocation writes a damaged value anew as if it were sound";
@@ -138,12 +138,12 @@ atoll_seeded_bug::mutants! {
     AbandonedFlushUnlinksSegment = "abandoned-flush-unlinks-segment", "H13 CASSANDRA-18336", "P1", Tests("engine", "values_kept::"),
         "a flush that a full disk stopped removes the log segment that it points into";
 
-    /// Values are looked for at the beginning of their record (`storage/wal/segment`).
+    /// Value pointers ignore the record header (`storage/wal/segment`).
     /// Circumstance: a separated value, and a read after its flush.
     PointerWithoutHeader = "pointer-without-header", "H7 badger#434", "P1", Cluster,
         "a pointer into the log is computed without the header of the record";
 
-    /// Recovery forgets where in the new segment a record is (`storage/engine/recovery`).
+    /// Recovery loses a record's offset in the new segment (`storage/engine/recovery`).
     /// Circumstance: a crash with separated values in the log, a start, a flush.
     RelogForgetsPlace = "relog-forgets-place", "H6 fjall#317", "P1", Cluster,
         "after a recovery all values in the log are taken to be in its first record";
@@ -153,12 +153,12 @@ atoll_seeded_bug::mutants! {
     SealedSegmentForgotten = "sealed-segment-forgotten", "H6 fjall#282", "P1", Enumerator,
         "a sync of the log does not cover the segment before the active one";
 
-    /// A record vouches for earlier segments before they are durable (`storage/wal/log`).
+    /// A record declares earlier segments durable before they are (`storage/wal/log`).
     /// Circumstance: `periodic` durability, a memtable sealed, a write, then a power loss that keeps only the latter.
     UnsyncedVouchedFor = "unsynced-vouched-for", "H3 RocksDB PR 10185", "P1", Enumerator,
         "a record says that the log before it is durable when it is not: a crash passes for damage";
 
-    /// No record says what was durable when it was written (`storage/wal/log`).
+    /// Log records omit how much of the log was durable when they were written (`storage/wal/log`).
     /// Circumstance: bit rot within the log, then a restart after a crash.
     RecordsVouchForNothing = "records-vouch-for-nothing", "H2 FAST'17 CORDS", "P1", Tests("atoll_storage", "wal::"),
         "no record vouches for the log before it: damage passes for a torn tail";
@@ -168,7 +168,7 @@ atoll_seeded_bug::mutants! {
     SpareForgotten = "spare-forgotten", "H11 tikv#16256", "P9", Enumerator,
         "log segments that were prepared ahead are forgotten: files without end";
 
-    /// Cached bytes are named by their offset only (`storage/cache`).
+    /// Cache keys contain only the offset, not the file (`storage/cache`).
     /// Circumstance: a cache, and two files that are read at one offset.
     CacheForgetsFile = "cache-forgets-file", "H7 RocksDB#7405", "P3", Cluster,
         "the cache answers with bytes of another file";

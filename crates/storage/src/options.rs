@@ -66,9 +66,9 @@ pub struct Options {
     pub key_bytes_max: usize,
     /// Longest value or operand accepted, in bytes: a full frame of the protocol (16 MiB). Joins may grow past it.
     pub value_bytes_max: usize,
-    /// Longest batch accepted, in encoded bytes; at least one largest operation.
+    /// The maximum encoded size of a batch. Must fit the largest single operation.
     pub batch_bytes_max: usize,
-    /// Writers that may write or wait for a group commit at once; one more is refused. Each is a blocked thread of the caller.
+    /// The maximum number of writers in, or waiting for, a group commit; further ones are refused. Each blocks a caller's thread.
     pub writers_queued_max: usize,
     /// Ordinary writes are refused while the file system has fewer free bytes, so that deletions ([`Purpose`](crate::Purpose)),
     /// flush and compaction keep room.
@@ -90,7 +90,7 @@ pub enum Durability {
     Periodic,
 }
 
-/// How a block of a table is compressed; a block that gains less than an eighth is stored as it is.
+/// The compression of table blocks. A block that shrinks by less than an eighth is stored uncompressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compression {
     /// No compression.

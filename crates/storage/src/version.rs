@@ -58,7 +58,7 @@ impl LiveTable {
         self.key_first().as_ref() <= key && key <= self.key_last().as_ref()
     }
 
-    /// Whether it was written before `dropped` and may hold some of it.
+    /// Whether this table predates `dropped` and may contain keys in that range.
     pub(crate) fn may_hold(&self, dropped: &DroppedRange) -> bool {
         self.file_id() < dropped.id
             && self.key_last() >= &dropped.start
@@ -87,7 +87,7 @@ pub(crate) struct LiveValues {
     pub(crate) live_bytes: u64,
     /// The uncompressed size of those values. 0 unless the file is sorted.
     pub(crate) raw_bytes: u64,
-    /// Tables that point into it.
+    /// The number of tables that reference the file.
     tables: u64,
 }
 

@@ -50,7 +50,7 @@ pub(crate) struct RunInputs {
     pub(crate) title: String,
 }
 
-/// Carries out a run.
+/// Executes a run.
 ///
 /// # Errors
 /// [`Error::Client`] if a process cannot connect, [`Error::Agent`] if one fails later.

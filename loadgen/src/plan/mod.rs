@@ -91,7 +91,7 @@ pub(crate) enum Answers {
     /// The nodes of a cluster.
     #[default]
     Cluster,
-    /// The generator itself: every request ends at once, so that it alone is measured.
+    /// Measures only the generator: every request completes immediately.
     #[serde(rename = "nobody")]
     Generator,
 }
@@ -198,7 +198,7 @@ impl Plan {
         problems
     }
 
-    /// How long the measured phase takes, as far as it can be known, in seconds.
+    /// The expected duration of the measured phase in seconds, if known.
     pub(crate) fn expected_seconds(&self) -> Option<f64> {
         match (self.extent, self.pace) {
             (Extent::Seconds(seconds), _) => Some(seconds),

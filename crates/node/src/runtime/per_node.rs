@@ -18,7 +18,7 @@ type Page<T> = Box<[OnceLock<Box<T>>]>;
 /// Every accessed index allocates, so callers must validate indices that come from messages.
 pub struct PerNode<T> {
     pages: Box<[OnceLock<Page<T>>]>,
-    /// One more than the greatest index that was asked for.
+    /// The highest index accessed, plus one.
     nodes: AtomicUsize,
     make: Box<dyn Fn(NodeIndex) -> T + Send + Sync>,
 }

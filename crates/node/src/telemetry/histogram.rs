@@ -14,11 +14,11 @@ const BOUNDS: [u64; 18] = [
 /// Stripes of a histogram: a few threads serve requests.
 const STRIPES: usize = 4;
 
-/// Threads that have counted something so far.
+/// The number of threads that have recorded a sample.
 static THREADS: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {
-    /// Which stripe this thread counts in.
+    /// The stripe in which this thread records samples.
     static STRIPE: usize = THREADS.fetch_add(1, Ordering::Relaxed) % STRIPES;
 }
 

@@ -6,7 +6,7 @@
 //! coordinator, service ─▶ Tracer ─▶ bounded queue ─▶ traces/export.rs ─▶ the same collector
 //! ```
 //!
-//! Names and units follow the conventions of OpenTelemetry; the names of Prometheus are made from them.
+//! Names and units follow the OpenTelemetry conventions. The Prometheus names are derived from them.
 //!
 //! Invariant: no label contains a key, a value or a client address, because each distinct label permanently costs memory in the
 //! monitoring system.

@@ -138,7 +138,7 @@ impl RequestTotals {
         Self { served, refused: 0, took: vec![served] }
     }
 
-    /// Requests that were carried out.
+    /// The number of requests served.
     pub fn served(&self) -> u64 {
         self.served
     }

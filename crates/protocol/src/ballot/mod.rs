@@ -92,7 +92,7 @@ pub enum BallotReply {
     },
     /// It has accepted the edits.
     Accepted,
-    /// It has promised a greater ballot.
+    /// The voter has promised a higher ballot.
     Outbid {
         /// The ballot that it has promised.
         promised: Ballot,

@@ -81,7 +81,7 @@ impl World {
         self.under_way.extend(self.topology.voters().iter().map(to_voter));
     }
 
-    /// Carries out one step: `choice` says which message, and what becomes of it.
+    /// Executes one step. `choice` selects a message and its outcome.
     fn step(&mut self, choice: u16) {
         let (fate, choice) = (choice % 8, usize::from(choice / 8));
         if fate == 0 {

@@ -82,7 +82,7 @@ pub(super) fn replace(
             format!("`{node}` is added with the share of `{old}`"),
         ));
     }
-    // For a node that is there already, this checks its place and address.
+    // For an existing node, this validates its location and address.
     plan.edits.push(Edit::Add { node: node.clone(), dc, rack, address, capacity });
     if let (Some(0), Some(capacity)) = (present, share) {
         plan.edits.push(Edit::Weigh { node, capacity });

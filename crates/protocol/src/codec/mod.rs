@@ -1,4 +1,4 @@
-//! The control-plane codec: the one place that knows bincode.
+//! The control-plane codec, and the only module that uses bincode.
 //!
 //! Messages are `serde` types; their bytes are bincode 2.0.1 in its fixed-width legacy configuration, which other
 //! codecs can read. Frames bound what is decoded; [`decode`] also refuses trailing bytes, while
@@ -28,7 +28,7 @@ pub enum CodecError {
     /// There are trailing bytes after the message.
     #[error("malformed message: {extra} bytes after its end")]
     Trailing {
-        /// How many bytes are left over.
+        /// The number of trailing bytes.
         extra: usize,
     },
     /// The message does not fit a frame.

@@ -49,7 +49,7 @@ pub struct Presented {
 pub struct Progress {
     /// The directory.
     pub directory: DirectoryId,
-    /// Times that a node was started on it, this one included.
+    /// The number of node starts on this directory, including the current one.
     pub starts: u64,
     /// A random id chosen at process start.
     pub boot: u64,

@@ -30,7 +30,7 @@ pub struct Noted {
     pub directory: DirectoryId,
     /// Sequence number that its store had reached.
     pub sequence: u64,
-    /// Whether it was being filled.
+    /// The serving state, which shows whether a refill was in progress.
     pub standing: ServingState,
 }
 

@@ -83,7 +83,7 @@ impl NodeHealth {
         now.since(self.heard)
     }
 
-    /// Whether nothing recent is known about it.
+    /// Whether there are no recent observations of the node.
     pub(super) fn is_idle(&self, now: MonoTime) -> bool {
         self.silence(now) > IDLE_AFTER && !self.is_suspect(now)
     }

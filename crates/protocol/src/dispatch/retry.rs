@@ -59,7 +59,7 @@ pub enum AttemptError<'a> {
 pub enum Silence {
     /// It is the first since the last reply: the node may only be slow.
     Begins,
-    /// Nothing was heard since the timeout before: the node is probably dead.
+    /// No response since the previous timeout: the node is probably dead.
     Lasts,
 }
 
@@ -157,7 +157,7 @@ impl RetryBudget {
         let _ = self.saved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more);
     }
 
-    /// True if a retry could be paid for now.
+    /// Whether the budget allows a retry now.
     pub(super) fn can_spend(&self) -> bool {
         self.saved.load(Ordering::Relaxed) >= RETRY_COST
     }
@@ -170,7 +170,7 @@ impl RetryBudget {
         }
     }
 
-    /// Pays for a retry; false if there is not enough.
+    /// Charges a retry to the budget; false if the budget is insufficient.
     pub fn spend(&self) -> bool {
         let less = |saved: u64| saved.checked_sub(RETRY_COST);
         self.saved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less).is_ok()

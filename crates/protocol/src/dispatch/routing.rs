@@ -29,7 +29,7 @@ use crate::quorum::Level;
 use crate::topology::Topology;
 use crate::wire::Request;
 
-/// Distance of a datacenter that nothing is known about: farther than any that was measured.
+/// The distance assumed for an unmeasured datacenter: greater than any measured one.
 const UNKNOWN_DISTANCE: Duration = Duration::from_secs(3_600);
 
 /// Whether other datacenters may serve a request.
@@ -61,7 +61,7 @@ pub enum Condition {
     Suspect,
     /// A dial is in progress.
     Dialing,
-    /// No request has asked for it, or its backoff is over.
+    /// No request has needed a connection yet, or the backoff has expired.
     Idle,
     /// The connection was lost and is not yet restored. The node may be permanently down.
     Away,
@@ -282,7 +282,7 @@ fn score(candidate: &Candidate) -> u128 {
     }
 }
 
-/// True if `candidates` has one in good health, so that looking further is not needed.
+/// Whether any candidate is healthy, in which case the search can stop.
 pub(super) fn has_healthy(candidates: &[Candidate]) -> bool {
     candidates.iter().any(|candidate| candidate.condition.is_responsive())
 }

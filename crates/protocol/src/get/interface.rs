@@ -133,12 +133,12 @@ pub enum GetInput {
         /// The replica.
         from: NodeIndex,
     },
-    /// `from` has another data directory now: what it has answered or stored may be gone.
+    /// The data directory of `from` was replaced, so data that it returned or stored may be lost.
     Replaced {
         /// The replica.
         from: NodeIndex,
     },
-    /// The speculative reads that were asked for may go out.
+    /// The requested speculative reads may be sent.
     Granted,
     /// A timer requested with `WakeAt` has fired.
     Tick,
@@ -185,7 +185,7 @@ pub enum GetEffect {
 pub enum ReadReason {
     /// The level needs it, or another one failed.
     Needed,
-    /// Another one is overdue.
+    /// Another read is overdue.
     Speculative,
     /// The get is late, and reads every replica that helps, whatever the budget of speculative reads.
     Late,
@@ -200,7 +200,7 @@ pub struct GetOutcome {
     pub answered: u16,
     /// Replicas that were found stale before the answer.
     pub stale: u16,
-    /// Speculative reads that answered while replicas asked before them still had not.
+    /// Speculative reads that completed before an earlier read.
     pub won: u16,
 }
 

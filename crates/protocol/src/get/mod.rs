@@ -78,7 +78,7 @@ enum Stage {
     Pending,
     /// The client has its answer; stale replicas are still repaired.
     Answered,
-    /// The client has an error; nothing more will happen.
+    /// An error was returned to the client. This state is final.
     GaveUp,
 }
 

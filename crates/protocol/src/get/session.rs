@@ -12,7 +12,7 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::time::MonoTime;
 
 impl GetMachine {
-    /// True if the session has seen more than what was read so far.
+    /// Whether the session has seen versions that the replies so far lack.
     pub(super) fn is_behind(&self) -> bool {
         let session = self.plan.at_least.as_ref();
         let is_behind = session.is_some_and(|session| !self.joined.has_seen(session));

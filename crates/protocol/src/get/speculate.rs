@@ -18,14 +18,14 @@ use crate::time::MonoTime;
 /// The speculation state of a get.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Hedge {
-    /// When to ask for speculative reads next, and how long to wait if they are refused then.
+    /// When to next request speculative reads, and the retry delay if they are refused.
     next: Option<(MonoTime, Duration)>,
-    /// Whether the first replicas were found overdue, and backed up as far as that is possible.
+    /// Whether the initial reads became overdue, and all possible speculative reads were sent.
     pub(super) has_fired: bool,
 }
 
 impl Hedge {
-    /// Whether the replicas that were asked first are still waited for.
+    /// Whether the get is still waiting for the initially queried replicas.
     pub(super) fn is_patient(self) -> bool {
         self.next.is_some() && !self.has_fired
     }
@@ -163,7 +163,7 @@ impl GetMachine {
         unread
     }
 
-    /// Speculative reads that answered while one that they backed up has not.
+    /// The number of speculative reads that completed while a read they backed up was still pending.
     pub(super) fn won(&self) -> u16 {
         let slots = || self.plan.replicas.iter().zip(&self.states);
         let is_speculative = |replica: &Replica| self.speculative.contains(&replica.node);

@@ -12,7 +12,7 @@ pub enum Contact {
     Direct,
     /// It does not respond, but a peer that does reports hearing it.
     Indirect,
-    /// There is no sign of it.
+    /// No sign of isolation.
     None,
 }
 

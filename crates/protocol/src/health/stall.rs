@@ -38,9 +38,9 @@ pub enum DiskState {
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct IoCount {
-    /// Those that were submitted.
+    /// The number of operations submitted.
     pub started: u64,
-    /// Those that have returned.
+    /// The number of operations completed.
     pub completed: u64,
 }
 

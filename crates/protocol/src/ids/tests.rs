@@ -1,4 +1,4 @@
-//! Names, good and bad, and how ids print.
+//! Tests name validation and the formatting of IDs.
 
 use super::{Epoch, Incarnation, Name};
 use crate::limits::NAME_BYTES_MAX;

@@ -69,7 +69,7 @@ pub enum Conflict {
     Lww,
 }
 
-/// A text that is not a [`Conflict`].
+/// An error in parsing a [`Conflict`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{text}` is not a conflict mode: write `siblings` or `lww`")]
 pub struct ConflictError {

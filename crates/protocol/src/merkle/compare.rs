@@ -1,4 +1,4 @@
-//! Compares what two replicas hold of a range, key by key.
+//! Compares a range on two replicas, key by key.
 
 use std::cmp::Ordering;
 

@@ -39,7 +39,7 @@ type Distance = i64;
 /// More than the edges of any path, which has at most four for each of 2^16 nodes.
 const COST_UNIT: Distance = 1 << 20;
 
-/// What a step can cost: that of the new node minus that of the replaced one.
+/// The possible costs of a step: the new node's cost minus the replaced node's.
 const STEP_COSTS: [Distance; 3] = [-COST_UNIT, 0, COST_UNIT];
 
 /// For each of `STEP_COSTS` and each start of a step, the nodes where it can end.
@@ -189,7 +189,7 @@ impl Flow {
         let mut successors = all.clone();
         let mut untried = vec![Vec::new(); nodes + 1];
         for (row, members) in self.rows.iter().enumerate().rev() {
-            // A path ends at the first node with room: going on cannot make it cheaper.
+            // A path ends at the first node with spare capacity: extending it cannot lower its cost.
             let full = members.iter().copied().filter(|&member| self.room[member] == 0);
             for from in full.chain((members.len() < self.length).then_some(self.source())) {
                 untried[from].push(row);

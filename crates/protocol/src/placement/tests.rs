@@ -256,7 +256,7 @@ fn a_fresh_table_scatters() {
     }
 }
 
-/// Most partitions that two nodes share, in hundredths of those that one of them has.
+/// The most partitions shared by two nodes, as a percentage of one node's partitions.
 fn most_shared(nodes: &[Candidate], table: &Table) -> usize {
     let rows_with = |all: &[NodeIndex]| {
         let rows = table.partitions().iter().map(|partition| table.row(partition));

@@ -155,7 +155,7 @@ impl PurgeFrontier {
         Trimmed::Nothing
     }
 
-    /// Whether a replica with this frontier has to look at its own record before it joins `incoming`.
+    /// Whether a replica with this frontier must read its own record before merging `incoming`.
     pub fn concerns(&self, incoming: &Record) -> bool {
         match incoming.accepted() {
             Some(round) => self.has_ended(round.term),
@@ -212,11 +212,11 @@ impl PurgeFrontier {
 /// How much of a record was purged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trimmed {
-    /// Nothing: it is alive, or not all owners have seen it dead.
+    /// Nothing is purged: the record is live, or not all owners have seen its deletion or expiry.
     Nothing,
-    /// Some cells; others are left.
+    /// Some cells are purged, and others remain.
     Some,
-    /// All of it: nothing is left to store.
+    /// The whole record is purged.
     All,
 }
 

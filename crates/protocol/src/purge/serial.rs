@@ -1,7 +1,7 @@
 //! Purges of serial records, which compare terms instead of dots.
 //!
-//! From its cut on, an owner takes no offer of a term up to the time of that cut (`serial::Acceptor`). After the repairs, every
-//! owner has therefore seen all cells of terms up to the frontier's time, and the frontier stands for their promises.
+//! After its cut, an owner rejects offers with terms up to the time of that cut (`serial::Acceptor`). After the repairs, every
+//! owner has therefore seen all cells with terms up to the frontier's time, and the frontier replaces their promises.
 
 use super::{PurgeFrontier, Trimmed};
 use crate::mutants::{Mutant, seeded_bug};

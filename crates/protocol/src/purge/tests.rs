@@ -198,7 +198,7 @@ enum What {
     Deletion,
 }
 
-/// What the client had read of that owner before.
+/// The client's earlier read from that owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Seen {
     Nothing,
@@ -212,7 +212,7 @@ struct Model {
     minted: [u64; 3],
     messages: Vec<(usize, Record)>,
     clock: u64,
-    /// Writes that some client had seen when it wrote; and those of them that all owners have seen superseded.
+    /// Writes covered by the context of a later write, and the subset that all owners have seen superseded.
     superseded: Vec<Dot>,
     gone: Vec<Dot>,
 }

@@ -102,7 +102,7 @@ pub enum PutEffect {
     Hold {
         /// The fallback.
         to: NodeIndex,
-        /// The replica that it stands in for.
+        /// The replica that this fallback substitutes for.
         owner: NodeIndex,
     },
     /// `owner` is not known to have the record, so it must be delivered later.

@@ -1,7 +1,7 @@
 //! Coordinates one client put (or delete): from preference list to quorum.
 //!
-//! Driven by `crates/node/src/request/coordinator`, in the node and in the simulator alike; performs no I/O and holds no record: the
-//! driver keeps the bytes, this machine says which nodes get them.
+//! Driven by `crates/node/src/request/coordinator`, in both the node and the simulator. Performs no I/O and holds no record: the
+//! driver keeps the bytes, and this state machine chooses their recipients.
 //!
 //! 1. Admission ([`PutMachine::admit`]): if the live replicas cannot satisfy the level, fail before anything is
 //!    written.

@@ -28,7 +28,7 @@ impl Membership {
     }
 }
 
-/// What a tally needs to know about a replica.
+/// The properties of a replica that affect a tally.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Responder {
     /// Its datacenter.

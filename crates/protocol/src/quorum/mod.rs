@@ -53,13 +53,13 @@ pub struct QuorumSpec {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{level} needs {needed} {what}, and the keyspace has {available}")]
 pub struct Unsatisfiable {
-    /// The level that was asked.
+    /// The requested consistency level.
     pub level: Level,
     /// The unit of `needed` and `available`, such as "replicas".
     pub what: &'static str,
     /// How many the level needs.
     pub needed: u16,
-    /// How many there are.
+    /// The number available.
     pub available: u16,
 }
 
@@ -81,7 +81,7 @@ pub struct Shortfall {
     pub dc: Option<DcIndex>,
     /// Acks that the clause needs.
     pub needed: u16,
-    /// Acks that it has, or could still get, depending on the question asked.
+    /// The acks received, or those still attainable, depending on the query.
     pub have: u16,
 }
 

@@ -1,4 +1,4 @@
-//! Levels as text, and every tally of small clusters against the definition of its level.
+//! Tests the text form of levels, and checks every tally of small clusters against the level's definition.
 
 use super::{Level, Membership, QuorumSpec, Responder, Tally, Verdict};
 use crate::ids::DcIndex;
@@ -41,7 +41,7 @@ pub(crate) fn is_met(level: Level, replicas: &[u8], local: usize, acked: &[u16])
     }
 }
 
-/// Fewest acks that satisfy the level from `acked` on, when `left` more can come; `None` if it cannot be satisfied.
+/// The minimum acks needed beyond `acked`, given that `left` more are possible; `None` if the level cannot be satisfied.
 pub(crate) fn distance(
     level: Level,
     replicas: &[u8],
@@ -300,10 +300,10 @@ fn level_names() {
     assert!(!Level::LocalQuorumPlus(1).is_local());
 }
 
-/// Replicas of one datacenter: those that stay, those that leave and those that come.
+/// The numbers of staying, leaving and joining replicas in one datacenter.
 type Change = [u8; 3];
 
-/// A joint level is met if and only if it is met among the replicas before and among those after, for all acknowledgements.
+/// For any set of acknowledgements, a joint level is met if and only if both the old and the new replica set meet it.
 #[test]
 #[ignore = "slow"]
 fn a_joint_level_is_met_in_both_sets() {

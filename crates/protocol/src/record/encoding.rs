@@ -60,7 +60,7 @@ const CELL_HEAD_BYTES: usize = 8 + 8 + 8 + 1 + 4;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a record: {what}")]
 pub struct RecordError {
-    /// The first thing that is wrong.
+    /// The first problem found.
     pub what: &'static str,
 }
 

@@ -193,7 +193,7 @@ impl Record {
         };
         let replaces = |sibling: &Cell| {
             let lineage = sibling.body.lineage();
-            // A tombstone from before cluster version 3 does not say what it saw.
+            // A tombstone from before cluster version 3 does not record which writes it had seen.
             let is_later_deletion = history.is_native
                 && sibling.body == super::CellBody::Tombstone
                 && sibling.timestamp > timestamp;

@@ -232,7 +232,7 @@ impl Record {
         context
     }
 
-    /// True if this record holds, or supersedes, all that a session with this context has seen of the key.
+    /// Whether this record contains or supersedes every version in the session's context.
     ///
     /// In an `lww` keyspace that is the greatest (timestamp, dot) which the session saw. Where its context names several
     /// dots and the timestamps are equal, any of the dots will do.

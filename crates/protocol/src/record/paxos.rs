@@ -52,7 +52,7 @@ pub(super) struct Paxos {
 }
 
 impl Record {
-    /// A promise alone: what a prepare sends.
+    /// A state with only a promise, as sent in the prepare phase.
     pub fn promising(term: Term) -> Self {
         assert!(term.time > Timestamp(0), "zero means no term");
         let paxos = Paxos { promise: Some(term), ..Paxos::default() };

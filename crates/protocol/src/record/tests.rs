@@ -24,13 +24,13 @@ enum Step {
     Read { replica: usize, session: usize },
     /// A replica's whole record is sent off.
     Ship { from: usize, to: usize },
-    /// Some shipment arrives; it may arrive again later.
+    /// Delivers a sent record, which may be delivered again later.
     Deliver { shipment: usize },
     /// Some shipment is lost.
     Lose { shipment: usize },
-    /// What a replica holds becomes durable.
+    /// A replica's state becomes durable.
     Fsync { replica: usize },
-    /// A replica forgets what was not durable and comes back under a new incarnation.
+    /// A replica loses its unsynced state and restarts with a new incarnation.
     Crash { replica: usize },
     /// Its clock jumps.
     Clock { replica: usize, micros: u64 },
@@ -316,7 +316,7 @@ proptest! {
     }
 }
 
-/// Puts through coordinators that have all seen everything, as a client would do them one after the other.
+/// Issues sequential puts through coordinators that are all up to date.
 struct Coordinators {
     record: Record,
     lives: Vec<Incarnation>,
@@ -329,7 +329,7 @@ impl Coordinators {
         Self { record: Record::empty(Conflict::Siblings), lives, counter: 0 }
     }
 
-    /// Puts with this context; the context of the acknowledgement.
+    /// Puts with `context`, and returns the acknowledgement's context.
     fn put(&mut self, context: &Context) -> Context {
         self.counter += 1;
         let life = self.lives[usize::try_from(self.counter).unwrap() % self.lives.len()];
@@ -471,7 +471,7 @@ fn sample() -> Record {
     record
 }
 
-/// Two cells under one dot are an alarm, and neither covers the other; records of two modes never compare.
+/// Different cells with the same dot are an anomaly, and neither covers the other. Records of different modes are incomparable.
 #[test]
 fn what_covers_nothing_is_sent() {
     for conflict in [Conflict::Siblings, Conflict::Lww] {

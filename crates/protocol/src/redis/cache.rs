@@ -32,7 +32,7 @@ pub enum CacheAction {
     Delete,
     /// Changes an unsigned counter. It wraps at the top, and stops at zero.
     Count {
-        /// What is added.
+        /// The amount to add.
         delta: i128,
         /// The value and expiration time to create a missing counter with.
         initial: Option<(u64, i64)>,

@@ -282,7 +282,7 @@ fn split_element(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     rest.split_at_checked(u32::from_le_bytes(*length) as usize)
 }
 
-/// How many of `numbers` count up from the first.
+/// The length of the initial run of consecutive `numbers`.
 fn consecutive(numbers: &[u32]) -> usize {
     const BLOCK: usize = 64;
     let first = numbers.first().copied().unwrap_or_default();

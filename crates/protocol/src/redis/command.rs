@@ -41,7 +41,7 @@ pub(super) enum KeyArguments {
     Leading(usize),
     /// Every Nth.
     Every(usize),
-    /// As many as the first argument says.
+    /// The first argument gives the count.
     Counted,
     /// Every Nth, and a gateway sends one command for each.
     Split(usize),

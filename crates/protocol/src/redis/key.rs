@@ -19,10 +19,10 @@ use crate::record::{Cell, CellBody, ValueType};
 use crate::time::WallTime;
 use crate::version::Timestamp;
 
-/// What a missing key reads as.
+/// The value that a missing key is treated as.
 static EMPTY: Collection = Collection::new(ValueType::Set);
 
-/// One key at one moment.
+/// The state of one key at a point in time.
 #[derive(Clone, Debug)]
 pub struct Key {
     pub(super) rules: Rules,

@@ -47,7 +47,7 @@ pub enum Step {
 }
 
 impl Requirement {
-    /// What a keyspace needs to hold values of this type.
+    /// The requirement on a keyspace for storing values of this type.
     pub fn of_type(value_type: ValueType) -> Self {
         match value_type {
             ValueType::String(_) => Self::Any,

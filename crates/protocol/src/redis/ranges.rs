@@ -14,7 +14,7 @@ use crate::record::ValueType::SortedSet;
 /// All ranks.
 pub(super) const ALL: Range<usize> = 0..usize::MAX;
 
-/// What the bounds of a range are.
+/// The kind of a range's bounds.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum By {
     Rank,

@@ -58,7 +58,7 @@ pub struct Item {
 /// The outcomes that memcached distinguishes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ItemStatus {
-    /// It was done.
+    /// The command succeeded.
     Done,
     /// The key has no value.
     NotFound,

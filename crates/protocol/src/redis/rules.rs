@@ -1,4 +1,4 @@
-//! What a database allows, and how it refuses the rest.
+//! The commands that a database allows, and the errors for the others.
 
 use std::time::Duration;
 

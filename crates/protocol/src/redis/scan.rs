@@ -9,7 +9,7 @@ use crate::limits::KEY_BYTES_MAX;
 /// The longest pattern. Matching takes its length times that of the text.
 const PATTERN_BYTES_MAX: usize = KEY_BYTES_MAX;
 
-/// A cursor, and what follows it.
+/// A scan's cursor and options.
 #[derive(Clone, Debug, Default)]
 pub struct ScanOptions {
     /// Where to continue.

@@ -90,7 +90,7 @@ pub static COMMANDS: &[Command] = &[
     read("sorted set", "zrangebyscore", -4, Serial, |key, args| {
         zrange(key, args, Some((Score, First)))
     }),
-    // From here on: nodes with `Feature::RedisExpiry`.
+    // The following commands require `Feature::RedisExpiry`.
     read("string", "getrange", 4, Any, strings::getrange),
     read("string", "substr", 4, Any, strings::getrange),
     write("string", "setrange", 4, Serial, strings::setrange),

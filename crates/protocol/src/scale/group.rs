@@ -46,9 +46,9 @@ pub struct Server {
 pub enum Kind {
     /// An operator has added it.
     Fixed,
-    /// Scaling has added it, and may remove it.
+    /// Added by the autoscaler, which may also remove it.
     Elastic,
-    /// Scaling has asked for it, and it does not serve yet.
+    /// Requested by the autoscaler, but not serving yet.
     Coming,
 }
 

@@ -25,7 +25,7 @@ use crate::token::Token;
 pub use cursor::{Cursor, CursorError};
 pub use merge::{Listed, Listing, merge};
 
-/// Most segments that a scan can be cut into.
+/// The maximum number of segments in a scan.
 pub const SEGMENTS_MAX: u32 = 65_536;
 
 /// Selects the keys of a scan.

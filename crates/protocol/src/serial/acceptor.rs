@@ -12,7 +12,7 @@ use crate::version::Timestamp;
 /// A replica's answer to an offer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Vote {
-    /// It has joined the offer, and knows no later term.
+    /// The replica has merged the offer, and knows no later term.
     Granted,
     /// It has joined the offer, but knows a later term, of this time.
     Outvoted(Timestamp),

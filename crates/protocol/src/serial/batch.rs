@@ -28,7 +28,7 @@ struct Entry {
     operations: Vec<Operation>,
 }
 
-/// A run that takes too long for a stripe.
+/// A computation that is too slow to run on a stripe.
 #[derive(Debug)]
 pub struct Computation {
     pub(super) batch: Arc<Batch>,

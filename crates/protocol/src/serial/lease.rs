@@ -17,7 +17,7 @@ use super::{Action, Change, Precondition, Version};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::time::MonoTime;
 
-/// How much longer than the lease its value lives.
+/// How long a lease's stored value outlives the lease.
 const EXPIRY_MARGIN: Duration = Duration::from_secs(60);
 
 /// Renewals within one TTL.
@@ -50,10 +50,10 @@ pub struct Tenure {
     pub until: MonoTime,
 }
 
-/// Who has the key, as a read shows.
+/// The holder of the key, according to a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Occupant {
-    /// No one else.
+    /// No other holder.
     None,
     /// Another holder, with its label.
     Holder(String),
@@ -88,7 +88,7 @@ enum Ownership {
 }
 
 impl LeaseMachine {
-    /// A contender. `id` must be random; `label` is for people.
+    /// Creates a contender. `id` must be random; `label` is for display.
     pub fn new(ttl: Duration, id: u64, label: &str) -> Self {
         assert!(!ttl.is_zero(), "a lease lasts");
         let value = format!("lease {}ms {id:016x} {label}", ttl.as_nanos().div_ceil(1_000_000));

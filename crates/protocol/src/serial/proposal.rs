@@ -165,7 +165,7 @@ impl Proposal {
         Some(Record::promising(term))
     }
 
-    /// What the driver must run before the next offer, if that is why there was none.
+    /// Takes the computation, if any, that the driver must run before the next offer can be made.
     pub fn take_computation(&mut self) -> Option<Computation> {
         self.wanted.take().map(|computation| *computation)
     }

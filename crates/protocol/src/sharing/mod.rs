@@ -23,7 +23,7 @@ pub const FLOOD_MIN: usize = 1_024;
 /// A reply within one datacenter is slow after a fifth of the default deadline.
 pub const SLOW_LOCAL: Duration = Duration::from_millis(200);
 
-/// Others get two round trips of 300 ms more.
+/// Remote nodes are allowed two additional round trips of 300 ms.
 pub const SLOW_REMOTE: Duration = Duration::from_millis(800);
 
 /// An idle client may send the requests of this period at once.
@@ -110,8 +110,8 @@ impl Share {
 
 /// Whether a client may hold `own` of a resource, if all clients then hold `total`. `holders` counts them.
 ///
-/// What is held cannot be taken away. A client within its equal share may therefore exceed `capacity` by half, which blocks the larger
-/// ones until they have released enough.
+/// Held capacity cannot be revoked. A client within its equal share may therefore exceed `capacity` by half, which blocks the
+/// larger clients until they have released enough.
 pub fn may_hold(
     own: usize,
     total: usize,

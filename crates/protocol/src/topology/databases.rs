@@ -19,10 +19,10 @@ use crate::quorum::Level;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AcrossKeys {
-    /// No.
+    /// Refused.
     #[default]
     Refuse,
-    /// Yes; they are atomic for each key, but not as a whole.
+    /// Allowed, and atomic for each key but not across keys.
     Each,
 }
 
@@ -30,7 +30,7 @@ pub enum AcrossKeys {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum IfAbsent {
-    /// No.
+    /// Refused.
     #[default]
     Refuse,
     /// Yes; only the caller's datacenter is checked, so two callers can both win.

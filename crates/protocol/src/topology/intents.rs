@@ -124,7 +124,7 @@ impl Topology {
     pub(super) fn make_internal(&mut self, edit: &InternalEdit) -> Result<(), Refusal> {
         let mut intents = Intents::clone(&self.intents);
         match edit {
-            // These change how the other edits are made.
+            // These only modify how the other edits are applied.
             InternalEdit::Electorate(_) | InternalEdit::IgnoreRemoved => {}
             InternalEdit::BeginShrinking(dc) => drop(intents.shrinking.insert(*dc)),
             InternalEdit::EndShrinking(dc) => {

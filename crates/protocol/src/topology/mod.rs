@@ -184,12 +184,12 @@ impl Topology {
         &self.cluster
     }
 
-    /// Version; 1 when it comes from a file.
+    /// The topology's version; 1 if it was loaded from a file.
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
 
-    /// Digest of the epoch that this one was made from; 0 for the first.
+    /// The digest of the parent epoch; 0 for the first epoch.
     pub fn parent(&self) -> u64 {
         self.membership.parent
     }

@@ -136,7 +136,7 @@ pub fn parse_rate(text: &str) -> Result<NonZeroU64, UnitError> {
     })
 }
 
-/// True if `text` is `word`, whatever its case and its separators.
+/// Whether `text` equals `word`, ignoring case and separators.
 pub fn is_word(text: &str, word: &str) -> bool {
     let letters = |text: &str| {
         let text = text.trim().to_ascii_lowercase();

@@ -80,7 +80,7 @@ impl Timestamp {
 /// The only entry in the context of a serial key. It tells clients that the timestamp is a version.
 const SERIAL: Incarnation = Incarnation(u64::from_le_bytes(*b"\0serial\0"));
 
-/// What a client has seen of one key. Opaque to clients; see [`Context::encode`] for its bytes.
+/// The versions of one key that a client has seen. Opaque to clients; see [`Context::encode`] for the encoding.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Context {
     token: u64,
@@ -96,7 +96,7 @@ pub enum ContextError {
     /// Truncated, altered or never a context.
     #[error("the context is damaged ({what}); pass it exactly as a get or put returned it")]
     Damaged {
-        /// The first thing that is wrong.
+        /// The first problem found.
         what: &'static str,
     },
     /// A context of another key.
@@ -143,7 +143,7 @@ impl Context {
         Self { token, ..Self::default() }
     }
 
-    /// Notes that every live dot of `incarnation` up to `counter` was seen.
+    /// Records that every live dot of `incarnation` up to `counter` was seen.
     pub fn observe(&mut self, incarnation: Incarnation, counter: u64) {
         let place = self.entries.partition_point(|(of, _)| *of < incarnation);
         match self.entries.get_mut(place) {
@@ -152,7 +152,7 @@ impl Context {
         }
     }
 
-    /// Notes that a cell of this timestamp was seen.
+    /// Records that a cell of this timestamp was seen.
     pub fn observe_timestamp(&mut self, timestamp: Timestamp) {
         self.timestamp = self.timestamp.max(timestamp);
     }
@@ -167,7 +167,7 @@ impl Context {
         self.token
     }
 
-    /// Greatest counter seen of `incarnation`.
+    /// The highest counter seen for `incarnation`.
     pub fn counter(&self, incarnation: Incarnation) -> Option<u64> {
         let place = self.entries.binary_search_by_key(&incarnation, |(of, _)| *of).ok()?;
         self.entries.get(place).map(|(_, counter)| *counter)
@@ -183,7 +183,7 @@ impl Context {
         self.entries.iter().copied()
     }
 
-    /// Joins what `other` has seen into this context.
+    /// Merges `other` into this context.
     ///
     /// # Panics
     /// If the contexts are of different keys.

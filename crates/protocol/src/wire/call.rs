@@ -23,7 +23,7 @@ pub trait Method: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// Its result.
     type Reply: Serialize + DeserializeOwned;
 
-    /// Who may make this call.
+    /// The authorization rule for this call.
     fn rule(&self) -> Rule<'_>;
 }
 
@@ -61,7 +61,7 @@ pub struct NodeReply<T> {
     pub node: Name,
     /// Its datacenter.
     pub dc: Name,
-    /// Its result, or why there is none.
+    /// The result, or an error message.
     pub result: Result<T, String>,
 }
 

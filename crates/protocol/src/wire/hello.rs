@@ -35,7 +35,7 @@ pub struct Hello {
 pub enum Growth {
     /// It has only founders.
     None,
-    /// Nodes were added. The sender may be all that is left of it.
+    /// Nodes were added to the cluster. The sender may be its only surviving node.
     Grown,
     /// Nodes were added, and the sender reaches a majority of the voters.
     GrownAndLive,

@@ -185,7 +185,7 @@ impl Features {
         Self(self.0 & other.0)
     }
 
-    /// Whether all of `other` are among them.
+    /// Whether this set includes all of `other`.
     pub const fn includes(self, other: Self) -> bool {
         self.0 & other.0 == other.0
     }

@@ -65,7 +65,7 @@ struct Selectable {
 /// Selects the controller of `connection`, if its endpoint has [`Profile::ByPeer`].
 pub(crate) fn choose(connection: &quinn::Connection, profile: Profile) {
     if let Ok(controller) = connection.congestion_state().into_any().downcast::<Selectable>() {
-        // The first choice stands.
+        // Only the first choice takes effect.
         let _ = controller.chosen.set(profile);
     }
 }

@@ -44,7 +44,7 @@ use crate::revocation::{RevocationError, Revoked};
 pub use error::{CredentialFile, CredentialsError};
 pub use stamp::Stamp;
 
-/// Longest PEM file that is read, in bytes: 100 roots of 2 KiB with comments stay far below.
+/// The maximum size of a PEM file, in bytes: 100 roots of 2 KiB with comments stay far below.
 pub(crate) const PEM_BYTES_MAX: u64 = 1_024 * 1_024;
 
 /// Permission bits that a key file must not have: any for group and others. A file owned by root may be group-readable, because

@@ -38,7 +38,7 @@ mod tests;
 pub struct LinkRule {
     /// One-way delay of what we send.
     pub delay: Duration,
-    /// Share of sent datagrams that are lost, in thousandths; 1 000 and more lose all.
+    /// The loss rate of sent datagrams, in thousandths. At 1 000 or more, all are lost.
     pub loss_per_mille: u16,
     /// Whether all traffic is dropped, in both directions.
     pub blocked: Blocked,

@@ -167,7 +167,7 @@ async fn outbox_is_bounded_in_bytes_too() {
 async fn slow_receiver_fills_the_sender_and_loses_nothing() {
     let setup = setup().await;
     let payload = Bytes::from(vec![1; 256 * 1_024]);
-    // 16 MiB of QUIC's window, 32 MiB of outbox and what QUIC buffers; then it is full.
+    // The capacity is QUIC's 16 MiB window, plus the 32 MiB outbox, plus QUIC's buffers.
     let mut sent = 0;
     while let Ok(Ok(())) = tokio::time::timeout(
         std::time::Duration::from_millis(500),

@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_64;
 /// One in `SAMPLE` seeds runs twice.
 const SAMPLE: u64 = 50;
 
-/// Seeds that run twice at least, in any batch that has as many.
+/// The minimum number of seeds that run twice, if the batch has that many.
 const REPEATS_MIN: usize = 2;
 
 /// Which seeds run twice.
@@ -26,7 +26,7 @@ pub enum Repeat {
     All,
 }
 
-/// A run to be done.
+/// A scheduled run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Turn {
     pub(super) seed: u64,
@@ -108,7 +108,7 @@ impl Agenda {
         self.firsts.get(&seed).map(|first| first.trace_hash)
     }
 
-    /// Chooses second runs until there are enough; false if nothing is left to do.
+    /// Schedules reruns until there are enough. Returns false if no work remains.
     pub(super) fn top_up(&mut self) -> bool {
         if self.repeat == Repeat::Nothing || self.chosen.len() >= REPEATS_MIN {
             return false;
@@ -137,7 +137,7 @@ mod tests {
         let mut agenda = Agenda::new(7, Some(2), Repeat::All);
         assert_eq!(agenda.next(1), Some(Turn { seed: 7, avoid: None }));
         agenda.on_first(7, 1, 99);
-        // Process 1 goes on with fresh ones, process 2 repeats.
+        // Process 1 continues with new seeds, and process 2 does the reruns.
         assert_eq!(agenda.next(1), Some(Turn { seed: 8, avoid: None }));
         assert_eq!(agenda.next(2), Some(Turn { seed: 7, avoid: Some(1) }));
         assert_eq!(agenda.next(2), None);

@@ -6,7 +6,7 @@ use crate::plan::Plan;
 
 use super::{Defect, Failure, Outcome, RunFailure, Verdict, ViolationText};
 
-/// What the project promises; invariants name the promise behind them.
+/// The project's guarantees. Each invariant names the one that it checks.
 const PROMISES: [(&str, &str); 10] = [
     ("P1", "OK at level X means that at least X distinct replicas hold the record in a synced log"),
     (

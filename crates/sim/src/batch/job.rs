@@ -13,7 +13,7 @@ use crate::run::{Report, Trace, run};
 
 use super::candidates;
 
-/// A run to be carried out.
+/// A run for a worker to execute.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Job {
@@ -53,7 +53,7 @@ pub struct Outcome {
     pub situations: BTreeMap<String, u64>,
     /// Invariant violations.
     pub violations: Vec<ViolationText>,
-    /// How often the line of the armed mutant was reached.
+    /// How often the enabled mutant's code was reached.
     pub mutant_reached: u64,
 }
 

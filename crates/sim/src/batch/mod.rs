@@ -44,14 +44,14 @@ pub use situations::{KNOWN, KNOWN_FAULTS};
 pub use summary::Summary;
 pub use worker::{Launch, Process, Worker};
 
-/// What a batch runs.
+/// The options of a batch.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The first seed.
     pub from: u64,
     /// The number of seeds; `None` runs until the time limit.
     pub seeds: Option<u64>,
-    /// No seed is begun after this; `None` is until all seeds are done.
+    /// No new seed starts after this time; `None` runs all seeds.
     pub time: Option<Duration>,
     /// The network tier.
     pub tier: Tier,
@@ -104,7 +104,7 @@ pub enum Defect {
     Unequal {
         /// Digest of the first run.
         first: u64,
-        /// Digest of the second one, in another process.
+        /// The digest of the second run, in another process.
         second: u64,
     },
 }
@@ -193,7 +193,7 @@ struct WorkerThread<W> {
     worker: W,
 }
 
-/// Carries out turns until there are no more.
+/// Executes scheduled runs until none remain.
 fn serve_turns<W: Worker>(
     mut thread: WorkerThread<W>,
     turns: &Receiver<Turn>,

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use super::{Failure, KNOWN, KNOWN_FAULTS, Outcome, invariants_of_failure};
 
-/// Everything that is counted.
+/// The statistics of a batch.
 #[derive(Clone, Debug)]
 pub struct Summary {
     /// The first seed.
     pub from: u64,
     /// Worker processes.
     pub workers: usize,
-    /// Seeds that were run, second runs not counted.
+    /// The number of seeds run, excluding reruns.
     pub seeds: u64,
     /// Operations by outcome.
     pub operations: BTreeMap<String, u64>,
@@ -24,9 +24,9 @@ pub struct Summary {
     pub violations: BTreeMap<String, u64>,
     /// Seeds that failed in any way.
     pub failures: u64,
-    /// Virtual time that passed, second runs not counted.
+    /// The elapsed virtual time, excluding reruns.
     pub simulated: Duration,
-    /// Time that workers were at work, second runs counted.
+    /// The workers' total busy time, including reruns.
     pub busy: Duration,
     /// Time since the batch began.
     pub took: Duration,
@@ -34,7 +34,7 @@ pub struct Summary {
     pub compared: u64,
     /// Second runs whose trace hash was that of the first.
     pub equal: u64,
-    /// How often the line of the armed mutant was reached.
+    /// How often the enabled mutant's code was reached.
     pub mutant_reached: u64,
 }
 
@@ -128,7 +128,7 @@ fn add_all(sums: &mut BTreeMap<String, u64>, counts: &BTreeMap<String, u64>) {
     }
 }
 
-/// `: a 1, b 2`, the most frequent first; nothing if there is nothing.
+/// Formats `counts` as `: a 1, b 2`, most frequent first. Empty if there are none.
 fn list(counts: &BTreeMap<String, u64>) -> String {
     let mut entries: Vec<(&String, &u64)> = counts.iter().collect();
     entries.sort_by(|(a, m), (b, n)| n.cmp(m).then(a.cmp(b)));

@@ -18,9 +18,9 @@ use super::{Job, RunFailure, Verdict};
 /// The bytes kept from the end of a worker's standard error: enough for a panic with its backtrace.
 const SAID_BYTES_MAX: usize = 8 * 1_024;
 
-/// Carries out jobs, each in some process.
+/// Executes jobs in worker processes.
 pub trait Worker {
-    /// Carries out `job`.
+    /// Executes `job`.
     fn execute(&mut self, job: &Job) -> Verdict;
 
     /// The number of the process that carried out the last job; no two processes share one.
@@ -49,7 +49,7 @@ pub struct Process {
     number: u64,
 }
 
-/// A process that runs.
+/// A running worker process.
 #[derive(Debug)]
 struct Live {
     child: Child,
@@ -59,7 +59,7 @@ struct Live {
 }
 
 impl Process {
-    /// A worker that starts processes as `launch` says.
+    /// Creates a worker that starts its processes with `launch`.
     pub fn new(launch: Launch) -> Self {
         Self { launch, live: None, number: 0 }
     }
@@ -71,7 +71,7 @@ impl Process {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn()?;
         self.number = NUMBERS.fetch_add(1, Ordering::Relaxed);
-        // One job, one answer.
+        // Each job has exactly one reply.
         let (sender, answers) = sync_channel(1);
         if let Some(stdout) = child.stdout.take() {
             std::thread::spawn(move || forward(stdout, &sender));
@@ -80,13 +80,13 @@ impl Process {
         Ok(Live { jobs: child.stdin.take(), child, answers, said })
     }
 
-    /// Sends the job and waits for the answer; `Err` is a process that is of no use any more.
+    /// Sends the job and waits for the reply. After an `Err` the process is unusable.
     fn ask(live: &mut Live, job: &Job, limit: Duration) -> Result<Verdict, RecvTimeoutError> {
         let line = serde_json::to_string(job).unwrap_or_default() + "\n";
         let Some(jobs) = live.jobs.as_mut() else {
             return Err(RecvTimeoutError::Disconnected);
         };
-        // If the process is gone the answer will say so.
+        // A dead process is detected when the reply is read.
         let _ = jobs.write_all(line.as_bytes()).and_then(|()| jobs.flush());
         let answer = live.answers.recv_timeout(limit)?;
         Ok(serde_json::from_str(&answer).map_err(|error| {

@@ -131,7 +131,7 @@ fn outcome_words(outcome: &Outcome, letters: &mut IncarnationNames<'_>) -> Strin
     }
 }
 
-/// What the simulator saw of the key.
+/// The simulator's observations of the key.
 fn evidence(
     history: &History,
     id: KeyId,

@@ -1,4 +1,4 @@
-//! What an application may see while one node is sick.
+//! Checks the behaviour that applications see while one node is unhealthy.
 //!
 //! I39: a request may fail only if it is in flight when a fault begins, or starts within [`DETECTION`] after that. A clean stop,
 //! a wrong clock and the end of a fault excuse nothing.

@@ -34,7 +34,7 @@ const LOCAL_WORK: Duration = Duration::from_millis(300);
 /// A node that was just heard is sent a put without a probe. Its last frames arrive up to half a round trip after its death.
 const JUST_HEARD: Duration = Duration::from_millis(200);
 
-/// What the checker must know of a run.
+/// The run parameters that the checker needs.
 #[derive(Clone, Debug)]
 pub struct RunParams {
     /// The shortest deadline of any client.

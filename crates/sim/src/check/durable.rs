@@ -1,4 +1,4 @@
-//! I1/P1: an acknowledged write is still there in the end, or was superseded by a write that had seen it.
+//! I1/P1: every acknowledged write is present at the end of the run, or was superseded by a write that had seen it.
 //!
 //! - `siblings`: the dot of an acknowledged put is live at every owner, unless some put or delete that may have been
 //!   applied carried it in its client's context.
@@ -17,14 +17,14 @@ use super::promise;
 use super::view::{AckedWrite, KeyView, last_dots, winner};
 use crate::history::{OpId, OpKind, Violation};
 
-/// What became of an acknowledged write.
+/// The final state of an acknowledged write.
 enum WriteState {
     Kept,
     /// Every replica that stored it lost its data.
     LostWithPermission,
     /// These owners lack it without a cause.
     Lost(Vec<NodeIndex>),
-    /// No replica ever showed it, and no write can have superseded it.
+    /// Never observed on any replica, and no write can have superseded it.
     NeverSeen,
 }
 

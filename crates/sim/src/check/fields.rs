@@ -13,7 +13,7 @@ pub const INVARIANT: &str = "I35 a field stays until it is removed, and never re
 /// What an operation does after it has read the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Nothing.
+    /// No modification.
     Read,
     /// Adds a new field.
     Add(u64),
@@ -42,10 +42,10 @@ pub enum Reach {
     All,
 }
 
-/// What the disks of a run have kept.
+/// How much data the disks retained during a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Disks {
-    /// Everything.
+    /// No data was lost.
     Intact,
     /// A minority of the replicas has lost data, which can be a majority in one datacenter.
     MinorityForgot,
@@ -60,7 +60,7 @@ pub struct Operation {
     pub end: u64,
     /// Its level.
     pub reach: Reach,
-    /// What was asked.
+    /// The requested effect.
     pub effect: Effect,
     /// The fields before its effect; `None` if its outcome is unknown.
     pub found: Option<BTreeSet<u64>>,

@@ -1,4 +1,4 @@
-//! I5b/P3: reads are fresh and monotonic; I4/P6: a read does not return what an acknowledged delete had seen.
+//! I5b/P3: reads are fresh and monotonic. I4/P6: a read never returns a value covered by an acknowledged delete.
 //!
 //! 1. A version is *shown* if it is covered by the context of an acknowledged write, or of a get whose level performs read repair
 //!    before replying (every level but `ONE` and `LOCAL_ONE`).

@@ -1,6 +1,6 @@
 //! I9/P1, P11: acknowledged keyspace definitions, and the values written to them, survive to the end of the run.
 //!
-//! Called by the phases, which ask the nodes; unlike the other checkers it does not look at one key.
+//! Called by the run's phases, which query the nodes. Unlike the other checkers, it does not work per key.
 //!
 //! 1. [`Ledger`] has every creation and every acknowledged value.
 //! 2. [`forgotten`]: a definition that a client saw still exists, and no later definition took its name.
@@ -31,7 +31,7 @@ pub struct Creation {
     pub outcome: Created,
 }
 
-/// What an administrator was told.
+/// The result returned to an administrator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Created {
     /// Nothing was written.

@@ -22,7 +22,7 @@ pub(crate) type Count = Vec<u8>;
 /// A level, and the datacenter that `LOCAL` means.
 pub(crate) type Asked = (Level, DcIndex);
 
-/// Replicas that lost what they held, by `DcIndex`.
+/// Replicas that lost their data, by `DcIndex`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Lost {
     pub(super) count: Count,
@@ -88,7 +88,7 @@ impl Quorums {
     }
 }
 
-/// Fewest replicas that satisfy `asked`; `None` if all together do not.
+/// The minimum number of replicas that satisfy `asked`; `None` if it cannot be satisfied.
 pub(crate) fn fewest(replicas: &[u8], asked: Asked) -> Option<u16> {
     smallest_counts(replicas, asked).iter().map(|count| sum(count)).min()
 }

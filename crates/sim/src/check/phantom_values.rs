@@ -1,4 +1,4 @@
-//! I5b, I7, I15/P8 and P11: every cell that was ever seen is what some client wrote, once.
+//! I5b, I7, I15/P8 and P11: every observed cell comes from exactly one client write.
 //!
 //! - A returned value has the bytes that a client wrote for this key before the read ended; anything else is a wrong
 //!   answer from damage.
@@ -75,7 +75,7 @@ fn wrong_shape(view: &KeyView<'_>, read: &Read<'_>) -> Option<Violation> {
     blame(format!("the winner {hidden} is a value and is not returned"))
 }
 
-/// Cells that were seen although no client wrote them, or the writer was told that nothing was written.
+/// Finds observed cells that no client wrote, or whose write was reported as not applied.
 pub(super) fn unwritten_cells(view: &KeyView<'_>) -> Vec<Violation> {
     let sightings = view.history.cells.iter().filter(|((key, _), _)| *key == view.id);
     let mut violations = Vec::new();

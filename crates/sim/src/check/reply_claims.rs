@@ -43,7 +43,7 @@ fn wrong_count(view: &KeyView<'_>, op: &Op, count: u16) -> Option<String> {
     (usize::from(count) > all).then(|| format!("{count} replicas were counted; there are {all}"))
 }
 
-/// Compares an acknowledgement with the owners that were seen to hold the write before it was given.
+/// Checks an acknowledgement against the owners observed to hold the write before it was sent.
 fn wrong_holders(view: &KeyView<'_>, write: &AckedWrite<'_>) -> Option<String> {
     let dot = view.dot_of(write.id)?;
     let mut holders: Count = vec![0; view.key.counts.len()];

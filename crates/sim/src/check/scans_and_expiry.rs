@@ -1,4 +1,4 @@
-//! I21 and I29: a value that no write has replaced is found by scans, and lives as long as a client was told.
+//! I21 and I29: scans find every value that was not overwritten, and no value expires earlier than reported.
 //!
 //! Both apply only to readers whose quorum must intersect the replicas that store the value (`levels.rs`).
 
@@ -29,7 +29,7 @@ pub(super) fn missed_by_scans(view: &KeyView<'_>) -> Vec<Violation> {
     lacking.filter_map(blame).collect()
 }
 
-/// Values that expire sooner than their put, or an earlier answer, has said.
+/// Finds values that expire earlier than their put or an earlier reply specified.
 pub(super) fn expired_early(view: &KeyView<'_>) -> Vec<Violation> {
     let mut violations = Vec::new();
     for earlier in view.reads() {
@@ -72,7 +72,7 @@ fn is_for_ever(op: &Op) -> bool {
     matches!(op.kind, OpKind::Put { expires: false, .. })
 }
 
-/// Whether another write may have taken the place of `dot` before an instant.
+/// Whether another write may have superseded `dot` before the given time.
 fn may_be_replaced(view: &KeyView<'_>, dot: Dot, before: MonoTime) -> bool {
     if !view.is_lww() {
         return view.is_superseded(dot, before);

@@ -15,7 +15,7 @@ pub const INVARIANT: &str = "I23/I25 a serial key has one order, with each write
 /// The maximum number of operations per key: each takes one bit of a mask.
 pub const OPERATIONS_MAX: usize = 128;
 
-/// What a client was told.
+/// The result returned to a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Told {
     /// The value that a get found.
@@ -33,7 +33,7 @@ pub struct Operation {
     pub begin: u64,
     /// When it ended.
     pub end: u64,
-    /// What was asked.
+    /// The requested change.
     pub change: Change,
     /// The value of a put.
     pub value: i64,

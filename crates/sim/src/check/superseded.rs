@@ -10,7 +10,7 @@
 //! Rules 2 and 3 hold at every read level and for writes of unknown outcome, because records are replicated whole. Rule 3 exempts
 //! dots whose minting node had undetected data loss: it may mint higher counters without knowing its earlier writes.
 //!
-//! All of this is about `siblings` keyspaces: in `lww` ones contexts supersede nothing.
+//! Applies only to `siblings` keyspaces. In `lww` keyspaces, contexts supersede nothing.
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::record::Record;
@@ -89,7 +89,7 @@ pub(super) fn not_concurrent(view: &KeyView<'_>) -> Vec<Violation> {
     observations(view).into_iter().filter_map(blame).collect()
 }
 
-/// Contexts that claim more than was seen.
+/// Finds contexts that cover writes which were never seen.
 pub(super) fn dishonest_contexts(view: &KeyView<'_>) -> Vec<Violation> {
     observations(view)
         .iter()

@@ -1,5 +1,5 @@
-//! One key's part of a history, with what follows from it: which write has which dot, which ones may have superseded it, and
-//! whether its loss is permitted.
+//! The history of one key, with derived facts: each write's dot, the writes that may have superseded it, and whether its loss is
+//! permitted.
 //!
 //! How the dot of a write is known:
 //!
@@ -46,7 +46,7 @@ pub(super) struct AckedWrite<'a> {
     pub(super) id: OpId,
     pub(super) op: &'a Op,
     pub(super) end: MonoTime,
-    /// What the acknowledgement covers.
+    /// The context in the acknowledgement.
     pub(super) context: &'a Context,
     pub(super) acked: u16,
 }
@@ -122,7 +122,7 @@ impl<'a> KeyView<'a> {
         copies.filter_map(|op| as_read(OpId(usize::MAX), op))
     }
 
-    /// What each owner stores in the end, where it could be read; `None` for nothing.
+    /// The final record of each readable owner; `None` if it stores none.
     pub(super) fn final_records(&self) -> impl Iterator<Item = (NodeIndex, Option<&'a Record>)> {
         let (history, id) = (self.history, self.id);
         self.key.owners.iter().filter_map(move |&(node, _)| {
@@ -368,7 +368,7 @@ pub(super) fn last_dots(context: &Context) -> impl Iterator<Item = Dot> + '_ {
     context.entries().map(|(incarnation, counter)| Dot { incarnation, counter })
 }
 
-/// `lww`: the write that a reader with this context saw win; `None` if it saw none.
+/// `lww`: the winning write according to this context; `None` if it is empty.
 pub(super) fn winner(context: &Context) -> Option<(Timestamp, Dot)> {
     last_dots(context).last().map(|dot| (context.timestamp(), dot))
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use crate::history::{Outcome, ReadCell};
 use crate::record::name_of;
 
-/// An answer that makes no sense is a defect of the node.
+/// An invalid reply indicates a bug in the node.
 pub(super) fn internal(detail: &str) -> Outcome {
     Outcome::Failed(Failure::Internal {
         detail: format!("the client cannot use the answer: {detail}"),

@@ -16,7 +16,7 @@ use crate::exec::ProcessId;
 /// How long a client waits beyond the request's deadline.
 const GRACE: Duration = Duration::from_millis(200);
 
-/// Requests of 1 000 for which a client goes to another node than its usual one.
+/// The share of requests, per 1 000, that a client sends to a node other than its usual one.
 const WANDER_PER_MILLE: u32 = 200;
 
 /// Sends a request, and waits for the answer that has its number.
@@ -83,7 +83,7 @@ impl Client {
         }
     }
 
-    /// Asks and waits; `None` if no answer came. A request that could not be sent has no answer either.
+    /// Sends a request and waits for the reply; `None` if sending fails or no reply arrives.
     pub(super) async fn ask(
         &mut self,
         node: usize,

@@ -49,7 +49,7 @@ pub use ask::exchange;
 pub(crate) use ask::exchange_frame;
 pub use scan::start_scanner;
 
-/// How long a client tries to connect, unless told otherwise.
+/// A client's default connect timeout.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(1);
 
 /// The share of session requests sent at `ONE`, where only the session provides guarantees.
@@ -58,7 +58,7 @@ const WEAK_PER_MILLE: u32 = 500;
 /// The maximum TTL of a touch, in milliseconds: twice that of a put.
 const TOUCH_MS_MAX: u64 = 6_000;
 
-/// What the clients of one run share.
+/// State shared by the clients of one run.
 #[derive(Clone)]
 pub struct Control {
     left: Arc<AtomicU32>,
@@ -95,7 +95,7 @@ pub struct Client {
     deadline: Duration,
     /// The connect timeout.
     pub connect_patience: Duration,
-    /// Writes of 1 000 that fallbacks may acknowledge.
+    /// The share of writes, per 1 000, that fallbacks may acknowledge.
     pub sloppy_per_mille: u32,
     /// Whether its gets and puts carry a trace context.
     pub(crate) is_traced: bool,
@@ -105,7 +105,7 @@ pub struct Client {
     requests: u64,
     /// The context of its last answer for each key.
     seen: BTreeMap<KeyId, Context>,
-    /// Of a client in a session: what it has seen of each key.
+    /// The session's context for each key, if the client uses a session.
     session: Option<BTreeMap<KeyId, Context>>,
 }
 
@@ -245,7 +245,7 @@ impl Client {
         self.put(key, level, context, (usize::try_from(length).unwrap_or(0), expires)).await;
     }
 
-    /// Reads a key; the context of the answer.
+    /// Reads a key and returns the reply's context.
     pub async fn get(&mut self, key: KeyId, level: Level) -> Option<Context> {
         self.read(key, level, None).await
     }

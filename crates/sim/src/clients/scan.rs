@@ -22,7 +22,7 @@ use crate::history::{KeyId, Op, OpKind, Outcome, Scan};
 /// Items of a page of a scan: few, so that there are many pages.
 const SCAN_ITEMS_MAX: u32 = 2;
 
-/// Pause before a page is asked for again.
+/// The delay before a page request is retried.
 const SCAN_AGAIN_AFTER: Duration = Duration::from_millis(200);
 
 /// Retries of one page before a scan under faults is abandoned. The SDK also counts attempts per page.

@@ -1,4 +1,4 @@
-//! A client in a session: what it sends along, and what it remembers.
+//! Client sessions: the contexts that a client tracks and sends with its requests.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::Client;
 use crate::history::{KeyId, Outcome};
 
 impl Client {
-    /// From now on it works in a session.
+    /// Uses a session for all later requests.
     pub fn begin_session(&mut self) {
         self.session = Some(BTreeMap::new());
     }

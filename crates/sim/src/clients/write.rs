@@ -38,7 +38,7 @@ impl Client {
         self.write(key, level, Write { kind, context, body: PutBody::Value, value, ttl }).await;
     }
 
-    /// Deletes what `context` has seen.
+    /// Deletes the versions that `context` covers.
     pub async fn delete(&mut self, key: KeyId, level: Level, context: Option<Context>) {
         let kind = OpKind::Delete { context: context.clone() };
         let (body, value) = (PutBody::Tombstone, Bytes::new());

@@ -44,7 +44,7 @@ impl DiskBackend {
         Ok(taken)
     }
 
-    /// Releases this backend's own lock; another one's stays.
+    /// Releases the lock only if this backend holds it.
     fn unlock(&self) {
         if self.is_locked.swap(false, Ordering::Relaxed) {
             self.disk.state.lock().locks.remove(self.file.path());

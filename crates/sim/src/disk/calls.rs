@@ -162,7 +162,7 @@ impl SimDisk {
     }
 }
 
-/// What a handle may do.
+/// A handle's access mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mode {
     ReadOnly,

@@ -1,8 +1,8 @@
-//! Damage to what was synced: flipped bits and misdirected writes.
+//! Corruption of synced data: bit flips and misdirected writes.
 //!
 //! Both change durable data immediately, even in open files. Only a checksum can detect them.
 //!
-//! Invariant: lengths stay as they are for the process: a misdirected append leaves zeroes where it was meant to go.
+//! Invariant: the process sees the expected file lengths. A misdirected append leaves zeroes at its intended position.
 
 use super::inode::SECTOR_BYTES;
 use super::names::FileNumber;
@@ -23,7 +23,7 @@ impl State {
         (0..bits).filter_map(|_| self.flip_one()).collect()
     }
 
-    /// Puts `bytes`, meant for `offset` of `file`, elsewhere; false if the disk has no other place.
+    /// Writes `bytes` somewhere other than `offset` of `file`. Returns false if the disk has no other location.
     pub(super) fn misdirect(&mut self, file: FileNumber, offset: u64, bytes: &[u8]) -> bool {
         let Some((victim, place)) = self.wrong_place(file, offset) else {
             return false;

@@ -1,4 +1,4 @@
-//! [`Inode`]: the bytes of one file, and what the platter holds where they differ.
+//! [`Inode`]: the contents of one file, and the durable contents where they differ.
 //!
 //! Used by `volume.rs` only, which maps names to inodes.
 //!
@@ -29,13 +29,13 @@ const _: () = assert!(PAGE.is_multiple_of(SECTOR) && SECTOR as u64 == SECTOR_BYT
 
 type Page = [u8; PAGE];
 
-/// Bytes of a sector as the platter holds them; `None` is zeroes.
+/// The durable contents of a sector; `None` means zeroes.
 type Old = Option<Arc<[u8; SECTOR]>>;
 
-/// Where an image's file ends.
+/// The length of a file in a crash image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Length {
-    /// As the process left it.
+    /// The latest length set by the process.
     New,
     /// The synced length, extended as far as the surviving sectors and the unsynced lengths allow.
     Reached,
@@ -98,7 +98,7 @@ impl Inode {
         }
     }
 
-    /// Writes `bytes` at `offset` within the file as if they had always been on the platter.
+    /// Overwrites the file's durable contents at `offset` with `bytes`.
     pub(super) fn damage(&mut self, offset: u64, bytes: &[u8]) {
         let len = self.len;
         let room = usize::try_from(len.saturating_sub(offset)).unwrap_or(usize::MAX);

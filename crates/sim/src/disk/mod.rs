@@ -1,7 +1,7 @@
 //! [`SimDisk`]: an in-memory disk that simulates lost and torn writes, corruption and I/O errors.
 //!
-//! The node under simulation opens its storage engine and its redb file on it; the world crashes it and builds the next
-//! process on the image that is left.
+//! A simulated node opens its storage engine and redb file on this disk. After a simulated crash, the next process starts on the
+//! crash image.
 //!
 //! 1. A file is a list of sectors and, for those not synced, what the platter still holds (`inode.rs`).
 //! 2. A directory is a map of names and a list of changes that are not synced (`names.rs`).
@@ -67,7 +67,7 @@ pub struct SimDisk {
 /// How a process ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
-    /// The process died; the page cache survives, and what was not synced is still not synced.
+    /// The process died. The page cache survives, and unsynced data stays unsynced.
     ProcessKilled,
     /// The machine lost power: a legal image, drawn at random.
     PowerLost,
@@ -86,7 +86,7 @@ impl SimDisk {
         Self::of(state)
     }
 
-    /// The disk as the next process finds it. Every handle, lock and backend of this one is dead from now on.
+    /// Returns the disk's state after a crash. Invalidates all existing handles, locks and backends.
     ///
     /// Locks are free on the new disk and faults are cleared; capacity, counters and trace go on.
     pub fn crash(&self, loss: Loss) -> Self {
@@ -110,7 +110,7 @@ impl SimDisk {
         Self::of(next)
     }
 
-    /// Another disk with what this one holds now, as a snapshot of it would.
+    /// Returns a snapshot of this disk as a new disk.
     pub fn copy(&self, prng: Prng) -> Self {
         let state = self.state.lock();
         Self::of(State::new(state.volume.without_orphans(), prng, state.capacity_bytes))
@@ -121,7 +121,7 @@ impl SimDisk {
         self.state.lock().volume.lose(is_lost);
     }
 
-    /// From now on every call fails: the process is dead, its image is not made yet.
+    /// Makes all later calls fail: the process is dead, but its crash image is not yet built.
     pub fn halt(&self) {
         let mut state = self.state.lock();
         if state.life == Life::Running {

@@ -14,7 +14,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Identity of a file, whatever its name.
+/// Identifies a file independently of its name, like an inode number.
 pub(super) type FileNumber = u64;
 
 pub(super) type NameMap = BTreeMap<Arc<str>, FileNumber>;
@@ -24,7 +24,7 @@ pub(super) type NameMap = BTreeMap<Arc<str>, FileNumber>;
 pub(super) enum NameChange {
     /// A new file.
     Create(Arc<str>, FileNumber),
-    /// The name is gone.
+    /// Unlinks the name.
     Remove(Arc<str>),
     /// A rename from the first path to the second.
     Rename(Arc<str>, Arc<str>),
@@ -39,12 +39,12 @@ pub(super) struct Names {
 }
 
 impl Names {
-    /// What the process sees.
+    /// The names visible to the process.
     pub(super) fn cached(&self) -> &NameMap {
         &self.cached
     }
 
-    /// What is not durable, oldest first.
+    /// The unsynced name changes, oldest first.
     pub(super) fn pending(&self) -> &[NameChange] {
         &self.pending
     }

@@ -18,7 +18,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::names::FileNumber;
 use super::volume::Volume;
 
-/// Transfers that are made short, in 1 000: enough for every loop to be exercised, rare enough to cost nothing.
+/// Short reads and writes per 1 000: enough to exercise every retry loop, at negligible cost.
 const SHORT_PER_MILLE: u32 = 16;
 
 /// The probability of a partial write under `Space::FullBySurprise`.
@@ -46,7 +46,7 @@ pub struct DiskFaults {
 /// Whether a disk has room.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Space {
-    /// As much as its capacity says.
+    /// Space is limited only by the disk's capacity.
     #[default]
     Available,
     /// Full, and reports no free bytes.
@@ -59,7 +59,7 @@ pub enum Space {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Life {
     Running,
-    /// Dead, and the image is not made yet.
+    /// The process is dead, but its crash image is not yet built.
     Halted,
     /// Dead, and the next process works on the image.
     Crashed,
@@ -68,9 +68,9 @@ pub(super) enum Life {
 /// The caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Watch {
-    /// The process that lives on the disk.
+    /// The process that uses the disk.
     Process,
-    /// A reader that only looks: not counted, not traced, and never refused.
+    /// A passive reader, whose calls are not counted, traced or refused.
     Observer,
 }
 
@@ -115,7 +115,7 @@ pub(super) struct State {
     pub(super) capacity_bytes: u64,
     pub(super) faults: DiskFaults,
     pub(super) misdirect_armed: bool,
-    /// Where the last writes began.
+    /// The start positions of recent writes.
     pub(super) places: VecDeque<(FileNumber, u64)>,
     pub(super) short_per_mille: u32,
     pub(super) life: Life,
@@ -225,7 +225,7 @@ impl State {
     pub(super) fn sync(&mut self, file: FileNumber) -> io::Result<u64> {
         let failed = self.may_fail(self.faults.sync_per_mille, "disk sync error");
         if let (Err(_), Some(inode)) = (&failed, self.volume.file_mut(file)) {
-            // All of it, none of it, or any part may have reached the platter before the error.
+            // All, none or part of the data may have become durable before the error.
             let per_mille = [0, 1_000, 500].get(self.prng.index(3)).copied().unwrap_or(0);
             let prng = &mut self.prng;
             inode.fail_sync(|| prng.per_mille(per_mille));
@@ -294,7 +294,7 @@ impl State {
         Ok(length.min(room))
     }
 
-    /// Bytes to transfer of `length`: fewer now and then, but never none.
+    /// How many of `length` bytes to transfer: occasionally fewer, but never zero.
     fn transfer(&mut self, length: usize, fault: &'static str) -> usize {
         if length < 2 || self.short_per_mille == 0 || !self.prng.per_mille(self.short_per_mille) {
             return length;

@@ -1,11 +1,11 @@
 //! [`Survival`]: which unsynced items a crash keeps.
 //!
-//! Drawn here for simulated crashes; the crash enumerator counts through all of them.
+//! Chosen at random here for simulated crashes. The crash enumerator iterates over all possibilities.
 //!
-//! Uniform choices would hardly ever lose everything or nothing, and those are the crashes that happen most; so the
-//! draw first picks a kind: nothing survives, everything, one item only, all but one, or each with a drawn probability.
+//! Uniform sampling would rarely lose everything or nothing, although those are the most common crashes. So a kind is chosen
+//! first: nothing survives, everything, one item only, all but one, or each item with a random probability.
 //!
-//! Invariant: a drawn survival is legal: no change of a name without those that it builds on.
+//! Invariant: a generated survival is valid: a name change survives only with the changes that it depends on.
 
 use std::collections::BTreeMap;
 
@@ -14,13 +14,13 @@ use atoll_prng::Prng;
 use super::names::FileNumber;
 use super::unsynced::{Item, Unsynced};
 
-/// How often each kind is drawn: nothing, everything, one only, all but one, each with a drawn probability.
+/// The weight of each kind: nothing, everything, one only, all but one, each with a random probability.
 const WEIGHTS: [u32; 5] = [3, 2, 2, 2, 6];
 
 /// The probability that a file with an unsynced length ends at an intermediate length.
 const CUT_PER_MILLE: u32 = 250;
 
-/// Which items survive, and where files end whose length does not.
+/// The items that survive a crash, and the truncation points of files whose new length is lost.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Survival {
     kept: Vec<bool>,
@@ -102,12 +102,12 @@ impl Survival {
         self.kept.get(item) == Some(&true)
     }
 
-    /// Where `file` ends, if not at its new length or the one that was synced.
+    /// The truncation point of `file`, if it is neither its new nor its synced length.
     pub(super) fn cut_of(&self, file: FileNumber) -> Option<u64> {
         self.cuts.get(&file).copied()
     }
 
-    /// The surviving items in words.
+    /// Describes the surviving items.
     pub(crate) fn words(&self, unsynced: &Unsynced) -> Vec<String> {
         let kept = unsynced.words.iter().enumerate().filter(|(index, _)| self.keeps(*index));
         let cuts = self.cuts.iter();

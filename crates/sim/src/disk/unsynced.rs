@@ -1,13 +1,13 @@
-//! [`Unsynced`]: what a crash may lose of a disk: sectors, lengths and changes of names.
+//! [`Unsynced`]: the sectors, file lengths and name changes that a crash may lose.
 //!
-//! Invariant: items of one file stand together, sectors before the length, and changes of names come last.
+//! Invariant: the items of a file are adjacent, with sectors before the length. Name changes come last.
 
 use std::collections::BTreeMap;
 
 use super::inode::Span;
 use super::names::FileNumber;
 
-/// Something that is not synced, and that a crash keeps or loses as a whole.
+/// An unsynced change that a crash keeps or loses atomically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Item {
     /// A sector of a file.
@@ -18,12 +18,12 @@ pub(crate) enum Item {
     Name(usize),
 }
 
-/// The items of a volume at one moment.
+/// The unsynced items of a volume at a point in time.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Unsynced {
     /// By file, sectors in order before the length; then the changes of names, oldest first.
     pub(super) items: Vec<Item>,
-    /// What each item is, in words.
+    /// A description of each item.
     pub(super) words: Vec<String>,
     /// Pairs of items of which the second survives only with the first.
     pub(super) dependencies: Vec<(usize, usize)>,
@@ -44,12 +44,12 @@ impl Unsynced {
         self.items.len()
     }
 
-    /// Whether no change of a name survives without one that it builds on.
+    /// Whether the dependencies of every surviving name change also survive.
     pub(crate) fn is_legal(&self, keeps: impl Fn(usize) -> bool) -> bool {
         self.dependencies.iter().all(|(first, second)| keeps(*first) || !keeps(*second))
     }
 
-    /// Whether some file may end at a length that it had in between.
+    /// Whether a crash may leave some file at an intermediate length.
     pub(crate) fn has_lengths(&self) -> bool {
         !self.lengths.is_empty()
     }

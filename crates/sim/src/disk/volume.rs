@@ -1,4 +1,4 @@
-//! [`Volume`]: everything on a disk, and the images that a crash may leave of it.
+//! [`Volume`]: the contents of a disk, and its possible crash images.
 //!
 //! A disk in use owns one; the crash enumerator keeps one per call and builds thousands of images from it.
 //!
@@ -48,7 +48,7 @@ impl Volume {
         self.files.values().map(|file| file.len()).sum()
     }
 
-    /// Forgets files without a name that no handle has open.
+    /// Frees unlinked files that have no open handle.
     pub(super) fn collect(&mut self, is_open: impl Fn(FileNumber) -> bool) {
         let named: BTreeSet<FileNumber> = self.names.files().collect();
         self.files.retain(|file, _| named.contains(file) || is_open(*file));
@@ -69,7 +69,7 @@ impl Volume {
         volume
     }
 
-    /// What a crash now may lose.
+    /// The changes that a crash could lose now.
     pub(crate) fn unsynced(&self) -> Unsynced {
         let mut unsynced = Unsynced::default();
         let named: BTreeSet<FileNumber> = self.names.files().collect();
@@ -99,7 +99,7 @@ impl Volume {
         unsynced
     }
 
-    /// What is left after a crash that keeps what `survival` says.
+    /// Builds the crash image that keeps the changes selected by `survival`.
     pub(crate) fn image(&self, unsynced: &Unsynced, survival: &Survival) -> Self {
         let first_name = unsynced.items.len() - self.names.pending().len();
         let names = self.names.with_pending(|index| survival.keeps(first_name + index));

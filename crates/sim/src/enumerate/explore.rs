@@ -22,10 +22,10 @@ use super::record::{Point, Promise, Recording, record, record_recovery};
 use super::summary::{Summary, Violation};
 use super::workload::{Model, Workload, Wrap};
 
-/// Of 1 000 images judged, those whose recovery is crashed: each costs some hundred images more.
+/// The share of checked images, per 1 000, whose recovery is also crashed. Each adds several hundred images.
 const POWER_LOSSES_CRASHED_AGAIN_PER_MILLE: u32 = 10;
 
-/// Of 1 000 killed processes, those whose recovery is crashed.
+/// The share of killed processes, per 1 000, whose recovery is also crashed.
 const KILLS_CRASHED_AGAIN_PER_MILLE: u32 = 250;
 
 /// Explores workloads one after the other.

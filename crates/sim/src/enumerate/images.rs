@@ -6,7 +6,7 @@
 //! 2. Many: nothing, everything, each item alone, each item missing, and random subsets up to the bound.
 //! 3. In either case some random subsets in which files end at a length that they had in between.
 //!
-//! Invariant: every survival handed out is legal.
+//! Invariant: every generated survival is valid.
 
 use atoll_prng::Prng;
 

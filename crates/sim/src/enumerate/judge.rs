@@ -41,7 +41,7 @@ impl Expectation<'_> {
         self.model.hash(self.at_least, self.at_most)
     }
 
-    /// Judges an image; returns the batches found in it, or what is wrong.
+    /// Checks an image. Returns the batches found in it, or the problem.
     pub(super) fn judge(&self, image: &Volume, wrap: Wrap<'_>) -> Result<usize, String> {
         let judged = catch_unwind(AssertUnwindSafe(|| self.judge_image(image, wrap)));
         judged.unwrap_or_else(|panic| Err(format!("panic: {}", panic_text(&*panic))))

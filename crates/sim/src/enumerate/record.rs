@@ -20,10 +20,10 @@ use crate::disk::{SimDisk, Survival, Volume};
 
 use super::workload::{Concat, Model, Step, Store, Workload, Wrap};
 
-/// Units of maintenance after which a workload is taken to be stuck.
+/// The number of maintenance units after which a workload is considered stuck.
 const UNITS_MAX: usize = 64;
 
-/// How far a workload has come, in batches.
+/// A workload's progress, in batches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Promise {
     /// Batches that may be present.
@@ -78,7 +78,7 @@ pub(super) fn record(workload: &Workload, wrap: Wrap<'_>) -> Result<Recording, E
         points: run.recorder.take_points(),
         model: run.model,
         value_files: value_files.max(after.0),
-        // An engine that was opened by the last step counts anew, and has relocated nothing.
+        // If the last step reopened the engine, its counters were reset and it has relocated nothing.
         relocations: after.1.saturating_sub(relocations),
     })
 }
@@ -99,7 +99,7 @@ pub(super) fn record_recovery(
     Ok(run.recorder.take_points())
 }
 
-/// The volume and model after the seeding workload, all of it durable; on a sound disk.
+/// The volume and model after running the seeding workload on a healthy disk, fully synced.
 fn seeded(workload: &Workload) -> Result<(Volume, Model), Error> {
     let mut run = Run::begin(workload, Volume::default(), Model::new(), &|disk| Arc::new(disk));
     run.open()?;

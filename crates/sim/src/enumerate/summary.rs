@@ -3,15 +3,15 @@
 /// The maximum number of violations kept in full; further ones are only counted.
 const VIOLATIONS_KEPT_MAX: usize = 20;
 
-/// Of these, violations of one workload: they mostly have one cause.
+/// The maximum number of violations kept from one workload. They usually share a cause.
 const VIOLATIONS_PER_WORKLOAD_MAX: usize = 2;
 
-/// What was enumerated.
+/// The statistics of an enumeration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     /// Workloads run.
     pub workloads: u64,
-    /// The workload to go on with; `None` if all were run.
+    /// The workload to resume at; `None` if all were run.
     pub next_workload: Option<u64>,
     /// Their steps.
     pub operations: u64,
@@ -23,11 +23,11 @@ pub struct Summary {
     pub crash_points: u64,
     /// Images built of these moments.
     pub images: u64,
-    /// Images that no earlier one equalled, content and expectation alike; each was recovered and judged.
+    /// Images that are distinct in content or expected state. Each was recovered and checked.
     pub images_distinct: u64,
     /// Images of crashes during recovery, repetitions included.
     pub images_depth_two: u64,
-    /// Of those, the ones judged.
+    /// The distinct depth-two images, which were checked.
     pub images_depth_two_distinct: u64,
     /// Wrong outcomes.
     pub violations_found: u64,
@@ -46,7 +46,7 @@ pub struct Violation {
     pub crash_point: String,
     /// The unsynced items that survived.
     pub surviving: Vec<String>,
-    /// What is wrong.
+    /// A description of the problem.
     pub problem: String,
 }
 

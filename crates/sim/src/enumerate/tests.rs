@@ -48,7 +48,7 @@ fn the_engine_survives_a_crash_during_an_ingestion_and_after_it() {
     }
 }
 
-/// Crash points within a relocation, and on the way to one, are what the shapes and sizes were chosen for.
+/// The shapes and sizes were chosen to produce crash points before and during a relocation.
 #[test]
 #[ignore = "slow"]
 fn workloads_separate_values_and_relocate_them() {

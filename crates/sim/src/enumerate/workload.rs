@@ -71,10 +71,10 @@ pub(super) enum Step {
     Ingest,
 }
 
-/// What the store holds before the first step.
+/// The store's initial state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Store {
-    /// Nothing, not even files.
+    /// An empty directory.
     Fresh,
     /// Tables in two levels and a log.
     Seeded,
@@ -83,7 +83,7 @@ pub(super) enum Store {
 /// How soon a memtable is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Memtable {
-    /// Every write seals the one before it.
+    /// Every write seals the previous write's memtable.
     Tiny,
     /// Never within a workload.
     Roomy,
@@ -92,9 +92,9 @@ enum Memtable {
 /// Which values are separated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Separation {
-    /// Those of pairs, and joined ones once they are long enough: tables hold values and pointers.
+    /// The values of pairs, and sufficiently long merged values. Tables hold both values and pointers.
     Long,
-    /// All, operands too: tables are so small that they hold nothing but pointers.
+    /// All values and operands are separated, so the tables are tiny and hold only pointers.
     All,
 }
 
@@ -222,7 +222,7 @@ impl std::fmt::Display for Step {
 /// Keys and values.
 pub(super) type Content = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// What the store holds after each batch.
+/// The expected contents of the store after each batch.
 #[derive(Clone, Debug)]
 pub(super) struct Model {
     states: Vec<ModelState>,
@@ -311,7 +311,7 @@ impl Model {
         self.states.iter().position(|state| state.sequence == sequence)
     }
 
-    /// What the store holds after `batches`.
+    /// The expected contents after `batches`.
     pub(super) fn content(&self, batches: usize) -> &Content {
         &self.states.get(batches).unwrap_or_else(|| self.last()).content
     }
@@ -331,7 +331,7 @@ impl Model {
 /// Wraps the engine's disk, so that tests can substitute a broken one.
 pub(super) type Wrap<'a> = &'a dyn Fn(SimDisk) -> Arc<dyn Disk>;
 
-/// Appends operands to what is there: sensitive to order and loss.
+/// Appends operands to the existing value, which exposes reordered or lost operands.
 pub(super) struct Concat;
 
 impl MergeOperator for Concat {
@@ -356,7 +356,7 @@ fn merge(batch: &mut Batch, content: &mut Content, key: &[u8], mark: u64) {
     content.entry(key.to_vec()).or_default().extend(operand);
 }
 
-/// Bytes that begin with the mark and do not compress to nothing.
+/// Generates a value that starts with `mark` and is not trivially compressible.
 fn value(mark: u64, length: usize) -> Vec<u8> {
     padded(format!("{mark}:"), mark, length)
 }

@@ -10,7 +10,7 @@ use super::process::Owner;
 use super::sleep::Sleep;
 use super::{Exec, unwind};
 
-/// Time that a job waits for a thread and its device, in nanoseconds: what an NVMe disk takes for a write and a sync.
+/// The latency range of a blocking job, in nanoseconds, modelled on an NVMe write and sync.
 const JOB_NANOS: (u64, u64) = (20_000, 400_000);
 
 /// The parallelism reported to a process. Execution is sequential, but the node creates several queues, as on a large machine.

@@ -36,12 +36,12 @@ impl Exec {
         id
     }
 
-    /// Processes so far.
+    /// The number of processes created so far.
     pub fn processes(&self) -> usize {
         self.shared.state.lock().processes.len()
     }
 
-    /// Begins a new life of a process that is not running, and gives its environment.
+    /// Starts a new instance of a stopped process, and returns its environment.
     ///
     /// # Panics
     /// If it is running.
@@ -66,7 +66,7 @@ impl Exec {
         (owner, Env::new(Arc::new(SimEnv::new(self.clone(), owner, features))))
     }
 
-    /// Ends the life of a process: its tasks and what it was waiting for are dropped.
+    /// Kills a process, dropping its tasks and pending waits.
     pub fn kill(&self, id: ProcessId) {
         let mut state = self.shared.state.lock();
         let Some(process) = state.processes.get_mut(id.0) else { return };
@@ -111,7 +111,7 @@ impl Exec {
         state.processes.get(id.0).is_some_and(|process| process.clock.frozen_at().is_some())
     }
 
-    /// Lets a paused process go on: SIGCONT.
+    /// Resumes a paused process, like SIGCONT.
     pub fn resume(&self, id: ProcessId) {
         let mut state = self.shared.state.lock();
         let state = &mut *state;
@@ -147,7 +147,7 @@ impl Exec {
         }
     }
 
-    /// Holds back every call of a process that waits for its disk, until `lasting` has passed.
+    /// Stalls all blocking disk calls of a process for `lasting`.
     pub(crate) fn hang_disk(&self, id: ProcessId, lasting: Duration) {
         let until = self.now().after(lasting).as_nanos();
         if let Some(process) = self.shared.state.lock().processes.get_mut(id.0) {

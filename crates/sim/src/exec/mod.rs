@@ -125,7 +125,7 @@ impl Exec {
         &self.shared.notes
     }
 
-    /// Carries out `action` after `delay`, unless the life of `owner` has ended by then; later if it is paused then.
+    /// Runs `action` after `delay`, unless `owner` has exited. Deferred while `owner` is paused.
     pub fn after(
         &self,
         delay: Duration,
@@ -138,7 +138,7 @@ impl Exec {
         state.schedule(at, Event { owner, action: Box::new(action) });
     }
 
-    /// Runs `future` as a task of `owner`; drops it at once if that life has ended.
+    /// Spawns `future` as a task of `owner`, or drops it if `owner` has exited.
     pub fn spawn(&self, owner: Owner, name: &'static str, future: BoxFuture<'static, ()>) {
         let mut state = self.shared.state.lock();
         if !state.is_alive(owner) {
@@ -201,7 +201,7 @@ impl Exec {
         })
     }
 
-    /// Drops what a dead process held.
+    /// Drops the resources of a dead process.
     ///
     /// # Errors
     /// What its destructors panicked with.
@@ -338,7 +338,7 @@ impl State {
             return Work::Act { owner: None, action: event.action };
         };
         if !self.is_alive(owner) {
-            // Dropped by the caller, after the lock is gone.
+            // The caller drops it after releasing the lock.
             return Work::Act { owner: None, action: Box::new(move || drop(event.action)) };
         }
         match self.processes.get_mut(owner.process.0) {

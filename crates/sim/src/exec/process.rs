@@ -20,14 +20,14 @@ pub struct ProcessId(pub usize);
 pub struct Owner {
     /// The process.
     pub process: ProcessId,
-    /// Which of its lives.
+    /// Identifies one run of the process, from start to exit.
     pub life: u64,
 }
 
-/// A process that ended itself, or panicked.
+/// A process that exited or panicked.
 #[derive(Clone, Debug)]
 pub struct Death {
-    /// Which life; `None` if it was the simulator itself.
+    /// The process instance; `None` for the simulator itself.
     pub owner: Option<Owner>,
     /// The exit reason or panic message.
     pub reason: String,

@@ -59,7 +59,7 @@ impl Notes {
         self.now.store(nanos, Ordering::Relaxed);
     }
 
-    /// Digest of everything so far: events in order, and every task that was ever polled, in order.
+    /// A digest of all events and task polls so far, in order.
     pub fn hash(&self) -> u64 {
         self.hash.lock().digest() ^ self.polls.load(Ordering::Relaxed)
     }

@@ -11,7 +11,7 @@ thread_local! {
     static EXIT: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// How foreign code ended, if not by returning.
+/// The reason why simulated code unwound.
 pub(super) enum Panic {
     /// It asked to exit.
     Exit(String),
@@ -21,8 +21,7 @@ pub(super) enum Panic {
 
 struct ExitMarker;
 
-/// Ends the process that is running now. Code that catches the unwinding on its way and exits once more does not change
-/// the reason.
+/// Exits the current process by unwinding. If code catches the unwind and exits again, the first reason is kept.
 pub(super) fn exit(reason: &str) -> ! {
     EXIT.with(|exit| {
         exit.borrow_mut().get_or_insert_with(|| reason.to_owned());

@@ -1,11 +1,11 @@
-//! What happened in a run, as the clients and the simulator itself saw it; the checkers' only input.
+//! The history of a run, as observed by the clients and the simulator. It is the checkers' only input.
 //!
 //! 1. Clients append an [`Op`] when they invoke it and complete it when its outcome is known.
 //! 2. The simulator adds what only it can see: cells on the wire and on disks ([`Sighting`]), which node held which
 //!    write when, and when disks lost data.
 //! 3. At the end it adds what each owner of each key stores ([`History::finals`]).
 //!
-//! Every value that is ever written to a key is unique there, so that a value names its write ([`ValueId`]).
+//! The values written to a key are unique, so a value identifies its write ([`ValueId`]).
 //!
 //! Times are global simulated time, in nanoseconds. Events within one poll have the same time, and checkers treat them as
 //! concurrent.
@@ -72,13 +72,13 @@ impl Key {
 pub struct Op {
     /// The client.
     pub client: usize,
-    /// The node that it asked.
+    /// The node that the request was sent to.
     pub node: NodeIndex,
-    /// The datacenter of that node: what `LOCAL` means.
+    /// The node's datacenter, to which `LOCAL` levels refer.
     pub local: DcIndex,
     /// The key.
     pub key: KeyId,
-    /// What was asked.
+    /// The requested operation.
     pub kind: OpKind,
     /// How many replicas must take part.
     pub level: Level,
@@ -103,14 +103,14 @@ pub enum OpKind {
         value: ValueId,
         /// Its length in bytes.
         length: usize,
-        /// What the client had seen; `None` for a blind put.
+        /// The client's context; `None` for a blind put.
         context: Option<Context>,
         /// Whether it expires.
         expires: bool,
     },
-    /// Delete what the client has seen.
+    /// Delete the versions in the client's context.
     Delete {
-        /// What the client had seen; `None` for a blind one.
+        /// The client's context; `None` for a blind delete.
         context: Option<Context>,
     },
 }
@@ -127,7 +127,7 @@ pub enum Outcome {
         /// Replicas that held it durably by the coordinator's count.
         acked: u16,
     },
-    /// What was read.
+    /// The result of a read.
     Got {
         /// Covers everything that was read.
         context: Context,
@@ -162,11 +162,11 @@ pub struct ReadCell {
 pub struct Scan {
     /// Its level, and the datacenter of all nodes that it asked.
     pub asked: (Level, DcIndex),
-    /// When its first page was asked for.
+    /// When the first page was requested.
     pub start: MonoTime,
     /// When its last page came.
     pub end: MonoTime,
-    /// Keys of the workload that it asked for, and did not find.
+    /// Workload keys that the scan covered but did not return.
     pub missing: BTreeSet<KeyId>,
 }
 
@@ -226,18 +226,18 @@ impl Forgetting {
     }
 }
 
-/// What an owner of a key stores at the end.
+/// The final state of a key on one owner.
 #[derive(Clone, Debug)]
 pub enum Final {
     /// A record.
     Record(Record),
-    /// Nothing.
+    /// No record is stored.
     Absent,
     /// It could not be read, or the node is not running.
     Unreadable(String),
 }
 
-/// Everything that happened.
+/// The complete history of a run.
 #[derive(Clone, Debug, Default)]
 pub struct History {
     /// The keys of the workload.
@@ -268,15 +268,15 @@ pub struct History {
     pub holders: BTreeMap<(KeyId, Dot), BTreeMap<NodeIndex, MonoTime>>,
     /// When each node was first seen to store each cell durably.
     pub held_since: BTreeMap<(KeyId, Dot), BTreeMap<NodeIndex, MonoTime>>,
-    /// What was purged of each key.
+    /// The purges of each key.
     pub purges: BTreeMap<KeyId, Vec<Purge>>,
     /// Data loss events.
     pub forgettings: Vec<Forgetting>,
     /// Incarnations that each node ever had, in order.
     pub incarnations: BTreeMap<NodeIndex, Vec<Incarnation>>,
-    /// What each owner of each key stores after everything has healed and every key was read at `ALL`.
+    /// The final state of each key on each owner, after all faults have healed and every key was read at `ALL`.
     pub finals: BTreeMap<(KeyId, NodeIndex), Final>,
-    /// When a running node's process ended, whatever ended it.
+    /// The times at which running nodes terminated, for any reason.
     pub deaths: Vec<(NodeIndex, MonoTime)>,
     /// Every change in a node's suspicion of a peer, sampled four times a second.
     pub verdicts: Vec<Verdict>,
@@ -287,7 +287,7 @@ pub struct History {
 /// A time in which a node or a link may have failed a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Outage {
-    /// What was affected.
+    /// The affected component.
     pub of: Affected,
     /// When it began, at the earliest.
     pub from: MonoTime,
@@ -322,7 +322,7 @@ pub struct Verdict {
 /// The versions of a key that its owners were told to purge, once all had seen them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Purge {
-    /// When the first of them was told.
+    /// When the first owner was told to purge.
     pub at: MonoTime,
     /// Values that had expired by then counted as dead.
     pub expired_by: WallTime,
@@ -341,19 +341,19 @@ pub struct Violation {
     pub invariant: &'static str,
     /// The key, if it concerns one.
     pub key: Option<KeyId>,
-    /// What happened, in words.
+    /// A human-readable description.
     pub detail: String,
     /// The operations that prove it.
     pub ops: Vec<OpId>,
 }
 
 impl History {
-    /// Whether `node` has lost what its disk held, at any time and in any way.
+    /// Whether `node` has ever lost data from its disk, for any reason.
     pub fn has_forgotten(&self, node: NodeIndex) -> bool {
         self.forgettings.iter().any(|forgetting| forgetting.node == node)
     }
 
-    /// Notes that `node` was seen to hold the cell under `dot` of `key` durably.
+    /// Records that `node` durably stores the cell `dot` of `key`.
     pub fn hold(&mut self, (key, dot): (KeyId, Dot), node: NodeIndex, at: MonoTime) {
         self.held_since.entry((key, dot)).or_default().entry(node).or_insert(at);
         let last = self.holders.entry((key, dot)).or_default().entry(node).or_insert(at);
@@ -382,7 +382,7 @@ impl History {
 }
 
 impl Op {
-    /// What the client had seen when it wrote; `None` for reads and blind writes.
+    /// The context of a write; `None` for reads and blind writes.
     pub fn context(&self) -> Option<&Context> {
         match &self.kind {
             OpKind::Get => None,
@@ -390,7 +390,7 @@ impl Op {
         }
     }
 
-    /// Whether the write may be in some record: it was acknowledged, or no node said that it was not applied.
+    /// Whether the write may have been applied: it was acknowledged, or was not definitely rejected.
     pub fn may_have_applied(&self) -> bool {
         match &self.outcome {
             Outcome::Acked { .. } | Outcome::NoAnswer | Outcome::Pending => true,

@@ -53,12 +53,12 @@ pub enum Effect {
     },
 }
 
-/// What becomes of one frame or datagram.
+/// The delivery outcome of one frame or datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Delivery {
     /// The direction is cut.
     Cut,
-    /// It is lost on the way.
+    /// Lost in transit.
     Lost,
     /// It arrives after each of these delays.
     Arrives(Vec<Duration>),
@@ -112,7 +112,7 @@ impl Conditions {
         self.effects(from, to).any(|effect| effect == Effect::Cut)
     }
 
-    /// Whether what is sent this way is cut off, or loses or delays so much that nothing may be heard for seconds.
+    /// Whether this direction is cut, or has enough loss or delay that nothing may arrive for seconds.
     pub(super) fn is_troubled(&self, from: ProcessId, to: ProcessId) -> bool {
         self.effects(from, to).any(|effect| match effect {
             Effect::Cut => true,
@@ -127,7 +127,7 @@ impl Conditions {
         if self.is_local(a, b) { Duration::from_micros(500) } else { self.rtt }
     }
 
-    /// Draws what becomes of `bytes` sent now.
+    /// Randomly chooses the delivery outcome of `bytes` sent now.
     pub(super) fn delivery(
         &mut self,
         from: ProcessId,
@@ -171,7 +171,7 @@ impl Conditions {
         let arrivals = (0..copies).map(|copy| {
             let again = match copy {
                 0 => 0,
-                // As late as if a socket had not been read meanwhile.
+                // Simulates the delay of a socket that is not being read.
                 _ if prng.per_mille(LATE_PER_MILLE) => prng.below(LATE_NANOS),
                 _ => prng.below(spread * 4),
             };

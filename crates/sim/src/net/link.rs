@@ -39,7 +39,7 @@ impl SimLink {
 }
 
 impl Net {
-    /// Sends a frame from one end on its way.
+    /// Transmits a frame from `end`.
     pub(super) fn transmit(&self, end: EndId, frame: Frame) {
         let now = self.shared.exec.now().as_nanos();
         let mut state = self.shared.state.lock();
@@ -134,7 +134,7 @@ fn here_flies(pair: &mut Pair, side: usize) {
     pair.ends_from(side).0.flying += 1;
 }
 
-/// A frame in words.
+/// Describes a frame as text.
 pub(crate) fn describe(frame: &Frame) -> String {
     let message = match Kind::from_byte(frame.kind) {
         Some(Kind::Request) => wire::from_frame::<wire::Request>(frame).map(|m| format!("{m:?}")),

@@ -1,8 +1,7 @@
 //! The message-tier network: implements the node's transport traits by passing frames.
 //!
-//! A link is a pair of ends. What is sent at one end arrives at the other after the latency of its direction
-//! (`conditions.rs`), in no order: all that [`Link`] promises, and no more.
-//! Harsher than QUIC: a frame may be lost or arrive twice while its link lives.
+//! A link is a pair of ends. Frames arrive after the latency of their direction (`conditions.rs`) and in any order, since
+//! [`Link`] guarantees no more. Unlike with QUIC, a frame may be lost or duplicated while its link stays open.
 //!
 //! 1. [`NodeTransport`] sends a greeting; the listener that hears it has the link in its accept queue.
 //! 2. A frame sent during a cut is buffered, and delivered some time after the cut ends if the link is still open.
@@ -57,7 +56,7 @@ pub struct Net {
 
 struct Shared {
     exec: Exec,
-    /// Frames that may be on their way in one direction of a link.
+    /// The maximum number of frames in flight in one direction of a link.
     outbox_frames: usize,
     conditions: Mutex<Conditions>,
     wan: Mutex<SharedLinks>,
@@ -81,7 +80,7 @@ struct Listener {
 
 /// Connects a client to a node.
 pub trait Dial: Send + Sync + 'static {
-    /// A link to the node of this number; pending for ever if it does not answer.
+    /// Connects to node `to`. Never resolves if the node does not answer.
     fn dial(&self, to: ProcessId) -> BoxFuture<'static, Option<Arc<dyn Link>>>;
 
     /// The timeouts after which a caller must dial again to model QUIC's retransmission of the handshake.
@@ -131,7 +130,7 @@ impl Net {
         (high * 256 + last.parse::<usize>().ok()?).checked_sub(1).map(ProcessId)
     }
 
-    /// Puts a fault in force.
+    /// Activates a fault.
     pub fn set(&self, id: FaultId, trouble: Impairment) {
         self.shared.conditions.lock().set(id, trouble);
     }
@@ -221,7 +220,7 @@ impl Net {
         }
     }
 
-    /// Looks at a pair every [`KEEP_ALIVE`] until it is over.
+    /// Checks a pair every [`KEEP_ALIVE`] until it is closed.
     fn watch(&self, id: u64) {
         let net = self.clone();
         self.shared.exec.after(KEEP_ALIVE, None, move || {
@@ -231,7 +230,7 @@ impl Net {
         });
     }
 
-    /// Notes which end was heard, closes the one that has heard nothing for too long; false if both are closed.
+    /// Updates each end's last contact, and closes an end that has timed out. Returns false if both are closed.
     fn look(&self, id: u64) -> bool {
         let now = self.shared.exec.now();
         let mut state = self.shared.state.lock();

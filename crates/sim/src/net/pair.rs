@@ -25,7 +25,7 @@ const DATAGRAMS_MAX: usize = atoll_quic::DATAGRAM_BUFFER_BYTES / atoll_quic::DAT
 pub(super) struct EndId {
     /// The pair of ends.
     pub(super) pair: u64,
-    /// Which of the two: 0 has dialled.
+    /// The side of the pair; 0 is the dialer.
     pub(super) side: usize,
 }
 
@@ -50,14 +50,14 @@ pub(super) struct End {
     /// Wake the tasks that wait for a frame, or for the end.
     wakers: Vec<Waker>,
     closed: Option<String>,
-    /// Its process is dead or has dropped the link: no task will ever look here again.
+    /// The process is dead or has dropped the link, so this end is never polled again.
     is_gone: bool,
     heard: MonoTime,
     /// Frames sent from here that have not arrived.
     pub(super) flying: usize,
     /// Wakes the task that waits for outbox space.
     pub(super) slot_waker: Option<Waker>,
-    /// Frames that wait for a cut to end.
+    /// Frames held until a network partition heals.
     held: VecDeque<Frame>,
     /// When the last client request was sent, in nanoseconds, and its delay.
     last_request: Option<(u64, Duration)>,
@@ -87,7 +87,7 @@ impl End {
         }
     }
 
-    /// Whether keep-alives still come from here.
+    /// Whether this end still sends keep-alives.
     pub(super) fn speaks(&self) -> bool {
         self.closed.is_none() && !self.is_gone
     }
@@ -210,7 +210,7 @@ impl Pair {
         here.flying = here.flying.saturating_sub(1);
     }
 
-    /// A frame from a side waits for a cut to end.
+    /// Holds a frame from `side` until the cut heals.
     pub(super) fn hold(&mut self, side: usize, held: Frame) {
         let (here, _) = self.ends_from(side);
         here.held.push_back(held);

@@ -39,12 +39,12 @@ struct World {
 }
 
 impl World {
-    /// Process 1 listens and writes down what it hears; process 0 has dialled it.
+    /// Process 1 listens and records the frames that it receives. Process 0 has dialled it.
     fn connected() -> Self {
         Self::connected_with(atoll_quic::OUTBOX_FRAMES)
     }
 
-    /// The same with links that hold so many frames.
+    /// Like `connected`, with a link capacity of `outbox_frames`.
     fn connected_with(outbox_frames: usize) -> Self {
         let exec = Exec::new(1, Trace::Hash);
         let rtt = Duration::from_millis(80);

@@ -1,4 +1,4 @@
-//! Plans in words, for people: the shape in one line, each fault in one line.
+//! Human-readable plans: one line for the cluster shape, and one for each fault.
 
 use std::fmt::{self, Display, Formatter};
 

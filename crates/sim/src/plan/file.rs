@@ -4,8 +4,8 @@
 //! { "version": 1, "commit": "9bbe408…", "plan": { … }, "violations": [ "I1/P1 no lost acked write: …" ] }
 //! ```
 //!
-//! A file with the bare plan is read as well: that is how plans are written by hand. What is read is checked
-//! ([`Plan::check`]); an unknown field is an error that names it.
+//! A file with only a plan is also accepted, for handwritten plans. Loaded plans are validated ([`Plan::check`]), and an unknown
+//! field is reported by name.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -47,7 +47,7 @@ pub enum FileError {
     Json {
         /// The file.
         path: PathBuf,
-        /// What is wrong, with its line.
+        /// The parse error, with its line number.
         source: serde_json::Error,
     },
     /// The file is of another version.
@@ -91,7 +91,7 @@ impl FailureFile {
         Ok(file)
     }
 
-    /// Writes the file, and its folder where there is none.
+    /// Writes the file, creating its directory if necessary.
     ///
     /// # Errors
     /// [`FileError::Io`].

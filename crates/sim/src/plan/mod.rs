@@ -39,11 +39,11 @@ pub struct Plan {
     pub shape: Shape,
     /// Settings of every node.
     pub knobs: Knobs,
-    /// What the clients do.
+    /// The client workload.
     pub workload: Workload,
     /// The faults, in order of time.
     pub faults: Vec<Fault>,
-    /// Length of the safety phase; then everything heals.
+    /// The duration of the safety phase, after which all faults heal.
     pub safety_ms: u64,
 }
 
@@ -144,35 +144,35 @@ pub enum Healers {
     Hints,
 }
 
-/// What the clients do.
+/// The client workload.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Workload {
-    /// Clients; each does one operation after the other.
+    /// The number of clients. Each runs its operations sequentially.
     pub clients: u32,
     /// The number of clients that use a session. They switch nodes more often and sometimes use `ONE`.
     #[serde(default)]
     pub sessions: u32,
-    /// Operations of all clients together, at most; the safety phase may end before.
+    /// The maximum number of operations across all clients. The safety phase may end earlier.
     pub operations: u32,
-    /// Longest pause of a client between two operations.
+    /// The maximum delay of a client between two operations.
     pub think_ms: u64,
     /// The request deadline.
     pub deadline_ms: u64,
-    /// Writes of 1 000 that are sloppy.
+    /// The share of sloppy writes, per 1 000.
     #[serde(default)]
     pub sloppy_per_mille: u32,
     /// Keys of the `default` keyspace (siblings).
     pub keys: u32,
     /// Keys of a keyspace with `lww`.
     pub lww_keys: u32,
-    /// Operations of 1 000 that go to the first key, whatever was drawn.
+    /// The share of operations, per 1 000, that are redirected to the first key.
     pub hot_per_mille: u32,
     /// Weights of the kinds of operation.
     pub mix: Mix,
-    /// Levels to draw from, as clients write them (`QUORUM`, `LOCAL_QUORUM+1`).
+    /// The levels to choose from, in client syntax (`QUORUM`, `LOCAL_QUORUM+1`).
     pub levels: Vec<String>,
-    /// Longest usual value in bytes.
+    /// The maximum size of a regular value, in bytes.
     pub value_bytes: u32,
     /// Puts of 1 000 that are just at or just over the size limit.
     pub oversize_per_mille: u32,
@@ -225,7 +225,7 @@ pub struct DataFeatures {
     pub scans: u32,
     /// Groups that the keys of the `lww` keyspace lie in; 0 if it has no grouping.
     pub groups: u32,
-    /// Gets of 1 000 that are touches.
+    /// The share of gets, per 1 000, that are touches.
     pub touch_per_mille: u32,
     /// How often a keyspace is altered, dropped or restored.
     pub keyspace_changes: u32,
@@ -268,7 +268,7 @@ pub struct Fault {
     /// The duration, ignored by instantaneous faults. For a killed or wiped node, the time until its restart. (A supervisor
     /// restarts a node 0.7 s after it exits by itself, or 0.3 s after `KillAtDiskCall`.)
     pub for_ms: u64,
-    /// What happens.
+    /// The kind of fault.
     pub kind: FaultKind,
 }
 
@@ -304,7 +304,7 @@ pub enum FaultKind {
     LosePart {
         /// The node.
         node: u16,
-        /// Which part.
+        /// The affected part of the data directory.
         part: DirectoryPart,
     },
     /// The disk is snapshotted when the fault begins, and rolled back when it ends.
@@ -344,7 +344,7 @@ pub enum FaultKind {
         from: Vec<u16>,
         /// Receivers.
         to: Vec<u16>,
-        /// Frames of 1 000 that are lost.
+        /// The frame loss rate, per 1 000.
         loss_per_mille: u32,
         /// Frames of 1 000 that arrive twice.
         duplicate_per_mille: u32,
@@ -357,7 +357,7 @@ pub enum FaultKind {
     DiskErrors {
         /// The node.
         node: u16,
-        /// Which calls.
+        /// The affected calls.
         calls: DiskCalls,
         /// The failure rate.
         per_mille: u32,
@@ -407,7 +407,7 @@ pub enum FaultKind {
     },
     /// An administrator adds nodes that never run, and removes them at once. They remain in the topology as retired nodes.
     Churn {
-        /// The node that is asked.
+        /// The node that receives the request.
         node: u16,
         /// The number of nodes to retire.
         count: u16,

@@ -1,16 +1,16 @@
-//! Parts of a plan, counted, named and renumbered.
+//! Helpers that count, name and renumber the parts of a plan.
 //!
-//! A fault names nodes by number; code that takes nodes out of a cluster renumbers the faults with
-//! [`FaultKind::renumbered`], the only place that knows where the numbers stand.
+//! Faults refer to nodes by number. Code that removes nodes must update the faults with [`FaultKind::renumbered`], the only
+//! function that knows which fields hold node numbers.
 
 use std::ops::Range;
 
 use super::{FaultKind, Healers, Incident, Knobs, Plan, Shape};
 
-/// Capacity of a disk that no run fills: the simulated disk keeps only what is written.
+/// A capacity that no run exhausts. The simulated disk allocates memory only for written data.
 const ROOMY_DISK_BYTES: u64 = 1 << 30;
 
-/// What a fault strikes.
+/// The target of a fault.
 #[derive(Debug)]
 enum Target<'a> {
     Node(&'a mut u16),
@@ -213,8 +213,7 @@ impl FaultKind {
         named
     }
 
-    /// The same fault with each node's number replaced; `None` if nothing of it is left because `number` left nodes
-    /// out.
+    /// Maps the fault's nodes through `number`. Returns `None` if the omitted nodes leave the fault without a target.
     pub fn renumbered(&self, number: impl Fn(u16) -> Option<u16>) -> Option<Self> {
         let mut kind = self.clone();
         match kind.target() {

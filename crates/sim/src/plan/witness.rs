@@ -1,15 +1,15 @@
 //! Whether the cluster can know that a node came back with an older copy of its disk.
 //!
-//! A copy looks like the disk of a node that was restarted. Only a node that was connected after the copy was taken remembers
-//! more, and it must be there when the copy returns. While the others were cut off or away, no node can tell, and waiting for
-//! them at every restart would keep a node from serving whenever another one is down.
+//! A restored copy looks like the disk of a restarted node. Only a peer that was connected after the copy was taken can detect
+//! the rollback, and it must be reachable when the copy starts. Without such a peer the rollback is undetectable: waiting for all
+//! peers at every restart would keep a node from serving whenever another one is down.
 
 use super::{FaultKind, Plan};
 
 /// How long a witness must stay reachable after a rollback: long enough for startup and data directory verification.
 const RETURN_MS: u64 = 4_000;
 
-/// Longest time for which a node is away after a fault that has no duration.
+/// The maximum downtime of a node after a fault that has no duration.
 const RESTART_MS: u64 = 2_000;
 
 impl Plan {

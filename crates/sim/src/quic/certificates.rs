@@ -1,4 +1,4 @@
-//! Certificates without files and random numbers: a CA, and what it issues.
+//! A deterministic in-memory CA and its certificates.
 //!
 //! The same form as `atoll cert` writes, except for what would change lengths from run to run: keys follow from the
 //! seed, serial numbers have eight bytes, the validity is fixed.
@@ -36,7 +36,7 @@ const SERIAL_FIRST: u8 = 0x40;
 /// Years of validity.
 const YEARS: (i32, i32) = (1_970, 2_200);
 
-/// A moment of the validity at which certificates are checked when they are made.
+/// The time at which new certificates are verified. It is within their validity period.
 const ISSUED: WallTime = WallTime::from_micros(24 * 60 * 60 * 1_000_000);
 
 /// The CA of one cluster.
@@ -47,7 +47,7 @@ pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
 }
 
-/// Why there is no certificate.
+/// An error in issuing a certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum AuthorityError {
     /// The certificate cannot be made.

@@ -19,8 +19,8 @@
 //! - No tokio runtime, no clock of the machine, no socket.
 //! - Datagrams go nowhere but through the wire.
 //!
-//! What keeps the lengths equal: Ed25519 signatures and certificates of fixed form, no session tickets,
-//! and atoll-quic's `Environment` for all that quinn draws.
+//! Lengths are reproducible because Ed25519 signatures and certificates have a fixed size, session tickets are disabled, and
+//! quinn gets its randomness from atoll-quic's `Environment`.
 
 mod certificates;
 mod runtime;

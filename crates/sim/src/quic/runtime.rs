@@ -1,7 +1,7 @@
 //! quinn's runtime on an [`Env`]: its timers and its monotonic clock.
 //!
-//! quinn counts in `std::time::Instant`, which cannot be made from a number. One real instant is taken as the base, and
-//! everything is `base + virtual time`; only differences to it ever count, so it may differ between processes.
+//! quinn uses `std::time::Instant`, which cannot be built from a number. All instants are therefore `base + virtual time`, for
+//! one real base instant. Only differences matter, so the base may differ between processes.
 
 use std::fmt;
 use std::io;
@@ -21,12 +21,12 @@ pub(super) struct EnvRuntime {
     base: Instant,
 }
 
-/// A timer that can be set anew.
+/// A resettable timer.
 struct EnvTimer {
     env: Env,
     base: Instant,
     at: MonoTime,
-    /// Made when the timer is polled: quinn sets it anew with almost every packet.
+    /// Created lazily on poll, because quinn resets the timer for almost every packet.
     sleep: Option<BoxFuture<'static, ()>>,
 }
 

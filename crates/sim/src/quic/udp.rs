@@ -28,16 +28,16 @@ use parking_lot::Mutex;
 use quinn::udp::{EcnCodepoint, RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
 
-/// Longest datagram that a path carries, as on Ethernet. Probes for longer ones are lost.
+/// The maximum datagram size, as on Ethernet. Larger MTU probes are lost.
 const PAYLOAD_BYTES_MAX: usize = 1_472;
 
-/// Bytes that wait in the receive buffer of a socket: what Linux grants unless told otherwise (`net.core.rmem_max`).
+/// The size of a socket's receive buffer: the Linux default (`net.core.rmem_max`).
 const BUFFER_BYTES_MAX: usize = 212_992;
 
 /// How often a socket with datagrams claims to have none, of 1 000 polls.
 const PAUSE_PER_MILLE: u32 = 200;
 
-/// What carries datagrams: the simulator's network.
+/// The datagram transport, implemented by the simulated network.
 pub trait Wire: Send + Sync + 'static {
     /// Decides about one datagram of `length` bytes and calls `arrive` each time that it arrives: never, once or several
     /// times, at once or later. May be called within a poll; must not poll anything itself.
@@ -63,7 +63,7 @@ pub struct UdpCounts {
     pub unheard: u64,
 }
 
-/// The switchboard. Cheap to clone; all clones are the same network.
+/// Routes datagrams between sockets. Cheap to clone; all clones share one network.
 #[derive(Clone)]
 pub struct UdpNet {
     board: Arc<Board>,
@@ -157,8 +157,8 @@ impl UdpNet {
         Ok(Arc::new(SimUdp { board: Arc::clone(&self.board), port }))
     }
 
-    /// Takes the address from its socket, as a kernel does when a process dies: what waits is lost, and the socket is
-    /// dead. Does nothing if no socket has it.
+    /// Unbinds `address`, as the kernel does when a process dies: queued datagrams are lost and the socket is closed. Does
+    /// nothing if the address is not bound.
     pub fn unbind(&self, address: SocketAddr) {
         let port = self.board.ports.lock().bound.remove(&address);
         if let Some(port) = port {
@@ -231,7 +231,7 @@ impl Port {
         drop(lost);
     }
 
-    /// Copies a datagram; a buffer that is too short cuts it, as a kernel does.
+    /// Copies a datagram into `buf`, truncating it if necessary, as the kernel does.
     fn hand_out(&self, datagram: &Datagram, buf: &mut [u8]) -> RecvMeta {
         let length = datagram.contents.len().min(buf.len());
         if let (Some(to), Some(from)) = (buf.get_mut(..length), datagram.contents.get(..length)) {

@@ -10,7 +10,7 @@ use super::state::State;
 use crate::history::{Key, KeyId};
 
 impl Recorder {
-    /// Checks that a node that has just started still holds whatever it was seen to hold durably, or what superseded it.
+    /// Checks that a restarted node still has every write that it had stored durably, or one that supersedes it.
     pub fn check_kept(&self, node: NodeIndex) {
         let keys = self.state.lock().history.keys.len();
         for key in (0..keys).map(KeyId) {

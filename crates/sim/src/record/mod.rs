@@ -1,6 +1,6 @@
 //! Records the history of a run.
 //!
-//! It sees what no client can see: every record on the wire ([`tap`]), and what a replica holds at the moment when it
+//! The recorder observes state hidden from clients: every record on the wire ([`tap`]), and a replica's stored data when it
 //! acknowledges a write ([`Recorder::inspect`]).
 //!
 //! Invariants
@@ -94,7 +94,7 @@ impl Recorder {
         (ValueId(state.next_value), length.max(NUMBER_BYTES))
     }
 
-    /// Notes an operation that a client begins.
+    /// Records the start of a client operation.
     pub fn invoke(&self, op: Op) -> OpId {
         let mut state = self.state.lock();
         let id = OpId(state.history.ops.len());
@@ -126,7 +126,7 @@ impl Recorder {
         op.outcome = outcome;
     }
 
-    /// Notes that a situation was reached.
+    /// Records that the run covered `situation`.
     pub fn reach(&self, situation: &str) {
         *self.state.lock().situations.entry(situation.to_owned()).or_default() += 1;
     }

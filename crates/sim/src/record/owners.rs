@@ -125,7 +125,7 @@ impl State {
     }
 }
 
-/// Notes how many replicas the keyspace of a key has now.
+/// Records the current replica counts of a key's keyspace.
 fn note_counts(topology: &Topology, keyspace: KeyspaceId, key: &mut Key) {
     let counts = |factors: &Factors| -> Vec<u8> {
         topology.dc_indices().map(|dc| factors.get(&dc).copied().unwrap_or(0)).collect()

@@ -80,7 +80,7 @@ pub struct State {
     pub(super) next_value: u64,
 }
 
-/// The hint stores of running nodes, and what fallbacks were asked to keep.
+/// The hint stores of running nodes, and the writes sent to fallbacks.
 #[derive(Default)]
 pub(super) struct Held {
     pub(super) stores: BTreeMap<NodeIndex, (HintStore, SimDisk)>,
@@ -118,7 +118,7 @@ pub(super) struct Purges {
 pub(super) type Waiting = (NodeIndex, NodeIndex, KeyId, WallTime);
 
 impl State {
-    /// Notes the situations that an engine has been in.
+    /// Records the situations covered according to an engine's statistics.
     pub(super) fn reach_by(&mut self, statistics: &Statistics) {
         let reached = [
             ("values in files of their own", statistics.value_files),
@@ -154,7 +154,7 @@ impl State {
         }
     }
 
-    /// Notes that a node holds every cell of a record, or what superseded it.
+    /// Records that a node stores or has superseded every cell of `record`.
     pub(super) fn hold(&mut self, node: NodeIndex, key: KeyId, record: &Record, now: MonoTime) {
         let known: Vec<Dot> = self.known(key).map(|(dot, _)| dot).collect();
         for dot in known {

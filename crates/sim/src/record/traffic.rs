@@ -30,7 +30,7 @@ enum Label {
 pub(super) struct Meter(BTreeMap<Label, (String, Volume)>);
 
 impl Recorder {
-    /// Counts traffic from now on, and returns what was counted until now.
+    /// Resets the traffic counters and returns their previous values.
     pub(crate) fn restart_meter(&self) -> Vec<(String, Volume)> {
         self.state().meter.replace(Meter::default()).unwrap_or_default().0.into_values().collect()
     }

@@ -6,13 +6,13 @@
 //!      8    … byte i is (number + i) × 31, so that every byte of a value depends on both
 //! ```
 //!
-//! Values of less than eight bytes are zeroes; their length is their number, and each length is written once per key.
+//! Values shorter than eight bytes are all zeroes and are identified by their length. Each length is written once per key.
 
 use bytes::Bytes;
 
 use crate::history::ValueId;
 
-/// Bytes that hold the number; shorter values have no room for it.
+/// The size of the embedded number. Shorter values omit it.
 pub(super) const NUMBER_BYTES: usize = 8;
 
 /// The bytes of a value.
@@ -25,7 +25,7 @@ pub fn value_bytes(value: ValueId, length: usize) -> Bytes {
     number.into_iter().chain(filler).collect()
 }
 
-/// The write that made these bytes; `None` if no write can have made them.
+/// Identifies the write that produced `bytes`; `None` if no write could have.
 pub fn name_of(bytes: &[u8]) -> Option<ValueId> {
     let Some((number, rest)) = bytes.split_first_chunk::<NUMBER_BYTES>() else {
         return bytes.iter().all(|byte| *byte == 0).then_some(ValueId(bytes.len() as u64));

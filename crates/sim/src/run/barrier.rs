@@ -168,7 +168,7 @@ impl Operator {
         let records: Vec<_> = owners.iter().map(|node| self.recorder.read(*node, id)).collect();
         writes.iter().find_map(|write| {
             self.recorder.reach("write checked after a sync");
-            // A replica that cannot be read now may have it.
+            // A replica that is currently unreadable may have the write.
             let lacking: usize = records
                 .iter()
                 .flatten()

@@ -24,7 +24,7 @@ use crate::clients::Control;
 use crate::record::Recorder;
 use crate::world::{Newcomer, World};
 
-/// Longest pause before an administrator makes the next change.
+/// The maximum delay before an administrator makes the next change.
 const PAUSE_MS_MAX: u64 = 2_000;
 
 /// Pause before a node is asked again.
@@ -34,7 +34,7 @@ pub(super) const RETRY_DELAY: Duration = Duration::from_millis(300);
 /// periodic checks, before it proposes a change that it has accepted.
 pub(super) const FINISHING: Duration = Duration::from_secs(15);
 
-/// Longest time until all nodes have the newest topology, once all are connected.
+/// The time allowed for the newest topology to reach all nodes once they are connected.
 const SPREADING: Duration = Duration::from_secs(20);
 
 /// The share of changes that are removals.

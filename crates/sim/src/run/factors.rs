@@ -22,7 +22,7 @@ use crate::clients::Control;
 use crate::history::{Key, KeyId};
 use crate::world::World;
 
-/// Longest pause before the next change.
+/// The maximum delay before the next change.
 const PAUSE_MS_MAX: u64 = 4_000;
 
 /// The interval between checks of the stored data.

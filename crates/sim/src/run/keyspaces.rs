@@ -1,6 +1,6 @@
 //! Administrators who create keyspaces of the same names in different places, and write to them.
 //!
-//! Each stays at one node, so that a cut separates them; the plan often begins with one.
+//! Each administrator uses one node, so that a network partition separates them. Plans often start with such a partition.
 //!
 //! 1. [`create_keyspaces`] starts them. Under faults, they create `extra-0` with different definitions, `extra-1` with equal
 //!    ones, and so on, and put a value into each.
@@ -41,7 +41,7 @@ const DEFINITIONS: [(Conflict, u32); 3] = [
     (Conflict::Siblings, DEFAULT_RECORD_BYTES_MAX / 2),
 ];
 
-/// What the administrators of a run did.
+/// The shared log of a run's administrative actions.
 pub(super) type SharedLedger = Arc<Mutex<Ledger>>;
 
 /// Starts administrators that create `count` keyspaces each.
@@ -147,7 +147,7 @@ impl Admin {
         matches!(reply, Reply::Put(_)).then_some(Deposit { keyspace, key, value })
     }
 
-    /// What a key holds in one keyspace.
+    /// Reads the values of a key in one keyspace.
     pub(super) async fn values(&mut self, keyspace: &Name, key: &Bytes) -> Vec<Bytes> {
         let (keyspace, key) = (keyspace.clone(), key.clone());
         let request = Request::Get(GetRequest { keyspace, key, level: Level::All, at_least: None });

@@ -69,11 +69,11 @@ pub struct Report {
     pub situations: BTreeMap<String, u64>,
     /// Broken promises; empty for a clean run.
     pub violations: Vec<Violation>,
-    /// What happened, for the account of a violation.
+    /// The run's history, used to explain a violation.
     pub history: History,
 }
 
-/// Carries out `plan` to its end.
+/// Runs `plan` to completion.
 pub fn run(plan: &Plan, trace: Trace) -> Report {
     run_with(plan, trace, phases::execute)
 }

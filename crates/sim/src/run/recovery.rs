@@ -25,14 +25,14 @@ pub(super) const RECOVERABLE: &str = "I33 documented commands restore health";
 /// Conditions that no healthy cluster has.
 const UNHEALTHY: [&str; 2] = ["replicas-differ", "data-lost"];
 
-/// What an operator is doing; `None` when it is done.
+/// The operator's current step; `None` when finished.
 pub(super) type Doing = Arc<Mutex<Option<String>>>;
 
 /// An administrator who gives operator commands.
 pub(super) struct Operator {
     pub(super) admin: Admin,
     pub(super) recorder: Recorder,
-    /// It asks the first so many nodes.
+    /// Requests go to the first `seats` nodes.
     seats: usize,
     doing: Doing,
 }
@@ -133,7 +133,7 @@ pub(super) fn has_majority(topology: &Topology, lost: &[Name]) -> bool {
     voters.filter(|voter| !lost.contains(&voter.name)).count() >= topology.votes_needed()
 }
 
-/// Waits until an operator is done; false, with a finding, if it never is.
+/// Waits for an operator to finish. On timeout, records a finding and returns false.
 pub(super) fn wait_for(world: &mut World, doing: &Doing) -> bool {
     let end = world.exec.now().after(PATIENCE);
     let is_done = world.run_until(end, |_| doing.lock().is_none());

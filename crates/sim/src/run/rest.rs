@@ -8,14 +8,14 @@ use atoll_protocol::time::MonoTime;
 use crate::history::KeyId;
 use crate::world::{REPAIR_CYCLE, World};
 
-/// Longest time until all owners of every key agree once everything is connected: stragglers and stalled disks end
-/// within 20 s, and then a few cycles of anti-entropy.
+/// The time allowed for all replicas to converge once the network has healed: up to 20 s for stragglers and stalled disks, plus a
+/// few anti-entropy cycles.
 pub(super) const HEALING: Duration = Duration::from_secs(60);
 
 /// The interval between comparisons of the owners' records.
 pub(super) const HEALING_STEP: Duration = Duration::from_millis(500);
 
-/// Once everything is connected, the owners of every key hold the same without a read (I3/P7).
+/// Once the network has healed, the owners of every key converge without read repair (I3/P7).
 pub(super) fn heal_without_reads(world: &mut World, keys: &[KeyId]) {
     let end = world.exec.now().after(HEALING);
     loop {
@@ -60,7 +60,7 @@ pub(super) fn check_belief_stands(world: &mut World) {
     }
 }
 
-/// Whether all owners of `key` can be read and hold the same.
+/// Whether all owners of `key` are readable and store the same record.
 fn do_owners_agree(world: &World, key: KeyId) -> bool {
     let owners = match world.recorder.state().history.keys.get(key.0) {
         Some(key) => key.owners.clone(),
@@ -88,8 +88,8 @@ pub(super) fn check_rest(world: &World, resting: &[BTreeMap<&'static str, usize>
     for (node, (before, now)) in resting.iter().zip(world.tasks()).enumerate() {
         for (name, count) in now {
             let usual = before.get(name).copied().unwrap_or(0);
-            // Links to clients come and go; a link to a peer may be doubled for a while after both have dialled.
-            // Anti-entropy goes on: each peer may be asking something just now.
+            // Client links open and close, and a peer link is briefly duplicated if both sides dial. Anti-entropy keeps running,
+            // so each peer may have a request in flight.
             let slack = match name {
                 "peer-request" => resting.len(),
                 "subscriber" | "pubsub-grants" => 1,

@@ -1,4 +1,4 @@
-//! A scan of everything, as soon as all nodes are connected again: replicas still differ then.
+//! A full scan right after all nodes reconnect, while replicas still differ.
 //!
 //! Pages are small and go to different nodes, which tests that a cursor is valid on any node.
 
@@ -21,7 +21,7 @@ use crate::world::World;
 /// Keys of one keyspace.
 type Keys = BTreeSet<Bytes>;
 
-/// A scan at `ALL` finds what all owners together have (I21), each key once, and nothing else (I22).
+/// A scan at `ALL` returns the union of the owners' keys (I21), without duplicates or extra keys (I22).
 pub(super) fn check_scans(world: &mut World, keys: &[KeyId]) {
     for name in [DEFAULT_KEYSPACE_NAME, LWW] {
         let (lasting, any) = held(world, keys, name);
@@ -74,11 +74,11 @@ fn held(world: &World, keys: &[KeyId], keyspace: &str) -> (Keys, Keys) {
                     continue;
                 }
             };
-            // At the beginning of time nothing has expired yet.
+            // At time zero no value has expired.
             if !record.distinct_values(WallTime::default()).is_empty() {
                 any.insert(key.key.clone());
             }
-            // A node that gave the key away may have what was deleted and purged since.
+            // A former owner may still have values that were since deleted and purged.
             if key.owners.iter().any(|(owner, _)| *owner == node) {
                 joined.join(&record);
             }
@@ -102,7 +102,7 @@ fn scan(world: &mut World, keyspace: &str) -> Option<Scanned> {
     let result_slot = found.clone();
     let work = async move { *result_slot.lock() = Some(client.scan(&keyspace).await) };
     world.exec.spawn(owner, "scanner", Box::pin(work));
-    // There may be a page for each partition, and each may first be asked of nodes that have left.
+    // Each partition may need its own page, and each page request may first go to nodes that have left.
     let end = world.exec.now().after(4 * PATIENCE);
     let done = found.clone();
     world.run_until(end, move |_| done.lock().is_some());

@@ -16,7 +16,7 @@ use super::visitor::PATIENCE;
 use crate::clients::Control;
 use crate::world::World;
 
-/// Longest time between two of its changes.
+/// The maximum interval between changes.
 const PAUSE_MS_MAX: u64 = 3_000;
 
 /// Whether this run has such an administrator.

@@ -12,7 +12,7 @@ use crate::net::Dial;
 use crate::plan::Tier;
 use crate::world::World;
 
-/// Longest time until every node is up again after everything has healed, and until every key was read.
+/// The time allowed for all nodes to come up after faults have healed, and for reading every key.
 pub(super) const PATIENCE: Duration = Duration::from_secs(90);
 
 /// The deadline of reads in the liveness phase.

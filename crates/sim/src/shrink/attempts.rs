@@ -2,11 +2,11 @@
 
 use crate::plan::Plan;
 
-/// What the steps need: the best plan so far, and a way to try another.
+/// The interface of the shrinking steps: the best plan so far, and a way to try another.
 pub(super) trait Attempts {
     fn best(&self) -> &Plan;
 
-    /// Whether `candidate` is worth keeping; if so it is the best from now on.
+    /// Tries `candidate`, and returns whether it became the new best plan.
     fn attempt(&mut self, what: &str, candidate: Plan) -> bool;
 
     /// Tries the best plan with a change.

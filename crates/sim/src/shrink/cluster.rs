@@ -7,7 +7,7 @@ use super::attempts::Attempts;
 /// A safety phase shorter than this holds no operation.
 const SAFETY_MS_MIN: u64 = 100;
 
-/// Ends the safety phase earlier. Faults that would begin later go; nothing is moved.
+/// Shortens the safety phase. Faults that would start after it are removed; the others keep their times.
 pub(super) fn shorten(search: &mut impl Attempts) {
     search.lower("a shorter run", SAFETY_MS_MIN, &|plan| plan.safety_ms, &|plan, safety_ms| {
         plan.safety_ms = safety_ms;

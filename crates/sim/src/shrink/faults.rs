@@ -11,7 +11,7 @@ enum End {
     To,
 }
 
-/// Leaves faults out: all, halves, quarters, …, each alone, until none can be spared.
+/// Removes faults in shrinking chunks (all, halves, quarters, …, single faults) until no more can be removed.
 pub(super) fn remove(search: &mut impl Attempts) {
     let mut size = search.best().faults.len();
     while size > 0 {
@@ -21,7 +21,7 @@ pub(super) fn remove(search: &mut impl Attempts) {
                 let end = plan.faults.len().min(start + size);
                 plan.faults.drain(start..end);
             });
-            // What followed the removed ones has moved to their place.
+            // After a removal, the next chunk is already at this index.
             if !removed {
                 start += size;
             }
@@ -30,7 +30,7 @@ pub(super) fn remove(search: &mut impl Attempts) {
     }
 }
 
-/// Begins each fault earlier, and with it all that follow: the pauses between faults shrink.
+/// Moves each fault and its successors earlier, to shorten the gaps between faults.
 pub(super) fn hasten(search: &mut impl Attempts) {
     for index in 0..search.best().faults.len() {
         let before = |plan: &Plan| index.checked_sub(1).map_or(0, |i| begin(plan, i));
@@ -147,7 +147,7 @@ fn softer_links(kind: &FaultKind) -> Vec<FaultKind> {
     softer
 }
 
-/// A link of more bytes per second than this is not clogged, and doubling it ends here.
+/// The upper bound when doubling a link's bytes per second. A faster link is not congested.
 const RATE_MAX: u64 = 1 << 20;
 
 fn divided(value: u32, part: u64) -> u32 {
@@ -167,7 +167,7 @@ fn lessen(kind: &mut FaultKind, change: impl Fn(&mut u32, &mut u32, &mut u64, &m
     }
 }
 
-/// Takes nodes out of one end of a cut or degraded link, one after the other.
+/// Removes nodes one at a time from one side of a cut or degraded link.
 fn narrow_group(search: &mut impl Attempts, index: usize, end: End) {
     let mut place = 0;
     while place < group(search.best(), index, end).len() {

@@ -1,4 +1,4 @@
-//! Makes a failing plan small: delta debugging over everything that a plan is made of.
+//! Minimizes a failing plan by delta debugging over all its components.
 //!
 //! 1. A round shrinks the parts that most complicate debugging before the others: faults and the pauses between them
 //!    first, then length, clients, operations, keys, nodes, at last knobs and the strength of what is left (`faults.rs`,
@@ -37,7 +37,7 @@ pub struct ShrinkProgress<'a> {
 pub struct Shrunk {
     /// The smallest plan that was seen to fail.
     pub plan: Plan,
-    /// Runs that it took.
+    /// The number of runs used.
     pub runs: u32,
     /// Whether every step was tried on this plan; if not, more runs may make it smaller.
     pub complete: bool,

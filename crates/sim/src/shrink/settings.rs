@@ -68,7 +68,7 @@ pub(super) fn simplify(search: &mut impl Attempts) {
     usual_knobs(search);
 }
 
-/// Only one level, or at least each one once, or some left out.
+/// Tries a single level, then removing duplicate levels, then omitting some.
 fn simplify_levels(search: &mut impl Attempts) {
     let mut distinct = search.best().workload.levels.clone();
     distinct.sort();

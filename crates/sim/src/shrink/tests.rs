@@ -1,7 +1,7 @@
 use super::{Shrunk, shrink};
 use crate::plan::{DcShape, Fault, FaultKind, Knobs, Plan, Tier};
 
-/// Enough for every search below to come to its end, and few enough for an evening of real runs.
+/// Enough for every search below to finish, yet only a few hours' worth of real runs.
 const RUNS: u32 = 600;
 
 fn plan() -> Plan {
@@ -54,7 +54,7 @@ fn two_faults_and_two_clients_are_what_remains() {
     assert_eq!((pause.for_ms, cut.for_ms), (40, 0));
     assert_eq!((pause.at_ms, cut.at_ms, plan.safety_ms), (0, 0, 100));
     assert!(matches!(&cut.kind, FaultKind::Cut { from, to } if from.len() + to.len() == 2));
-    // A cut has two ends, and no more nodes than those are left.
+    // Only the nodes needed for the two sides of the cut remain.
     assert!(plan.shape.nodes() <= 3, "{:?}", plan.shape);
     assert_eq!(plan.knobs, Knobs::plain(plan.shape.nodes()));
     assert_eq!(plan.workload.levels.len(), 1);

@@ -186,7 +186,7 @@ impl World {
         } else if !is_halted {
             self.recorder.reach("node stopped itself");
         }
-        // A process that exits leaves its page cache; a machine that stops does not.
+        // The page cache survives a process exit, but not a machine halt.
         let loss = if is_halted { Loss::PowerLost } else { Loss::ProcessKilled };
         self.kill(number, loss);
         if death.reason.contains(ADDED_AGAIN)

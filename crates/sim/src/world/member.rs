@@ -8,12 +8,12 @@ use crate::disk::SimDisk;
 use crate::exec::{Owner, ProcessId};
 use crate::plan::Release;
 
-/// Whether a clean stop is under way.
+/// Whether a clean stop is in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stop {
     No,
     UnderWay,
-    /// Its machine is gone.
+    /// The machine was removed permanently.
     ForGood,
 }
 

@@ -305,7 +305,7 @@ impl World {
         }
     }
 
-    /// Digest of everything that happened, on disks too.
+    /// A digest of all events, including disk operations.
     pub fn trace_hash(&self) -> u64 {
         let disks = self.nodes.iter().map(|member| member.disk.trace_hash() ^ member.old_disks);
         disks.fold(self.exec.notes().hash(), |hash, disk| hash.rotate_left(7) ^ disk)

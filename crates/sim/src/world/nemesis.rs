@@ -29,7 +29,7 @@ impl World {
         Duration::from_millis(longest_ms)
     }
 
-    /// Ends every fault for good, replaces every damaged disk, and starts every node that is down.
+    /// Permanently ends all faults, replaces damaged disks, and starts all nodes that are down.
     pub fn heal(&mut self) {
         self.is_healing = true;
         self.net.heal();

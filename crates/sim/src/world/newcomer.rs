@@ -1,4 +1,4 @@
-//! Nodes that join while the others run, and leave again.
+//! Nodes that join a running cluster and later leave it.
 //!
 //! 1. Their machines exist from the start of the safety phase. An administrator adds them to the topology, then starts them.
 //! 2. Each starts with the newest topology that a running node has, as `atoll node` does with `join = true`.
@@ -15,7 +15,7 @@ use crate::disk::{Loss, SimDisk};
 use crate::exec::{ClockSetting, ProcessId};
 use crate::net::{Effect, FaultId, Impairment, Net};
 
-/// Pause before a node that cannot start yet is started again.
+/// The delay before a failed node start is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// The maximum delay of a slow link. Below one second, after which a node counts as silent.

@@ -1,6 +1,6 @@
 //! Records outages of nodes and links for the availability checker.
 //!
-//! Faults of the plan are recorded as they begin. What follows from them, such as a node that is down or refilling, is sampled.
+//! Planned faults are recorded when they start. Their effects, such as a node being down or refilling, are sampled.
 
 use std::time::Duration;
 

@@ -280,7 +280,7 @@ impl Scenario {
 }
 
 impl Runs {
-    /// Every fault and situation named here took effect in every run: otherwise the scenario would show nothing.
+    /// Asserts that every named fault and situation occurred in every run. Otherwise the scenario would prove nothing.
     #[track_caller]
     pub(crate) fn all_had(&self, names: &[&str]) -> &Self {
         for (seed, report) in &self.reports {

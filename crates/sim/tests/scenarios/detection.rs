@@ -1,5 +1,5 @@
-//! How long it takes until a dead node is marked down. The checkers see to it that no node is marked down without a cause,
-//! and that all are up when all is well; these tests add the times.
+//! Tests failure detection times. The checkers already verify that no node is marked down without cause, and that all are up in a
+//! healthy cluster.
 
 use std::time::Duration;
 
@@ -99,7 +99,7 @@ fn another_datacenter_learns_of_a_dead_node_in_time() {
     marked_down_within(&runs, 4, &[3], FAR);
 }
 
-/// Of every twenty frames and datagrams one is lost, for three minutes: no node is taken for dead.
+/// With 5 % of frames and datagrams lost for three minutes, no node is marked down.
 #[test]
 #[ignore = "slow"]
 fn losses_mark_no_node_down() {
@@ -112,8 +112,8 @@ fn losses_mark_no_node_down() {
     no_node_was_marked_down(&runs);
 }
 
-/// One direction is cut: the node that does not hear the other one suspects it, and all know that; no node marks it down, because
-/// the third hears it.
+/// One direction is cut. The receiver suspects the sender, and all nodes learn of the suspicion. The sender is not marked down,
+/// because the third node still reaches it.
 #[test]
 #[ignore = "slow"]
 fn a_cut_in_one_direction_is_seen_and_marks_no_node_down() {

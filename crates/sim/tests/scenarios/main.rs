@@ -7,8 +7,9 @@
 //! - `requests`: situations on the request path that random plans rarely reach.
 //! - `builder`: how a scenario is written; `trouble`: names for the faults.
 //!
-//! A scenario is a plan (`atoll_sim::plan`), not a seed: what the seed adds is the schedule, latencies, and what a crash
-//! keeps. The checkers look at every run; a test adds only what they cannot know, such as which node should have answered.
+//! A scenario is a fixed plan (`atoll_sim::plan`). The seed determines only the schedule, the latencies and the data that
+//! survives a crash. The checkers verify every run; tests add scenario-specific assertions, such as which node should have
+//! answered.
 
 mod barrier;
 mod clocks;

@@ -31,8 +31,8 @@ fn local_quorum_goes_on_without_the_wan() {
         .nothing_was_lost();
 }
 
-/// P3, P9: nothing of one replica reaches another. A read that asks it waits a moment and asks the third instead; the
-/// silent one is told that no read waits for it. No client notices.
+/// P3, P9: all messages from one replica to another are lost. After a short wait, a read queries the third replica and cancels
+/// its request to the silent one. Clients are unaffected.
 #[test]
 #[ignore = "slow"]
 fn reads_go_around_a_replica_that_does_not_answer() {

@@ -24,8 +24,8 @@ fn a_power_loss_of_every_node_takes_no_acked_write() {
         .nothing_was_lost();
 }
 
-/// P1: `periodic` durability acknowledges before the sync. A process that dies leaves its page cache: nothing is lost.
-/// (A power loss of all replicas within one interval may lose, and is not asked for here.)
+/// P1: `periodic` durability acknowledges before the sync. The page cache survives a killed process, so nothing is lost. (A power
+/// loss on all replicas within one interval may lose writes, and is not tested here.)
 #[test]
 #[ignore = "slow"]
 fn a_kill_of_every_process_takes_no_acked_write_even_if_syncs_are_periodic() {
@@ -52,15 +52,15 @@ fn a_paused_coordinator_delays_only_its_own_clients() {
         .nothing_was_lost();
 }
 
-/// P1, P7: whatever `QUORUM` acknowledged is on two nodes of three, so one disk may be lost; its successor is filled
-/// again from the others, to the same bytes.
+/// P1, P7: a `QUORUM` write is on two of three nodes, so it survives the loss of one disk. The replacement is refilled from the
+/// other nodes with identical data.
 #[test]
 fn a_wiped_node_of_three_is_filled_again() {
     Scenario::nodes(3).at(4_000, wipe(2)).run().all_had(&["wipe"]).nothing_was_lost();
 }
 
-/// P3: an emptied node that starts while it reaches no other one could be one of a new cluster. What all nodes have acknowledged is
-/// found at `ONE`, or the read fails.
+/// P3: a wiped node that starts in isolation cannot tell whether its cluster is new. A read at `ONE` must either return a write
+/// that all nodes acknowledged, or fail.
 #[test]
 #[ignore = "slow"]
 fn a_wiped_node_that_reaches_no_node_answers_no_reads() {
@@ -70,7 +70,7 @@ fn a_wiped_node_that_reaches_no_node_answers_no_reads() {
     cut_off.run().all_had(&["wipe", "cut"]);
 }
 
-/// P6, P7: an older copy of a disk holds values that were deleted and purged since. It neither keeps them nor brings them back.
+/// P6, P7: an older copy of a disk has values that were since deleted and purged. They are neither kept nor resurrected.
 #[test]
 #[ignore = "slow"]
 fn an_older_copy_forgets_what_was_purged_since() {
@@ -78,8 +78,8 @@ fn an_older_copy_forgets_what_was_purged_since() {
     scenario.run().all_had(&["older copy restored", "deletion purged"]);
 }
 
-/// I7: a node that is being filled is stopped and copied. Its original goes on, and the copy comes back later: what it minted before
-/// the copy was taken says nothing of what the original has minted since.
+/// I7: a node is stopped and copied during a refill. The original continues, and the copy is restored later. The copy's counters
+/// do not cover the dots that the original has issued since.
 #[test]
 #[ignore = "slow"]
 fn a_copy_of_a_node_that_was_being_filled_reuses_no_dots() {
@@ -90,8 +90,8 @@ fn a_copy_of_a_node_that_was_being_filled_reuses_no_dots() {
     runs.all_had(&["older copy restored"]);
 }
 
-/// I7: a clean stop writes down what the node has minted, and the next life goes on under the same incarnation as soon as the
-/// others have confirmed its directory; only an unclean end makes a new one. Contexts do not grow with every deployment.
+/// I7: a clean stop persists the node's dot counters. After the restart, it keeps its incarnation once peers have confirmed its
+/// directory. Only an unclean stop creates a new one, so contexts do not grow with every deployment.
 #[test]
 #[ignore = "slow"]
 fn a_clean_rolling_restart_keeps_the_incarnations() {
@@ -132,8 +132,8 @@ fn a_rolling_restart_makes_no_node_say_that_too_few_are_alive() {
     }
 }
 
-/// The negative control: no protocol keeps what every owner forgot. The checkers must see the loss, and call it
-/// permitted: a checker that sees no loss here would see none anywhere.
+/// Negative control: no protocol survives the loss of every owner. The checkers must detect the loss and classify it as
+/// permitted, which proves that they can detect losses at all.
 #[test]
 #[ignore = "slow"]
 fn wiping_every_owner_is_a_permitted_loss() {

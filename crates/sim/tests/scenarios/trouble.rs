@@ -2,12 +2,12 @@
 
 use atoll_sim::plan::{DiskCalls, FaultKind};
 
-/// The process dies; what it wrote is in the page cache.
+/// The process dies. Its writes survive in the page cache.
 pub(crate) fn kill(node: u16) -> FaultKind {
     FaultKind::Kill { node, power: false }
 }
 
-/// The machine dies; what was not synced is lost, or half of it.
+/// The machine loses power. Unsynced data is lost in whole or in part.
 pub(crate) fn power_loss(node: u16) -> FaultKind {
     FaultKind::Kill { node, power: true }
 }
@@ -22,7 +22,7 @@ pub(crate) fn wipe(node: u16) -> FaultKind {
     FaultKind::Wipe { node }
 }
 
-/// The node is stopped and its disk copied; when the fault is over, the copy takes the place of the disk.
+/// Stops the node and copies its disk. When the fault ends, the copy replaces the disk.
 pub(crate) fn restore(node: u16) -> FaultKind {
     FaultKind::Restore { node, stopped: true }
 }
@@ -32,7 +32,7 @@ pub(crate) fn pause(node: u16) -> FaultKind {
     FaultKind::Pause { node }
 }
 
-/// Nothing gets from `from` to `to`; the other way is open.
+/// Blocks traffic from `from` to `to`, but not the reverse direction.
 pub(crate) fn cut(from: &[u16], to: &[u16]) -> FaultKind {
     FaultKind::Cut { from: from.to_vec(), to: to.to_vec() }
 }

@@ -40,7 +40,7 @@ const FILE_OVERHEAD_BYTES: u64 = 64;
 /// The sizes of a value file, used to choose the files to empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FileShape {
-    /// Bytes of the file.
+    /// The file size, in bytes.
     pub(crate) bytes: u64,
     /// Bytes that a copy of its live values would take.
     pub(crate) live_bytes: u64,
@@ -57,7 +57,7 @@ impl FileShape {
 pub(crate) enum Demand {
     /// Writes are arriving, so optional background work should wait.
     Busy,
-    /// Nothing was written for a while.
+    /// There were no recent writes.
     Calm,
 }
 
@@ -72,7 +72,7 @@ pub(crate) enum Urgency {
     Full,
 }
 
-/// The files to empty, those with the greatest share of garbage first; none if there is little garbage.
+/// Selects the files to relocate, highest garbage ratio first; none if there is little garbage.
 pub(crate) fn choose_files(files: &BTreeMap<u64, FileShape>, urgency: Urgency) -> Vec<u64> {
     let (percent_start, percent_of_file) = match urgency {
         Urgency::Routine(Demand::Busy) => (GARBAGE_PERCENT_BUSY, GARBAGE_PERCENT_OF_FILE),

@@ -1,7 +1,7 @@
 //! The file system abstraction through which the engine does all its I/O.
 //!
-//! [`RealDisk`] is the shipped implementation and the only file of this crate that touches `std::fs`; tests and the
-//! simulator bring their own, which may lose, tear and damage what was not synced.
+//! [`RealDisk`] is the production implementation, and this crate's only user of `std::fs`. Tests and the simulator supply their
+//! own, which may lose, tear or corrupt unsynced writes.
 //!
 //! 1. Paths are relative to the disk's root, `/`-separated; the empty path is the root itself.
 //! 2. Files are read and written at offsets; there is no cursor to share.

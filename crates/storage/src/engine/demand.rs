@@ -10,7 +10,7 @@ use crate::compaction::Demand;
 /// Consecutive maintenance calls without a write before the store counts as calm. This tolerates a briefly preempted writer.
 const CALM_CALLS: u64 = 4;
 
-/// Calls in about ten seconds, on a node whose maintenance has nothing to do.
+/// About ten seconds' worth of calls on a node with idle maintenance.
 const QUIET_CALLS: u64 = 200;
 
 /// How eagerly values are rewritten in key order.

@@ -5,7 +5,7 @@
 //! 1. `Open` → `Closed` by [`Engine::close`](super::Engine::close): writes fail, reads work.
 //! 2. Any → `Poisoned` by the first failed sync or log append: everything fails until the store is opened again.
 //!
-//! Invariant: a state never goes back; the first cause of poisoning is kept.
+//! Invariant: state transitions are irreversible, and the first cause of poisoning is kept.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -95,8 +95,8 @@ impl Ingest {
         Ok(())
     }
 
-    /// Syncs the values written so far, at most once per 256 KiB. Calling it often keeps each sync short, and with it the time that
-    /// a sync of the log waits for the device. It makes nothing visible or durable.
+    /// Syncs the values written so far, at most once per 256 KiB. Frequent calls keep each sync short, so that log syncs do not
+    /// wait long for the device. Does not make the ingested data visible or durable.
     ///
     /// # Errors
     /// [`Error::Disk`], [`Error::Poisoned`]. The ingestion must then be dropped.

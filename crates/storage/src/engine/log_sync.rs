@@ -20,7 +20,7 @@ use super::store::Store;
 
 /// Syncs the log.
 pub(super) struct LogSync {
-    /// Held while a plan is carried out.
+    /// Held while a sync plan is executed.
     running: Mutex<()>,
     durable: Arc<Durable>,
     store: Arc<Store>,

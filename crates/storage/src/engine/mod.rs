@@ -281,8 +281,8 @@ impl Engine {
         Ok(progress)
     }
 
-    /// Makes every write that has returned durable; for [`Durability::Periodic`](crate::Durability::Periodic), called
-    /// on the interval. Writers go on meanwhile.
+    /// Makes every completed write durable, without blocking writers. Called at each interval of
+    /// [`Durability::Periodic`](crate::Durability::Periodic).
     ///
     /// # Errors
     /// [`Error::Poisoned`] if the sync fails, now or ever before; [`Error::Closed`].
@@ -380,8 +380,8 @@ impl Engine {
         }
     }
 
-    /// Refuses further writes, flushes every memtable and leaves everything durable. Reads go on working; the
-    /// directory stays locked until the engine is dropped. Closing twice is no error.
+    /// Refuses further writes, flushes every memtable and makes all data durable. Reads still work, and the directory stays
+    /// locked until the engine is dropped. Idempotent.
     ///
     /// # Errors
     /// Those of a flush. The engine is closed regardless, and unflushed writes remain in the log.

@@ -1,6 +1,6 @@
 //! The budget and the result of a maintenance call.
 
-/// How much one [`Engine::maintain`](super::Engine::maintain) may do.
+/// The work limit of one [`Engine::maintain`](super::Engine::maintain) call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budget {
     /// Bytes of keys and values that a compaction takes from its inputs before it stops at the next key.
@@ -17,9 +17,9 @@ impl Default for Budget {
 /// The result of one [`Engine::maintain`](super::Engine::maintain) call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// There is nothing to do, or other threads do it: wait for more writes.
+    /// No work is due, or other threads are handling it. Wait for more writes.
     Idle,
-    /// A unit was done.
+    /// One unit of work was completed.
     Worked {
         /// The kind of work done.
         did: Work,

@@ -16,9 +16,9 @@ use super::snapshot::Snapshot;
 impl Engine {
     /// The value of `key`, with all its merge operands joined.
     ///
-    /// Cost: memory, plus, for what is not cached, an index and a data block of each table whose filter says "maybe" until
-    /// a put or delete is found, and one read of exactly the value if it is a separated one.
-    /// Concurrent with everything; no lock is held while the disk is read.
+    /// Cost: on cache misses, an index block and a data block from each table whose filter matches, until a put or delete is
+    /// found, plus one exact read for a separated value. Runs concurrently with all other operations, and holds no lock during
+    /// disk reads.
     ///
     /// # Errors
     /// [`Error::Corrupt`], [`Error::Disk`] and [`Error::Merge`] affect this key. [`Error::Poisoned`] affects all keys.

@@ -28,7 +28,7 @@ pub(super) struct Reserve {
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum State {
-    /// Not created yet, or not looked for.
+    /// Not yet created, or its existence has not been checked.
     #[default]
     Absent,
     Held,

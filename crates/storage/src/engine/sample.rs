@@ -50,14 +50,14 @@ pub(super) struct Estimate {
 
 struct Sample {
     key: Bytes,
-    /// Deleted keys that it stands for.
+    /// The number of deleted keys that this sample represents.
     weight: u64,
     /// Garbage of this key at the last lookup; never 0.
     bytes: u64,
 }
 
 impl Deletions {
-    /// Notes that `keys` were deleted.
+    /// Records that `keys` were deleted.
     pub(super) fn note(&self, keys: &[Bytes]) {
         if !keys.is_empty() {
             let mut window = self.window.lock();
@@ -108,7 +108,7 @@ impl Estimate {
         self.samples.iter().map(Sample::total).fold(0, u64::saturating_add)
     }
 
-    /// Takes over the keys of `deletions`; returns how many were deleted, and the bytes that they hide.
+    /// Adds the keys of `deletions`. Returns the number of deleted keys and the bytes that they shadow.
     pub(super) fn add(&mut self, deletions: &Deletions, tree: &Tree) -> (u64, u64) {
         let Window { keys, halvings, seen } = std::mem::take(&mut *deletions.window.lock());
         let samples = keys.into_iter().map(|key| Sample { key, weight: 1 << halvings, bytes: 0 });

@@ -16,7 +16,7 @@ use super::view::View;
 
 /// A consistent view of the store that later writes, flushes and compactions do not change.
 ///
-/// Holds memtables in memory and table and value files on disk for as long as it lives: drop it soon. Cheap to clone.
+/// Pins memtables, tables and value files until it is dropped, so keep it short-lived. Cheap to clone.
 #[derive(Clone)]
 pub struct Snapshot {
     pub(super) tree: Arc<Tree>,

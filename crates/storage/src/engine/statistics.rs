@@ -13,7 +13,7 @@ use crate::version::Version;
 
 use super::health::Status;
 
-/// Numbers about one engine since it was opened.
+/// An engine's statistics since it was opened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Statistics {

@@ -6,7 +6,7 @@
 //! 1. For a table, it reports the key ranges of the unreadable blocks.
 //! 2. For a value file, it reports the keys that point to damaged values in it.
 //!
-//! Invariant: nothing is changed, and no lock is held.
+//! Invariant: a survey is read-only and holds no lock.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,6 @@
 //! The read path: a point-in-time view of the memtables and tables, up to one sequence number.
 //!
-//! Taken once at the top of every read; kept longer by a [`Snapshot`](super::Snapshot).
+//! Acquired once at the start of every read. A [`Snapshot`](super::Snapshot) retains it for longer.
 //!
 //! 1. Take the current [`Tree`], then the visible sequence number (in this order: everything in the tree's sealed
 //!    memtables and tables is then visible).

@@ -67,7 +67,7 @@ pub(crate) struct Join {
 /// The entries to store after a fold.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Fold {
-    /// The key is gone.
+    /// The key is deleted.
     Nothing,
     /// A single entry replaces the whole stack.
     One(Entry),
@@ -267,7 +267,7 @@ impl Stack {
 
 /// Classifies a stack by whether its value needs a join, assuming that there are no older entries.
 enum StackShape<'a> {
-    /// Nothing, or a delete.
+    /// No entry, or a tombstone.
     Absent,
     /// One payload that is the value.
     Payload(&'a Payload),

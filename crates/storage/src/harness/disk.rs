@@ -26,7 +26,7 @@ impl FlatDisk {
         Self { file_bytes_max: Some(file_bytes_max), ..Self::default() }
     }
 
-    /// A disk that takes `capacity` bytes in all.
+    /// A disk with a total size of `capacity` bytes.
     #[cfg(test)]
     pub(crate) fn with_capacity(capacity: u64) -> Self {
         Self { capacity: Some(capacity), ..Self::default() }

@@ -42,7 +42,7 @@ impl<'a> Source<'a> {
         taken
     }
 
-    /// Everything that is left.
+    /// The remaining bytes.
     pub(crate) fn rest(&mut self) -> &'a [u8] {
         std::mem::take(&mut self.rest)
     }

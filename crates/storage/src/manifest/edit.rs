@@ -31,7 +31,7 @@ pub(crate) struct Edit {
     pub(crate) removes: Vec<u64>,
     /// Tables to add.
     pub(crate) adds: Vec<TableRecord>,
-    /// Ranges that are dropped from now on.
+    /// Newly dropped ranges.
     pub(crate) drops: Vec<DroppedRange>,
     /// Ids of range drops that are complete and can be forgotten.
     pub(crate) retires: Vec<u64>,

@@ -1,6 +1,6 @@
 //! The Bloom filter, which rules out most absent keys without a disk read.
 //!
-//! Built by the table writer from the hashes of all keys; asked by point reads before any block is touched.
+//! Built by the table writer from the hashes of all keys. Point reads check it before reading any block.
 //!
 //! 1. A key is hashed once per read with XXH3 (64 bits), whatever the number of tables.
 //! 2. The upper 32 bits choose one 32-byte block; the lower 32 bits, times eight odd constants, choose one bit in each

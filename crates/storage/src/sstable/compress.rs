@@ -18,8 +18,8 @@ use bytes::Bytes;
 
 use crate::codec::{Reader, length_u32};
 
-/// Longest payload that is compressed, in bytes: a block of the longest default entry (a key of 2 KiB and a value of
-/// 16 MiB) four times over. Longer ones are stored as they are.
+/// The maximum payload size for compression: four times a block with the largest default entry (a 2 KiB key and a 16 MiB value).
+/// Larger payloads are stored uncompressed.
 pub(super) const RAW_BYTES_MAX: usize = 64 * 1_024 * 1_024;
 
 /// Size of the field that holds the uncompressed length, in bytes.
@@ -64,7 +64,7 @@ pub(super) struct Compressor {
     compression: Compression,
     zstd: Option<zstd::bulk::Compressor<'static>>,
     out: Vec<u8>,
-    /// Blocks in a row that saved too little or were not tried.
+    /// Consecutive blocks for which compression was skipped or saved too little.
     refusals: u32,
 }
 

@@ -61,7 +61,7 @@ fn footer_item(offset: u64, footer: &Footer) -> Item {
 struct Dissection<'a, 's> {
     file: &'a StoreFile,
     file_id: u64,
-    /// Where the footer begins.
+    /// The offset of the footer.
     parts_end: u64,
     /// Ids of the value files that pointers name by position.
     file_ids: Vec<u64>,

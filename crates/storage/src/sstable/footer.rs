@@ -25,7 +25,7 @@ const FOOTER_V1_BYTES: usize = 72;
 /// Length of the footer's checksum, in bytes: a CRC32C.
 const CHECKSUM_BYTES: usize = 4;
 
-/// Where the parts of a table are, and how much it holds.
+/// The locations of a table's sections, and its totals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Footer {
     /// The file's id.

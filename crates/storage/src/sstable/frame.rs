@@ -60,7 +60,7 @@ pub(crate) struct TableBlock {
     pub(crate) ordinal: u64,
     /// Offset of its frame.
     pub(crate) offset: u64,
-    /// Bytes of its frame.
+    /// The size of its frame, in bytes.
     pub(crate) bytes: u32,
 }
 

@@ -1,4 +1,4 @@
-//! The index of a table, in two levels: where each block is and which key it ends with.
+//! A table's two-level index, with the location and last key of each block.
 //!
 //! Built by the table writer and searched by every read. An index *partition* lists data blocks and is read through the cache.
 //! The *top index* lists partitions in the same format and stays in memory.
@@ -37,7 +37,7 @@ pub(crate) struct Handle<'a> {
     pub(crate) ordinal: u64,
     /// Offset of its frame.
     pub(crate) offset: u64,
-    /// Bytes of its frame.
+    /// The size of its frame, in bytes.
     pub(crate) bytes: u32,
     /// The block's last key. For a partition, the last key of its last data block.
     pub(crate) key_last: &'a [u8],
@@ -53,7 +53,7 @@ pub(super) struct IndexBuilder {
     ends: Vec<u8>,
     key_ends: Vec<u8>,
     keys: Vec<u8>,
-    /// Where the last key begins.
+    /// The offset of the last key.
     key_last_at: usize,
 }
 
@@ -202,7 +202,7 @@ impl IndexBlock {
         bytes.unwrap_or_default().as_chunks().0
     }
 
-    /// Where the blocks before position `at` end.
+    /// The end offset of the blocks before position `at`.
     fn end(&self, at: usize) -> Option<u64> {
         let Some(before) = at.checked_sub(1).filter(|_| at <= self.count) else {
             return (at == 0).then_some(self.start);

@@ -23,7 +23,7 @@ pub(crate) struct ReferenceRecord {
     pub(crate) kind: ValueKind,
     /// Its id.
     pub(crate) file_id: u64,
-    /// Bytes of it that the table's entries point to.
+    /// The bytes of the file that the table's entries reference.
     pub(crate) live_bytes: u64,
     /// The uncompressed size of those values. 0 unless the file is sorted.
     pub(crate) raw_bytes: u64,

@@ -7,7 +7,7 @@ use crate::batch::operations;
 /// Evenly spaced places at which a file is sampled.
 const PLACES: u64 = 4;
 
-/// Bytes of records that are read at each place.
+/// The record bytes read at each sample position.
 const PLACE_BYTES: u64 = 32 << 10;
 
 /// Returns whether a value expires too soon to be worth rewriting.

@@ -95,7 +95,7 @@ fn continues(segments: &[SegmentReader], sequence_last: u64) -> bool {
 struct SegmentReader {
     file_id: u64,
     file: StoreFile,
-    /// Where `rest` begins.
+    /// The offset of `rest`.
     offset: u64,
     rest: Bytes,
 }

@@ -53,7 +53,7 @@ pub(crate) struct Appended {
     pub(crate) operations: Bytes,
     /// Sequence number of the first operation.
     pub(crate) sequence_first: u64,
-    /// Where in the segment the operations begin.
+    /// The offset of the operations in the segment.
     pub(crate) begin: u64,
 }
 

@@ -1,7 +1,7 @@
 //! Integration tests of the engine's public API: one binary, with one module per guarantee.
 //!
-//! `mem_disk` is the disk that crashes: it forgets or tears what was not synced. `harness` opens engines over it.
-//! No test sleeps, and none asserts on time.
+//! `mem_disk` simulates crashes by losing or tearing unsynced writes. `harness` opens engines on it. No test sleeps or asserts on
+//! time.
 
 #![expect(
     clippy::unwrap_used,

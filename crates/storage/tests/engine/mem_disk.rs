@@ -118,7 +118,7 @@ impl MemDisk {
         names.durable.insert(name.to_owned(), content);
     }
 
-    /// Flips one bit in place, under open handles too.
+    /// Flips one bit in place. Open handles see the change.
     pub(crate) fn flip(&self, name: &str, position: usize) {
         let content = self.content(name).unwrap();
         let mut content = content.lock().unwrap();
@@ -126,7 +126,7 @@ impl MemDisk {
         content.durable = content.bytes.clone();
     }
 
-    /// Shortens a file in place, under open handles too.
+    /// Truncates a file in place. Open handles see the change.
     pub(crate) fn cut(&self, name: &str, len: usize) {
         let content = self.content(name).unwrap();
         let mut content = content.lock().unwrap();

@@ -1,4 +1,4 @@
-//! The number of tables, and what they hold, stays bounded; deletes disappear at the bottom.
+//! The number and size of tables stay bounded, and tombstones are dropped at the bottom level.
 
 use atoll_storage::{Batch, Budget, Options, Pending, Progress, Work};
 

@@ -25,7 +25,7 @@ mod tests;
 /// Length of an interval, in nanoseconds.
 const INTERVAL_NS: u64 = 1_000_000_000;
 
-/// Shortest last interval, in nanoseconds; a shorter one becomes part of the one before it.
+/// The minimum length of the last interval, in nanoseconds. A shorter one is merged into its predecessor.
 const REST_NS: u64 = 500_000_000;
 
 /// The state of the collector thread.

@@ -24,7 +24,7 @@ mod tests;
 /// An event's output is truncated to this many bytes.
 const OUTPUT_BYTES_MAX: usize = 2_000;
 
-/// How long events are waited for when the run is over.
+/// How long to wait for events after the run ends.
 const GRACE: Duration = Duration::from_secs(5);
 
 /// A scheduled command.

@@ -1,4 +1,4 @@
-//! Intervals of the same second add up; others stay apart.
+//! Intervals are merged only if they cover the same second.
 
 use super::Merge;
 use crate::measure::{Interval, Phase, Precedence, Sample, Tally, Usage};

@@ -92,7 +92,7 @@ pub(crate) enum Phase {
     Measured,
 }
 
-/// One second of a run, or what is left of one at its end.
+/// One second of a run, or the final partial second.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Interval {
     /// The index of the second, counted from the start of the warm-up.
@@ -101,7 +101,7 @@ pub(crate) struct Interval {
     pub(crate) phase: Phase,
     /// When it began, in seconds since the measured phase began; negative during the warm-up.
     pub(crate) begin: f64,
-    /// How long it was, in seconds.
+    /// The duration, in seconds.
     pub(crate) seconds: f64,
     /// The request statistics.
     pub(crate) sample: Sample,

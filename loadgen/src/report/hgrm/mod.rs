@@ -1,4 +1,4 @@
-//! HdrHistogram's percentile distribution as text, in milliseconds: what `HistogramLogProcessor` writes and plotters read.
+//! HdrHistogram's percentile distribution in milliseconds, in the text format of `HistogramLogProcessor` that plotters read.
 //!
 //! ```text
 //!        Value     Percentile TotalCount 1/(1-Percentile)

@@ -1,4 +1,4 @@
-//! `report.html` and `sweep.html`: one file with its data, style and script inside; it fetches nothing.
+//! `report.html` and `sweep.html`: self-contained pages with embedded data, styles and scripts.
 //!
 //! The numbers are computed here, the drawing is done by `assets/report.js` in the browser, as SVG.
 //!

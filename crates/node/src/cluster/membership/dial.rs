@@ -70,7 +70,7 @@ impl Membership {
         });
         let mut peers = Vec::from_iter(topology.node_indices().filter(|node| *node != own));
         pacer.set_peers(peers.len());
-        // Each node begins with another peer, so that none gets all handshakes at once.
+        // Each node starts with a different peer, so that none receives all handshakes at once.
         let next = peers.partition_point(|peer| *peer < own);
         peers.rotate_left(next);
         peers.retain(|peer| !tasks.contains_key(peer));

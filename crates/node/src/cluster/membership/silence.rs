@@ -90,7 +90,7 @@ impl SilenceReports {
         self.silent.remove(&node);
     }
 
-    /// How long this node has not heard `node`, if it is silent.
+    /// The time since the last contact with `node`, if it is silent.
     pub(super) fn silent_for(&self, node: NodeIndex) -> Option<Duration> {
         self.silent.get(&node).copied()
     }

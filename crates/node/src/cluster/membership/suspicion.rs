@@ -1,6 +1,6 @@
 //! The failure detector's output, as an immutable snapshot.
 //!
-//! Published whenever it changes; a reader takes it once and never waits.
+//! Published on every change. Readers take a snapshot and never block.
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;

@@ -41,7 +41,7 @@ const TRANSMISSIONS_MAX: NonZeroU8 = NonZeroU8::new(8).expect("it is 8");
 /// Suspects that are notified at once. Each answers with several packets, which must not add much to an overload.
 const NOTIFIED_MAX: usize = 4;
 
-/// Longest packet.
+/// The maximum packet size.
 const PACKET_BYTES_MAX: NonZeroUsize =
     NonZeroUsize::new(DATAGRAM_BYTES_MAX - DATAGRAM_HEADER_BYTES).expect("a datagram has a header");
 

@@ -14,7 +14,7 @@ use super::suspicion::Suspicions;
 use crate::cluster::net::{HeardBy, LastContact, PeerHealth};
 use crate::cluster::size::SMALL_NODES_MAX;
 
-/// One step of time, and how long every datagram takes.
+/// The simulation's time step, and the latency of every datagram.
 const STEP: Duration = Duration::from_millis(10);
 
 /// The steps between gossip rounds, which carry the silence reports.
@@ -364,7 +364,7 @@ fn a_cut_that_others_do_not_see_marks_no_node_down() {
 #[test]
 fn a_suspicion_does_not_outlive_its_cause_though_who_began_it_dies() {
     let mut cluster = Cluster::start(&[4]);
-    // Node 3 answers no node until the first has told all others of its suspicion; then that one dies.
+    // Node 3 is unreachable until the first node to suspect it has notified all others. That node then dies.
     (0..3).for_each(|other| cluster.cut(3, other));
     let everybody_knows = |cluster: &Cluster| {
         let suspects = |node: u16| cluster.nodes[&index(node)].judged.get(&index(3)).copied();

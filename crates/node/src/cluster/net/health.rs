@@ -33,7 +33,7 @@ impl PeerHealth {
 pub struct LastContact {
     /// Whether a link to it is open.
     pub is_linked: bool,
-    /// When it was last heard.
+    /// The time of the last contact.
     pub heard: MonoTime,
 }
 

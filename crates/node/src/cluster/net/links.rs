@@ -70,7 +70,7 @@ impl LinkServer {
         Self { tasks, peers, handler, clients, stop_notice }
     }
 
-    /// Requests of clients that have no answer yet.
+    /// The number of client requests in flight.
     pub fn client_requests(&self) -> usize {
         self.clients.requests()
     }
@@ -80,7 +80,7 @@ impl LinkServer {
         self.stop_notice.send(notice)
     }
 
-    /// Notes why a connection to a peer could not be made.
+    /// Records why a connection to a peer could not be made.
     pub fn on_dial_failed(&self, reason: &str) {
         self.handler.on_peer_closed(reason);
     }

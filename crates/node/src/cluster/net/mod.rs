@@ -176,7 +176,7 @@ pub trait Link: Send + Sync + 'static {
     }
     /// Closes the link and tells the other end why.
     fn close(&self, reason: LinkClose);
-    /// Why the link was closed, for logs; waits until it is.
+    /// Waits until the link is closed, and returns the reason for logging.
     fn closed(&self) -> BoxFuture<'_, String>;
 }
 

@@ -131,7 +131,7 @@ pub struct PeerState {
     pub rtt: Option<Duration>,
     /// Traffic and packet statistics of its links, while connected.
     pub path: Option<PathStatistics>,
-    /// Time since it was last heard.
+    /// Time since the last contact.
     pub silent_for: Duration,
     /// Time since it last connected or disconnected.
     pub since: Duration,

@@ -29,7 +29,7 @@ struct State {
 }
 
 impl StopNotice {
-    /// Notes a client's connection; returns its number.
+    /// Registers a client connection and returns its ID.
     pub(super) fn enter(&self, link: &Arc<dyn Link>) -> u64 {
         let mut state = self.state.lock();
         if let Some(notice) = &state.notice {

@@ -60,7 +60,7 @@ impl View {
         Self::build(topology, keyspaces, None)
     }
 
-    /// The view that follows this one. It shares what has not changed.
+    /// Builds the next view, sharing the unchanged parts.
     pub(super) fn followed_by(&self, topology: Arc<Topology>, keyspaces: KeyspaceMap) -> Self {
         Self::build(topology, keyspaces, Some(self))
     }

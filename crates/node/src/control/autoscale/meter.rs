@@ -101,7 +101,7 @@ impl LoadMeter {
         Self { deps, durations, cap, data_dir, state: Mutex::default() }
     }
 
-    /// How busy this node is.
+    /// This node's load signals.
     pub(super) async fn signals(&self) -> Signals {
         let replica = self.deps.replica.clone();
         let stored = self.deps.env.blocking(move || replica.statistics()).await;

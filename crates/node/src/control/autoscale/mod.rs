@@ -52,7 +52,7 @@ pub use provider::{
 /// The number of nodes per datacenter that keep a load history, so that one can take over if the first dies.
 const WATCHERS: usize = 3;
 
-/// Longest wait for the voters.
+/// The maximum wait for the voters.
 const DECISION_MAX: Duration = Duration::from_secs(5);
 
 /// The node-specific inputs of autoscaling.
@@ -130,7 +130,7 @@ impl Scaling {
         self.inner.meter.load_lately()
     }
 
-    /// How busy this node is.
+    /// This node's load signals.
     async fn signals(&self) -> Signals {
         self.inner.meter.signals().await
     }

@@ -169,7 +169,7 @@ impl Command {
             tokio::select! {
                 _ = &mut pipes => child.wait().await,
                 status = child.wait() => {
-                    // A process that it has started may keep the pipes open. What the command wrote is in them already.
+                    // A child of the command may keep the pipes open. The command's own output is already buffered in them.
                     let _ = tokio::time::timeout(DRAIN_MAX, pipes).await;
                     status
                 }

@@ -1,4 +1,4 @@
-//! Watches how busy the nodes of a datacenter are, and decides how many servers it gets.
+//! Monitors the load of a datacenter's nodes, and chooses its number of servers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,7 +26,7 @@ const POLL_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// How often the topology is checked while it has no rules for this datacenter.
 const RULES_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Longest wait for a node's answer.
+/// The maximum wait for a node's answer.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An offset added to the monotonic clock, so that it can represent events from before this process started.

@@ -19,10 +19,10 @@ use crate::telemetry::conditions::ConditionKind;
 /// How often to check for due steps. This is short compared with the duration of a move.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Longest wait for the voters.
+/// The maximum wait for the voters.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Longest wait for the hints of a departing node. One that does not answer cannot deliver them.
+/// The maximum wait for the hints of a departing node. One that does not answer cannot deliver them.
 const HINTS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The worker that proposes due steps if this node is the first live voter.

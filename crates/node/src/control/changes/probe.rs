@@ -14,14 +14,14 @@ use crate::cluster::state::View;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 
-/// Longest wait for a probe: a round trip of 300 ms, and as much again for a busy machine.
+/// The maximum wait for a probe: a round trip of 300 ms, and as much again for a busy machine.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(600);
 
 /// The maximum number of other nodes asked to probe, in case only this node's link is down.
 const WITNESSES_MAX: usize = 8;
 
 impl Changes {
-    /// Whether `node` answers this one now.
+    /// Whether `node` is currently reachable from this node.
     pub async fn reaches(&self, node: NodeIndex) -> bool {
         let Deps { env, cluster, peers, .. } = &self.deps;
         let deadline = env.mono().after(PROBE_TIMEOUT);

@@ -12,7 +12,7 @@ use crate::runtime::workers::{Next, Report, Worker};
 /// How often the retention periods of dropped keyspaces are checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Longest wait for the voters.
+/// The maximum wait for the voters.
 const DECISION_MAX: Duration = Duration::from_secs(5);
 
 /// The worker that proposes erasures to the voters.

@@ -11,10 +11,10 @@ use atoll_protocol::token::Partition;
 /// How long records are kept after a handover. By then, requests planned before it have finished or are rejected.
 const KEPT_FOR: Duration = Duration::from_secs(10);
 
-/// Longest wait for more partitions to drop together. A drop costs a flush and a compaction, however few partitions it has.
+/// The maximum wait for more partitions to drop together. A drop costs a flush and a compaction, however few partitions it has.
 const BATCH_WAIT_MAX: Duration = Duration::from_secs(300);
 
-/// Longest wait for the next partition: a move may be stuck, for example while its new owner is down.
+/// The maximum wait for the next partition: a move may be stuck, for example while its new owner is down.
 const NEXT_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// The partitions that a node owns or is taking over, by keyspace. Keyspaces with the same replicas share one set.

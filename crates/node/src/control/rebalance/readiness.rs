@@ -26,7 +26,7 @@ const CONNECT_MAX: Duration = Duration::from_secs(30);
 /// Shortest wait in a large cluster, which paces its dials: a node reports a new member as silent only after some seconds.
 const CONNECT_MIN: Duration = Duration::from_secs(4);
 
-/// Longest wait for a replica that takes no part in a move.
+/// The maximum wait for a replica that takes no part in a move.
 const RESTART_MAX: Duration = Duration::from_secs(60);
 
 /// What the mover has observed of the nodes since data began to move.
@@ -37,7 +37,7 @@ pub(super) struct Readiness {
     /// The replication factors in use.
     factors: BTreeSet<(DcIndex, u8)>,
     down_since: BTreeMap<NodeIndex, MonoTime>,
-    /// For each live new owner, since when some node does not hear it; `None` once the wait has ended.
+    /// For each live new owner, when it became unreachable from some node; `None` once the wait has ended.
     unheard_since: BTreeMap<NodeIndex, Option<MonoTime>>,
 }
 

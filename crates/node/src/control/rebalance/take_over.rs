@@ -35,7 +35,7 @@ const SPREAD_MIN: Duration = Duration::from_millis(100);
 /// The rest, in round trips: one to hear of the epoch, one to fetch the topology, and two for a forwarded put.
 const SPREAD_ROUND_TRIPS: u32 = 4;
 
-/// Longest wait for an old owner: it syncs first.
+/// The maximum wait for an old owner: it syncs first.
 pub(super) const SEAL_MAX: Duration = Duration::from_secs(5);
 
 /// This node's progress on incoming partitions.

@@ -1,4 +1,4 @@
-//! The steps of one partition that moves, and what its old owner drops.
+//! Tests the steps of a partition move, and the cleanup on the old owner.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

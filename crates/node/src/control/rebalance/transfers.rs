@@ -14,7 +14,7 @@ pub(super) struct Transfers {
     pub(super) view: Arc<View>,
     /// The partitions that this node takes over.
     pub(super) incoming: Vec<Incoming>,
-    /// Those of them that are joint.
+    /// The incoming moves that are in the joint phase.
     pub(super) joint: Vec<Incoming>,
     /// This node's future partitions of each known keyspace whose factors change.
     pub(super) shares: BTreeMap<KeyspaceId, Vec<Share>>,

@@ -114,7 +114,7 @@ impl Epochs {
         this
     }
 
-    /// Notes that `node` has `epoch`, which is later than this one's.
+    /// Records that `node` has `epoch`, which is newer than the local epoch.
     pub fn hear_of_later(&self, node: NodeIndex, epoch: Epoch) {
         *self.inner.ahead.lock() = Some((node, epoch));
         self.inner.heard.notify_one();

@@ -253,7 +253,7 @@ impl Directory {
         self.inner.clocks.difference(&self.inner.deps.env)
     }
 
-    /// Notes that another process is connected as this node.
+    /// Records that another process is connected as this node.
     pub fn claimed_twice(&self, by: &str) {
         let deps = &self.inner.deps;
         self.inner.own.lock().claimed = Some(deps.env.mono());

@@ -113,7 +113,7 @@ impl Handoff {
     fn undelivered(&self, until: Option<WallTime>) -> Undelivered {
         let until = until.unwrap_or_else(|| self.stamp());
         let view = self.inner.cluster.view();
-        // Puts first: one that ends meanwhile has left its hints.
+        // Check puts before hints: a put that completes in between has already recorded its hints.
         let mut writes = self.inner.puts.get().map(|puts| puts()).unwrap_or_default();
         writes.extend(
             self.inner

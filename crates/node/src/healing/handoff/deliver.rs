@@ -237,7 +237,7 @@ impl Worker for Deliverer {
 }
 
 impl Handoff {
-    /// Ends the hints that are too old. Their partitions are compared instead.
+    /// Drops expired hints. Their partitions are repaired by anti-entropy instead.
     pub(super) async fn expire(&self, target: NodeIndex, backlog: &Backlog) {
         let is_old = |since| self.age(since) > self.inner.limits.age_max;
         while backlog.waiting().oldest.is_some_and(is_old) {

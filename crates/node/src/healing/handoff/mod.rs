@@ -89,7 +89,7 @@ const CHANGES_MAX: usize = 65_536;
 /// The limits on the hints for one target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HandoffLimits {
-    /// Hints for one target may take this many bytes, before compression.
+    /// The maximum uncompressed size of the hints for one target.
     pub bytes_max: u64,
     /// The age at which a hint expires.
     pub age_max: Duration,
@@ -165,7 +165,7 @@ impl Handoff {
         handoff
     }
 
-    /// Notes that `target` missed the record of `key`, which this replica holds durably.
+    /// Records that `target` missed the record of `key`, which this replica holds durably.
     pub fn miss(&self, target: NodeIndex, key: &StoredKey) {
         self.miss_at(target, key, self.stamp());
     }

@@ -46,14 +46,14 @@ const MEMTABLE_BYTES: u64 = 4 * 1_024 * 1_024;
 /// The block cache size. Apart from existence checks, hints are read once and in order.
 const CACHE_BYTES: u64 = 1_024 * 1_024;
 
-/// Entries read at once while a store is counted.
+/// The batch size for counting the entries of a store.
 const COUNTED_AT_ONCE: usize = 4_096;
 
 /// These keys sort after the range that older releases read.
 const CHECKPOINT_KEY: [u8; 4] = [0xff, 0xff, 0xff, 0];
 const COMPLETE_KEY: [u8; 4] = [0xff, 0xff, 0xff, 1];
 
-/// How far replication had come (`checkpoint.rs`).
+/// The saved replication progress (`checkpoint.rs`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Checkpoint {
     /// A stamp before all writes of the data directory.
@@ -328,7 +328,7 @@ fn parse_order(entry: &[u8]) -> Option<Hint> {
     Some(Hint { since, key: StoredKey::parse(Bytes::copy_from_slice(rest))? })
 }
 
-/// Nothing is ever merged here.
+/// A placeholder merge operator: this store writes no merge operands.
 struct NeverMerged;
 
 impl MergeOperator for NeverMerged {

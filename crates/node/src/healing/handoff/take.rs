@@ -26,7 +26,7 @@ use super::ship::{ANY_DIGEST, Keyed};
 use crate::healing::repair::split;
 use crate::store::replica::{ReadSource, StoredKey};
 
-/// Deliveries that a node joins at once: more would crowd out its requests.
+/// The maximum number of deliveries merged concurrently. More would crowd out requests.
 pub(super) const TAKEN_AT_ONCE: usize = 2;
 
 /// The longest wait for a delivery permit.

@@ -28,11 +28,11 @@ use crate::telemetry::counters::Counter;
 /// Changes in one batch.
 const CHANGES_AT_ONCE: usize = 4_096;
 
-/// Bytes of records after which a batch is written.
+/// The batch size, in record bytes, that triggers a write.
 const BATCH_BYTES: u64 = 4 * 1_024 * 1_024;
 
-/// Pause after a batch. A hint that a crash forgets meanwhile is replaced by the comparison after the start; without the
-/// pause each put that misses a replica would cost a sync of its own.
+/// The delay after a batch. Without it, each put that misses a replica would cost its own sync. Hints lost in a crash during the
+/// delay are covered by the repair at startup.
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// An operation on the hint store.
@@ -90,11 +90,11 @@ pub(super) type Settled = (NodeIndex, StoredKey, HintEnd);
 pub(super) enum HintEnd {
     /// The target holds the records.
     Delivered,
-    /// There was nothing to deliver any more.
+    /// The hint is obsolete, so nothing was delivered.
     Superseded,
     /// The hint is abandoned, and a repair is scheduled instead.
     Expired,
-    /// It failed; the hints stay.
+    /// The delivery failed, and the hints are kept.
     Kept,
 }
 

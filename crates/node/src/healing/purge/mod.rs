@@ -288,7 +288,7 @@ fn owners_of(view: &View, family: &Family, partition: Partition) -> Vec<NodeInde
     nodes.unwrap_or_default().into_iter().map(|(node, _)| node).collect()
 }
 
-/// Whether `partition` changes its owners: nothing is purged there until that is over.
+/// Whether `partition` is moving. Purges are suspended until the move completes.
 fn is_moving(view: &View, partition: Partition) -> bool {
     view.topology.is_moving(partition) && !seeded_bug(Mutant::PurgedWhileMoving)
 }

@@ -171,7 +171,7 @@ impl Purge {
         for ((owner, partitions), answer) in owned.into_iter().zip(answers) {
             match answer {
                 Ok(answer) => drop(agreed.insert(owner, (partitions, answer))),
-                // A mutant goes on without the owner.
+                // The seeded bug continues without this owner.
                 Err(_) if seeded_bug(Mutant::PurgeWhileAway) => {}
                 Err(reason) => self.block(round, owner, |of| partitions.contains(&of), &reason),
             }

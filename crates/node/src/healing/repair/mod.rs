@@ -197,7 +197,7 @@ impl Repair {
         self.responder.answer(from, request, payload).await
     }
 
-    /// Joins records that a peer sent into ours; resolves once they are durable, with their number.
+    /// Merges a peer's records into the local replica. Returns their number once they are durable.
     ///
     /// # Errors
     /// An invalid message, or a storage failure. Some of the records may have been stored.
@@ -291,7 +291,7 @@ impl Repair {
         self.initiator.local.impure_partitions()
     }
 
-    /// Notes that `peer` missed a put of `partition`: the two are compared soon, or as soon as it is back.
+    /// Records that `peer` missed a put of `partition`: the two are compared soon, or as soon as it is back.
     pub fn compare_soon(&self, peer: NodeIndex, group: PlacementGroup, partition: Partition) {
         self.schedule().pending.add(peer, MerkleTreeId { sets: group, partition });
     }

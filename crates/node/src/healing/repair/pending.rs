@@ -1,6 +1,6 @@
 //! Pending comparisons: partitions of which a peer missed a write, and which are compared before the next round.
 //!
-//! In memory: a restart compares everything once anyway.
+//! Not persisted, because a restart triggers a full comparison anyway.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -43,7 +43,7 @@ impl Repaired {
 }
 
 impl Initiator {
-    /// Makes each side forget what the other has purged. The two have just repaired `partition` within `scope`.
+    /// Applies each side's purges to the other. The two have just repaired `partition` within `scope`.
     pub(super) async fn settle_purged(
         &self,
         peer: NodeIndex,

@@ -56,7 +56,7 @@ pub(super) struct Joined {
 }
 
 impl LocalReplica {
-    /// Joins records that a peer sent into ours; resolves once they are durable.
+    /// Merges a peer's records into the local replica. Resolves once they are durable.
     ///
     /// # Errors
     /// An invalid message, or a storage failure. Some of the records may have been stored.
@@ -73,7 +73,7 @@ impl LocalReplica {
         Ok(joined.records)
     }
 
-    /// Joins records that a peer sent into ours; resolves once they are durable.
+    /// Merges a peer's records into the local replica. Resolves once they are durable.
     pub(super) async fn join(
         &self,
         keys: &[Bytes],

@@ -33,7 +33,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The retry delay after a failed comparison. Damage tends to persist, and must not hold up other partitions.
 const FAILURE_DELAY: Duration = Duration::from_secs(10);
 
-/// How long a missed put may still be on its way: comparing at once would ship what is about to arrive.
+/// How long a missed put may still be in flight. An immediate comparison would send records that are about to arrive.
 const PENDING_DELAY: Duration = Duration::from_millis(500);
 
 /// The regular round with one peer.
@@ -228,7 +228,7 @@ impl Initiator {
                 let compared = match self.differing(peer, group, partitions).await {
                     Ok(compared) => compared,
                     Err(trouble) => {
-                        // A peer that is busy would be so for all other partitions, too.
+                        // A busy peer would refuse the remaining partitions too.
                         is_busy = matches!(trouble, RepairError::Busy);
                         self.retry_later(peer, step, &trouble, due);
                         continue;

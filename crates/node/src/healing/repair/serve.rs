@@ -166,7 +166,7 @@ impl Responder {
         check_partitions(&partitions)?;
         let is_filling = self.local.replica.standing() == ServingState::Filling;
         if self.schedule.is_deferred(from) || is_filling && self.local.awaits_refill() {
-            // One side lacks what hints or a bulk copy are bringing: most partitions would differ.
+            // Hints or a bulk copy are still being delivered to one side, so most partitions would differ.
             return Ok(RepairReply::Busy);
         }
         let frontiers = self.local.frontiers_digest(group, &partitions);

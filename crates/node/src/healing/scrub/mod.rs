@@ -41,7 +41,7 @@ const CYCLE_MIN: Duration = Duration::from_secs(10 * 60);
 /// The maximum number of tracked damaged files. A disk with more should be replaced.
 const DAMAGED_FILES_MAX: usize = 1_024;
 
-/// Longest wait of the worker.
+/// The worker's maximum sleep time.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The scrub's dependencies.

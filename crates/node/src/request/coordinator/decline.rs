@@ -8,7 +8,7 @@ use super::{Coordinator, Inner, Target};
 use crate::cluster::state::Impairment;
 use crate::mutants::{Mutant, seeded_bug};
 
-/// Where a write has come from.
+/// The origin of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
     Client,

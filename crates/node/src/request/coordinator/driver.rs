@@ -175,7 +175,7 @@ impl<O: Operation> Running<O> {
         run.deadlines.set_timer(self.timers(), self);
     }
 
-    /// Fails an operation whose machine gets no input any more.
+    /// Fails an operation whose state machine will receive no more input.
     pub(super) fn fail(&self, run: &mut Run<O>, failure: Failure) {
         run.deadlines.clear(self.timers());
         run.timeline.now = self.coordinator.inner.env.mono();

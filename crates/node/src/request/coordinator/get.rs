@@ -59,7 +59,7 @@ impl Coordinator {
         });
     }
 
-    /// A get earns its share of a speculative read once, however often it is planned.
+    /// A get credits the speculative read budget once, even if it is replanned.
     pub(super) fn count_get(&self) {
         self.inner.counters.increment(Counter::Gets);
         self.inner.hedges.earn();

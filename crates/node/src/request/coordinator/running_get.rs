@@ -51,7 +51,7 @@ pub(super) struct GetState {
     pub(super) reads: SmallVec<[PeerRead; 1]>,
     /// The pieces received so far of records larger than a frame, joined per peer.
     pieces: BTreeMap<NodeIndex, Record>,
-    /// How many replaced data directories the machine knows of; `None` until a peer is asked.
+    /// The number of data directory replacements known to the state machine; `None` until a peer is queried.
     pub(super) replacements: Option<u64>,
     /// The reads inherited from a batch, if the get was detached from one.
     pub(super) batch: Option<Box<FromBatch>>,
@@ -284,7 +284,7 @@ impl RunningGet {
         }
     }
 
-    /// Takes the answer of a peer. If it is one piece of a long record, the peer is asked for what is still missing.
+    /// Handles a peer's reply. If it is one piece of a large record, requests the remainder.
     fn take_answer(self: &Arc<Self>, from: NodeIndex, answer: ReadAnswer) {
         if matches!(answer, Err(CallError::Lost)) && self.retry_on_new_link(from) {
             return;

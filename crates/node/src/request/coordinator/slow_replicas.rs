@@ -1,10 +1,10 @@
 //! The slow replica of a datacenter: the one that answers much later than the others.
 //!
-//! A machine that runs at a hundredth of its speed is not down: it acknowledges, late. It still receives every write, but it is
-//! asked last, relays last, and is not waited for where others suffice. When its round trips are as short as its neighbours'
-//! again, it cools down: it counts as slow for [`COOL_DOWN`] more.
+//! A very slow machine is not down: it still acknowledges. It receives every write, but is the last choice for reads and as a
+//! relay, and is not awaited if other replicas suffice. Once its round-trip times match its neighbours' again, it still counts as
+//! slow for [`COOL_DOWN`].
 //!
-//! Invariant: at most one replica of a datacenter is slow. Where all take equally long, none is.
+//! Invariant: at most one replica per datacenter is marked slow. If all have the same latency, none is.
 //!
 //! Source: Huang et al., "Gray Failure: The Achilles' Heel of Cloud-Scale Systems", HotOS 2017: what counts is how peers
 //! see a node, compared with others.
@@ -24,7 +24,7 @@ const TIMES: u32 = 3;
 /// An allowance for scheduling delays.
 const HICCUP: Duration = Duration::from_millis(20);
 
-/// How long a replica counts as slow after its round trips were last too long: a starved machine is quick now and then.
+/// How long a replica stays marked slow after its last slow round trips, since a starved machine is occasionally fast.
 const COOL_DOWN: Duration = Duration::from_secs(10);
 
 /// The node was never found slow.

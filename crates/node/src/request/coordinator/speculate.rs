@@ -1,4 +1,4 @@
-//! When a get should speculate, and whether it may.
+//! The timing and the budget of speculative reads.
 //!
 //! 1. A peer is overdue after its p99 read latency. Until there are enough samples, the timeout of puts applies
 //!    ([`Coordinator::patience`]).

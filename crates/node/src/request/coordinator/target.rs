@@ -1,4 +1,4 @@
-//! Where a key lives: the snapshot of the cluster that a request works with from beginning to end.
+//! A key's placement: the cluster snapshot that a request uses throughout.
 
 use std::sync::Arc;
 

@@ -23,7 +23,7 @@ use crate::telemetry::audit::format_time;
 /// The most removed nodes that one reply names. Earlier ones are counted.
 const REMOVED_MAX: usize = 32;
 
-/// When each loss was noticed, as far as that is known.
+/// The time at which each loss was detected, if known.
 #[derive(Default)]
 pub(super) struct Gaps(BTreeMap<AuditGap, WallTime>);
 

@@ -1,4 +1,4 @@
-//! Checks of keys, sizes and contexts, before anything is done.
+//! Validates keys, sizes and contexts before a request is executed.
 
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::limits::{KEY_BYTES_MAX, RECORD_BYTES_MAX_CEILING};

@@ -88,7 +88,7 @@ fn unknown(name: &Name) -> Failure {
     Invalid::UnknownKeyspace { name: name.clone() }.into()
 }
 
-/// Takes the names of keyspaces out of conditions, for a client that may not know of all keyspaces.
+/// Removes keyspace names from conditions, for a client that is not allowed to see all keyspaces.
 pub(super) fn without_names(conditions: &mut Vec<Condition>) {
     conditions.retain(|condition| condition.code != ConditionKind::KeyspaceDefinedTwice.code());
     for (kind, problem) in [

@@ -13,7 +13,7 @@ const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 pub struct Memory {
     /// Resident set size, in bytes.
     pub resident: Option<u64>,
-    /// Bytes that it may use.
+    /// The memory limit, in bytes.
     pub limit: Option<u64>,
 }
 

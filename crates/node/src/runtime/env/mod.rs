@@ -1,7 +1,7 @@
 //! The environment: the node's only source of time, randomness, tasks and blocking threads.
 //!
-//! Everything nondeterministic that is neither disk nor network comes from here, so that the simulator can host the
-//! shipped node on its own clock, randomness and executor. Drivers clone an [`Env`] and know nothing else.
+//! All nondeterminism other than disk and network goes through [`Env`], so that the simulator can run the production node with
+//! its own clock, randomness and executor. Drivers depend only on their clone of it.
 //!
 //! Invariants
 //! - Only an implementation of [`EnvBackend`] reads a clock, draws from the operating system's random source or
@@ -64,7 +64,7 @@ pub trait EnvBackend: Send + Sync + 'static {
     fn open_files(&self) -> Option<usize> {
         None
     }
-    /// Memory of the process. Nothing is known of a simulated one.
+    /// The process's memory figures. Unavailable in simulations.
     fn memory(&self) -> Memory {
         Memory::default()
     }

@@ -67,7 +67,7 @@ impl LogQueue {
         queue
     }
 
-    /// Takes a line, or drops it if there is no room.
+    /// Queues a line, or drops it if the queue is full.
     pub(super) fn push(&self, line: &[u8]) {
         let mut state = self.shared.state.lock();
         if state.lines.len() + line.len() > QUEUE_BYTES_MAX {

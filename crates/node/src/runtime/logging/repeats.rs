@@ -36,7 +36,7 @@ pub struct Repeats<C> {
 pub(super) struct Kind {
     /// When the bucket will be empty.
     spent_until: MonoTime,
-    /// Lines that were left out since the last that was written.
+    /// Lines suppressed since the last one written.
     left_out: u64,
 }
 
@@ -48,7 +48,7 @@ impl<C: Fn() -> MonoTime> Repeats<C> {
 }
 
 impl Kind {
-    /// Whether a line may be written `now`; if so, how many were left out before it.
+    /// If a line may be written `now`, returns the number of lines suppressed before it.
     pub(super) fn admit(&mut self, now: MonoTime) -> Option<u64> {
         if self.spent_until.since(now) > PAUSE * (BURST - 1) {
             self.left_out += 1;

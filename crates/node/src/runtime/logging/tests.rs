@@ -47,7 +47,7 @@ fn a_stalled_log_loses_lines_and_holds_up_no_writer() {
     decide.send(Ok(())).unwrap();
     begins.recv().unwrap();
     decide.send(Err(io::ErrorKind::StorageFull.into())).unwrap();
-    // Nothing waits any more, and every line is either written or counted.
+    // The queue is empty, and every line was either written or counted.
     queue.push(b"last\n");
     begins.recv().unwrap();
     decide.send(Ok(())).unwrap();

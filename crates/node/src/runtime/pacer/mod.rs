@@ -141,7 +141,7 @@ impl Pacer {
         let mut state = self.state.lock();
         let resumes_at = state.resumes_at.entry(class).or_default();
         let period = worked * 100 / share;
-        // Idle time earns no credit, except for what a timer has overslept.
+        // Idle time earns no credit, except for the delay of a timer that fired late.
         let was_idle = now.since(*resumes_at) > worked + 2 * PAUSE_MIN;
         let next = if was_idle { now.after(period - worked) } else { resumes_at.after(period) };
         *resumes_at = next.min(now.after(class.pause_max()));

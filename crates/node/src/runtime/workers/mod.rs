@@ -4,7 +4,7 @@
 //! 2. The runner ([`Workers::start`]) sleeps, wakes and stops it, and notes its state for `atoll status --workers`.
 //! 3. Failures are reported ([`Report::error`]) and retried at a time that the worker chooses.
 //!
-//! Invariant: a worker ends with its [`Tasks`], in the way that it chose ([`Ending`]).
+//! Invariant: a worker stops with its [`Tasks`], as specified by its [`Ending`].
 
 #[cfg(test)]
 mod tests;
@@ -22,7 +22,7 @@ use crate::runtime::tasks::Tasks;
 
 /// A loop of background work.
 pub trait Worker: Send + 'static {
-    /// How it ends when the node stops.
+    /// The worker's behaviour at shutdown.
     const ENDING: Ending = Ending::AtOnce;
 
     /// The pause before the first step; none by default.
@@ -30,7 +30,7 @@ pub trait Worker: Send + 'static {
         Next::Step
     }
 
-    /// Does the next step, if there is something to do.
+    /// Runs the next step, if any work is pending.
     fn step(&mut self, report: &Report) -> impl Future<Output = Next> + Send;
 
     /// Resolves when there may be new work, with a delay to apply before the next step. It is polled only during `Next::Wait`,
@@ -60,7 +60,7 @@ pub enum Ending {
     AtOnce,
     /// After the current step.
     AfterStep,
-    /// Once it has nothing to do.
+    /// Stops once it is idle.
     WhenIdle,
 }
 

@@ -18,7 +18,7 @@ const HINT_BYTES_DEFAULT: u64 = 1 << 30;
 /// From a MiB, some thousand hints, to a TiB.
 const HINT_BYTES: RangeInclusive<u64> = (1 << 20)..=(1 << 40);
 
-/// A day: a node that was away for longer differs in so many keys that a comparison costs less than its hints.
+/// One day. After a longer outage so many keys differ that anti-entropy is cheaper than hints.
 const HINT_AGE_DEFAULT: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// From a minute to thirty days.

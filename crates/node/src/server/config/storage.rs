@@ -302,7 +302,7 @@ struct RateSetting {
     key: &'static str,
     default: u64,
     range: RangeInclusive<u64>,
-    /// What 0 means.
+    /// The meaning of the value 0.
     zero: &'static str,
 }
 

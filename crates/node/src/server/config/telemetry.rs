@@ -35,9 +35,9 @@ const SLOW_REQUEST_DEFAULT: Duration = Duration::from_millis(500);
 /// The checked section.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TelemetryConfig {
-    /// Where metrics and traces are pushed to; `None` leaves it to the environment.
+    /// The collector for metrics and traces; `None` uses the environment's setting.
     pub collector: Option<Collector>,
-    /// Pause between two pushes.
+    /// The interval between pushes.
     pub interval: Duration,
     /// The log filter, unless the command line sets one.
     pub log_level: Option<String>,

@@ -1,7 +1,6 @@
 //! Opens a node's data directory and verifies that it belongs to this node.
 //!
-//! Shared by `start.rs` (real files) and the simulator (simulated ones): the order of these steps is part of what is
-//! tested.
+//! Shared by `start.rs` and the simulator, so that simulations also test the order of these steps.
 //!
 //! 1. The engine is opened first: its lock is the data directory's lock. Its disk is metered from the first sync on.
 //! 2. The metadata is opened, and its directory entry synced. On first use it is created under a temporary name and records the

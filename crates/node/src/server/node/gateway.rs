@@ -84,7 +84,7 @@ impl GatewayHost {
         (self.deps.cluster.view().topology.clone(), self.deps.cluster.own())
     }
 
-    /// The cluster as this node sees it, if `is_cut` says which datacenter cannot reach which other one.
+    /// This node's view of the cluster. `is_cut` tells whether one datacenter is cut off from another.
     pub fn overview(&self, is_cut: &dyn Fn(&Name, &Name) -> bool) -> Overview {
         self.service.overview_with_cuts(is_cut)
     }

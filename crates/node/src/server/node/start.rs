@@ -1,7 +1,7 @@
 //! Makes a real node from its configuration.
 //!
-//! Order matters: nothing is listened on before the data directory is known to be ours and readable, and the clean
-//! marker is gone (durably) before the first request can be served.
+//! Order matters: no port is opened until the data directory is verified to be ours and readable, and the clean marker is durably
+//! removed before the first request is served.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -93,7 +93,7 @@ impl Commits {
             let engine = self.engine.clone();
             let outcome = self.env.disk_io(IoKind::Write, move || engine.write(batch)).await;
             for written in group {
-                // A stripe that is gone needs no answer.
+                // The stripe may have stopped; ignore the send error.
                 let _ = written.send(outcome.clone());
             }
         }

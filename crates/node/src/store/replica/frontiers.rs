@@ -142,7 +142,7 @@ impl Frontiers {
         }
     }
 
-    /// Whether everything minted in `partition` since the cut `id` is later than `timestamp`; `None` if there is no such cut.
+    /// Whether all writes minted in `partition` since the cut `id` are later than `timestamp`; `None` for an unknown cut.
     pub fn is_later(&self, id: u64, partition: Partition, timestamp: Timestamp) -> Option<bool> {
         let cuts = self.cuts.lock(partition.0.into());
         let cut = cuts.get(&partition)?.iter().find(|cut| cut.id == id)?;

@@ -21,7 +21,7 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::env::Env;
 use crate::telemetry::conditions::{ConditionKind, Conditions};
 
-/// Pause between two attempts to write.
+/// The interval between write attempts.
 const TRY_EVERY: Duration = Duration::from_secs(1);
 
 /// Whether the disk refuses writes, and why.

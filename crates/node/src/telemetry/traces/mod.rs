@@ -111,7 +111,7 @@ impl Tracer {
         self.inner.settings
     }
 
-    /// Begins a span of a trace that came with a request, at the time `began`.
+    /// Starts a span at `began` in the trace propagated by a request.
     pub fn open(&self, within: TraceContext, began: MonoTime) -> OpenSpan {
         let id = self.inner.spans.is_some().then(|| self.random_id());
         OpenSpan { within, id, began }

@@ -287,7 +287,7 @@ enum Event {
     Rerelay,
 }
 
-/// One put with everything that was ever emitted, checked against the laws after each step.
+/// One put and all its effects so far. The invariants are checked after each step.
 struct Run<'a> {
     cluster: &'a Cluster,
     level: Level,

@@ -62,7 +62,7 @@ fn servers_come_until_a_third_of_them_is_enough() {
     let busy = Scene::steady(Duration::from_mins(10), 1_800);
     let why = Why::Needed(600, Cause::Present);
     assert_eq!(busy.decide(&group(0, 600)), Decision::Out { per_rack: 1, why });
-    // Nine at 100 % get nine more: twice as many is the most at once.
+    // Nine servers at 100 % get nine more: one step at most doubles the count.
     let full = Scene::steady(Duration::from_mins(10), 9_000);
     assert!(matches!(full.decide(&group(2, 1_000)), Decision::Out { per_rack: 3, .. }));
     let short = Scene::steady(Duration::from_secs(20), 1_800);
@@ -157,7 +157,7 @@ fn a_full_rack_does_not_stop_the_others_from_growing() {
     assert!(matches!(busy.decide(&uneven), Decision::Out { per_rack: 1, .. }));
 }
 
-/// A server of one rack never came, or was lost.
+/// A server of one rack never started, or was lost.
 #[test]
 fn racks_become_equal_again() {
     let quiet = Scene::steady(Duration::from_hours(2), 600);

@@ -78,7 +78,7 @@ impl Key {
         proposal.advance()
     }
 
-    /// Offers until `proposal` ends; its outcomes, or none if it gives up.
+    /// Sends offers until `proposal` ends. Returns its outcomes, or none if it gives up.
     fn finish(&mut self, by: usize, mut proposal: Proposal, to: &[usize]) -> Vec<Outcome> {
         for _ in 0..6 {
             match self.offer(by, &mut proposal, to) {

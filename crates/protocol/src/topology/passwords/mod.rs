@@ -71,7 +71,7 @@ pub enum PasswordEdit {
     Revoke {
         /// The client name.
         name: Name,
-        /// Which one; `None` for all of that name.
+        /// The password's ID; `None` selects all passwords of that name.
         id: Option<PasswordId>,
     },
 }

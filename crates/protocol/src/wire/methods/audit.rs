@@ -66,7 +66,7 @@ pub struct AuditRecord {
     pub outcome: String,
     /// Why it did not succeed.
     pub error: Option<String>,
-    /// The number of equal refusals that it stands for; otherwise 1.
+    /// The number of identical refusals that this record represents; otherwise 1.
     pub count: u64,
 }
 

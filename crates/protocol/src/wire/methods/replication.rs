@@ -24,7 +24,7 @@ pub struct ReplicationLink {
     pub is_upper_bound: bool,
     /// Hints on disk, one per key and remote replica.
     pub backlog_hints: u64,
-    /// Bytes that wait in memory.
+    /// Bytes queued in memory.
     pub queued_bytes: u64,
     /// Bytes sent since the node started, after compression.
     pub sent_bytes: u64,

@@ -10,7 +10,7 @@ use crate::topology::{Edit, Right};
 /// The authorization rule and category of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Access<'a> {
-    /// Who may send it.
+    /// The authorization rule.
     pub rule: Rule<'a>,
     /// The request's category.
     pub class: Class,

@@ -137,7 +137,7 @@ pub enum Request {
     Contexts(BatchRequest<Bytes>),
     /// Puts, whose values are the payload. Needs [`Feature::Bulk`](super::Feature::Bulk).
     Puts(BatchRequest<BatchedPut>),
-    /// Accept the token with this hash for one login to the asked node's web console. Needs an admin certificate, and
+    /// Accept the token with this hash for one login to the queried node's web console. Needs an admin certificate, and
     /// [`Feature::Console`](super::Feature::Console).
     ConsoleLink(PasswordHash),
     /// A call of a named method. Needs [`Feature::Extensions`](super::Feature::Extensions).

@@ -30,7 +30,7 @@ pub enum Failure {
         in_dc(dc.as_ref())
     )]
     Unavailable {
-        /// The level that was asked.
+        /// The requested consistency level.
         level: Level,
         /// The datacenter that lacks replicas; `None` if the level counts all.
         dc: Option<Name>,
@@ -45,7 +45,7 @@ pub enum Failure {
         in_dc(dc.as_ref())
     )]
     Unknown {
-        /// The level that was asked.
+        /// The requested consistency level.
         level: Level,
         /// The datacenter whose acknowledgements are missing.
         dc: Option<Name>,
@@ -60,7 +60,7 @@ pub enum Failure {
         in_dc(dc.as_ref())
     )]
     Deadline {
-        /// The level that was asked.
+        /// The requested consistency level.
         level: Level,
         /// The datacenter whose answers are missing.
         dc: Option<Name>,
@@ -137,7 +137,7 @@ pub enum Invalid {
          {name}` or `atoll keyspace grant {name} CLIENT write`"
     )]
     UnknownKeyspace {
-        /// The name that was asked.
+        /// The requested name.
         name: Name,
     },
     /// The topology cannot satisfy the level, even with all nodes alive.
@@ -149,7 +149,7 @@ pub enum Invalid {
     /// The context is damaged or belongs to another key.
     #[error("{detail}")]
     Context {
-        /// What is wrong with it.
+        /// A description of the problem.
         detail: String,
     },
     /// The key has too many siblings for another blind put.
@@ -170,13 +170,13 @@ pub enum Invalid {
     /// The message could not be understood.
     #[error("{detail}")]
     Message {
-        /// What is wrong with it.
+        /// A description of the problem.
         detail: String,
     },
     /// A fault command that cannot be carried out.
     #[error("{detail}")]
     Fault {
-        /// What is wrong with it.
+        /// A description of the problem.
         detail: String,
     },
 }

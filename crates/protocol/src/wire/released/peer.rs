@@ -45,7 +45,7 @@ pub enum PeerRequest {
     Forward {
         /// The client's request.
         request: PutRequest,
-        /// The datacenter that `LOCAL` means: the one of the node that the client asked.
+        /// The datacenter that `LOCAL` refers to: that of the node which received the client's request.
         local: DcIndex,
     },
     /// The receiver's status.
@@ -70,7 +70,7 @@ pub enum PeerRequest {
     Introduce(Introduction),
     /// Another process is connected to the sender under the receiver's identity.
     ClaimedTwice {
-        /// Where it connected from.
+        /// The remote address of the connection.
         address: String,
     },
     /// The receiver's active health conditions.
@@ -110,7 +110,7 @@ pub enum PeerRequest {
     },
     /// Vote on the next epoch. Only for nodes with [`Feature::Epochs`](super::Feature::Epochs).
     Ballot(BallotRequest),
-    /// The newest topology of the asked node. Only for nodes with [`Feature::Epochs`](super::Feature::Epochs).
+    /// The newest topology of the queried node. Only for nodes with [`Feature::Epochs`](super::Feature::Epochs).
     Topology,
     /// A request about partition moves. Requires [`Feature::Moves`](super::Feature::Moves).
     Moves(MoveRequest),
@@ -148,7 +148,7 @@ pub enum PeerRequest {
     /// Cache the Lua script in the payload under this SHA-1, or with `None` empty the cache. Only for nodes with
     /// [`Feature::Redis`](super::Feature::Redis).
     Script(Option<[u8; 20]>),
-    /// The summary of the asked node. Only for nodes with [`Feature::Console`](super::Feature::Console).
+    /// The summary of the queried node. Only for nodes with [`Feature::Console`](super::Feature::Console).
     Summary,
     /// A call of a named method. Needs [`Feature::Extensions`](super::Feature::Extensions).
     Call(Call),
@@ -169,9 +169,9 @@ pub enum PeerReply {
     Forwarded(Acknowledged),
     /// The replying node's status.
     Status(NodeStatus),
-    /// The keyspaces of the asked node after merging.
+    /// The keyspaces of the queried node after merging.
     Keyspaces(KeyspaceMap),
-    /// The request failed at the asked node.
+    /// The request failed at the queried node.
     Failed(Failure),
     /// The replying node's storage statistics.
     Storage(StorageStatus),
@@ -181,7 +181,7 @@ pub enum PeerReply {
     Repairs(RepairStatus),
     /// The answer to [`PeerRequest::Handoff`].
     Handoff(HandoffReply),
-    /// The hints of the asked node.
+    /// The hint status of the queried node.
     Hints(HintsStatus),
     /// The replica's record is older than the one that the sender knows: joining it would add nothing.
     Older {

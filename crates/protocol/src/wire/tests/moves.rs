@@ -1,4 +1,4 @@
-//! Messages about partitions that change their owners.
+//! Messages about partition moves.
 
 use crate::ids::{Epoch, KeyspaceId};
 use crate::token::Partition;

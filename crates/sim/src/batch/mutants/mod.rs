@@ -19,10 +19,10 @@ use super::candidates::{Candidate, reached};
 use super::evidence::expected_invariant;
 use super::{Event, Failure, Options, Repeat, Stop, Summary, Worker, batch, invariants_of_failure};
 
-/// Crash images that the enumerator judges before it looks whether anything was found.
+/// The number of crash images that the enumerator verifies between checks for a failure.
 const IMAGES_AT_ONCE: u64 = 20_000;
 
-/// How the hunt for each mutant is done.
+/// The settings of the search for each mutant.
 #[derive(Clone, Debug)]
 pub struct Hunt {
     /// The maximum number of seeds.
@@ -114,7 +114,7 @@ pub struct Row {
     pub seeds: u64,
     /// How often its line was reached.
     pub reached: u64,
-    /// The seed at which the hunt ended, if it fails without the mutant as well, and how.
+    /// The seed that ended the search and its failure, if it also fails without the mutant.
     pub own_bug: Option<(u64, String)>,
 }
 
@@ -127,7 +127,8 @@ impl Row {
 }
 
 impl Hunt {
-    /// Hunts `candidate` with `workers` that are armed with it; `unarmed` ones run the seed that they find once more.
+    /// Searches for a failing seed on `workers`, which have `candidate` enabled. The `unarmed` workers rerun that seed without
+    /// it.
     pub fn run<W: Worker + Send>(
         &self,
         candidate: Candidate,

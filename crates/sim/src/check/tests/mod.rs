@@ -1,8 +1,8 @@
 //! Each checker against tables of small histories: some that keep its promise, the tricky ones included, and some that
 //! break it.
 //!
-//! A table is a sequence of cases: `== title`, the history (`script.rs`), `--`, then either `kept` or what is broken,
-//! with the beginnings of the operations that prove it. Every checker looks at every case.
+//! A table is a sequence of cases: `== title`, the history (`script.rs`), `--`, then either `kept` or the expected violations,
+//! with the beginnings of the operations that prove them. Every checker runs on every case.
 
 mod model;
 mod script;

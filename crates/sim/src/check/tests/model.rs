@@ -1,7 +1,7 @@
 //! Random histories from a small model cluster: the checkers must accept the correct model and detect each injected flaw.
 //!
-//! Three replicas of one key; operations happen one after the other, but reach only some replicas. Now and then a node
-//! forgets everything and goes on under a new incarnation.
+//! Models three replicas of one key. Operations are sequential, but reach only some replicas. Occasionally a node loses all data
+//! and continues with a new incarnation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,11 +30,11 @@ enum Flaw {
     None,
     /// Gets answer without writing back.
     NoWriteBack,
-    /// Puts ship their new cell alone.
+    /// Puts replicate only their new cell.
     ShipsNewCellOnly,
-    /// Puts are acknowledged by one replica more than there were.
+    /// Puts report one more acknowledgement than they received.
     AcksOneTooMany,
-    /// Puts ignore what their client had seen.
+    /// Puts ignore the client's context.
     IgnoresContext,
     /// Acknowledgements cover siblings that their client has not read.
     AcksWholeRecord,

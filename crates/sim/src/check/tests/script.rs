@@ -53,7 +53,7 @@ struct Script {
     history: History,
 }
 
-/// The words of a line; `after("x")` is the word behind `x`.
+/// The words of a line. `after("x")` returns the word that follows `x`.
 struct Words<'a>(Vec<&'a str>);
 
 impl<'a> Words<'a> {

@@ -1,4 +1,4 @@
-//! What a crash may leave, and what it must.
+//! Tests which data may survive a crash, and which must.
 
 use std::collections::BTreeSet;
 

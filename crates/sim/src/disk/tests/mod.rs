@@ -46,7 +46,7 @@ fn content(disk: &SimDisk, path: &str) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-/// What `look` sees in power-loss images of equal disks, over many seeds.
+/// Collects the results of `look` on power-loss images of identical disks, over many seeds.
 fn seen<T: Ord>(
     seeds: u64,
     prepare: impl Fn(&SimDisk),

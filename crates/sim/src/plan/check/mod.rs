@@ -31,13 +31,13 @@ const KEYS_MAX: u64 = 1_000;
 /// Keyspaces that a workload creates.
 const KEYSPACES_MAX: u64 = 16;
 
-/// Most changes of the topology by one administrator.
+/// The maximum number of changes of the topology by one administrator.
 const TOPOLOGY_CHANGES_MAX: u64 = 100;
 
 /// The maximum number of autoscaled servers per rack. Each is a full node to simulate.
 const ELASTIC_MAX: u64 = 4;
 
-/// Most nodes that join at once.
+/// The maximum number of nodes that join concurrently.
 const NEWCOMERS_MAX: u64 = 60;
 
 /// Ten per cent fast or slow: a hundred times worse than any real clock.
@@ -49,9 +49,9 @@ const DISK_BYTES_MIN: u64 = 1 << 20;
 /// A mistake in a plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// Where: `workload.clients`, `faults[3].node`.
+    /// The field's path, such as `workload.clients` or `faults[3].node`.
     pub field: String,
-    /// What is wrong, and what would be right.
+    /// The problem, and the expected value.
     pub what: String,
 }
 

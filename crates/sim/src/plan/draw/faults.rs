@@ -14,7 +14,7 @@ struct FaultChoice {
     name: &'static str,
     /// The probability that a run includes it, as a percentage of the base rate.
     percent: u32,
-    /// How often it strikes at most in one run.
+    /// The maximum number of injections in one run.
     times_max: u64,
     strike: fn(&Scene<'_>, &mut Prng) -> Vec<Fault>,
 }
@@ -88,7 +88,7 @@ fn strikes(trouble: &FaultChoice, scene: &Scene<'_>, share: Share) -> Vec<Fault>
         .collect()
 }
 
-/// Where durability is periodic no node loses power and no sync fails: both may lose what was acknowledged.
+/// With periodic durability, power losses and sync failures are excluded: both may lose acknowledged writes.
 fn gentle(mut fault: Fault, plan: &Plan) -> Option<Fault> {
     if plan.knobs.periodic_ms.is_none() {
         return Some(fault);

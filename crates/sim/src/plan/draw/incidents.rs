@@ -1,4 +1,4 @@
-//! Incidents that an operator has to deal with. They take the place of the other changes of the topology.
+//! Incidents that require operator action. They replace the plan's other topology changes.
 
 use atoll_prng::Prng;
 
@@ -54,7 +54,7 @@ const REGROUPING_MS_MIN: u64 = 20_000;
 impl Plan {
     pub(super) fn draw_incident(&mut self, share: &impl Fn(&str) -> Share) {
         let mut prng = Prng::stream(self.seed, "plan/incident");
-        // A plan must keep the kinds of trouble that it is drawn for.
+        // A plan must keep the fault kinds that it was generated for.
         let mut exclusive = DISPLACED.into_iter().chain(INCIDENTS.map(|(name, ..)| name));
         let is_usual = exclusive.all(|kind| share(kind) == Share::Usual);
         for (name, incident, per_mille) in INCIDENTS {
@@ -97,7 +97,7 @@ impl Plan {
             Incident::LostNode | Incident::EmptiedFounder => all - 1,
         };
         if fewest < 2 {
-            // The recorder does not see what a lone replica purges.
+            // The recorder cannot observe the purges of a sole replica.
             plan.knobs.purge_after_ms = None;
         }
         plan

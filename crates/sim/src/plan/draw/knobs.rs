@@ -16,7 +16,7 @@ const DRIFT_PPM_MAX: u64 = 1_000;
 /// A disk that a node can start on and that a few hundred operations may fill.
 const TINY_DISK_BYTES: (u64, u64) = (4 << 20, 16 << 20);
 
-/// A cache of a few blocks and values, from which something is pushed out all the time.
+/// A cache of only a few blocks and values, to force constant eviction.
 const CACHE_BYTES: (u64, u64) = (1 << 10, 16 << 10);
 
 pub(super) fn draw(prng: &mut Prng, nodes: u16) -> Knobs {

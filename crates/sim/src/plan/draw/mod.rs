@@ -46,14 +46,14 @@ pub use wan::WAN;
 /// The share of runs with sloppy writes.
 const SLOPPY_PER_MILLE: u32 = 250;
 
-/// The share of runs in which hints alone have to make replicas equal: no process ends in them, and no disk fails.
+/// The share of runs in which replicas must converge through hints alone. These have no process exits or disk failures.
 const HINTS_ALONE_PER_MILLE: u32 = 100;
 
 /// The maximum request deadline in hints-only runs.
 const HINTS_ALONE_DEADLINE_MS: u64 = 600;
 
-/// The share of runs in which deletions are purged while clients go on; and those of them whose clients mostly delete and
-/// write again.
+/// The share of runs that purge tombstones while clients are active, and the share of those whose clients mostly delete and
+/// rewrite keys.
 const PURGES_PER_MILLE: u32 = 700;
 const RECREATES_PER_MILLE: u32 = 400;
 
@@ -71,7 +71,7 @@ const CLONED_JITTER_MS_MAX: u64 = 300;
 /// The share of runs with topology changes, among those without data loss.
 const CHANGES_PER_MILLE: u32 = 500;
 
-/// Of these, plans of 1 000 in which replication factors change, too.
+/// The share of those plans, per 1 000, that also change replication factors.
 const FACTOR_CHANGES_PER_MILLE: u32 = 400;
 
 /// The share of runs with autoscaling, among those without data loss.
@@ -131,7 +131,7 @@ impl Plan {
         })
     }
 
-    /// The kinds of trouble that [`draw_with`](Self::draw_with) knows.
+    /// The fault kinds that [`draw_with`](Self::draw_with) accepts.
     pub fn kinds() -> Vec<&'static str> {
         faults::names()
             .chain([
@@ -164,7 +164,7 @@ impl Plan {
             .collect()
     }
 
-    /// The plan of `seed`; `share` says how many plans have each kind of trouble.
+    /// Generates the plan for `seed`. `share` gives the fraction of plans with each fault kind.
     fn draw_by(seed: u64, tier: Tier, share: impl Fn(&str) -> Share) -> Self {
         let mut shape = shape::draw(&mut Prng::stream(seed, "plan/shape"), tier);
         if share(THREE_REGIONS) == Share::All {

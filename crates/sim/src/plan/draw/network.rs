@@ -30,7 +30,7 @@ pub(super) fn one_way(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     Vec::from_iter(scene.fault(at_ms, for_ms, FaultKind::Cut { from, to }))
 }
 
-/// Two nodes do not hear each other, and all others hear both.
+/// Two nodes cannot reach each other, but all others reach both.
 pub(super) fn partial_partition(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     let Some((one, other)) = scene.pair(prng) else {
         return Vec::new();

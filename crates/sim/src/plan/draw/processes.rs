@@ -61,7 +61,7 @@ pub(super) fn stop(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     faults
 }
 
-/// Every node once, one after the other, as an upgrade does it.
+/// Restarts each node in turn, as in a rolling upgrade.
 pub(super) fn rolling_restart(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     let mut at_ms = prng.between(0, scene.plan.safety_ms / 2);
     let down_ms = skewed(prng, 20, 1_500);
@@ -74,7 +74,7 @@ pub(super) fn rolling_restart(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> 
     faults
 }
 
-/// One node dies again and again.
+/// One node crashes repeatedly.
 pub(super) fn restart_storm(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     let node = scene.node(prng);
     let mut at_ms = prng.between(0, scene.plan.safety_ms / 2);

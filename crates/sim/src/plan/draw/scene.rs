@@ -47,7 +47,7 @@ impl<'a> Scene<'a> {
         self.plan.shape.nodes()
     }
 
-    /// Most frames or datagrams of 1 000 that may be lost.
+    /// The maximum loss rate of frames or datagrams, per 1 000.
     pub(super) fn loss_per_mille_max(&self) -> u64 {
         match self.plan.tier {
             Tier::Messages => 300,

@@ -7,11 +7,11 @@ use atoll_protocol::quorum::{Level, QuorumSpec};
 
 use crate::plan::{DataFeatures, Mix, Shape, Tier, Workload};
 
-/// Levels whose reads must see each other's writes, and how likely each is.
+/// Levels whose read and write quorums overlap, with their weights.
 const STRICT: [(Level, u32); 4] =
     [(Level::Quorum, 6), (Level::LocalQuorum, 3), (Level::EachQuorum, 2), (Level::All, 2)];
 
-/// Levels that promise less.
+/// Levels with weaker guarantees.
 const WEAK: [Level; 4] = [Level::One, Level::Two, Level::LocalOne, Level::LocalQuorumPlus(1)];
 
 /// The share of runs whose clients hardly do anything but put blindly to one key, so that its siblings reach their limit.
@@ -20,7 +20,7 @@ const PILE_UP_PER_MILLE: u32 = 40;
 /// The share of runs in which some clients work in sessions.
 const SESSIONS_PER_MILLE: u32 = 500;
 
-/// A strict level is drawn as often as this many weak ones.
+/// The weight of a strict level relative to a weak one.
 const STRICT_COPIES: usize = 3;
 
 pub(super) fn draw(prng: &mut Prng, tier: Tier, shape: &Shape, safety_ms: u64) -> Workload {
@@ -78,7 +78,7 @@ pub(super) fn small(prng: &mut Prng, low: u64, high: u64) -> u32 {
     u32::try_from(prng.between(low, high)).unwrap_or(u32::MAX)
 }
 
-/// Pauses so that the operations fill the safety phase, or a part of it, or come at once.
+/// Chooses a think time that spreads the operations over all or part of the safety phase, or sends them without pause.
 fn think_ms(prng: &mut Prng, safety_ms: u64, clients: u32, operations: u32) -> u64 {
     // A pause is half the longest one on average.
     let filling = 2 * safety_ms * u64::from(clients) / u64::from(operations.max(1));

@@ -18,7 +18,7 @@ use crate::quic::{Authority, EndpointDeps, UdpNet, Wire, client_transport, node_
 /// Longest virtual time of one step of a test: turns a hang into a failure.
 const PATIENCE: Duration = Duration::from_secs(300);
 
-/// What the wire does to datagrams.
+/// The network conditions applied to datagrams.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct WireConditions {
     pub(super) latency: Duration,
@@ -140,7 +140,7 @@ impl Lab {
         self.exec.kill(host.owner.process);
     }
 
-    /// Runs `work` as a task of `host`, and the world with it, until it is done.
+    /// Spawns `work` on `host`, and runs the simulation until it completes.
     pub(super) fn block_on<T: Send + 'static>(
         &self,
         host: &Host,
@@ -188,7 +188,7 @@ impl Lab {
     }
 }
 
-/// `dialer` dials `listener`; an error is told in words.
+/// `dialer` dials `listener`. Errors are returned as text.
 pub(super) fn dial(
     dialer: &Host,
     listener: &Host,

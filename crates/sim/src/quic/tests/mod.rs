@@ -96,7 +96,7 @@ fn a_killed_peer_falls_silent_and_its_successor_answers() {
     let sent_by_the_dead =
         |lab: &Lab| lab.wire.log.lock().iter().filter(|sent| sent.1 == address).count();
     let sent = sent_by_the_dead(&lab);
-    // It comes back at once: it knows nothing of the old connections and does not answer for them.
+    // The node restarts immediately. It has no state for the old connections and ignores their packets.
     let n2 = lab.start(2, N2);
     let why = lab.block_on(&n1, async move { ours.closed().await });
     assert!(why.contains("timed out"), "{why}");

@@ -16,7 +16,7 @@ use super::{APP, N1, N2};
 /// Frames per direction and link of an exchange.
 const FRAMES: u64 = 150;
 
-/// Sends all frames into `link` while taking as many out of it; checks contents, and that each comes once.
+/// Sends all frames on `link` while receiving as many. Checks their contents, and that each arrives exactly once.
 async fn converse(env: Env, link: Arc<dyn Link>) {
     let mut seen = BTreeSet::new();
     for number in 0..FRAMES {
@@ -57,10 +57,10 @@ pub(super) fn exchange(seed: u64) -> (Vec<Sent>, MonoTime) {
     (log, lab.exec.now())
 }
 
-/// Clients that dial at the same moment: more than a listener takes without asking for a proof of their addresses.
+/// The number of clients that dial simultaneously: enough to make the listener require address validation.
 const CROWD: u8 = 80;
 
-/// A crowd dials a node; another node is killed again and again, and cut off, while the first dials it.
+/// Many clients dial one node, which in turn dials a node that is repeatedly killed and partitioned.
 pub(super) fn storm(seed: u64) -> (Vec<Sent>, MonoTime) {
     let lab = Lab::new(seed, WireConditions::FOUL);
     let (n1, mut n2) = (lab.start(1, N1), lab.start(2, N2));
@@ -84,7 +84,7 @@ pub(super) fn storm(seed: u64) -> (Vec<Sent>, MonoTime) {
     (log, lab.exec.now())
 }
 
-/// Accepts links for ever and sends back what comes.
+/// Accepts links forever and echoes their frames.
 fn echo(host: &Host) {
     let (accepting, env) = (Arc::clone(&host.transport), host.deps.env.clone());
     let accept = async move {

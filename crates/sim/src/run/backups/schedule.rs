@@ -35,7 +35,7 @@ const CLOCK_ERROR_MICROS: i64 = 20 * 24 * 3_600 * 1_000_000;
 /// Backups after the healing until one must have the expected keyspaces. Disks and moves can still delay the first ones.
 const ATTEMPTS: usize = 8;
 
-/// What goes wrong during one backup.
+/// The fault injected during one backup.
 #[derive(Clone, Debug)]
 enum Trouble {
     None,

@@ -1,4 +1,4 @@
-//! Compares a consumer's copy with a scan at `ALL`, once nothing is written any more.
+//! Compares a consumer's copy with a scan at `ALL`, after writes have stopped.
 
 use std::collections::BTreeSet;
 

@@ -13,7 +13,7 @@ const DOUBLING_MAX: f64 = 2.3;
 /// A kind of message is listed if it has one in this many messages or bytes of its phase.
 const LISTED_ONE_IN: u64 = 200;
 
-/// What the real nodes of a run have sent.
+/// The measured traffic of a run's real nodes.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Measurement {

@@ -17,7 +17,7 @@ use crate::record::Recorder;
 use crate::run::admin::Admin;
 use crate::world::World;
 
-/// Requests of 1 000 after which it moves on without a failure.
+/// The share of requests, per 1 000, after which the client switches nodes without a failure.
 const MOVES_PER_MILLE: u32 = 100;
 
 pub(super) struct SerialClient {

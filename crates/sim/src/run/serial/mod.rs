@@ -97,7 +97,7 @@ pub(super) fn start_serial(world: &mut World) -> Serial {
     Serial::Keys(workload)
 }
 
-/// Uses every key once more, and judges the histories.
+/// Accesses every key once more, and checks the histories.
 pub(super) fn check_serial(world: &mut World, serial: &Serial) {
     match serial {
         Serial::None => {}
@@ -190,7 +190,7 @@ fn check_keys(world: &mut World, workload: &Arc<Workload>) {
     }
 }
 
-/// Not beside lost machines: two replicas have no majority without one of them.
+/// Not combined with machine losses: losing one of two replicas leaves no majority.
 fn change_factors(world: &World, keyspace: KeyspaceId, span: Duration) {
     let workload = &world.plan().workload;
     let count = if workload.lost_machines == 0 { workload.factor_changes } else { 0 };

@@ -42,7 +42,7 @@ pub(super) struct RelocationState {
 }
 
 impl RelocationState {
-    /// Gives up emptying these files: a value in each is damaged.
+    /// Stops relocating these files, because each contains a damaged value.
     pub(super) fn note_damaged(&mut self, damaged: &BTreeSet<u64>) {
         self.files_to_empty.retain(|file_id| !damaged.contains(file_id));
         self.damaged.extend(damaged);
@@ -84,7 +84,7 @@ pub(super) enum Unit {
     Sample(u64),
 }
 
-/// The next unit of `version`, if one is due; begins a pass of relocation if nothing else is.
+/// Chooses the next unit of work for `version`, if any. Starts a relocation pass if no other work is due.
 ///
 /// `reclaiming` is the sequence number up to which a reclamation pass merges tables down. It is cleared when that pass has
 /// chosen its last files to empty.
@@ -229,7 +229,7 @@ fn hides_garbage(version: &Version) -> bool {
     upper > 0 && upper * 100 >= all * LEVEL_0_PERCENT_CALM
 }
 
-/// The next table below level 0 that was written before a range was dropped and may hold some of it.
+/// The next table below level 0 that predates a range drop and may contain keys in that range.
 fn next_with_dropped(version: &Version) -> Option<TableAt> {
     find_below_level_0(version, |live| holds_dropped(version, live))
 }

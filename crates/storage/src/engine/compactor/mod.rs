@@ -103,7 +103,7 @@ impl Compactor {
         self.reclaiming.lock().is_some()
     }
 
-    /// Does one unit, if one is due; waits for a running one first.
+    /// Runs one unit of work if any is due, after waiting for the running one.
     pub(super) fn compact(&self, budget: Budget, demand: Demand) -> Result<Option<Work>, Error> {
         self.run_unit(&mut self.running.lock(), budget, demand, Rewriting::Paused)
     }
@@ -204,7 +204,7 @@ impl Compactor {
                 emptying.rewrite.pass.clear();
                 emptying.stage.release_unless(|_| false);
             }
-            // A pass cannot merge a damaged table; it goes on with the value files.
+            // A pass cannot merge a damaged table, so it continues with the value files.
             Error::Corrupt { file, .. } => {
                 emptying.rewrite.damaged_table = FileKind::parse(file).map(|(_, id)| id);
                 let mut reclaiming = self.reclaiming.lock();

@@ -5,7 +5,7 @@
 //! 3. Each pass adds one sorted run. Runs become shorter per table as their keys move down the tree, and are merged when a table
 //!    points into too many short ones.
 //!
-//! Invariant: nothing here is stored. After a restart, the references of the tables show what is left.
+//! Invariant: this state is not persisted. After a restart, the remaining work is derived from the tables' references.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -65,7 +65,7 @@ impl SharedUnit {
         self.pieces.len() > 1
     }
 
-    /// Takes a piece that no thread has taken, if there is one.
+    /// Claims an unclaimed piece, if any.
     pub(super) fn take<'a>(&'a self, health: &'a Health) -> Option<TakenPiece<'a>> {
         let mut stages = self.stages.lock();
         let number = stages.iter().position(|stage| matches!(stage, Stage::Waiting))?;

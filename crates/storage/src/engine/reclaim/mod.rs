@@ -165,7 +165,7 @@ impl Reclaimer {
         Reclaimer { state: Mutex::new(state), counts_all: AtomicBool::new(true) }
     }
 
-    /// Notes that ranges were dropped.
+    /// Records that ranges were dropped.
     pub(super) fn note_drop(&self) {
         self.counts_all.store(true, Ordering::Relaxed);
     }

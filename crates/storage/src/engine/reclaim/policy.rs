@@ -37,7 +37,7 @@ pub(super) struct Evidence {
     pub(super) table_bytes: u64,
     /// Bytes of all tables, value files and memtables.
     pub(super) data_bytes: u64,
-    /// Least garbage that is worth a pass while the disk has room.
+    /// The minimum garbage that justifies a pass while the disk has free space.
     pub(super) garbage_bytes_min: u64,
     /// Whether ordinary writes are refused for lack of space.
     pub(super) is_full: bool,

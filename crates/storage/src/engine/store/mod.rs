@@ -124,7 +124,7 @@ impl Store {
         self.disk.free_bytes().unwrap_or(u64::MAX)
     }
 
-    /// Unlinks files that have left the store and that no reader holds any more.
+    /// Unlinks obsolete files that no reader still holds.
     pub(super) fn sweep(&self) {
         self.removals.sweep(&*self.disk);
     }

@@ -153,7 +153,7 @@ impl Writer {
         Ok(Ok(()))
     }
 
-    /// Makes every write that has returned durable. Other writers go on meanwhile.
+    /// Makes every completed write durable, without blocking other writers.
     pub(super) fn sync(&self) -> Result<(), Error> {
         self.store.health.check_writable()?;
         let plan = self.log.lock().log.plan_sync();

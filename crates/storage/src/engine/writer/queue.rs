@@ -73,7 +73,7 @@ pub(super) enum Turn<'a> {
 /// A writer's role in its group.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
-    /// The first: it leads, at once or when its turn comes.
+    /// The first writer, which becomes the leader immediately or when its turn comes.
     First,
     Follower,
 }

@@ -72,7 +72,7 @@ impl BlockBuilder {
         self.since_restart += 1;
     }
 
-    /// Bytes the block would have now.
+    /// The block's size if it were finished now.
     pub(crate) fn bytes(&self) -> usize {
         self.body.len() + self.restarts() * RESTART_BYTES + COUNT_BYTES
     }

@@ -31,7 +31,7 @@ pub(super) mod kind {
 pub(super) struct EntryHead {
     /// The entry's type tag.
     pub(super) kind: u8,
-    /// Bytes that its key shares with the key before.
+    /// The length of the prefix shared with the previous key.
     pub(super) shared: usize,
     /// Position in the store's order of writes.
     pub(super) sequence: u64,
@@ -39,7 +39,7 @@ pub(super) struct EntryHead {
     pub(super) suffix_at: usize,
     /// Offset of the value or pointer, which follows the key suffix.
     pub(super) payload_at: usize,
-    /// Where the next entry begins.
+    /// The offset of the next entry.
     pub(super) end: usize,
 }
 

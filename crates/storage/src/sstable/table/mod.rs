@@ -58,7 +58,7 @@ pub(crate) struct TableContext<'a> {
 pub(crate) struct Reference {
     /// The open file.
     pub(crate) file: Arc<ValueFile>,
-    /// Bytes of it that the table's entries point to.
+    /// The bytes of the file that the table's entries reference.
     pub(crate) live_bytes: u64,
     /// The uncompressed size of those values. 0 unless the file is sorted.
     pub(crate) raw_bytes: u64,

@@ -200,7 +200,8 @@ impl Detector {
         self.publish(now, effects);
     }
 
-    /// Handles the timers that are due; `last_contact` tells when each node was heard last, and `heard_by` who else hears it.
+    /// Handles the timers that are due. `last_contact` gives each node's last contact, and `heard_by` the other nodes that reach
+    /// it.
     pub(super) fn wake(
         &mut self,
         now: MonoTime,

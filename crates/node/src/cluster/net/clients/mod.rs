@@ -98,7 +98,7 @@ pub struct Question {
 }
 
 impl Clients {
-    /// Requests of all clients that have no answer yet.
+    /// The number of requests in flight, across all clients.
     pub(super) fn requests(&self) -> usize {
         self.totals.requests.load(Ordering::Acquire)
     }

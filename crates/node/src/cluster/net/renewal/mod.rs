@@ -25,7 +25,7 @@ const KEPT: Duration = Duration::from_secs(10);
 const SILENCE: Duration = Duration::from_secs(6);
 
 impl Peers {
-    /// Notes that the peer was heard on a link that is outdated.
+    /// Records traffic from the peer on an outdated link.
     pub(super) fn heard_on_outdated(&self, from: &PeerLink) {
         let mut state = self.slots[from.peer].state.write();
         if let Some(open) = state.links.iter_mut().find(|open| open.id == from.id) {

@@ -34,7 +34,7 @@ pub struct Outcome {
     pub span: Duration,
     /// The time during which over 1% of requests were refused or missed the latency objective.
     pub over: Duration,
-    /// The 99th percentile of the slowest server at the worst moment.
+    /// The peak p99 latency of the slowest server.
     pub p99_worst: Duration,
     /// The total running time of all servers, in hours.
     pub node_hours: f64,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Times from here on are Unix milliseconds (1973 or later); as seconds they would be after the year 5000.
+/// Values from this one up are Unix milliseconds (1973 or later). As seconds they would be after the year 5000.
 const UNIX_MILLIS_MIN: u64 = 100_000_000_000;
 
 /// Header names of the time column, in lowercase and without punctuation.

@@ -150,7 +150,7 @@ pub enum CertError {
     Content {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// A description of the problem.
         problem: String,
     },
     /// The CA belongs to another cluster.

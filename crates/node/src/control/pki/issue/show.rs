@@ -24,7 +24,7 @@ use x509_parser::time::ASN1Time;
 
 use super::{CertError, rfc3339};
 
-/// Longest PEM file that is read, in bytes.
+/// The maximum size of a PEM file, in bytes.
 const PEM_BYTES_MAX: u64 = 1_024 * 1_024;
 
 /// The main fields of a certificate.

@@ -36,7 +36,7 @@ use super::{
 pub(super) const CA_CERTIFICATE: &str = "ca.crt";
 const CA_KEY: &str = "ca.key";
 
-/// Longest key file that is read, in bytes: a P-256 key in PEM has 241.
+/// The maximum size of a key file, in bytes: a P-256 key in PEM has 241.
 const KEY_BYTES_MAX: u64 = 16 * 1_024;
 
 /// A new certificate and its private key, not yet written.

@@ -19,7 +19,8 @@ use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::meta::MetaError;
 
-/// Longest wait for the voters in one attempt: two round trips of 300 ms and their syncs, and as much again for busy machines.
+/// The maximum wait for the voters in one attempt: two round trips of 300 ms and their syncs, and as much again for busy
+/// machines.
 const ATTEMPT_MAX: Duration = Duration::from_secs(2);
 
 /// The delay before a retry. Jitter is added so that one of two competing proposers wins.

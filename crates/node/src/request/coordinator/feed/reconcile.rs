@@ -30,7 +30,7 @@ use crate::telemetry::Arrival;
 /// The shortest pause for a proposer to complete its write: about one sync.
 const PROPOSER_PAUSE: Duration = Duration::from_millis(2);
 
-/// How often that pause is taken. It doubles each time.
+/// The number of such pauses. Each is twice as long as the previous one.
 const PROPOSER_PAUSES: u32 = 4;
 
 /// Whether a record that a quorum holds can be delivered. The consumer applies its expiry.

@@ -3,7 +3,8 @@
 //! Such a put is in flight, has hints, or waits for a comparison. It moves only in that direction, and is in the next place before
 //! it leaves the previous one. Reading the places in the same order therefore misses none.
 //!
-//! Without a missing put, the lag is what a put would have now: the one-way delay, or the time since the datacenter was last heard.
+//! If no put is missing, the lag is that of a put sent now: the one-way delay, or the time since the last contact with the
+//! datacenter.
 
 mod report;
 
@@ -55,7 +56,7 @@ struct Missing {
 }
 
 impl Coordinator {
-    /// How far every other datacenter is behind this node, at most.
+    /// An upper bound on the replication lag from this node to each other datacenter.
     pub fn replication_lag(&self) -> Vec<(DcIndex, Duration)> {
         self.missing().into_iter().map(|(dc, missing)| (dc, self.lag(dc, missing))).collect()
     }

@@ -18,13 +18,13 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::{Coordinator, Inner, Target};
 use crate::telemetry::counters::Counter;
 
-/// Longest wait for a topology that another node has: a round trip between datacenters and a sync, both slow.
+/// The maximum wait for a topology that another node has: a round trip between datacenters and a sync, both slow.
 const TOPOLOGY_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// A request with a long deadline waits up to this long instead. On busy machines, nodes lag by more than two seconds.
 const PATIENT_WAIT_MAX: Duration = Duration::from_secs(4);
 
-/// Longest wait for a connection, and how often it is checked.
+/// The maximum wait for a connection, and how often it is checked.
 const CONNECTION_WAIT_MAX: Duration = Duration::from_secs(1);
 const CONNECTION_POLL: Duration = Duration::from_millis(20);
 

@@ -20,7 +20,7 @@ use super::Scan;
 pub(super) enum Breadth {
     /// As many as the level needs.
     Enough,
-    /// All that help the level.
+    /// All replicas that count towards the level.
     All,
 }
 

@@ -60,7 +60,7 @@ struct Round<'a> {
     /// Ordered by their first partitions.
     parts: Vec<Part>,
     failed: Option<Partition>,
-    /// How long a replica has until it is overdue.
+    /// The time after which a replica is overdue.
     patience: Duration,
 }
 
@@ -127,7 +127,7 @@ impl Round<'_> {
         }
     }
 
-    /// Gives the answer of `node` to the parts that have asked for it, and returns them.
+    /// Passes the reply of `node` to the parts that requested it, and returns those parts.
     fn note_answer(
         &mut self,
         node: NodeIndex,

@@ -1,7 +1,7 @@
 //! Turns the lists of one round of a scan into items.
 //!
-//! Where the lists of all asked replicas agree, the first one's record is what a get could return. Every other key is read by a get,
-//! which joins, repairs and writes back as always.
+//! If the listings of all queried replicas agree on a key, the first replica's record is a valid get result. Any other key is
+//! read by a regular get, with its usual merge, read repair and write-back.
 
 use std::sync::Arc;
 

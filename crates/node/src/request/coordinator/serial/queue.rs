@@ -95,7 +95,7 @@ impl Turn {
 }
 
 impl Drop for Turn {
-    /// Only a node that stops leaves changes behind.
+    /// Changes remain queued only when the node is stopping.
     fn drop(&mut self) {
         drop(self.key.take().and_then(|key| self.queues.lock(key.token().0).remove(&key)));
     }

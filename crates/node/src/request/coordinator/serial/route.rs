@@ -78,7 +78,7 @@ impl Coordinator {
         live.into_iter().map(|(node, _)| node).collect()
     }
 
-    /// Asks `candidates` in turn until one takes the change. `failure` is the answer if there is none.
+    /// Tries `candidates` in order until one accepts the change. Replies with `failure` if none does.
     fn forward(&self, mut pending: Pending, mut candidates: Vec<NodeIndex>, mut failure: Failure) {
         let this = self.clone();
         pending.request.hops += 1;
@@ -149,7 +149,7 @@ impl Coordinator {
     }
 }
 
-/// Whether a proposer has refused a change for a reason that another one may not have.
+/// Whether the failure is specific to one proposer, so that another may succeed.
 fn is_of_one_node(failure: &Failure) -> bool {
     matches!(
         failure,

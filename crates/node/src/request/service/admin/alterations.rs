@@ -104,7 +104,7 @@ impl AdminService {
                 None if is_unnamed(&view.topology, keyspace) => {
                     edits.extend(inherited_grants(view, name))
                 }
-                // This node had not heard that the same definition was used before: its data must not come back.
+                // This node was unaware that the same definition had been used before. The old data must not reappear.
                 None => return Err(ChangeError::Overtaken),
             }
             let edits = edits.into_iter().map(|edit| Edit::Keyspace { keyspace, edit }).collect();

@@ -107,7 +107,7 @@ impl AdminService {
         Ok((id, 1 + informed))
     }
 
-    /// Has the voters open the placement tables of `wanted`, if it is valid and they are not open yet.
+    /// Asks the voters to open the placement tables of `wanted`, if it is valid and they are not open yet.
     async fn open_tables(&self, wanted: &Keyspace, deadline: MonoTime) -> Result<(), Failure> {
         let (view, now) = (self.parts.deps.cluster.view(), self.parts.deps.env.mono());
         let checked = view.keyspaces.check(wanted, &view.topology);

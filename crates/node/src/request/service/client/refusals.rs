@@ -59,7 +59,7 @@ impl ClientService {
         });
     }
 
-    /// How long to hold a refusal. Most of the time remains for another node.
+    /// How long to delay a refusal. Leaves most of the timeout for a retry on another node.
     pub(super) fn delay_of(&self, failure: &Failure, deadline: MonoTime) -> Option<Duration> {
         matches!(failure, Failure::Overloaded { what: Limit::ClientRate | Limit::ClientShare, .. })
             .then(|| DELAY_MAX.min(deadline.since(self.parts.deps.env.mono()) / 4))

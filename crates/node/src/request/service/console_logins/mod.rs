@@ -34,7 +34,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Sessions that are looked up on other nodes at once. Callers are not authenticated yet, so further lookups fail instead of waiting.
 const SESSION_LOOKUPS_MAX: usize = 256;
 
-/// The same for links, for which all nodes are asked.
+/// The lookup limit for login links, whose lookups query all nodes.
 const LINK_LOOKUPS_MAX: usize = 8;
 
 const TOO_MANY_LOOKUPS: &str = "too many lookups are in progress";

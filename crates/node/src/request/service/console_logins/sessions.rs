@@ -15,7 +15,7 @@ const LIFETIME: Duration = Duration::from_hours(12);
 /// Sessions of one name. A further login ends the oldest, so that one caller cannot displace the others.
 const PER_NAME_MAX: usize = 32;
 
-/// All sessions. A further login ends the oldest, of a client if there is one.
+/// The maximum number of sessions. A further login evicts the oldest one, preferring client sessions.
 const SESSIONS_MAX: usize = 1_024;
 
 /// The oldest first.

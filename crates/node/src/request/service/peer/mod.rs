@@ -99,7 +99,7 @@ impl PeerService {
         self.on_request(from, frame);
     }
 
-    /// Answers a request of a peer: reads from memory and forwarded changes begin here, and everything else in a task of its own.
+    /// Handles a peer's request. Reads from memory and forwarded changes start inline; other requests get their own task.
     fn on_request(self: &Arc<Self>, from: &PeerLink, frame: Frame) {
         let mut to =
             Asker { from: from.clone(), request: frame.request, traffic: Traffic::CONTROL };

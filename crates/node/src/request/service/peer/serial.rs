@@ -91,7 +91,7 @@ impl PeerService {
         reply_of(decided.await.unwrap_or(Err(unknown)))
     }
 
-    /// The same without a task, on a node that has nothing to wait for.
+    /// Proposes inline, without spawning a task, if the node has nothing to wait for.
     pub(super) fn propose_now(
         &self,
         to: Asker,

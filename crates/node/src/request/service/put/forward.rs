@@ -59,7 +59,7 @@ impl PutRouter {
                 peers.forward(node, target.planned(), request, value.clone(), deadline).await;
             let result = match reply {
                 Ok((PeerReply::Forwarded(acknowledged), _)) => Ok(acknowledged),
-                // It has not heard of the keyspace yet, and has written nothing.
+                // The peer does not know the keyspace yet, and has written nothing.
                 Ok((PeerReply::Failed(Failure::Invalid(Invalid::UnknownKeyspace { .. })), _))
                     if !candidates.is_empty() =>
                 {

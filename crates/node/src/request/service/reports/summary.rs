@@ -18,7 +18,7 @@ pub enum SummaryAnswer {
     Unsupported,
     /// It has not answered in time, but is not marked down.
     Silent,
-    /// It is marked down; for how long it has been silent, if it was ever connected.
+    /// Marked down, with the time since the last contact if it was ever connected.
     Down(Option<Duration>),
 }
 

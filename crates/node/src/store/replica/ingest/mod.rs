@@ -61,7 +61,7 @@ impl RecordIngest {
         Ok(())
     }
 
-    /// Syncs what was added now, so that puts do not wait for one long sync later. Blocks on disk.
+    /// Syncs the data added so far, so that puts do not wait for one long sync later. Blocks on disk.
     pub(crate) fn write_back(&mut self) -> Result<(), ReplicaError> {
         self.files.write_back().map_err(|error| self.inner.ingest_failed(&error))
     }
@@ -112,7 +112,7 @@ impl Replica {
         self.inner.env.blocking(commit).await
     }
 
-    /// Waits until every stripe has written what it has begun. They continue when the result is dropped.
+    /// Pauses every stripe once its pending writes are complete. Dropping the result resumes them.
     pub(super) async fn pause_stripes(&self) -> Result<Vec<Resume>, ReplicaError> {
         let mut answers = Vec::new();
         for stripe in self.stripes.iter() {

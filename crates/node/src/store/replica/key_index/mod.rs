@@ -28,7 +28,7 @@ const KEYSPACE_BYTES_MAX: usize = 4 << 20;
 /// Memory for all keyspaces.
 const BYTES_MAX: usize = 4 * KEYSPACE_BYTES_MAX;
 
-/// Memory of an entry beside its key.
+/// The memory overhead of an entry, excluding its key.
 const ENTRY_BYTES: usize = 80;
 
 /// Key bytes in one step of the startup pass: a few milliseconds.

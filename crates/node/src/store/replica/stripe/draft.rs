@@ -143,7 +143,7 @@ impl Write {
 }
 
 impl Draft {
-    /// Notes that a job writes `key` for `purpose`.
+    /// Records that a job writes `key` for `purpose`.
     pub(super) fn note(&mut self, key: &StoredKey, purpose: Purpose) {
         self.limit_purpose(purpose);
         if purpose >= Purpose::Tombstone {

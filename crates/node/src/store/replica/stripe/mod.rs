@@ -127,7 +127,7 @@ struct Stripe {
     next: Draft,
     hot_keys: HotKeys,
     rounds: RoundCache,
-    /// Records that were minted and shipped, and that the engine refused.
+    /// Records that were minted and sent to peers, but that the engine refused.
     unwritten: BTreeMap<StoredKey, Record>,
     /// When each partition was last cut for a purge round.
     cuts: BTreeMap<Partition, WallTime>,
@@ -162,7 +162,7 @@ impl Stripe {
         }
     }
 
-    /// Adds a job to the batch; hands it back if it needs a record that is on the disk only.
+    /// Adds a job to the batch, or returns it if it needs a disk read.
     fn begin(&mut self, draft: &mut Draft, job: Job) -> Option<Job> {
         match job {
             Job::Mint { key, request, minter, since } => {

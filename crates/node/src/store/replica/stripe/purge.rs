@@ -26,7 +26,7 @@ impl Stripe {
 
     /// Answers a cut, whose batch was written.
     pub(super) fn answer_cut(&self, partition: Partition, cut: oneshot::Sender<u64>) {
-        // While a minted record is not on disk, the cut is not answered: it would cover that record.
+        // Defer the reply to the cut until all minted records are on disk, because the cut would cover them.
         if self.unwritten.is_empty() {
             let minted = self.inner.current.read().minted_in(partition).unwrap_or(0);
             let _ = cut.send(minted);

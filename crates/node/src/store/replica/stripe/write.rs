@@ -18,7 +18,7 @@ use crate::mutants::{Mutant, seeded_bug};
 /// Shorter pauses are added up: the timer ticks once a millisecond.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 
-/// Longest pause after one batch: a put behind a few batches still meets the default deadline of a second.
+/// The maximum delay after one batch: a put behind a few batches still meets the default deadline of a second.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 impl Stripe {
@@ -65,7 +65,7 @@ impl Stripe {
         self.settle_mints(minted, &result);
         let (now, mut pauses) = (self.inner.env.mono(), Vec::new());
         for waiter in draft.waiters {
-            // Waiters that are gone need no answer.
+            // Waiters may have been cancelled; ignore send errors.
             match (waiter, &result) {
                 (Waiter::Mint(minter, since), Ok(())) => {
                     self.inner.pacer.note_latency(now, now.since(since));

@@ -36,7 +36,7 @@ enum Step {
     Learn(NodeIndex),
     /// An owner starts rejecting requests planned before the joint phase.
     Seal(NodeIndex),
-    /// A new owner copies what an old one holds.
+    /// A new owner copies an old owner's data.
     Copy(Handover),
     /// A former owner clears its seal and drops its data.
     Drop(NodeIndex),
@@ -55,7 +55,7 @@ enum Step {
 enum Mistake {
     /// A new owner copies before the old one refuses older plans.
     CopiedBeforeSeal,
-    /// A new owner counts alone before it has copied everything.
+    /// A new owner replaces the old one in quorums before its copy is complete.
     SettledIncomplete,
     /// During the joint phase, requests of this kind ignore the new owners.
     OldOwnersSuffice(Kind),

@@ -210,7 +210,7 @@ fn started(topology: Topology, prng: &mut Prng) -> Topology {
     topology.after(&[Edit::Directories(new.map(directory).collect())]).unwrap()
 }
 
-/// Scalers die between any two steps, and others with earlier topologies repeat what they would have done.
+/// Autoscalers crash between any two steps, and others repeat their steps from stale topologies.
 #[test]
 #[ignore = "slow"]
 fn no_machine_with_data_ends_and_none_is_forgotten_when_scalers_die() {

@@ -1,7 +1,7 @@
 //! Bit flips and misdirected writes: the engine either detects them or returns a state that once existed.
 //!
-//! A flipped bit in the last record of the log looks like the torn tail of a crash, so that a store may open without
-//! its last batches; what it must never do is show a content that never was.
+//! A bit flip in the last log record looks like a torn write, so a store may open without its last batches. It must never expose
+//! a state that did not exist.
 
 use atoll_prng::Prng;
 use atoll_storage::{Batch, Budget, Durability, Engine, Error, ScanLimit};

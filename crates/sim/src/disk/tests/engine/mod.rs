@@ -1,7 +1,7 @@
 //! The storage engine across restarts, with I/O errors, full disks, kills and power losses.
 //!
-//! The enumerator crashes it on sound disks; here syncs fail, pages are lost although they are clean, and the next
-//! process goes on with what is left. Single-threaded, so that batches have one order.
+//! The enumerator crashes the engine on healthy disks. Here syncs fail, clean pages are lost, and the next process continues from
+//! the remaining data. Single-threaded, so that batches are totally ordered.
 //!
 //! Invariant checked: each recovery finds a prefix of the attempted batches, including all that must survive that kind of crash.
 
@@ -59,7 +59,7 @@ struct Story {
     seed: u64,
     prng: Prng,
     durability: Durability,
-    /// What the store holds after each batch that may be there, since the last batch known to be found.
+    /// The store's contents after each batch that may have survived, starting at the last one known to be present.
     states: Vec<Content>,
     acknowledged: usize,
     durable: usize,
@@ -126,7 +126,7 @@ impl Story {
         }
     }
 
-    /// Finds out which prefix is there, to go on from it; false if the process died meanwhile.
+    /// Determines which prefix of the batches survived, to continue from it. Returns false if the process died meanwhile.
     fn check(&mut self, life: usize, engine: &Engine, disk: &SimDisk) -> bool {
         let limit = ScanLimit { entries_max: 100, bytes_max: 1 << 20 };
         let page = match engine.scan(&b""[..]..b"~", limit) {
