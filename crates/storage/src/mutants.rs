@@ -3,17 +3,17 @@
 pub(crate) use atoll_seeded_bug::seeded_bug;
 
 atoll_seeded_bug::mutants! {
-    /// A group is made visible and acknowledged without an fsync (`storage/engine/commit`).
+    /// A group is made visible and acknowledged without an fsync (`storage/engine/writer`).
     /// Circumstance: a crash that loses what was not synced.
     AckBeforeFsync = "ack-before-fsync", "H6 fjall#282", "P1", Cluster,
         "a write is acknowledged before the log is synced";
 
-    /// A failed fsync is retried, and the engine continues (`storage/engine/commit`).
+    /// A failed fsync is retried, and the engine continues (`storage/engine/log_sync`).
     /// Circumstance: an fsync of the log that fails once and drops the pages, then a crash.
     FsyncRetried = "fsync-retried", "H1 ATC'20 fsync study", "P1", Tests("engine", "io_errors::"),
         "a failed fsync of the log is retried instead of poisoning the engine";
 
-    /// The segment of a memtable is removed before the flush is in the manifest (`storage/engine/maintain`).
+    /// The segment of a memtable is removed before the flush is in the manifest (`storage/engine/flusher`).
     /// Circumstance: a crash, or a full disk and then a crash, between the two. The store does not open, or has a hole.
     WalRemovedBeforeManifest = "wal-removed-before-manifest", "H8 CASSANDRA-11828", "P1", Cluster,
         "a log segment is removed before the manifest says that its memtable was flushed";
@@ -100,18 +100,18 @@ atoll_seeded_bug::mutants! {
     ValueFileNotSynced = "value-file-not-synced", "H7 badger#1954", "P1", Cluster,
         "tables point into a value file whose content is not synced";
 
-    /// A flush does not sync the segment that its table points into (`storage/engine/flush`).
+    /// A flush does not sync the segment that its table points into (`storage/engine/flusher`).
     /// Circumstance: `periodic` durability, a flush before the next sync of the log, then a power loss. Plans that are
     /// drawn have none there.
     FlushedSegmentNotSynced = "flushed-segment-not-synced", "H6 fjall#282", "P1", Enumerator,
         "a table enters the manifest before the log segment is synced that it points into";
 
-    /// The segment of a flushed memtable is removed although the table points into it (`storage/engine/flush`).
+    /// The segment of a flushed memtable is removed although the table points into it (`storage/engine/flusher`).
     /// Circumstance: a value that is long enough to be separated, a flush, a start.
     PointedSegmentUnlinked = "pointed-segment-unlinked", "H8 badger#926", "P1", Cluster,
         "a log segment is removed after its flush although values in it are alive";
 
-    /// The files that are being emptied are removed after the first unit, before its edit (`storage/engine/compact`).
+    /// The files that are being emptied are removed after the first unit, before its edit (`storage/engine/compactor`).
     /// Circumstance: a crash between the two; or a pass of more than one unit, and a start before its end.
     EmptiedFileUnlinkedEarly = "emptied-file-unlinked-early", "H8 titan#81", "P1", Tests("engine", "io_errors::"),
         "a value file is removed before the edit is durable that drops its last reference";
@@ -132,7 +132,7 @@ atoll_seeded_bug::mutants! {
     RelocationBlessesDamage = "relocation-blesses-damage", "H2 lsm-tree#300", "P8", Tests("engine", "values_kept::"),
         "a relocation writes a damaged value anew as if it were sound";
 
-    /// A flush that a full disk kept out of the manifest removes the segment of its memtable (`storage/engine/install`).
+    /// A flush that a full disk kept out of the manifest removes the segment of its memtable (`storage/engine/store/install`).
     /// Circumstance: the disk fills up between a table and its edit, then a crash before the next flush. Faults of a
     /// cluster begin between jobs, never within one.
     AbandonedFlushUnlinksSegment = "abandoned-flush-unlinks-segment", "H13 CASSANDRA-18336", "P1", Tests("engine", "values_kept::"),
@@ -163,7 +163,7 @@ atoll_seeded_bug::mutants! {
     RecordsVouchForNothing = "records-vouch-for-nothing", "H2 FAST'17 CORDS", "P1", Tests("atoll_storage", "wal::"),
         "no record vouches for the log before it: damage passes for a torn tail";
 
-    /// Each round of maintenance prepares another segment, and forgets the one before (`storage/engine/maintain`).
+    /// Each round of maintenance prepares another segment, and forgets the one before (`storage/engine/writer/segments`).
     /// Circumstance: two rounds while the active memtable is half full. The files go at the next start.
     SpareForgotten = "spare-forgotten", "H11 tikv#16256", "P9", Enumerator,
         "log segments that were prepared ahead are forgotten: files without end";
@@ -213,7 +213,7 @@ atoll_seeded_bug::mutants! {
     RewriteIgnoresSpace = "rewrite-ignores-space", "sorted values", "P9", Tests("engine", "rewrite::"),
         "converting existing data fills the disk";
 
-    /// The ring of recent keys continues across an ingestion (`engine/recent`).
+    /// The ring of recent keys continues across an ingestion (`storage/engine/recent`).
     /// Circumstance: a bulk transfer while a change feed is read.
     RingMissesIngest = "ring-misses-ingest", "feeds Atoll design", "P3", Tests("atoll_node", "store::replica::changes"),
         "a feed misses ingested keys";

@@ -15,7 +15,8 @@ pub(crate) fn is_large(topology: &Topology) -> bool {
     topology.node_indices().nth(SMALL_NODES_MAX).is_some()
 }
 
-/// The least time between two passes over all `nodes`. A pass for each peer's event would be quadratic.
+/// How long a cluster of `nodes` nodes batches peer events; zero if it is small. Handling an event visits every node, so
+/// handling each one separately would take quadratic time.
 pub(crate) fn batching_pause(nodes: usize) -> Duration {
     Duration::from_millis(nodes.saturating_sub(SMALL_NODES_MAX).min(PAUSE_MILLIS_MAX) as u64)
 }

@@ -103,7 +103,7 @@ pub struct FeedState {
     pub digest: u64,
     /// Its causal context, or its version in a serial keyspace. Empty if the state is truncated.
     pub context: Bytes,
-    /// The tagged values, oldest first and including expired ones. Empty if the key was deleted.
+    /// The values, each prefixed with its type tag, oldest first and including expired ones. Empty if the key was deleted.
     pub values: Vec<(CellMeta, Bytes)>,
     /// Whether the key has more siblings than fit in a reply.
     pub is_truncated: bool,

@@ -43,7 +43,7 @@ pub(crate) struct FieldOrigins {
     pub(crate) writes: Bytes,
     /// An index into `writes` for each field. A missing index, or one past the end, means the cell itself.
     pub(crate) indices: Bytes,
-    /// Older concurrent values of fields, each with its index.
+    /// Older concurrent values of fields, each as the field, its value and an index into `writes`.
     pub(crate) hidden: Vec<(Bytes, Bytes, u32)>,
 }
 

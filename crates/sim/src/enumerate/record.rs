@@ -43,7 +43,7 @@ pub(super) struct Point {
     pub(super) words: String,
 }
 
-/// A workload that was run.
+/// The result of running a workload: its model, and a disk snapshot for each possible crash point.
 pub(super) struct Recording {
     pub(super) model: Model,
     pub(super) points: Vec<Point>,

@@ -224,7 +224,7 @@ impl Alterer {
         }
     }
 
-    /// Sets the limit, and atomically the comment that belongs to it.
+    /// Builds a request that sets the keyspace's record size limit. With `sets_comments`, it atomically sets the matching comment.
     fn set_limit(&self, limit: u32) -> Request {
         let keyspace = self.kept.name.clone();
         if !self.sets_comments {

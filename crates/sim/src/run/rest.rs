@@ -114,7 +114,7 @@ pub(super) fn check_written(world: &World) {
     }
 }
 
-/// Records that anti-entropy moves from now on, in two cycles.
+/// Runs two anti-entropy cycles, and returns the number of records that they repaired.
 fn moved_in_two_cycles(world: &mut World) -> u64 {
     let before = world.repaired();
     let end = world.exec.now().after(REPAIR_CYCLE * 2);

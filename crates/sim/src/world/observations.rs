@@ -17,7 +17,7 @@ pub(super) struct Observations {
     pub(super) troubled: BTreeMap<(NodeIndex, NodeIndex), MonoTime>,
     /// Each node's start number at the last sample; `None` if it was down.
     pub(super) lives: BTreeMap<NodeIndex, Option<u64>>,
-    /// Nodes that have run since their last start. One that starts paused has no stale observations to misjudge its peers by.
+    /// Nodes seen running since their last start. Only their pauses count: a node that starts paused has no stale view of its peers.
     pub(super) ran: BTreeSet<NodeIndex>,
     /// Since when each node has been paused.
     pub(super) paused: BTreeMap<NodeIndex, MonoTime>,

@@ -102,7 +102,7 @@ fn drifts(prng: &mut Prng, nodes: u16) -> Vec<i32> {
     (0..nodes).map(|_| i32::try_from(either_sign(prng, most)).unwrap_or(0)).collect()
 }
 
-/// A number of `-most..=most`.
+/// Draws a number in `-most..=most`.
 pub(super) fn either_sign(prng: &mut Prng, most: u64) -> i64 {
     let size = i64::try_from(prng.between(0, most)).unwrap_or(0);
     if prng.per_mille(500) { -size } else { size }

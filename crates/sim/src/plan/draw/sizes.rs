@@ -49,7 +49,7 @@ impl Plan {
         self.faults.sort_by_key(|fault| fault.at_ms);
     }
 
-    /// Tiny disks and limited links are sized for the workload alone.
+    /// Whether the plan can afford a large topology. Tiny disks and rate-limited links only have room for the workload.
     fn has_room_for_metadata(&self) -> bool {
         self.tier == Tier::Messages
             && self.knobs.wan.is_none()

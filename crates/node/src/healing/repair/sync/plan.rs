@@ -56,7 +56,8 @@ impl Plan {
         (trees, awaited)
     }
 
-    /// The first ready owner in the target. The order rotates with the partition, which spreads the work.
+    /// The node that leads the sync of `tree`: its first ready owner in the target datacenter. The order rotates with the
+    /// partition, which spreads the work.
     pub(super) fn leader(&self, tree: &PlacedTree) -> Option<NodeIndex> {
         let mut owners: Vec<NodeIndex> = tree.complete_in(self.target).collect();
         let first: usize = (tree.id.partition.0 as usize).checked_rem(owners.len())?;

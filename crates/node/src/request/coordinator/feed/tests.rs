@@ -1,4 +1,5 @@
-//! Pages over three replicas with prepared records. The peers answer over fake links, and never vote.
+//! Tests of change feed pages, read from three replicas with prepared records. The peers answer over fake links, but take no
+//! part in consensus.
 
 use atoll_protocol::feed::{FeedStart, ReadFeed, Scope};
 use atoll_protocol::frame::Frame;

@@ -1,4 +1,5 @@
-//! Carries one interest update to all nodes of a datacenter. In its own datacenter, the subscribers' node is the relay.
+//! Relays a change of one node's subscriptions (its *interest*) to all nodes of a datacenter. In its own datacenter, that node
+//! is the relay.
 //!
 //! The timeouts are short, so that a subscription has time to call the nodes that were missed.
 
