@@ -43,7 +43,7 @@ pub(crate) struct FieldOrigins {
     pub(crate) writes: Bytes,
     /// An index into `writes` for each field. A missing index, or one past the end, means the cell itself.
     pub(crate) indices: Bytes,
-    /// Older concurrent values of fields, each with its index.
+    /// Older concurrent values of fields, each as the field, its value and an index into `writes`.
     pub(crate) hidden: Vec<(Bytes, Bytes, u32)>,
 }
 
@@ -193,7 +193,7 @@ impl Record {
         };
         let replaces = |sibling: &Cell| {
             let lineage = sibling.body.lineage();
-            // A tombstone from before cluster version 3 does not say what it saw.
+            // A tombstone from before cluster version 3 does not record which writes it had seen.
             let is_later_deletion = history.is_native
                 && sibling.body == super::CellBody::Tombstone
                 && sibling.timestamp > timestamp;
