@@ -28,6 +28,10 @@ const RECENT: Duration = Duration::from_secs(10);
 /// The copy rate, in bytes per second, at which copying starts to distort the load.
 const COPYING: u64 = 1 << 20;
 
+/// The minimum bytes for a meaningful copy rate. Smaller copies mostly wait for round trips, and their low rate would keep the
+/// datacenter at its maximum size.
+const COPIED_MIN: u64 = 16 << 20;
+
 /// The minimum requests per second for a meaningful estimate of their CPU time and latency.
 const REQUESTS_MIN: u64 = 20;
 
@@ -144,9 +148,8 @@ impl LoadMeter {
         if let Some(cap) = &self.cap {
             signals.processors = signals.served * 1_000 / u64::from(cap.per_second);
         }
-        let millis = counters.get(Counter::MoveTimeBusy);
         signals.copy_rate =
-            (counters.get(Counter::MoveBytesBusy) * 1_000).checked_div(millis).unwrap_or(0);
+            copy_rate(counters.get(Counter::MoveBytesBusy), counters.get(Counter::MoveTimeBusy));
         state.last_signals = signals;
         signals
     }
@@ -179,6 +182,11 @@ impl State {
     }
 }
 
+/// In bytes per second; 0 if it is unknown.
+fn copy_rate(bytes: u64, millis: u64) -> u64 {
+    (bytes * 1_000).checked_div(millis).filter(|_| bytes >= COPIED_MIN).unwrap_or(0)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -204,6 +212,12 @@ mod tests {
         assert_eq!(load(totals(2, 1_800, 200, 50 << 20)), (200, 100), "the rest was for copies");
         assert_eq!(load(totals(3, 2_000, 250, 100 << 20)), (100, 50));
         assert_eq!(load(totals(5, 4_000, 450, 100 << 20)), (500, 100), "requests have become dear");
+    }
+
+    #[test]
+    fn small_copies_give_no_rate() {
+        assert_eq!(copy_rate(200_000, 10_000), 0);
+        assert_eq!(copy_rate(200_000_000, 10_000), 20_000_000);
     }
 
     #[test]
