@@ -180,7 +180,7 @@ atoll_seeded_bug::mutants! {
 
     /// A scan counts a new owner as down before the first attempt to connect has ended (`request/coordinator/replan`).
     /// Circumstance: a node catches up on a topology in which nodes have joined.
-    ScanFailsBeforeDial = "scan-fails-before-dial", "Atoll 2026-12", "P11", Tests("scenarios", "a_node_that_missed_a_move_redirects"),
+    ScanFailsBeforeDial = "scan-fails-before-dial", "Atoll 2026-12", "P11", Tests("atoll_node", "request::coordinator::replan"),
         "a scan fails although its replicas are up";
 
     /// A replica lists a partition that it has handed over (`request/service/peer/range`).
