@@ -193,13 +193,13 @@ impl Worker for Mover {
         let reported = self.moves.ask_all(newcomers, &MoveRequest::Progress, read).await;
         let stood_in = self.moves.stand_in(&empty, epoch).await;
         let moves = self.moves.clone();
-        let plan = move || {
-            let deps = &moves.inner.deps;
-            (observations.plan(deps, &deps.cluster.view(), reported, stood_in), observations)
-        };
+        let view = deps.cluster.view();
+        let planned = view.topology.clone();
+        let plan =
+            move || (observations.plan(&moves.inner.deps, &view, reported, stood_in), observations);
         let ((edits, pause), observations) = deps.env.walk(count, plan).await;
         self.observations = observations;
-        if let Err(error) = self.moves.decide(edits).await {
+        if let Err(error) = self.moves.decide(&planned, edits).await {
             report.error(format!("the next step of a move is not decided: {error}"));
             return Next::Wait(pause.max(POLL_INTERVAL));
         }

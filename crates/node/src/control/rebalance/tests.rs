@@ -62,6 +62,21 @@ fn a_partition_takes_a_step_once_its_new_owner_is_ready() {
 }
 
 #[test]
+fn a_step_is_dropped_if_an_added_node_takes_over_its_move() {
+    let (planned, ..) = joining();
+    let add = |name: &str, capacity| {
+        let [node, dc, rack] = [name, "eu", "b"].map(|name| name.parse().unwrap());
+        let add = Edit::Add { node, dc, rack, address: format!("{name}:1"), capacity };
+        planned.after(&[add]).unwrap()
+    };
+    let join = Edit::Join(planned.moves().map(|(place, _)| place).collect());
+    let grown = add("eu-5", 100);
+    assert!(planned.moves().any(|(place, _)| grown.newcomers(place).contains(&NodeIndex(4))));
+    assert!(!voters::is_still_valid(&join, &planned, &grown));
+    assert!(voters::is_still_valid(&join, &planned, &add("edge", 0)));
+}
+
+#[test]
 fn a_joint_partition_is_taken_back_if_an_owner_stays_away() {
     let (_, joint, place) = joining();
     let mut planner = StepPlanner::default();

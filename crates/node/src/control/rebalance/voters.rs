@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::topology::Edit;
+use atoll_protocol::topology::{Edit, Topology};
 use atoll_protocol::wire::{MoveReply, MoveRequest, PeerReply, PeerRequest};
 use futures_util::future::join_all;
 
@@ -53,12 +53,32 @@ impl Moves {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// Proposes `edits` to the voters, unless there are none.
-    pub(super) async fn decide(&self, edits: Vec<Edit>) -> Result<(), ChangeError> {
-        if edits.is_empty() {
+    /// Proposes the `steps` that were chosen for `planned`. They are dropped if another change makes them stale.
+    pub(super) async fn decide(
+        &self,
+        planned: &Topology,
+        steps: Vec<Edit>,
+    ) -> Result<(), ChangeError> {
+        if steps.is_empty() {
             return Ok(());
         }
         let until = self.inner.deps.env.mono().after(REPLY_TIMEOUT);
-        self.inner.epochs.change(edits, until).await.map(drop)
+        let are_valid = |current: &Topology| {
+            current.epoch() == planned.epoch()
+                || steps.iter().all(|step| is_still_valid(step, planned, current))
+        };
+        self.inner.epochs.change_if(steps.clone(), until, are_valid).await
+    }
+}
+
+/// Whether `step` concerns the same owners in `current` as in `planned`. Adding nodes reassigns the moves that are not joint yet,
+/// and requests for a joint partition need its new owners, which may not have started. Later steps name their epoch.
+pub(super) fn is_still_valid(step: &Edit, planned: &Topology, current: &Topology) -> bool {
+    match step {
+        Edit::Join(places) => {
+            places.iter().all(|place| planned.move_of(*place) == current.move_of(*place))
+        }
+        Edit::JoinKeyspace(_) => planned.holders().eq(current.holders()),
+        _ => true,
     }
 }

@@ -83,7 +83,7 @@ impl Worker for FactorDecider {
         let request = MoveRequest::KeyspaceProgress;
         let reported = self.moves.ask_all(topology.holders(), &request, read).await;
         let edit = self.next_step(&topology, &reported).await;
-        if let Err(error) = self.moves.decide(edit.into_iter().collect()).await {
+        if let Err(error) = self.moves.decide(&topology, edit.into_iter().collect()).await {
             report.error(format!("the next step of a keyspace is not decided: {error}"));
         }
         Next::Wait(POLL_INTERVAL)

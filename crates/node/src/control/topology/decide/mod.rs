@@ -219,6 +219,19 @@ impl Epochs {
         self.decide_planned(planned, edits, Source::New, deadline).await
     }
 
+    /// Commits `edits` if the topology that they would change `is_suitable`, and otherwise drops them.
+    pub(crate) async fn change_if(
+        &self,
+        edits: Vec<Edit>,
+        deadline: MonoTime,
+        is_suitable: impl Fn(&Topology) -> bool,
+    ) -> Result<(), ChangeError> {
+        match self.decide(edits, Source::New, deadline, is_suitable).await {
+            Ok(_) | Err(ChangeError::Overtaken) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Completes the `edits` of `planned` that this node has accepted as a voter.
     pub(super) async fn complete_accepted(
         &self,
