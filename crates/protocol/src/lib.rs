@@ -42,6 +42,7 @@ pub mod trace;
 pub mod clocks;
 pub mod ids;
 pub mod limits;
+pub mod admission;
 pub mod sharing;
 pub mod burst;
 pub mod time;

@@ -585,6 +585,16 @@ atoll_seeded_bug::mutants! {
     FinalizationDropsTables = "finalization-drops-tables", "Atoll design", "P1", Tests("atoll_protocol", "topology::agreed"),
         "owners change, and no data moves";
 
+    /// Requests are admitted whatever the queueing delay (`admission`).
+    /// Circumstance: twice the load that the disks or a link can serve.
+    QueueingDelayIgnored = "queueing-delay-ignored", "Atoll design", "P9", Tests("atoll_protocol", "admission::"),
+        "almost all requests time out";
+
+    /// Light clients are refused like the client that causes an overload (`admission`).
+    /// Circumstance: one of two clients overloads the cluster.
+    LightClientsShed = "light-clients-shed", "Atoll design", "P9", Tests("atoll_protocol", "admission::"),
+        "a client is refused because of another client's load";
+
     /// Voters are never spread (`topology/spread`).
     /// Circumstance: a cluster grows to three datacenters.
     VotersNeverSpread = "voters-never-spread", "Atoll design", "P9", Tests("scenarios", "lifecycle::voters_spread"),

@@ -40,6 +40,16 @@ counters! {
     Puts = "puts", Count, "atoll.coordinator.puts" "{put}";
     /// Gets that this node coordinated.
     Gets = "gets", Count, "atoll.coordinator.gets" "{get}";
+    /// Reads within the datacenter that were refused because they would have missed their deadlines.
+    ReadsShed = "reads_shed", Count, "atoll.admission.reads_shed" "{request}";
+    /// Writes within the datacenter that were refused because they would have missed their deadlines.
+    WritesShed = "writes_shed", Count, "atoll.admission.writes_shed" "{request}";
+    /// Requests that need another datacenter, and were refused because they would have missed their deadlines.
+    RemoteRequestsShed = "remote_requests_shed", Count, "atoll.admission.remote_requests_shed" "{request}";
+    /// Reads and writes that were refused because of the queue for this node's disk.
+    DiskRequestsShed = "disk_requests_shed", Count, "atoll.admission.disk_requests_shed" "{request}";
+    /// Requests for this node that SDKs refused without sending them, as they have reported.
+    ShedByClients = "shed_by_clients", Count, "atoll.admission.shed_by_clients" "{request}";
     /// Changes of serial keys that this node decided, including failed conditions.
     SerialChanges = "serial_changes", Count, "atoll.serial.changes" "{change}";
     /// Prepare rounds of serial keys. A node that wrote a key last needs none.

@@ -49,6 +49,7 @@ mod signal;
 mod serving_state;
 mod stripe;
 mod suspects;
+mod backlog;
 
 #[cfg(test)]
 mod tests;
@@ -58,10 +59,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use atoll_protocol::admission::fits_queue;
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::limits::Limit;
 use atoll_protocol::purge::{PurgeFrontier, Trimmed};
 use atoll_protocol::record::Record;
+use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::{Partition, Partitions};
 use atoll_protocol::version::Dot;
 use atoll_storage::{Engine, Statistics};
@@ -72,8 +75,9 @@ use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
 use crate::runtime::env::Env;
 use crate::runtime::pacer::Pacer;
 use crate::runtime::tasks::Tasks;
-use crate::telemetry::counters::Counters;
+use crate::telemetry::counters::{Counter, Counters};
 
+use backlog::{DiskReads, RoundTime};
 use commit::Committer;
 use incarnation::CurrentIncarnation;
 use key_index::KeyIndex;
@@ -144,8 +148,9 @@ struct Inner {
     standing: AtomicU8,
     /// Notified when the serving state is decided.
     decided: Notify,
-    /// Permits for reads from the disk.
-    disk_reads: Arc<Semaphore>,
+    disk_reads: DiskReads,
+    /// The time that each stripe needs for a batch.
+    batch_times: Box<[Arc<RoundTime>]>,
     /// Permits for lists of keys.
     lists: Arc<Semaphore>,
     key_index: KeyIndex,
@@ -229,6 +234,7 @@ impl Replica {
     ) -> Self {
         let initial =
             RwLock::new(CurrentIncarnation::new(state.incarnation, state.minted, partitions));
+        let count = env.parallelism().clamp(1, STRIPES_MAX);
         let inner = Arc::new(Inner {
             env,
             engine,
@@ -245,13 +251,13 @@ impl Replica {
             refusal: Refusal::default(),
             standing: AtomicU8::new(ServingState::Serving as u8),
             decided: Notify::new(),
-            disk_reads: Arc::new(Semaphore::new(read::DISK_READS_MAX)),
+            disk_reads: DiskReads::new(),
+            batch_times: (0..count).map(|_| Arc::default()).collect(),
             lists: Arc::new(Semaphore::new(range::LISTS_MAX)),
             key_index: KeyIndex::new(partitions),
             watchers: watchers::Watchers::default(),
             ingesting: tokio::sync::Mutex::default(),
         });
-        let count = inner.env.parallelism().clamp(1, STRIPES_MAX);
         let groups = count.div_ceil(STRIPES_PER_COMMITTER);
         let committers = Vec::from_iter((0..groups).map(|_| {
             let (committer, commits) =
@@ -263,10 +269,11 @@ impl Replica {
         let stripes = committers
             .iter()
             .cycle()
-            .take(count)
-            .map(|committer| {
+            .zip(inner.batch_times.iter().cloned())
+            .map(|(committer, batch_time)| {
                 let (sender, jobs) = mpsc::channel(STRIPE_JOBS_MIN.max(QUEUED_JOBS_MAX / count));
-                let worker = Worker { inner: inner.clone(), committer: committer.clone() };
+                let worker =
+                    Worker { inner: inner.clone(), committer: committer.clone(), batch_time };
                 tasks.spawn("replica-stripe", stripe::run(worker, jobs, tasks.clone()));
                 sender
             })
@@ -277,7 +284,7 @@ impl Replica {
     /// Mints a dot for a put and applies it here. `minter` gets the record first, then whether it is stored.
     ///
     /// # Errors
-    /// [`Limit::StripeQueue`] when the queue is full; nothing was written.
+    /// [`Limit::StripeQueue`] when the queue is full, or too long for the deadline; nothing was written.
     pub fn mint(
         &self,
         key: StoredKey,
@@ -285,6 +292,7 @@ impl Replica {
         minter: Arc<dyn Minter>,
     ) -> Result<(), Limit> {
         let since = self.inner.env.mono();
+        self.check_backlog(&key, since, request.deadline)?;
         let job = stripe::Job::Mint { key, request, minter, since };
         self.enqueue(job).map_err(|_| Limit::StripeQueue)
     }
@@ -414,11 +422,35 @@ impl Replica {
         self.inner.unwritten.load(Ordering::Relaxed) > 0
     }
 
+    /// Refuses a new write of `key` that its stripe cannot complete before `deadline`.
+    fn check_backlog(
+        &self,
+        key: &StoredKey,
+        now: MonoTime,
+        deadline: MonoTime,
+    ) -> Result<(), Limit> {
+        let index: usize = self.stripe_of(key.partition(self.inner.partitions));
+        let stripe = self.stripes.get(index).zip(self.inner.batch_times.get(index));
+        let fits: bool = stripe.is_some_and(|(jobs, batch_time)| {
+            // The stripe has already taken its next batch from the queue.
+            let queued: usize = jobs.max_capacity() - jobs.capacity();
+            let left: Duration = deadline.since(now).saturating_sub(batch_time.get());
+            fits_queue(queued, stripe::BATCH_JOBS_MAX, batch_time.get(), left)
+        });
+        if !fits {
+            self.inner.counters.increment(Counter::DiskRequestsShed);
+        }
+        fits.then_some(()).ok_or(Limit::StripeQueue)
+    }
+
+    fn stripe_of(&self, partition: Partition) -> usize {
+        partition.0 as usize % self.stripes.len().max(1)
+    }
+
     /// Queues a job on its stripe, or returns it if the queue is full.
     fn enqueue(&self, job: stripe::Job) -> Result<(), Box<stripe::Job>> {
         let partition = job.partition(self.inner.partitions);
-        let index = partition.0 as usize % self.stripes.len().max(1);
-        match self.stripes.get(index) {
+        match self.stripes.get(self.stripe_of(partition)) {
             Some(stripe) => stripe.try_send(job).map_err(|refused| Box::new(refused.into_inner())),
             None => Err(Box::new(job)),
         }

@@ -1,6 +1,8 @@
 //! Reads records: inline from memory, or from disk on a blocking thread, so that requests, gossip and failure detection are not
 //! stalled (decision 0019).
 
+use std::time::Duration;
+
 use atoll_protocol::limits::Limit;
 use atoll_protocol::record::Record;
 use atoll_protocol::time::MonoTime;
@@ -11,9 +13,8 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::env::IoKind;
 use crate::telemetry::counters::Counter;
 
-/// The maximum number of concurrent disk reads; further ones are rejected. A disk serves a few dozen in parallel, and the limit
-/// keeps a stalled disk from taking all threads away from log writes and syncs.
-pub(super) const DISK_READS_MAX: usize = 64;
+/// How long a read without a deadline waits for its turn at the disk: the default timeout.
+const WAIT_DEFAULT: Duration = Duration::from_secs(1);
 
 /// Where a read may look for a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +42,7 @@ impl Replica {
     /// [decided](Replica::decided) whether it serves reads.
     ///
     /// # Errors
-    /// As [`read`](Replica::read), and [`ReplicaError::Overloaded`] if too many disk reads are in flight.
+    /// As [`read`](Replica::read), and [`ReplicaError::Overloaded`] if the disk cannot serve it before `deadline`.
     pub async fn read_anywhere(
         &self,
         key: &StoredKey,
@@ -49,7 +50,7 @@ impl Replica {
     ) -> Result<Option<Record>, ReplicaError> {
         self.decided(deadline).await;
         self.check_standing(ReadSource::Disk)?;
-        self.read_own(key).await
+        self.memory_first(key.clone(), deadline, Inner::read).await
     }
 
     /// Like [`read_anywhere`](Replica::read_anywhere), but ignores the serving state. For this node's own puts.
@@ -57,7 +58,7 @@ impl Replica {
     /// # Errors
     /// [`ReplicaError::Damaged`], [`ReplicaError::Storage`], [`ReplicaError::Overloaded`].
     pub async fn read_own(&self, key: &StoredKey) -> Result<Option<Record>, ReplicaError> {
-        self.memory_first(key.clone(), Inner::read).await
+        self.memory_first(key.clone(), self.inner.env.mono().after(WAIT_DEFAULT), Inner::read).await
     }
 
     /// [`read_anywhere`](Replica::read_anywhere) for a peer: the encoded record.
@@ -71,7 +72,7 @@ impl Replica {
     ) -> Result<Option<Bytes>, ReplicaError> {
         self.decided(deadline).await;
         self.check_standing(ReadSource::Disk)?;
-        self.memory_first(key.clone(), Inner::read_encoded).await
+        self.memory_first(key.clone(), deadline, Inner::read_encoded).await
     }
 
     /// The stored digest of a key's record, if memory has it. Errors are those of [`read`](Replica::read).
@@ -88,7 +89,7 @@ impl Replica {
     ) -> Result<Option<u64>, ReplicaError> {
         self.decided(deadline).await;
         self.check_standing(ReadSource::Disk)?;
-        self.memory_first(key.clone(), Inner::digest).await
+        self.memory_first(key.clone(), deadline, Inner::digest).await
     }
 
     /// Decodes a stored record, and reports duplicate dots.
@@ -99,13 +100,15 @@ impl Replica {
     async fn memory_first<T: Send + 'static>(
         &self,
         key: StoredKey,
+        deadline: MonoTime,
         read: fn(&Inner, &StoredKey, ReadSource) -> Result<T, ReplicaError>,
     ) -> Result<T, ReplicaError> {
         match read(&self.inner, &key, ReadSource::Memory) {
             Err(ReplicaError::NotInMemory) => {}
             stored => return stored,
         }
-        let Ok(permit) = self.inner.disk_reads.clone().try_acquire_owned() else {
+        let Some(permit) = self.inner.disk_reads.enter(&self.inner.env, deadline).await else {
+            self.inner.counters.increment(Counter::DiskRequestsShed);
             return Err(ReplicaError::Overloaded(Limit::OperationsInflight));
         };
         let (inner, began) = (self.inner.clone(), self.inner.env.mono());
@@ -118,6 +121,7 @@ impl Replica {
         // Background reads compete for the disk, so report the latency to the pacer.
         let now = self.inner.env.mono();
         self.inner.pacer.note_latency(now, now.since(began));
+        self.inner.disk_reads.round.record(now.since(began));
         stored
     }
 

@@ -19,7 +19,7 @@ impl Replica {
     /// Makes the next offer of `proposal` and stores it. `minter` is called as for [`mint`](Self::mint).
     ///
     /// # Errors
-    /// [`Limit::StripeQueue`] when the queue is full.
+    /// [`Limit::StripeQueue`] when the queue is full, or too long for the deadline.
     pub fn offer(
         &self,
         key: StoredKey,
@@ -28,6 +28,7 @@ impl Replica {
         minter: Arc<dyn Minter>,
     ) -> Result<(), Limit> {
         let job = OfferJob { proposal, deadline, minter, since: self.inner.env.mono() };
+        self.check_backlog(&key, job.since, deadline)?;
         self.enqueue(Job::Offer { key, job }).map_err(|_| Limit::StripeQueue)
     }
 

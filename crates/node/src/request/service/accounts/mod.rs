@@ -1,10 +1,11 @@
-//! The requests of each client name: counts them, and applies the rules of `protocol::sharing`.
+//! The requests of each client name: counts them, and applies the rules of `protocol::sharing` and `protocol::admission`.
 //!
-//! Each thread counts in its own shard, so a request takes one uncontended lock. Requests and reports rotate the shards; there is no task.
+//! Each thread counts in its own shard, under an uncontended lock. Requests and reports rotate the shards; there is no task.
 //!
 //! Invariant: memory grows with the names that were active in a shard's last two periods, not with all that ever connected.
 
 mod report;
+mod gates;
 mod shard;
 mod keys;
 #[cfg(test)]
@@ -29,7 +30,10 @@ use parking_lot::{Mutex, MutexGuard};
 use crate::cluster::state::View;
 use crate::request::coordinator::overloaded;
 use crate::runtime::sharded::Sharded;
+use gates::{Gates, Pass};
 use shard::{Labels, Period, Shard, period_at};
+
+pub(super) use gates::{AccessKind, Load, RequestClass};
 
 /// The accounts of one node.
 #[derive(Default)]
@@ -37,6 +41,7 @@ pub(super) struct Accounts {
     shards: Sharded<Shard>,
     by_role: Mutex<BTreeMap<Role, Weak<Account>>>,
     labels: Mutex<Labels>,
+    gates: Arc<Gates>,
     share: Mutex<Share>,
     /// Whether `share` may have a cap. Requests avoid its lock otherwise.
     is_capped: AtomicBool,
@@ -55,6 +60,8 @@ pub(super) struct Demand<'a> {
     pub(super) is_immediate: bool,
     /// A later reply is a sign of queueing.
     pub(super) slow_after: Duration,
+    /// `None` if it passes no gate.
+    pub(super) load: Option<Load>,
 }
 
 /// Counts a request as in flight until it is dropped.
@@ -62,11 +69,13 @@ pub(super) struct Slot {
     account: Arc<Account>,
     count: usize,
     slow_at: MonoTime,
+    pass: Option<Pass>,
 }
 
 /// The state of one client that all threads share.
 #[derive(Default)]
 struct Account {
+    gates: Arc<Gates>,
     in_flight: AtomicUsize,
     limiter: Mutex<Option<RateLimiter>>,
     /// The first period in which it no longer competes for the node.
@@ -74,7 +83,7 @@ struct Account {
 }
 
 impl Accounts {
-    /// Admits and counts an authorized request, unless its client is over its rate limit or its share.
+    /// Admits and counts an authorized request, unless it would miss its deadline, or its client is over its rate limit or its share.
     pub(super) fn charge(
         &self,
         view: &View,
@@ -118,7 +127,7 @@ impl Accounts {
     /// Ends an admitted request. If it shows that the node is overloaded, this caps the largest clients.
     pub(super) fn release(
         &self,
-        slot: Slot,
+        mut slot: Slot,
         role: &Role,
         failure: Option<&Failure>,
         now: impl FnOnce() -> MonoTime,
@@ -126,16 +135,20 @@ impl Accounts {
         let failure: Option<&Failure> =
             failure.filter(|failure| !matches!(failure, Failure::Invalid(_)));
         let is_flood: bool = slot.account.in_flight.load(Relaxed) >= FLOOD_MIN;
-        if failure.is_none() && !is_flood {
+        if failure.is_none() && !is_flood && slot.pass.is_none() {
             return;
         }
         let at: MonoTime = now();
+        let is_shedding: bool =
+            slot.pass.take().is_some_and(|pass| self.gates.finish(&pass, failure, at));
         if let Some(failure) = failure
             && self.count(role, at, |counts| &mut counts.failed) == 1
         {
             tracing::info!(client = %role, %failure, "requests of a client are failing");
         }
-        if matches!(failure, Some(Failure::Overloaded { .. })) || (is_flood && at >= slot.slow_at) {
+        // A gate that is shedding already protects the light clients.
+        let is_full: bool = matches!(failure, Some(Failure::Overloaded { .. }));
+        if !is_shedding && (is_full || (is_flood && at >= slot.slow_at)) {
             let mut share = self.share.lock();
             share.on_overload(at, || self.competitors(at));
             self.is_capped.store(share.cap(at) < usize::MAX, Relaxed);
@@ -167,7 +180,10 @@ impl Accounts {
     #[cold]
     fn open(&self, role: &Role) -> (Arc<Account>, RequestCounts) {
         let mut by_role = self.by_role.lock();
-        let account: Arc<Account> = by_role.get(role).and_then(Weak::upgrade).unwrap_or_default();
+        let account: Arc<Account> =
+            by_role.get(role).and_then(Weak::upgrade).unwrap_or_else(|| {
+                Arc::new(Account { gates: self.gates.clone(), ..Account::default() })
+            });
         by_role.insert(role.clone(), Arc::downgrade(&account));
         (account, RequestCounts::default())
     }
@@ -180,7 +196,12 @@ impl Accounts {
     ) -> Result<Slot, Failure> {
         let count: usize = demand.count as usize;
         let held: usize = account.in_flight.fetch_add(count, Relaxed);
-        let slot = Slot { account: account.clone(), count, slow_at: at.after(demand.slow_after) };
+        let mut slot = Slot {
+            account: account.clone(),
+            count,
+            slow_at: at.after(demand.slow_after),
+            pass: None,
+        };
         if held >= SHARE_MIN && self.is_capped.load(Relaxed) {
             let share = self.share.lock();
             match share.cap(at) {
@@ -188,6 +209,12 @@ impl Accounts {
                 cap if held >= cap => return Err(overloaded(Limit::ClientShare)),
                 _ => {}
             }
+        }
+        if let Some(load) = demand.load {
+            let limit =
+                if load.class.is_remote { Limit::OutboxFrames } else { Limit::OperationsInflight };
+            let pass: Option<Pass> = self.gates.admit(account, load, demand.key, at);
+            slot.pass = Some(pass.ok_or_else(|| overloaded(limit))?);
         }
         Ok(slot)
     }
@@ -212,6 +239,9 @@ impl Account {
 
 impl Drop for Slot {
     fn drop(&mut self) {
+        if let Some(pass) = &self.pass {
+            self.account.gates.cancel(pass);
+        }
         self.account.in_flight.fetch_sub(self.count, Relaxed);
     }
 }

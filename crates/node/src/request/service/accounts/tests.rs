@@ -32,6 +32,7 @@ impl Rig {
             count: 1,
             is_immediate: false,
             slow_after: SLOW_LOCAL,
+            load: None,
         };
         self.accounts.charge(&self.view, &client(name), demand, self.now)
     }

@@ -5,6 +5,7 @@
 //! 3. A node that has just started delays the request until it has heard from its peers.
 //! 4. The node is a member of the cluster, and the caller has the grant.
 //! 5. The caller is within its own rate limit and its share of the node.
+//! 6. The request would not wait in queues beyond its deadline.
 
 use std::sync::atomic::Ordering;
 
@@ -19,9 +20,10 @@ use atoll_protocol::topology::Right;
 use atoll_protocol::wire::{Access, BATCH_KEYS_MAX, Class, Failure, Rule};
 
 use super::ClientService;
+use super::load::KeyRequest;
 use crate::cluster::state::View;
 use crate::request::coordinator::overloaded;
-use crate::request::service::accounts::{Demand, Slot};
+use crate::request::service::accounts::{Demand, Load, Slot};
 use crate::request::service::grants::check_grant;
 use crate::telemetry::request_latency::RequestKind;
 
@@ -35,6 +37,7 @@ pub(super) struct Requirements {
     pub(super) count: usize,
     /// Whether it is answered at once, and needs no slot.
     pub(super) is_immediate: bool,
+    pub(super) keys: Option<KeyRequest>,
 }
 
 /// An owned [`Rule`].
@@ -60,7 +63,7 @@ impl From<Access<'_>> for Requirements {
             Rule::Grant(keyspace, right) => Permission::Grant(keyspace.clone(), right),
             Rule::Admin(operation) => Permission::Admin(operation),
         };
-        Self { permission, class, kind: None, count: 1, is_immediate: false }
+        Self { permission, class, kind: None, count: 1, is_immediate: false, keys: None }
     }
 }
 
@@ -68,7 +71,7 @@ impl Requirements {
     /// For a request that reads or writes the records of `keyspace`.
     pub(super) fn data(keyspace: &Name, right: Right, kind: Option<RequestKind>) -> Self {
         let permission = Permission::Grant(keyspace.clone(), right.min(Right::Write));
-        Self { permission, class: Class::Data, kind, count: 1, is_immediate: false }
+        Self { permission, class: Class::Data, kind, count: 1, is_immediate: false, keys: None }
     }
 }
 
@@ -178,8 +181,21 @@ impl ClientService {
         let is_local: bool = view.topology.dcs().len() == 1
             || matches!(request.kind, Some(RequestKind::Get(level) | RequestKind::Put(level)) if level.is_local());
         let slow_after = if is_local { SLOW_LOCAL } else { SLOW_REMOTE };
-        let demand = Demand { data, key, count, is_immediate: request.is_immediate, slow_after };
-        self.admin.reports.accounts.charge(view, &caller.role, demand, at)
+        let load: Option<Load> = data
+            .zip(request.keys)
+            .and_then(|(data, keys)| self.load_of(view, data, keys, count as usize));
+        let demand =
+            Demand { data, key, count, is_immediate: request.is_immediate, slow_after, load };
+        self.admin.reports.accounts.charge(view, &caller.role, demand, at).inspect_err(|failure| {
+            if let Some(load) = load
+                && let Failure::Overloaded {
+                    what: Limit::OperationsInflight | Limit::OutboxFrames,
+                    ..
+                } = failure
+            {
+                self.count_shed(load.class, failure, at);
+            }
+        })
     }
 }
 

@@ -2,8 +2,10 @@
 //!
 //! Wire format 1 has several variants for most operations. This is the only module of the node that distinguishes them.
 
+use std::num::NonZeroU32;
 use std::time::Duration;
 
+use atoll_protocol::admission::Priority;
 use atoll_protocol::change::Change;
 use atoll_protocol::codec::CodecError;
 use atoll_protocol::feed::{CancelFeed, ReadFeed};
@@ -12,6 +14,7 @@ use atoll_protocol::ids::Epoch;
 use atoll_protocol::keyspace::ExpectedKeyspace;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::serial::write_level;
+use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Grouping;
 use atoll_protocol::topology::Edit;
 use atoll_protocol::trace::TraceContext;
@@ -23,6 +26,7 @@ use atoll_protocol::wire::{
 use bytes::Bytes;
 
 use super::admission::{Requirements, kind_of};
+use super::load::KeyRequest;
 use crate::request::service::admin::{AdminRequest, Form, call_params, decode_call};
 use crate::request::service::reply::ReplyTo;
 use crate::request::service::reports::Report;
@@ -36,6 +40,9 @@ pub(super) struct ClientRequest {
     /// The trace context, if the request is sampled.
     pub(super) trace: Option<TraceContext>,
     pub(super) expected: Option<ExpectedKeyspace>,
+    pub(super) priority: Priority,
+    /// The requests for this node that the SDK has refused itself.
+    pub(super) shed: Option<NonZeroU32>,
 }
 
 /// The operation that a client requests.
@@ -87,7 +94,11 @@ pub(super) fn decode(frame: &Frame, reply_to: &mut ReplyTo) -> Result<ClientRequ
         requirements = Access { rule: cancel.rule(), class: Class::Discovery }.into();
     }
     let trace = request.extensions.trace.filter(|trace| trace.is_sampled());
+    let is_renewal: bool =
+        request.extensions.is_renewal && matches!(operation, Operation::Serial(_));
     Ok(ClientRequest {
+        priority: if is_renewal { Priority::Exempt } else { Priority::Normal },
+        shed: request.extensions.shed,
         operation,
         requirements,
         trace,
@@ -111,6 +122,29 @@ impl Operation {
             | Self::CancelFeed(_)
             | Self::Admin(_) => &[],
         }
+    }
+
+    /// Describes the operation for its admission gate, if it has one.
+    pub(super) fn key_request(
+        &self,
+        bytes: usize,
+        deadline: MonoTime,
+        priority: Priority,
+    ) -> Option<KeyRequest> {
+        let level: Option<Level> = match self {
+            Self::Get { get, .. } => Some(get.level),
+            Self::Put(put) => Some(put.level),
+            Self::Contexts(batch) => Some(batch.level),
+            Self::Puts(batch) => Some(batch.level),
+            Self::Serial(serial) => Some(write_level(serial.level)),
+            Self::Redis(redis) => redis.level,
+            Self::Scan(..)
+            | Self::Records(..)
+            | Self::Feed(_)
+            | Self::CancelFeed(_)
+            | Self::Admin(_) => return None,
+        };
+        Some(KeyRequest { level, bytes, deadline, priority })
     }
 
     fn count(&self) -> usize {

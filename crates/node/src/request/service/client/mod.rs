@@ -11,6 +11,7 @@ mod scan;
 mod refusals;
 mod decode;
 mod admission;
+mod load;
 mod removed;
 mod stopping;
 
@@ -36,6 +37,7 @@ use super::reply::{ReplyContext, ReplyTo};
 use super::values::ValueForm;
 use crate::cluster::net::ClientLink;
 use crate::request::coordinator::{Get, Target, overloaded};
+use crate::telemetry::counters::Counter;
 use crate::telemetry::request_latency::RequestKind;
 
 use admission::NotAdmitted;
@@ -75,13 +77,17 @@ impl ClientService {
         if let Err(limit) = admitted {
             return reply_to.fail(overloaded(limit));
         }
-        let ClientRequest { operation, requirements, trace, expected } =
+        let ClientRequest { operation, mut requirements, trace, expected, priority, shed } =
             match decode(&frame, &mut reply_to) {
                 Ok(request) => request,
                 Err(failure) => return reply_to.fail(failure),
             };
         let params =
             RequestParams { expected, ..RequestParams::new(&self.parts.deps, &frame, trace) };
+        requirements.keys = operation.key_request(frame.payload.len(), params.deadline, priority);
+        if let Some(shed) = shed {
+            self.parts.deps.replica.counters().add(Counter::ShedByClients, shed.get().into());
+        }
         let view = self.parts.deps.cluster.view();
         let refusal = match self.admit(
             &view,

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::admission::Priority;
 use atoll_protocol::codec;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::keyspace::{ExpectedKeyspace, Keyspace};
@@ -21,6 +22,7 @@ use tokio::sync::oneshot;
 
 use super::ClientService;
 use super::admission::{NotAdmitted, Requirements, kind_of};
+use super::load::KeyRequest;
 use crate::cluster::state::View;
 use crate::request::coordinator::{Get, RedisCall, RedisScan, ScriptId, Scripts, Target};
 use crate::request::service::accounts::Slot;
@@ -120,6 +122,12 @@ impl RedisService {
         let kind = kind_of(request.right, request.level.unwrap_or(Level::Quorum));
         let mut requirements = Requirements::data(&request.keyspace, request.right, Some(kind));
         requirements.count = operations.len();
+        requirements.keys = Some(KeyRequest {
+            level: request.level,
+            bytes: 0,
+            deadline,
+            priority: Priority::Normal,
+        });
         let (params, slot) = self.admit(client, &requirements, &request.key, deadline).await?;
         let params = RequestParams { expected, ..params };
         let result: Result<Vec<Reply>, Failure> = self.start(request, operations, params).await;

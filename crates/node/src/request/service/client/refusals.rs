@@ -85,6 +85,9 @@ impl ClientService {
                     self.parts.record_latency(kind, now, Some(failure));
                 }
             }
+            Failure::Overloaded { .. } => {
+                accounts.count(role, now, |counts| &mut counts.over_share);
+            }
             Failure::Invalid(Invalid::UnknownKeyspace { name })
                 if self.parts.deps.cluster.view().keyspace(name).is_none() => {}
             Failure::Denied { .. } | Failure::Invalid(Invalid::UnknownKeyspace { .. }) => {

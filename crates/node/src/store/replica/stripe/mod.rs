@@ -40,6 +40,7 @@ use atoll_storage::Purpose;
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
+use super::backlog::RoundTime;
 use super::commit::Committer;
 use super::mint::{self, CounterHistory, MintTime};
 use super::{DELTA_BASE_BYTES_MIN, Inner, MintError, MintRequest, Minted, ReplicaError, StoredKey};
@@ -60,7 +61,7 @@ pub(super) use draft::{Admission, Forget, Job, Resume, Then};
 pub(super) use serial::{OfferJob, Sender, VoteJob};
 
 /// Jobs in one batch: 256 records of 10 KiB are 2.5 MiB of log, a few milliseconds of disk.
-const BATCH_JOBS_MAX: usize = 256;
+pub(super) const BATCH_JOBS_MAX: usize = 256;
 
 /// The size at which a batch is closed. The last job may add a record of [`PAYLOAD_BYTES_MAX`], which is the engine's limit for a
 /// value and half its limit for a batch.
@@ -72,7 +73,7 @@ const UNWRITTEN_KEYS_MAX: usize = 1_024;
 
 /// Works until every sender is gone or the node stops; queued jobs are finished first.
 pub(super) async fn run(worker: Worker, jobs: mpsc::Receiver<Job>, tasks: Tasks) {
-    let Worker { inner, committer } = worker;
+    let Worker { inner, committer, batch_time } = worker;
     let mut stripe = Stripe {
         rounds: RoundCache::new(inner.env.parallelism().clamp(1, super::STRIPES_MAX)),
         inner,
@@ -106,8 +107,10 @@ pub(super) async fn run(worker: Worker, jobs: mpsc::Receiver<Job>, tasks: Tasks)
         {
             batch.push(job);
         }
+        let began: MonoTime = stripe.inner.env.mono();
         stripe.work(&mut batch).await;
         stripe.slow_down().await;
+        batch_time.record(stripe.inner.env.mono().since(began));
     }
 }
 
@@ -115,6 +118,7 @@ pub(super) async fn run(worker: Worker, jobs: mpsc::Receiver<Job>, tasks: Tasks)
 pub(super) struct Worker {
     pub(super) inner: Arc<Inner>,
     pub(super) committer: Committer,
+    pub(super) batch_time: Arc<RoundTime>,
 }
 
 struct Stripe {

@@ -1,0 +1,117 @@
+//! The node's admission gates (`protocol::admission`): one for each class of request.
+//!
+//! Classes have different latencies and wait for different resources. A full link therefore refuses no local request, and a slow
+//! disk no cached read.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Weak};
+
+use atoll_protocol::admission::{Gate, Outcome, Priority, Ticket};
+use atoll_protocol::quorum::Level;
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::wire::Failure;
+use parking_lot::Mutex;
+
+use super::Account;
+
+/// Five groups of levels, three kinds of access, and local or remote.
+const CLASSES: usize = 5 * 3 * 2;
+
+/// A light client has at most half the requests in flight of the largest, less this margin for chance.
+const LIGHT_MARGIN: usize = 2;
+
+/// The requests that share a gate.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::request::service) struct RequestClass {
+    pub(in crate::request::service) level: Level,
+    pub(in crate::request::service) access: AccessKind,
+    /// Whether the level needs another datacenter.
+    pub(in crate::request::service) is_remote: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::request::service) enum AccessKind {
+    Read,
+    Write,
+    SerialWrite,
+}
+
+/// What a gate needs to know about a request.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::request::service) struct Load {
+    pub(in crate::request::service) class: RequestClass,
+    pub(in crate::request::service) cost: u32,
+    pub(in crate::request::service) deadline: MonoTime,
+    /// A light client's request is raised from `Normal` to `Light`.
+    pub(in crate::request::service) priority: Priority,
+}
+
+#[derive(Default)]
+pub(super) struct Gates([Mutex<ClassGate>; CLASSES]);
+
+#[derive(Default)]
+struct ClassGate {
+    gate: Gate,
+    /// The client with the most requests in flight. Updated only during an overload.
+    largest: Weak<Account>,
+}
+
+/// A request that has passed its gate.
+pub(super) struct Pass {
+    class: RequestClass,
+    ticket: Ticket,
+}
+
+impl Gates {
+    pub(super) fn admit(
+        &self,
+        account: &Arc<Account>,
+        load: Load,
+        key: &[u8],
+        at: MonoTime,
+    ) -> Option<Pass> {
+        let ClassGate { gate, largest } = &mut *self.of(load.class).lock();
+        let priority = || {
+            let own: usize = account.in_flight.load(Relaxed);
+            let most: usize = largest.upgrade().map_or(0, |of| of.in_flight.load(Relaxed));
+            if own > most {
+                *largest = Arc::downgrade(account);
+            }
+            let is_light: bool =
+                load.priority == Priority::Normal && own + LIGHT_MARGIN <= most / 2;
+            if is_light { Priority::Light } else { load.priority }
+        };
+        let ticket: Ticket = gate.admit(at, load.deadline, load.cost, key, priority)?;
+        Some(Pass { class: load.class, ticket })
+    }
+
+    /// Ends a request, and returns whether its gate is shedding.
+    pub(super) fn finish(&self, pass: &Pass, failure: Option<&Failure>, now: MonoTime) -> bool {
+        let outcome: Outcome = match failure {
+            None => Outcome::Served,
+            Some(_) if pass.ticket.is_nearly_due(now) => Outcome::TimedOut,
+            Some(Failure::Overloaded { .. }) => Outcome::Refused,
+            Some(_) => Outcome::Dropped,
+        };
+        let gate: &mut Gate = &mut self.of(pass.class).lock().gate;
+        gate.finish(pass.ticket, outcome, now);
+        gate.is_shedding(now)
+    }
+
+    /// Ends a request that got no reply.
+    pub(super) fn cancel(&self, pass: &Pass) {
+        self.of(pass.class).lock().gate.cancel(pass.ticket);
+    }
+
+    fn of(&self, class: RequestClass) -> &Mutex<ClassGate> {
+        let level: usize = match class.level {
+            Level::One | Level::LocalOne => 0,
+            Level::Two | Level::LocalQuorum => 1,
+            Level::Quorum | Level::LocalQuorumPlus(_) => 2,
+            Level::Three | Level::EachQuorum => 3,
+            Level::All => 4,
+        };
+        let index: usize = (level * 3 + class.access as usize) * 2 + usize::from(class.is_remote);
+        self.0.get(index).expect("every class has a gate")
+    }
+}

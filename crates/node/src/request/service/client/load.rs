@@ -1,0 +1,87 @@
+//! Assigns a request to its admission gate, and counts the requests that the gates refuse.
+
+use atoll_protocol::admission::{Priority, cost};
+use atoll_protocol::ids::{DcIndex, Name};
+use atoll_protocol::quorum::Level;
+use atoll_protocol::redis::Kind;
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::topology::Right;
+use atoll_protocol::wire::Failure;
+
+use super::ClientService;
+use crate::cluster::state::View;
+use crate::request::service::accounts::{AccessKind, Load, RequestClass};
+use crate::telemetry::counters::Counter;
+use crate::telemetry::request_latency::RequestKind;
+
+/// A request for individual keys. Scans and feeds pace themselves, and pass no gate.
+#[derive(Clone, Copy)]
+pub(super) struct KeyRequest {
+    /// `None` for the default of a Redis database.
+    pub(super) level: Option<Level>,
+    pub(super) bytes: usize,
+    pub(super) deadline: MonoTime,
+    pub(super) priority: Priority,
+}
+
+impl ClientService {
+    /// The load of `request`. A read from one replica of a single datacenter has none: it waits only for a disk, which checks its
+    /// own queue, and serving it from memory costs no more than refusing it.
+    pub(super) fn load_of(
+        &self,
+        view: &View,
+        (keyspace, right): (&Name, Right),
+        request: KeyRequest,
+        count: usize,
+    ) -> Option<Load> {
+        let KeyRequest { level, bytes, deadline, priority } = request;
+        let has_one_dc: bool = view.topology.dcs().len() == 1;
+        if right == Right::Read
+            && (level == Some(Level::LocalOne) || level == Some(Level::One) && has_one_dc)
+        {
+            return None;
+        }
+        let keyspace = view.keyspace(keyspace)?;
+        let level: Level = level.unwrap_or_else(|| Kind::of(keyspace).level());
+        let access: AccessKind = match right {
+            Right::Read => AccessKind::Read,
+            _ if keyspace.id.is_serial() => AccessKind::SerialWrite,
+            _ => AccessKind::Write,
+        };
+        let own: DcIndex = self.parts.deps.cluster.own_dc();
+        let is_remote: bool = !has_one_dc && !level.is_local() && {
+            let (mut local, mut all): (u16, u16) = (0, 0);
+            for (dc, factor) in keyspace.pairs(&view.topology) {
+                all += u16::from(factor);
+                local += if dc == own { u16::from(factor) } else { 0 };
+            }
+            local < replicas_needed(level, all)
+        };
+        let class = RequestClass { level, access, is_remote };
+        Some(Load { class, cost: cost(count, bytes), deadline, priority })
+    }
+
+    #[cold]
+    pub(super) fn count_shed(&self, class: RequestClass, failure: &Failure, at: MonoTime) {
+        let (kind, counter) = match class.access {
+            AccessKind::Read => (RequestKind::Get(class.level), Counter::ReadsShed),
+            AccessKind::Write | AccessKind::SerialWrite => {
+                (RequestKind::Put(class.level), Counter::WritesShed)
+            }
+        };
+        let counter: Counter = if class.is_remote { Counter::RemoteRequestsShed } else { counter };
+        self.parts.deps.replica.counters().increment(counter);
+        self.parts.record_latency(kind, at, Some(failure));
+    }
+}
+
+/// How many of `all` replicas one datacenter must have to meet `level` alone.
+fn replicas_needed(level: Level, all: u16) -> u16 {
+    match level {
+        Level::One | Level::LocalOne | Level::LocalQuorum => 1,
+        Level::Two => 2,
+        Level::Three => 3,
+        Level::Quorum => all / 2 + 1,
+        Level::EachQuorum | Level::All | Level::LocalQuorumPlus(_) => all,
+    }
+}

@@ -1,0 +1,327 @@
+//! Admission by queueing delay: the rule by which nodes and SDKs refuse requests that would miss their deadlines.
+//!
+//! A [`Gate`] observes requests from admission to reply, so it needs no model of the CPU, disk or link that delays them.
+//!
+//! 1. Each period of completions gives the time per unit of cost in flight (Little's law), and shows whether there is a standing
+//!    queue: most requests took longer than the base latency.
+//! 2. Shedding begins when there is a standing queue, and a new request is predicted to miss its deadline.
+//! 3. While shedding, a request is admitted if it is predicted to use only part of its timeout. That part is smaller for a hot
+//!    key and larger for a light client, so the cause of the overload is refused first.
+//! 4. Shedding ends when nothing has been refused for a while.
+//!
+//! Invariants
+//! - Without a standing queue, shedding does not begin and the limit does not fall: slow is not overloaded.
+//! - An empty gate admits any request, so that it notices a recovery.
+//!
+//! Source: Nichols and Jacobson, "Controlling Queue Delay", 2012; the delivery rate samples of BBR.
+
+mod hot_keys;
+mod period;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use crate::mutants::{Mutant, seeded_bug};
+use crate::time::MonoTime;
+use hot_keys::HotKeys;
+use period::{Period, Sample, Summary};
+
+/// Shedding does not begin with less cost in flight: so few requests are late because of a fault, not because of each other.
+pub const QUEUE_MIN: u64 = 12;
+
+/// The cost that is admitted on top of the limit while the latency is within its target. It makes gates that share a resource converge to equal shares.
+const PROBE_COST: u64 = 2;
+
+/// The value bytes that cost as much as one operation.
+const BYTES_PER_COST: usize = 4_096;
+
+/// The default timeout. Longer timeouts do not entitle requests to a queue that makes others miss theirs.
+const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
+
+/// Shedding ends after this time without a refusal.
+const QUIET_TIME: Duration = Duration::from_secs(2);
+
+/// If nothing succeeds, shedding begins only after this time, in which failure detection and failover end an outage.
+const STALL_TIME: Duration = Duration::from_secs(3);
+
+/// The base latency follows a higher latency with this time constant, in periods: about six seconds.
+const BASE_RISE_PERIODS: u32 = 64;
+
+/// The order in which requests are refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Priority {
+    /// Any other request.
+    Normal,
+    /// Its client has less than an equal share of the requests in flight.
+    Light,
+    /// Counted but never refused: a lease renewal, or a later step of an admitted operation.
+    Exempt,
+}
+
+/// How an admitted request ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Outcome {
+    /// It passed through the queue in time.
+    Served,
+    /// It missed its deadline.
+    TimedOut,
+    /// A full queue behind the gate refused it.
+    Refused,
+    /// It failed or was cancelled, which says nothing about the queue.
+    Dropped,
+}
+
+/// An admitted request. It must be returned to [`Gate::finish`].
+#[derive(Clone, Copy, Debug)]
+#[must_use]
+pub struct Ticket {
+    admitted: MonoTime,
+    deadline: MonoTime,
+    served_before: u64,
+    cost: u32,
+    key: Option<u16>,
+}
+
+/// The admission state of requests that have about the same latency and wait for the same resources.
+#[derive(Clone, Debug, Default)]
+pub struct Gate {
+    in_flight: u64,
+    /// The cost of all requests that were served.
+    served: u64,
+    period: Period,
+    /// The latency without a queue; `None` until it is measured again after the gate was empty.
+    base: Option<Duration>,
+    /// When the current standing queue was first seen.
+    standing_since: Option<MonoTime>,
+    /// The last period, if it confirmed a standing queue.
+    queue: Option<Summary>,
+    shedding: Option<Box<Shedding>>,
+}
+
+#[derive(Clone, Debug)]
+struct Shedding {
+    last_refusal: MonoTime,
+    /// The predicted tail latency per unit of cost in flight, in seconds.
+    unit_time: f64,
+    /// `unit_time` in the last period without timeouts. It applies again as soon as the queue has drained.
+    unit_time_served: f64,
+    /// The shortest timeout that was refused, and at least the default.
+    timeout_max: Duration,
+    /// The base latency when shedding began.
+    first_base: Duration,
+    /// The period with the longest queue since the last timeouts.
+    peak: Option<Summary>,
+    keys: HotKeys,
+}
+
+/// The cost of a request with `operations` operations and `bytes` bytes of values.
+pub fn cost(operations: usize, bytes: usize) -> u32 {
+    u32::try_from(operations.max(1) + bytes / BYTES_PER_COST).unwrap_or(u32::MAX)
+}
+
+/// Whether a job behind `queued` others is done within `left`, in a queue that serves `width` jobs per `round`. A disk applies
+/// this to work that no [`Gate`] restrains: forwarded requests, a single busy stripe, and the first moments of an overload.
+pub fn fits_queue(queued: usize, width: usize, round: Duration, left: Duration) -> bool {
+    // The round in progress and the job's own round come on top.
+    let rounds: u32 = u32::try_from(queued / width + 2).unwrap_or(u32::MAX);
+    queued < width
+        || round.saturating_mul(rounds) < left
+        || seeded_bug(Mutant::QueueingDelayIgnored)
+}
+
+impl Gate {
+    /// Admits a request, or returns `None` if it must be refused. `key` is empty unless the request has exactly one. `priority`
+    /// is called only during an overload.
+    #[expect(clippy::too_many_arguments, reason = "the properties of a request, one of them lazy")]
+    pub fn admit(
+        &mut self,
+        now: MonoTime,
+        deadline: MonoTime,
+        cost: u32,
+        key: &[u8],
+        priority: impl FnOnce() -> Priority,
+    ) -> Option<Ticket> {
+        self.advance(now);
+        let mut ticket =
+            Ticket { admitted: now, deadline, served_before: self.served, cost, key: None };
+        if self.queue.is_some() || self.shedding.is_some() {
+            ticket = self.admit_to_queue(ticket, key, priority)?;
+        }
+        self.in_flight += u64::from(cost);
+        Some(ticket)
+    }
+
+    /// Ends an admitted request.
+    pub fn finish(&mut self, ticket: Ticket, outcome: Outcome, now: MonoTime) {
+        self.advance(now);
+        debug_assert!(self.in_flight >= u64::from(ticket.cost), "a ticket is returned once");
+        self.in_flight = self.in_flight.saturating_sub(u64::from(ticket.cost));
+        if let (Some(shedding), Some(key)) = (&mut self.shedding, ticket.key) {
+            shedding.keys.remove(key);
+        }
+        if outcome == Outcome::Served {
+            self.served += u64::from(ticket.cost);
+        }
+        self.period.refused =
+            self.period.refused.saturating_add(u32::from(outcome == Outcome::Refused));
+        if matches!(outcome, Outcome::Served | Outcome::TimedOut) {
+            let latency: Duration = now.since(ticket.admitted);
+            let tolerance: Duration = ticket.timeout().min(TIMEOUT_DEFAULT) / 10;
+            let is_delayed: bool = latency > *self.base.get_or_insert(latency) + tolerance;
+            let served_meanwhile: u64 = self.served.saturating_sub(ticket.served_before);
+            self.period.add(
+                now,
+                &Sample { outcome, latency, is_delayed, cost: ticket.cost, served_meanwhile },
+            );
+        }
+        if self.in_flight == 0 && self.shedding.is_none() {
+            *self = Self::default();
+        }
+    }
+
+    /// Ends an admitted request that got no reply, where the caller has no clock.
+    pub fn cancel(&mut self, ticket: Ticket) {
+        self.finish(ticket, Outcome::Dropped, ticket.admitted);
+    }
+
+    /// Whether it has recently refused requests.
+    pub fn is_shedding(&self, now: MonoTime) -> bool {
+        self.shedding.as_ref().is_some_and(|shedding| now.since(shedding.last_refusal) < QUIET_TIME)
+    }
+
+    /// The cost of the requests in flight.
+    pub fn in_flight(&self) -> u64 {
+        self.in_flight
+    }
+
+    #[cold]
+    fn admit_to_queue(
+        &mut self,
+        ticket: Ticket,
+        key: &[u8],
+        priority: impl FnOnce() -> Priority,
+    ) -> Option<Ticket> {
+        let (timeout, base) = (ticket.timeout(), self.base.unwrap_or_default());
+        if self.shedding.is_none()
+            && self.in_flight >= QUEUE_MIN
+            && let Some(queue) = self.queue
+            && queue.predicts_miss(self.in_flight, timeout)
+            && !seeded_bug(Mutant::QueueingDelayIgnored)
+        {
+            self.shedding = Some(Box::new(Shedding::new(ticket.admitted, queue, base)));
+        }
+        let Some(shedding) = &mut self.shedding else { return Some(ticket) };
+        let key: Option<u16> = HotKeys::bucket(key);
+        let shared_timeout: Duration = timeout.min(shedding.timeout_max.max(base * 2));
+        // The part of the time beyond the base latency that the request may spend in queues.
+        let (part, limit): (f64, Duration) = match priority() {
+            Priority::Exempt => return Some(ticket),
+            Priority::Light if !seeded_bug(Mutant::LightClientsShed) => (0.95, timeout),
+            _ if key.is_some_and(|key| shedding.keys.is_hot(key)) => (0.35, shared_timeout),
+            _ => (0.6, shared_timeout),
+        };
+        let allowed: f64 = base.as_secs_f64() * (1.0 - part) + limit.as_secs_f64() * part;
+        let is_too_slow: bool = self.queue.is_some_and(|queue| queue.tail > allowed);
+        let probes: u64 = if is_too_slow { 0 } else { PROBE_COST };
+        if self.in_flight.saturating_sub(probes) as f64 * shedding.unit_time > allowed {
+            shedding.last_refusal = ticket.admitted;
+            shedding.timeout_max = shedding.timeout_max.min(timeout.max(TIMEOUT_DEFAULT));
+            return None;
+        }
+        if let Some(key) = key {
+            shedding.keys.add(key);
+        }
+        Some(Ticket { key, ..ticket })
+    }
+
+    fn advance(&mut self, now: MonoTime) {
+        if self.period.is_complete(now) {
+            let summary: Summary = self.period.end();
+            self.end_period(now, summary);
+        }
+        if self.shedding.is_some() && !self.is_shedding(now) {
+            (self.shedding, self.queue, self.standing_since) = (None, None, None);
+        }
+    }
+
+    #[cold]
+    fn end_period(&mut self, now: MonoTime, period: Summary) {
+        let is_confirmed: bool = self
+            .standing_since
+            .is_some_and(|since| period.previous_rate > 0.0 || now.since(since) >= STALL_TIME);
+        self.queue =
+            (period.is_standing && (is_confirmed || self.shedding.is_some())).then_some(period);
+        self.standing_since = period.is_standing.then(|| self.standing_since.unwrap_or(now));
+        let base: Duration = self.base.map_or(period.mean, |base| base.min(period.mean));
+        self.base = Some(match &mut self.shedding {
+            Some(shedding) => {
+                shedding.update_unit_time(period);
+                shedding.next_base(period, base)
+            }
+            None if period.has_timeouts() => base,
+            None => base + period.mean.saturating_sub(base) / BASE_RISE_PERIODS,
+        });
+    }
+}
+
+impl Shedding {
+    fn new(now: MonoTime, queue: Summary, base: Duration) -> Self {
+        Self {
+            last_refusal: now,
+            unit_time: queue.tail_unit_time(),
+            unit_time_served: queue.tail_unit_time(),
+            timeout_max: Duration::MAX,
+            first_base: base,
+            peak: None,
+            keys: HotKeys::new(),
+        }
+    }
+
+    fn update_unit_time(&mut self, period: Summary) {
+        self.unit_time = match period.is_standing {
+            true if period.timed_out > 0.5 => self.unit_time.max(period.tail_unit_time()),
+            // The mean of the rates, so that one slow period at most halves the limit.
+            true => 2.0 / (1.0 / self.unit_time + 1.0 / period.tail_unit_time()),
+            false => self.unit_time.min(self.unit_time_served).min(period.mean_unit_time()),
+        };
+        if !period.has_timeouts() && period.queue >= (2 * PROBE_COST) as f64 {
+            self.unit_time_served = self.unit_time;
+        }
+    }
+
+    /// If half the queue has the same latency, the path itself has become slower.
+    fn next_base(&mut self, period: Summary, base: Duration) -> Duration {
+        self.first_base = self.first_base.min(base);
+        if period.has_timeouts() {
+            self.peak = None;
+            return self.first_base;
+        }
+        let peak: Summary = self.peak.filter(|peak| peak.queue > period.queue).unwrap_or(period);
+        let is_shorter: bool = period.queue * 2.0 < peak.queue;
+        self.peak = Some(if is_shorter { period } else { peak });
+        if !is_shorter || period.mean * 10 < peak.mean * 9 {
+            return base;
+        }
+        self.unit_time = self.unit_time.min(peak.mean_unit_time());
+        period.mean
+    }
+}
+
+impl Ticket {
+    /// The deadline of the request.
+    pub fn deadline(&self) -> MonoTime {
+        self.deadline
+    }
+
+    /// Whether a failure at `now` is a timeout. Later stages give up early, to leave time for the reply.
+    pub fn is_nearly_due(&self, now: MonoTime) -> bool {
+        self.deadline.since(now) <= self.timeout() / 4
+    }
+
+    fn timeout(&self) -> Duration {
+        self.deadline.since(self.admitted)
+    }
+}

@@ -1,0 +1,137 @@
+//! The statistics of the requests that ended in one period.
+
+use std::time::Duration;
+
+use super::Outcome;
+use crate::time::MonoTime;
+
+/// A period begins with a completion, and lasts a tenth of the default timeout.
+const LENGTH: Duration = Duration::from_millis(100);
+
+/// A period is extended until it has this many samples, or reaches [`LENGTH_MAX`].
+const SAMPLES_MIN: u32 = 4;
+
+const LENGTH_MAX: Duration = Duration::from_millis(300);
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Period {
+    began: MonoTime,
+    samples: u32,
+    delayed: u32,
+    timed_out: u32,
+    /// The requests that a queue behind the gate refused. They are not samples.
+    pub(super) refused: u32,
+    seconds: f64,
+    squared_seconds: f64,
+    served_meanwhile: u64,
+    served: u64,
+    previous: Previous,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Previous {
+    began: MonoTime,
+    served: u64,
+    mean: Duration,
+}
+
+pub(super) struct Sample {
+    pub(super) outcome: Outcome,
+    pub(super) latency: Duration,
+    /// Whether the latency is well above the base latency.
+    pub(super) is_delayed: bool,
+    pub(super) cost: u32,
+    /// The cost that was served while the request was in flight: the length of the queue that it waited in.
+    pub(super) served_meanwhile: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Summary {
+    pub(super) mean: Duration,
+    /// The mean plus two standard deviations, in seconds.
+    pub(super) tail: f64,
+    /// The mean of [`Sample::served_meanwhile`].
+    pub(super) queue: f64,
+    /// The cost served per second in the previous period. Unlike `queue`, it stays right when the latency jumps.
+    pub(super) previous_rate: f64,
+    previous_mean: Duration,
+    /// The fraction of the samples that timed out.
+    pub(super) timed_out: f64,
+    pub(super) refused: u32,
+    /// Whether three quarters of the samples were delayed. One sick replica of three delays fewer.
+    pub(super) is_standing: bool,
+}
+
+impl Period {
+    pub(super) fn add(&mut self, now: MonoTime, sample: &Sample) {
+        if self.samples == 0 {
+            self.began = now;
+        }
+        let (seconds, is_late) =
+            (sample.latency.as_secs_f64(), sample.outcome == Outcome::TimedOut);
+        self.samples += 1;
+        self.delayed += u32::from(sample.is_delayed || is_late);
+        self.timed_out += u32::from(is_late);
+        self.served += if is_late { 0 } else { u64::from(sample.cost) };
+        self.seconds += seconds;
+        self.squared_seconds += seconds * seconds;
+        self.served_meanwhile += sample.served_meanwhile;
+    }
+
+    pub(super) fn is_complete(&self, now: MonoTime) -> bool {
+        let length: Duration = if self.samples < SAMPLES_MIN { LENGTH_MAX } else { LENGTH };
+        self.samples > 0 && now >= self.began.after(length)
+    }
+
+    /// Summarizes this period, and starts the next.
+    pub(super) fn end(&mut self) -> Summary {
+        let summary: Summary = self.summary();
+        let previous = Previous { began: self.began, served: self.served, mean: summary.mean };
+        *self = Self { previous, ..Self::default() };
+        summary
+    }
+
+    fn summary(&self) -> Summary {
+        debug_assert!(self.samples > 0, "an empty period does not end");
+        let samples: f64 = f64::from(self.samples);
+        let mean: f64 = self.seconds / samples;
+        let variance: f64 = (self.squared_seconds / samples - mean * mean).max(0.0);
+        Summary {
+            mean: Duration::from_secs_f64(mean),
+            tail: mean + 2.0 * variance.sqrt(),
+            queue: (self.served_meanwhile as f64 / samples).max(1.0),
+            previous_rate: self.previous.served as f64
+                / self.began.since(self.previous.began).max(LENGTH).as_secs_f64(),
+            previous_mean: self.previous.mean,
+            timed_out: f64::from(self.timed_out) / samples,
+            refused: self.refused,
+            is_standing: self.delayed * 4 >= self.samples * 3,
+        }
+    }
+}
+
+impl Summary {
+    /// The mean latency per unit of cost in flight, in seconds: the inverse of the throughput.
+    pub(super) fn mean_unit_time(&self) -> f64 {
+        self.mean.as_secs_f64() / self.queue
+    }
+
+    pub(super) fn tail_unit_time(&self) -> f64 {
+        self.tail / self.queue
+    }
+
+    pub(super) fn has_timeouts(&self) -> bool {
+        self.timed_out >= 0.01
+    }
+
+    /// Whether a request behind `in_flight` would miss its `timeout`. If others already fail, half of it is enough.
+    pub(super) fn predicts_miss(&self, in_flight: u64, timeout: Duration) -> bool {
+        let is_failing: bool = self.has_timeouts() || self.refused > 0;
+        if !is_failing && self.mean < self.previous_mean + LENGTH / 10 {
+            // The queue is not growing.
+            return false;
+        }
+        let limit: Duration = if is_failing { timeout / 2 } else { timeout };
+        in_flight as f64 > self.previous_rate.max(1.0 / self.mean_unit_time()) * limit.as_secs_f64()
+    }
+}
