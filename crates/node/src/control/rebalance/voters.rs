@@ -12,6 +12,7 @@ use futures_util::future::join_all;
 use super::Moves;
 use crate::control::topology::ChangeError;
 use crate::deps::Deps;
+use crate::mutants::{Mutant, seeded_bug};
 
 /// The timeout for progress requests and for proposals.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -75,6 +76,7 @@ impl Moves {
 /// and requests for a joint partition need its new owners, which may not have started. Later steps name their epoch.
 pub(super) fn is_still_valid(step: &Edit, planned: &Topology, current: &Topology) -> bool {
     match step {
+        _ if seeded_bug(Mutant::StaleStepProposed) => true,
         Edit::Join(places) => {
             places.iter().all(|place| planned.move_of(*place) == current.move_of(*place))
         }
