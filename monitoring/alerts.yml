@@ -11,6 +11,14 @@ groups:
         annotations:
           summary: '{{ $value | humanizePercentage }} of the requests fail'
           runbook_url: docs/recover/alerts.md#atollrequestsfail
+      - alert: AtollOverloaded
+        expr: '(sum by (dc, resource) (atoll_node_overloaded)) > 0'
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $value }} node(s) of {{ $labels.dc }} refuse requests, limited by: {{ $labels.resource }}'
+          runbook_url: docs/recover/alerts.md#atolloverloaded
   - name: 'Atoll: Clients and audit'
     rules:
       - alert: AtollAuditLogFails

@@ -261,6 +261,22 @@ tests:
               summary: the disk of eu-1 has 10% left
               runbook_url: docs/recover/alerts.md#atolldiskfilling
       - { alertname: AtollDiskFilling, eval_time: 80m }
+  - name: AtollOverloaded
+    interval: 1m
+    input_series:
+      - { series: 'atoll_node_overloaded{node="eu-1",dc="eu",resource="disk"}', values: '0x29 1x29 0x29' }
+      - { series: 'atoll_node_overloaded{node="eu-2",dc="eu",resource="disk"}', values: '0x29 1x29 0x29' }
+      - { series: 'atoll_node_overloaded{node="eu-2",dc="eu",resource="cpu"}', values: '0x28 1 0x59' }
+    alert_rule_test:
+      - { alertname: AtollOverloaded, eval_time: 29m }
+      - alertname: AtollOverloaded
+        eval_time: 55m
+        exp_alerts:
+          - exp_labels: { severity: critical, dc: eu, resource: disk }
+            exp_annotations:
+              summary: '2 node(s) of eu refuse requests, limited by: disk'
+              runbook_url: docs/recover/alerts.md#atolloverloaded
+      - { alertname: AtollOverloaded, eval_time: 80m }
   - name: AtollDiskStalled
     interval: 1m
     input_series:

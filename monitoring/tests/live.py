@@ -96,6 +96,13 @@ class Cluster:
         """Starts a client that stays connected while it waits for input."""
         self.processes["client"] = subprocess.Popen([PROGRAM, "load", "-", "--profile", self.folder / "client.toml"], stdin=subprocess.PIPE)
 
+    def flood(self):
+        """Starts a client that keeps a megabyte of incompressible writes to both datacenters in flight."""
+        rows = self.folder / "flood.tsv"
+        rows.write_text("key\tvalue\n" + "".join(f"flood-{n}\t{os.urandom(1000).hex()}\n" for n in range(30_000)))
+        self.processes["flood"] = subprocess.Popen(
+            [PROGRAM, "load", rows, "--level", "EACH_QUORUM", "--concurrency", "1000", "--profile", self.folder / "client.toml"])
+
     def atoll(self, *arguments, **options):
         environment = os.environ | {"ATOLL_PROFILE": str(self.folder / "client.toml")}
         return subprocess.run([PROGRAM, *arguments], cwd=self.folder, env=environment, capture_output=True, text=True, **options)
@@ -238,6 +245,14 @@ def watch(cluster, prometheus, disk):
 
     cluster.atoll("repair", "pause", check=True)
     see("repair is paused", "AtollRepairBehind", repair=lambda: cluster.atoll("repair", "start", check=True))
+
+    def end_flood():
+        cluster.stop("flood", how=signal.SIGKILL)
+        cluster.atoll("topology", "link", "eu", "us", "--bandwidth", "unlimited", check=True)
+
+    cluster.atoll("topology", "link", "eu", "us", "--bandwidth", "2Mbit/s", check=True)
+    cluster.flood()
+    see("a full link", "AtollOverloaded", repair=end_flood)
 
     node = cluster.processes["eu-1"].pid
     slow = subprocess.Popen(["strace", "-f", "-p", str(node), "-e", "trace=fdatasync,fsync", "-e", "inject=fdatasync,fsync:delay_enter=700000",

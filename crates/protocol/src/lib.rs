@@ -32,6 +32,7 @@ pub mod keyspace;
 pub mod topology;
 pub mod quorum;
 pub mod scale;
+pub mod bottleneck;
 pub mod placement;
 pub mod token;
 pub mod identity;

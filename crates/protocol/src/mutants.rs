@@ -18,6 +18,11 @@ atoll_seeded_bug::mutants! {
     UnavailableEndsDatacenter = "unavailable-ends-datacenter", "Atoll 2026-12", "P11", Tests("scenarios", "sick::an_isolated"),
         "one isolated node fails requests";
 
+    /// Hedges of slow reads are not charged to the retry budget (`protocol/dispatch`).
+    /// Circumstance: reads that take longer than the attempt timeout.
+    HedgesAreFree = "hedges-are-free", "Atoll 2026-12", "P11", Tests("atoll_protocol", "dispatch::"),
+        "an overloaded cluster gets every read three times";
+
     /// The SDK retries a write that got no reply (`protocol/dispatch`).
     /// Circumstance: a connection that breaks during a write.
     SdkRepeatsUnknownWrite = "sdk-repeats-unknown-write", "Atoll 2026-12", "P11", Tests("atoll_protocol", "dispatch::"),
@@ -587,13 +592,18 @@ atoll_seeded_bug::mutants! {
 
     /// Requests are admitted whatever the queueing delay (`admission`).
     /// Circumstance: twice the load that the disks or a link can serve.
-    QueueingDelayIgnored = "queueing-delay-ignored", "Atoll design", "P9", Tests("atoll_protocol", "admission::"),
+    QueueingDelayIgnored = "queueing-delay-ignored", "Atoll design", "P9", Tests("scenarios", "overload::"),
         "almost all requests time out";
 
     /// Light clients are refused like the client that causes an overload (`admission`).
     /// Circumstance: one of two clients overloads the cluster.
-    LightClientsShed = "light-clients-shed", "Atoll design", "P9", Tests("atoll_protocol", "admission::"),
+    LightClientsShed = "light-clients-shed", "Atoll design", "P9", Tests("scenarios", "overload::"),
         "a client is refused because of another client's load";
+
+    /// One slow disk counts as a saturated datacenter (`scale/overload`).
+    /// Circumstance: a node with a sick disk refuses requests.
+    OneDiskScalesOut = "one-disk-scales-out", "Atoll design", "P9", Tests("atoll_protocol", "scale::overload"),
+        "servers are added that do not help";
 
     /// Voters are never spread (`topology/spread`).
     /// Circumstance: a cluster grows to three datacenters.

@@ -7,3 +7,4 @@ pub mod rebalance;
 pub mod topology;
 pub(crate) mod handover;
 pub(crate) mod monitor;
+pub(crate) mod overload;

@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use atoll_protocol::bottleneck::BottleneckDetector;
 use atoll_protocol::health::{Contact, DiskState, SAMPLE_INTERVAL, StallDetector, is_isolated};
 use atoll_protocol::time::MonoTime;
 
+use super::overload::sample_overload;
 use crate::cluster::state::Impairment;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
@@ -20,8 +22,11 @@ pub(crate) async fn monitor_health(deps: Deps) {
     let mut detectors =
         [IoKind::Read, IoKind::Write, IoKind::Sync].map(|kind| (kind, StallDetector::default()));
     let started = deps.env.mono();
+    let mut bottleneck = BottleneckDetector::new(started, deps.env.processors());
     loop {
-        deps.env.sleep(SAMPLE_INTERVAL).await;
+        let due = deps.env.mono().after(SAMPLE_INTERVAL);
+        deps.env.sleep_until(due).await;
+        sample_overload(&deps, &mut bottleneck, due);
         let states =
             detectors.iter_mut().map(|(kind, detector)| detector.sample(deps.env.io_count(*kind)));
         let disk =

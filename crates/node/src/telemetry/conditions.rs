@@ -55,6 +55,14 @@ pub enum ConditionKind {
     OtherCluster,
     /// The voters have decided a topology change that this node cannot apply or store.
     TopologyNotApplied,
+    /// Requests are shed because they wait for a CPU.
+    OverloadedCpu,
+    /// Requests are shed because they wait for the disk.
+    OverloadedDisk,
+    /// Requests are shed because they wait for a link to another datacenter.
+    OverloadedLink,
+    /// Requests are shed because they wait for other nodes.
+    OverloadedReplicas,
 }
 
 /// The conditions of one node. Cheap to clone.
@@ -82,6 +90,10 @@ impl ConditionKind {
             Self::ReleaseTooOld => "release-too-old",
             Self::OtherCluster => "other-cluster",
             Self::TopologyNotApplied => "topology-not-applied",
+            Self::OverloadedCpu => "overloaded-cpu",
+            Self::OverloadedDisk => "overloaded-disk",
+            Self::OverloadedLink => "overloaded-link",
+            Self::OverloadedReplicas => "overloaded-replicas",
             Self::Filling => "filling",
             Self::DataMayBeLost => "data-may-be-lost",
             Self::DataLost => "data-lost",
@@ -110,6 +122,10 @@ impl ConditionKind {
             | Self::ReleaseTooOld
             | Self::OtherCluster
             | Self::TopologyNotApplied
+            | Self::OverloadedCpu
+            | Self::OverloadedDisk
+            | Self::OverloadedLink
+            | Self::OverloadedReplicas
             | Self::Filling
             | Self::DataMayBeLost
             | Self::DataLost

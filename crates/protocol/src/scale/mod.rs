@@ -1,6 +1,7 @@
 //! Autoscaling: sizes a datacenter according to its traffic.
 //!
 //! 1. Every node reports its load (`signals.rs`). A node without a report is assumed to be as busy as the busiest.
+//!    An overload counts only if more servers would relieve it (`overload.rs`).
 //! 2. The datacenter's demand is recorded for a day (`history.rs`).
 //! 3. [`decide`] compares projected demand with capacity, and returns a decision with its reason.
 //!
@@ -15,6 +16,7 @@ mod agreed;
 mod decide;
 mod group;
 mod history;
+mod overload;
 mod rules;
 mod signals;
 
@@ -22,6 +24,7 @@ pub use agreed::{DcScaling, ElasticServer, ScaleChange, ScaleEdit, ScaleEvent, S
 pub use decide::{Cause, Decision, Moment, Why, decide, per_rack_for};
 pub use group::{Group, Kind, Server};
 pub use history::History;
+pub use overload::Overloads;
 pub use rules::{Peak, Rules, RulesError};
 pub use signals::Signals;
 

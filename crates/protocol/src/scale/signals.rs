@@ -10,7 +10,7 @@ use crate::mutants::{Mutant, seeded_bug};
 const LOAD_MAX: u64 = 10_000;
 
 /// Below this load, high latency is not attributed to traffic. It equals the target load after a scale-out.
-const LOAD_OF_IDLE: u64 = 330;
+pub(super) const LOAD_OF_IDLE: u64 = 330;
 
 /// The minimum load assumed for a node whose latency is near the objective.
 const LOAD_OF_SLOW: u64 = 600;

@@ -54,6 +54,19 @@ const REQUESTS: &[Figure] = &[
             summary: "{{ $value | humanizePercentage }} of the requests fail",
         }),
     },
+    Figure {
+        title: "Overloaded nodes by limiting resource",
+        query: "sum by (dc, resource) (atoll_node_overloaded)",
+        legend: "{{dc}} {{resource}}",
+        unit: Unit::Count,
+        alert: Some(Alert {
+            name: "AtollOverloaded",
+            limit: Above(0.0),
+            lasts: MINUTE,
+            severity: Critical,
+            summary: "{{ $value }} node(s) of {{ $labels.dc }} refuse requests, limited by: {{ $labels.resource }}",
+        }),
+    },
 ];
 
 const CLIENTS: &[Figure] = &[

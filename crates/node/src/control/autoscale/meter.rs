@@ -4,7 +4,8 @@
 //! 2. Load is the CPU utilization of the process. Copying data inflates it, so during a copy the load is estimated from the
 //!    request rate and the earlier CPU time per request.
 //!
-//! Time spent in fsync does not count as load: a log that syncs continuously just commits more records per sync.
+//! Time spent in fsync does not count as load: a log that syncs continuously just commits more records per sync. Saturated
+//! disks are recognized by the conditions of their nodes instead (`protocol::scale::Overloads`).
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,6 +15,8 @@ use atoll_protocol::scale::Signals;
 use atoll_protocol::time::MonoTime;
 use parking_lot::Mutex;
 
+use super::cap::RequestCap;
+use crate::control::overload::bottleneck_in;
 use crate::deps::Deps;
 use crate::runtime::disk::DiskSpace;
 use crate::telemetry::counters::Counter;
@@ -35,10 +38,6 @@ const COPIED_MIN: u64 = 16 << 20;
 /// The minimum requests per second for a meaningful estimate of their CPU time and latency.
 const REQUESTS_MIN: u64 = 20;
 
-/// Seconds without any request that a cap makes up for. A process that was starved of CPU time finds several seconds of
-/// requests at once, although they arrived below its rate.
-const CARRIED_SECONDS: u64 = 4;
-
 /// Measures one node.
 pub(super) struct LoadMeter {
     deps: Deps,
@@ -46,14 +45,6 @@ pub(super) struct LoadMeter {
     cap: Option<Arc<RequestCap>>,
     data_dir: Option<PathBuf>,
     state: Mutex<State>,
-}
-
-/// Limits a node's requests per second, to emulate a smaller machine.
-#[derive(Debug)]
-pub struct RequestCap {
-    per_second: u32,
-    /// The start of the current second, and the requests that it still admits.
-    second: Mutex<Option<(MonoTime, u64)>>,
 }
 
 #[derive(Default)]
@@ -71,28 +62,7 @@ struct Totals {
     processors: Duration,
     requests: RequestTotals,
     copied: u64,
-}
-
-impl RequestCap {
-    /// Creates a cap of `per_second` requests per second.
-    pub fn new(per_second: u32) -> Self {
-        Self { per_second: per_second.max(1), second: Mutex::default() }
-    }
-
-    /// Whether one more request is admitted at `now`.
-    pub fn admits(&self, now: MonoTime) -> bool {
-        let mut second = self.second.lock();
-        let rate = u64::from(self.per_second);
-        let (began, left) = second.get_or_insert((now, rate));
-        let passed = now.since(*began).as_secs();
-        *began = began.after(Duration::from_secs(passed));
-        if passed > 0 {
-            *left = rate * passed.min(1 + CARRIED_SECONDS);
-        }
-        let is_admitted = *left > 0;
-        *left = left.saturating_sub(1);
-        is_admitted
-    }
+    shed_by_clients: u64,
 }
 
 impl LoadMeter {
@@ -143,10 +113,15 @@ impl LoadMeter {
             processors: env.processor_time(),
             requests: self.durations.totals(scope),
             copied: counters.get(Counter::RepairBytes),
+            shed_by_clients: counters.get(Counter::ShedByClients),
         };
+        // Unless this node is overloaded, clients shed because of their own machine or link.
+        if bottleneck_in(&self.deps.conditions.list()).is_none() {
+            state.before.shed_by_clients = now.shed_by_clients;
+        }
         let mut signals = state.measure(now, env.processors());
         if let Some(cap) = &self.cap {
-            signals.processors = signals.served * 1_000 / u64::from(cap.per_second);
+            signals.processors = signals.served * 1_000 / u64::from(cap.per_second());
         }
         signals.copy_rate =
             copy_rate(counters.get(Counter::MoveBytesBusy), counters.get(Counter::MoveTimeBusy));
@@ -165,7 +140,9 @@ impl State {
             u64::try_from(u128::from(count) * 1_000_000_000 / span).unwrap_or(u64::MAX)
         };
         let requests = now.requests.since(&before.requests);
-        let (served, refused) = (per_second(requests.served()), per_second(requests.refused));
+        let shed = now.shed_by_clients.saturating_sub(before.shed_by_clients);
+        let (served, refused) =
+            (per_second(requests.served()), per_second(requests.refused + shed));
         let used = now.processors.saturating_sub(before.processors).as_nanos();
         let mut taken = u64::try_from(used * 1_000_000_000 / span).unwrap_or(u64::MAX);
         if per_second(now.copied.saturating_sub(before.copied)) >= COPYING {
@@ -197,6 +174,7 @@ mod tests {
             processors: Duration::from_millis(busy_millis),
             requests: RequestTotals::fast(requests),
             copied,
+            shed_by_clients: 0,
         }
     }
 
@@ -218,21 +196,5 @@ mod tests {
     fn small_copies_give_no_rate() {
         assert_eq!(copy_rate(200_000, 10_000), 0);
         assert_eq!(copy_rate(200_000_000, 10_000), 20_000_000);
-    }
-
-    #[test]
-    fn a_cap_admits_so_many_in_a_second() {
-        let cap = RequestCap::new(3);
-        let at = |millis| MonoTime::ZERO.after(Duration::from_millis(millis));
-        let admitted = |from| (from..from + 5).filter(|millis| cap.admits(at(*millis))).count();
-        assert_eq!((admitted(5_000), admitted(5_500), admitted(6_100)), (3, 0, 3));
-    }
-
-    #[test]
-    fn a_cap_admits_the_backlog_of_a_short_stall() {
-        let cap = RequestCap::new(3);
-        let at = |seconds| MonoTime::ZERO.after(Duration::from_secs(seconds));
-        let admitted = |second| (0..100).filter(|_| cap.admits(at(second))).count();
-        assert_eq!([1, 4, 5, 60, 61].map(admitted), [3, 9, 3, 15, 3]);
     }
 }

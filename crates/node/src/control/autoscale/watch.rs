@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use atoll_protocol::bottleneck::Resource;
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::scale::{
-    DcScaling, Decision, Group, History, Moment, ScaleChange, ScaleEdit, Signals, decide,
+    DcScaling, Decision, Group, History, Moment, Overloads, ScaleChange, ScaleEdit, Signals, decide,
 };
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::{Edit, Topology};
@@ -15,6 +16,7 @@ use futures_util::future::join_all;
 use super::event_times::EventTimes;
 use super::{Scaling, WATCHERS};
 use crate::cluster::state::View;
+use crate::control::overload::bottleneck_in;
 use crate::runtime::workers::{Next, Report, Worker};
 
 /// How often the nodes are polled.
@@ -39,11 +41,17 @@ pub(super) struct Watcher {
     history: Option<(u32, History)>,
     /// The times of past scale-outs and scale-ins.
     moments: EventTimes,
+    overloads: Overloads,
 }
 
 impl Watcher {
     pub(super) fn new(scaling: Scaling) -> Self {
-        Self { scaling, history: None, moments: EventTimes::default() }
+        Self {
+            scaling,
+            history: None,
+            moments: EventTimes::default(),
+            overloads: Overloads::default(),
+        }
     }
 
     /// Polls the load of this datacenter's nodes, omitting those that do not reply.
@@ -62,6 +70,31 @@ impl Watcher {
             let request = PeerRequest::Scale(ScaleRequest::Signals);
             let reported = deps.peers.query(node, &request, until, read).await;
             reported.ok().map(|signals| (node, signals))
+        });
+        join_all(asked).await.into_iter().flatten().collect()
+    }
+
+    /// Asks the nodes that refuse requests what limits them.
+    async fn bottlenecks(
+        &self,
+        reported: &BTreeMap<NodeIndex, Signals>,
+    ) -> BTreeMap<NodeIndex, Resource> {
+        let deps = &self.scaling.inner.deps;
+        let until = deps.env.mono().after(REPLY_TIMEOUT);
+        let read = |reply| match reply {
+            PeerReply::Conditions(conditions) => Some(conditions),
+            _ => None,
+        };
+        let refusing: Vec<NodeIndex> =
+            reported.iter().filter(|(_, of)| of.refused > 0).map(|(node, _)| *node).collect();
+        let asked = refusing.into_iter().map(async |node| {
+            let conditions = match node == deps.cluster.own() {
+                true => deps.conditions.list(),
+                false => {
+                    deps.peers.query(node, &PeerRequest::Conditions, until, read).await.ok()?
+                }
+            };
+            Some((node, bottleneck_in(&conditions)?))
         });
         join_all(asked).await.into_iter().flatten().collect()
     }
@@ -135,11 +168,16 @@ impl Worker for Watcher {
             return Next::Wait(RULES_POLL_INTERVAL);
         };
         let reported = self.ask(topology).await;
+        let bottlenecks = self.bottlenecks(&reported).await;
         // A slow node delays the poll, and a decision for an earlier epoch would be dropped.
         let view = deps.cluster.view();
         let topology = &view.topology;
         let Some(agreed) = self.scaling.agreed(topology) else { return Next::Step };
-        let group = self.group(&view, agreed, &reported).await;
+        let (now, servers) = (deps.env.mono(), topology.holders_in(deps.cluster.own_dc()).count());
+        let mut signals = reported.clone();
+        let is_saturated = self.overloads.correct(now, servers, &bottlenecks, &mut signals);
+        let mut group = self.group(&view, agreed, &signals).await;
+        group.unrest = group.unrest.or(self.overloads.scale_in_obstacle(now, servers, &signals));
         let decision = self.decide(agreed, &group);
         let pause = Next::Wait(agreed.rules.hastened(POLL_INTERVAL).max(POLL_INTERVAL_MIN));
         let dc = topology.dc(deps.cluster.own_dc()).map(|dc| dc.name.clone());
@@ -148,6 +186,9 @@ impl Worker for Watcher {
             return pause;
         };
         let (edits, mut decision) = plan((topology, &dc), (&group, decision), deps.env.wall());
+        if is_saturated {
+            decision += " (the disks are saturated)";
+        }
         match self.hold(topology, agreed) {
             Some(hold) if !edits.is_empty() => decision = format!("{decision}; but {hold}"),
             Some(hold) => decision = format!("{decision}; {hold}"),

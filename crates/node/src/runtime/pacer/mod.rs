@@ -90,6 +90,8 @@ pub struct Pacer {
 #[derive(Debug, Default)]
 struct State {
     latency: Latency,
+    samples: u64,
+    latency_sum: Duration,
     /// When each class is within its share again.
     resumes_at: BTreeMap<WorkClass, MonoTime>,
 }
@@ -108,7 +110,15 @@ impl Pacer {
     pub fn note_latency(&self, now: MonoTime, took: Duration) {
         if let Some(mut state) = self.state.try_lock() {
             state.latency.at(now).record(took);
+            state.samples += 1;
+            state.latency_sum += took;
         }
+    }
+
+    /// The number and the sum of all recorded latencies.
+    pub(crate) fn latency_totals(&self) -> (u64, Duration) {
+        let state = self.state.lock();
+        (state.samples, state.latency_sum)
     }
 
     /// Whether clients are sending gets and puts to this node. The reads of scans and backups do not count.

@@ -9,7 +9,8 @@
 //! Scaling decisions, placement and copy throttling use the production code. A server is modelled by its maximum request rate,
 //! and its latency is a function of its load.
 //!
-//! Simplifications: load is uniform over keys, the disk is never the bottleneck, and no backlog carries over to the next second.
+//! Simplifications: load is uniform over keys, and no backlog carries over to the next second. Only tests have another
+//! bottleneck than the CPU.
 
 #![expect(clippy::cast_precision_loss, reason = "servers, partitions and bytes are far from 2^52")]
 

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use atoll_protocol::ids::Name;
-use atoll_protocol::scale::{Decision, History, Kind, Moment, Rules, decide};
+use atoll_protocol::scale::{Decision, History, Kind, Moment, Overloads, Rules, decide};
 use atoll_protocol::time::{MonoTime, WallTime};
 
 use super::world::World;
@@ -56,6 +56,7 @@ pub struct Outcome {
 struct Decider {
     policy: Policy,
     history: History,
+    overloads: Overloads,
     outs: Vec<MonoTime>,
     ins: Vec<MonoTime>,
     /// The server counts that the ratio policy has recently recommended.
@@ -100,7 +101,7 @@ pub fn time_to_halve(per_rack: u16) -> Option<Outcome> {
 }
 
 /// Advances `world` until the traffic ends or it `is_done`.
-fn run(
+pub(super) fn run(
     scenario: &Scenario,
     mut world: World<'_>,
     rules: Rules,
@@ -109,6 +110,7 @@ fn run(
     let mut decider = Decider {
         policy: scenario.policy,
         history: History::new(&rules),
+        overloads: Overloads::default(),
         outs: Vec::new(),
         ins: Vec::new(),
         recommendations: VecDeque::new(),
@@ -180,7 +182,7 @@ impl Decider {
     fn by_rules(&mut self, world: &World<'_>, rules: &Rules) -> Change {
         let (now, wall) =
             (MonoTime::ZERO.after(world.now), WallTime::from_micros(0).after(world.now));
-        let group = world.group(rules);
+        let group = world.group(rules, &mut self.overloads);
         if let Some(demand) = group.demand() {
             self.history.note(now, demand);
         }
@@ -198,7 +200,7 @@ impl Decider {
         if !world.now.as_secs().is_multiple_of(RATIO_EVERY.as_secs()) {
             return Change::None;
         }
-        let group = world.group(rules);
+        let group = world.group(rules, &mut self.overloads);
         let loads: Vec<u64> =
             group.serving().filter_map(|of| of.told).map(|(load, _)| load).collect();
         let servers = group.servers().count();

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use atoll_protocol::bottleneck::Resource;
 use atoll_protocol::ids::Name;
 use atoll_protocol::scale::{Kind, Signals};
 use atoll_protocol::time::MonoTime;
@@ -30,6 +31,8 @@ pub(super) struct Server {
     pub(super) asked: f64,
     /// The fraction of CPU spent on copying in the last step.
     pub(super) copying: f64,
+    /// A resource that runs out before the CPU, and the requests per second that it allows.
+    pub(super) limit: Option<(Resource, f64)>,
     pacer: Pacer,
 }
 
@@ -51,6 +54,7 @@ impl Server {
             stage: Stage::Serving,
             asked: 0.0,
             copying: 0.0,
+            limit: None,
             pacer: Pacer::default(),
         }
     }
@@ -61,12 +65,23 @@ impl Server {
 
     /// The fraction of CPU that requests need; above 1 under overload.
     pub(super) fn load(&self, model: &ServerModel) -> f64 {
-        self.asked / model.requests_max
+        self.admitted() / model.requests_max
+    }
+
+    /// The resource of `limit`, if the requests exceed it.
+    pub(super) fn bottleneck(&self) -> Option<Resource> {
+        self.limit.filter(|(_, rate)| self.asked > *rate).map(|(resource, _)| resource)
+    }
+
+    /// The requests per second within `limit`.
+    fn admitted(&self) -> f64 {
+        self.limit.map_or(self.asked, |(_, rate)| self.asked.min(rate))
     }
 
     /// The fraction of requests that are refused.
     pub(super) fn refused(&self, model: &ServerModel) -> f64 {
-        (1.0 - 1.0 / self.load(model).max(1.0)).clamp(0.0, 1.0)
+        let capacity = self.limit.map_or(model.requests_max, |(_, rate)| rate);
+        (1.0 - 1.0 / (self.asked / capacity).max(1.0)).clamp(0.0, 1.0)
     }
 
     /// The p99 latency of accepted requests, which queue behind other requests and copying.

@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use atoll_prng::Prng;
+use atoll_protocol::bottleneck::Resource;
 use atoll_protocol::ids::{DcIndex, DirectoryId, Name, NodeIndex};
-use atoll_protocol::scale::{Group, Kind, Rules};
+use atoll_protocol::scale::{Group, Kind, Overloads, Rules, Signals};
+use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::{
     Addresses, ClusterVersion, DirectoryVersion, Edit, Placement, SectionEdit, Topology,
@@ -59,6 +61,8 @@ pub(super) struct World<'a> {
     pub(super) servers: BTreeMap<NodeIndex, Server>,
     copies: BTreeMap<NodeIndex, VecDeque<Copy>>,
     wanted: Vec<Wanted>,
+    /// The [`Server::limit`] of each server.
+    pub(super) limit: fn(NodeIndex) -> Option<(Resource, f64)>,
     /// Bytes that were copied.
     pub(super) copied: f64,
     /// Servers that were removed while they had data.
@@ -108,6 +112,7 @@ impl<'a> World<'a> {
             servers,
             copies: BTreeMap::new(),
             wanted: Vec::new(),
+            limit: |_| None,
             copied: 0.0,
             removed_with_data: 0,
         })
@@ -169,12 +174,16 @@ impl<'a> World<'a> {
     }
 
     /// The datacenter as scaling sees it.
-    pub(super) fn group(&self, rules: &Rules) -> Group {
+    pub(super) fn group(&self, rules: &Rules, overloads: &mut Overloads) -> Group {
         let mut group = Group { replicas: REPLICAS.into(), ..Group::default() };
         let model = &self.scenario.server;
-        for server in self.servers.values() {
-            let signals = server.signals(model, self.now);
-            let told = signals.map(|signals| (signals.load(rules.objective), signals.disk));
+        let (now, all) = (MonoTime::ZERO.after(self.now), || self.servers.iter());
+        let mut signals: BTreeMap<NodeIndex, Signals> =
+            all().filter_map(|(node, of)| Some((*node, of.signals(model, self.now)?))).collect();
+        let bottlenecks = all().filter_map(|(node, of)| Some((*node, of.bottleneck()?))).collect();
+        overloads.correct(now, self.servers.len(), &bottlenecks, &mut signals);
+        for (node, server) in all() {
+            let told = signals.get(node).map(|of| (of.load(rules.objective), of.disk));
             if server.stage == Stage::Leaving {
                 group.load_of_leaving += told.map_or(0, |(load, _)| load);
                 continue;
@@ -195,7 +204,10 @@ impl<'a> World<'a> {
             });
             group.racks.entry(wanted.rack.clone()).or_default().extend(seen);
         }
-        group.unrest = self.is_changing().then(|| "data moves".to_owned());
+        group.unrest = match self.is_changing() {
+            true => Some("data moves".to_owned()),
+            false => overloads.scale_in_obstacle(now, self.servers.len(), &signals),
+        };
         group.data = self.scenario.data * u64::from(REPLICAS);
         // While serving requests, a server spends only a quarter of its time copying.
         group.copy_rate = whole(model.copy_rate / 4.0);
@@ -279,6 +291,7 @@ impl<'a> World<'a> {
         }
         for (index, server) in &mut self.servers {
             server.asked = self.shares.get(index).map_or(0.0, |share| each * share);
+            server.limit = (self.limit)(*index);
         }
     }
 

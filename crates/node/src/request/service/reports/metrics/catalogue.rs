@@ -18,6 +18,7 @@ metrics! {
 
     BUILD = gauge "atoll.build.info" "{build}", "Always 1; the version of the node is a label.";
     DISK_STALLED = gauge "atoll.disk.stalled" "{disk}", "1 while disk operations hang or take seconds; otherwise 0.";
+    OVERLOADED = gauge "atoll.node.overloaded" "{node}", "1 for the resource that limits the node while it sheds requests; otherwise 0.";
     READY = gauge "atoll.node.ready" "{node}", "1 if the node serves, as `/readyz` says; 0 if requests should go elsewhere.";
     UPTIME = gauge "atoll.node.uptime" "s", "Time since the node started.";
     CPU_TIME = counter "atoll.cpu.time" "s", "User and system CPU time of the process.";

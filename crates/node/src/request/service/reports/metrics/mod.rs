@@ -26,6 +26,7 @@ use atoll_protocol::wire::{
 };
 
 use crate::cluster::state::View;
+use crate::control::overload::BOTTLENECKS;
 use crate::request::service::Service;
 use crate::runtime::disk::DiskSpace;
 use crate::runtime::env::Env;
@@ -39,9 +40,10 @@ use catalogue::{
     CONDITION, CPU_LIMIT, CPU_TIME, DATA_BYTES, DISK_FREE, DISK_SIZE, DISK_STALLED, EXPIRY,
     FILES_LIMIT, FILES_OPEN, FLUSHED_BYTES, GARBAGE_BYTES, GATEWAY_EXPIRY, HINTS_OLDEST,
     HINTS_USED, HINTS_WAITING, LAG, LEVEL_ZERO, LOG_LOST, MEMORY_LIMIT, MEMORY_RESIDENT, NODES,
-    OPERATIONS, PARTITIONS, PATH_LOST, PATH_RECEIVED, PATH_SENT, PATH_SENT_PACKETS, PURGE_BLOCKED,
-    PURGE_WAITING, READY, REPAIR_AGE, REPAIR_CYCLE, REPAIR_PENDING, REQUESTS, ROUND_TRIP,
-    SCRUB_DAMAGED, SEALED, STALLS, SYNC_P99, UNSORTED_BYTES, UPTIME, WORKER_ERRORS, WRITTEN_BYTES,
+    OPERATIONS, OVERLOADED, PARTITIONS, PATH_LOST, PATH_RECEIVED, PATH_SENT, PATH_SENT_PACKETS,
+    PURGE_BLOCKED, PURGE_WAITING, READY, REPAIR_AGE, REPAIR_CYCLE, REPAIR_PENDING, REQUESTS,
+    ROUND_TRIP, SCRUB_DAMAGED, SEALED, STALLS, SYNC_P99, UNSORTED_BYTES, UPTIME, WORKER_ERRORS,
+    WRITTEN_BYTES,
 };
 
 /// Names and values of labels.
@@ -127,6 +129,10 @@ impl Service {
             BUILD.of([(vec![("version", facts.version.clone())], 1.0)]),
             READY.is(f64::from(u8::from(is_ready))),
             DISK_STALLED.is(f64::from(u8::from(deps.conditions.has(ConditionKind::DiskStalled)))),
+            OVERLOADED.of(BOTTLENECKS.map(|of| {
+                let is_raised = deps.conditions.has(of.condition);
+                (vec![("resource", of.label.to_owned())], f64::from(u8::from(is_raised)))
+            })),
             UPTIME.is(uptime.as_secs_f64()),
             each(CONDITION, &codes, |(code, severity)| {
                 (vec![("code", code.clone()), ("severity", (*severity).to_owned())], 1.0)

@@ -1,0 +1,187 @@
+//! Names the resource that limits a node while requests are being shed.
+//!
+//! 1. Each second with shed requests is attributed to the resource at which requests wait. Utilization alone would mislead: group
+//!    commit keeps a disk busy far below its capacity, and processes that share a core each use only a part of it.
+//! 2. A node is overloaded if it shed requests in three of the last five seconds. The most frequent attribution counts.
+//!
+//! Invariant: without shed requests there is no bottleneck, however busy or slow a resource is.
+
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use crate::time::MonoTime;
+
+/// The time that is attributed to one resource.
+const WINDOW: Duration = Duration::from_secs(1);
+
+/// The windows that are remembered, and how many of them make an overload.
+const WINDOWS: usize = 5;
+const OVERLOADED_WINDOWS: usize = 3;
+
+/// The utilization of all CPUs at which they are the limit.
+const CPU_FULL_PERCENT: u32 = 85;
+
+/// A process with less than this part of one CPU is not limited by it, even if its timers are late.
+const CPU_IDLE_PERCENT: u32 = 10;
+
+/// The mean timer delay of a process that waits for a CPU: one time slice. Timers have a resolution of 1 ms.
+const STARVED_DELAY: Duration = Duration::from_millis(3);
+
+/// Waiting for a CPU explains disk operations of up to this many timer delays, because each needs several wake-ups.
+const DELAYS_PER_DISK_OPERATION: u32 = 8;
+
+/// The mean storage latency that indicates a queue. Group commit alone costs two syncs: 20 ms on a hard disk.
+const STORAGE_QUEUED: Duration = Duration::from_millis(50);
+
+/// The delay beyond the round trip that indicates a queue at a link.
+const LINK_QUEUED: Duration = Duration::from_millis(100);
+
+/// What limits an overloaded node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Resource {
+    /// Its CPUs.
+    Cpu,
+    /// Its disk.
+    Disk,
+    /// Its link to another datacenter.
+    Link,
+    /// None of these: it waits for other nodes.
+    Replicas,
+}
+
+/// A node's counters since its start.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Usage {
+    /// Requests that the node shed, including the next two kinds.
+    pub shed: u64,
+    /// Shed requests that needed another datacenter.
+    pub shed_remote: u64,
+    /// Requests shed at the queue for the disk.
+    pub shed_at_disk: u64,
+    /// Requests for this node that SDKs shed.
+    pub shed_by_clients: u64,
+    /// The CPU time of the process.
+    pub cpu_time: Duration,
+    /// Completed disk operations.
+    pub disk_operations: u64,
+    /// The writes and disk reads of requests.
+    pub storage_requests: u64,
+    /// The sum of their latencies, including queues.
+    pub storage_time: Duration,
+}
+
+/// One of several observations per second.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Sample {
+    /// The counters.
+    pub usage: Usage,
+    /// How late the sampler's timer fired.
+    pub timer_delay: Duration,
+    /// Disk operations in flight.
+    pub disk_in_flight: u64,
+    /// The age of the oldest request that another datacenter has not received, less the round trip.
+    pub link_delay: Duration,
+}
+
+/// Derives a node's bottleneck from its samples.
+#[derive(Clone, Debug)]
+pub struct BottleneckDetector {
+    cpus: u32,
+    window: Window,
+    /// The attributions of the last windows, oldest first.
+    recent: [Option<Resource>; WINDOWS],
+}
+
+/// Sums of the samples since `began`.
+#[derive(Clone, Copy, Debug, Default)]
+struct Window {
+    began: MonoTime,
+    before: Usage,
+    samples: u32,
+    timer_delay: Duration,
+    disk_in_flight: u64,
+    link_delay: Duration,
+}
+
+impl BottleneckDetector {
+    /// A detector for a process that may use `cpus` CPUs.
+    pub fn new(now: MonoTime, cpus: usize) -> Self {
+        let window = Window { began: now, ..Window::default() };
+        Self { cpus: u32::try_from(cpus).unwrap_or(1), window, recent: [None; WINDOWS] }
+    }
+
+    /// Whether requests were shed recently. Otherwise a sample needs no `link_delay`, which is costly to measure.
+    pub fn is_shedding(&self, usage: &Usage) -> bool {
+        self.window.has_shed(usage) || self.recent.iter().any(Option::is_some)
+    }
+
+    /// Takes the next sample, and returns the bottleneck if the node is overloaded.
+    pub fn sample(&mut self, now: MonoTime, sample: &Sample) -> Option<Resource> {
+        let window: &mut Window = &mut self.window;
+        window.samples += 1;
+        window.timer_delay += sample.timer_delay;
+        window.disk_in_flight += sample.disk_in_flight;
+        window.link_delay += sample.link_delay;
+        if now.since(window.began) >= WINDOW {
+            self.recent[0] = window.attribute(now, &sample.usage, self.cpus);
+            self.recent.rotate_left(1);
+            *window = Window { began: now, before: sample.usage, ..Window::default() };
+        }
+        let recent = || self.recent.iter().flatten().copied();
+        recent()
+            .max_by_key(|resource| recent().filter(|other| other == resource).count())
+            .filter(|_| recent().count() >= OVERLOADED_WINDOWS)
+    }
+}
+
+impl Window {
+    fn has_shed(&self, usage: &Usage) -> bool {
+        usage.shed > self.before.shed || usage.shed_by_clients > self.before.shed_by_clients
+    }
+
+    /// The CPU comes first, because a lack of it also builds queues for the disk and the links.
+    fn attribute(&self, now: MonoTime, usage: &Usage, cpus: u32) -> Option<Resource> {
+        let added = |count: fn(&Usage) -> u64| count(usage).saturating_sub(count(&self.before));
+        let shed: u64 = added(|of| of.shed);
+        let storage_time: Duration = usage.storage_time.saturating_sub(self.before.storage_time);
+        if !self.has_shed(usage) {
+            None
+        } else if self.lacks_cpu(now.since(self.began), usage, cpus) {
+            Some(Resource::Cpu)
+        } else if self.link_delay / self.samples >= LINK_QUEUED
+            && added(|of| of.shed_remote) * 2 >= shed
+        {
+            Some(Resource::Link)
+        } else if mean(storage_time, added(|of| of.storage_requests)) >= STORAGE_QUEUED
+            || added(|of| of.shed_at_disk) * 2 > shed
+        {
+            Some(Resource::Disk)
+        } else {
+            // If only clients shed, the limit may be their own machine or link.
+            (shed > 0).then_some(Resource::Replicas)
+        }
+    }
+
+    fn lacks_cpu(&self, span: Duration, usage: &Usage, cpus: u32) -> bool {
+        let used: Duration = usage.cpu_time.saturating_sub(self.before.cpu_time);
+        let delay: Duration = self.timer_delay / self.samples;
+        // Little's law.
+        let disk_operation: Duration = mean(
+            (span / self.samples).mul_f64(self.disk_in_flight as f64),
+            usage.disk_operations.saturating_sub(self.before.disk_operations),
+        );
+        let is_starved: bool = used * 100 >= span * CPU_IDLE_PERCENT
+            && delay >= STARVED_DELAY
+            && disk_operation <= delay * DELAYS_PER_DISK_OPERATION;
+        is_starved || used * 100 >= span * cpus * CPU_FULL_PERCENT
+    }
+}
+
+fn mean(sum: Duration, count: u64) -> Duration {
+    sum.div_f64(count.max(1) as f64)
+}

@@ -1,0 +1,103 @@
+//! Corrects the signals of overloaded nodes, so that servers are added only if they would help.
+//!
+//! - Refusals for lack of CPU time are demand. Those caused by a link, by other nodes or by a few disks are not.
+//! - If disks limit most nodes, those nodes count as fully used, whatever their CPU utilization.
+//! - The load of a disk cannot be measured below saturation. The request rate at saturation therefore limits later scale-ins.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::SERVER;
+use super::signals::{LOAD_OF_IDLE, Signals};
+use crate::bottleneck::Resource;
+use crate::ids::NodeIndex;
+use crate::mutants::{Mutant, seeded_bug};
+use crate::time::MonoTime;
+
+/// How long the capacity of the disks is remembered. It changes with the mix of requests.
+const REMEMBERED: Duration = Duration::from_hours(7 * 24);
+
+/// Servers stay while they use more than a third of that capacity, because one step may remove half of them.
+const SCALE_IN_DIVISOR: u64 = 3;
+
+/// What a datacenter's overloads have shown about its capacity.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Overloads {
+    /// When the disks were last saturated, and the requests per second that each of those nodes served.
+    saturation: Option<(MonoTime, u64)>,
+}
+
+impl Overloads {
+    /// Corrects the `signals` of a datacenter in which `servers` nodes hold data. Returns whether its disks are saturated.
+    pub fn correct(
+        &mut self,
+        now: MonoTime,
+        servers: usize,
+        bottlenecks: &BTreeMap<NodeIndex, Resource>,
+        signals: &mut BTreeMap<NodeIndex, Signals>,
+    ) -> bool {
+        let at_disk =
+            signals.iter().filter(|(node, _)| bottlenecks.get(*node) == Some(&Resource::Disk));
+        // A disk that serves nothing has failed.
+        let rates: Vec<u64> = at_disk.map(|(_, of)| of.served).filter(|rate| *rate > 0).collect();
+        let is_saturated: bool = rates.len() > (servers / 2).max(1)
+            || !rates.is_empty() && seeded_bug(Mutant::OneDiskScalesOut);
+        if is_saturated {
+            self.saturation = Some((now, rates.iter().sum::<u64>() / rates.len() as u64));
+        }
+        for (node, of) in signals {
+            match bottlenecks.get(node) {
+                Some(Resource::Cpu) => {}
+                Some(Resource::Disk) if is_saturated => (of.processors, of.refused) = (SERVER, 0),
+                Some(_) => (of.refused, of.p99) = (0, Duration::ZERO),
+                // A short overload, a full queue or an older release.
+                None if of.processors < LOAD_OF_IDLE => of.refused = 0,
+                None => {}
+            }
+        }
+        is_saturated
+    }
+
+    /// Why the datacenter must keep its `servers` for the sake of their disks, if it must.
+    pub fn scale_in_obstacle(
+        &self,
+        now: MonoTime,
+        servers: usize,
+        signals: &BTreeMap<NodeIndex, Signals>,
+    ) -> Option<String> {
+        let (_, rate) = self.saturation.filter(|(at, _)| now.since(*at) < REMEMBERED)?;
+        let served: u64 = signals.values().map(|of| of.served).sum();
+        (served * SCALE_IN_DIVISOR > rate * servers as u64)
+            .then(|| format!("the disks were saturated at {rate} requests per second and server"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DISK: Option<Resource> = Some(Resource::Disk);
+
+    /// The loads of nodes that each refuse 100 requests per second.
+    fn loads(processors: u64, served: u64, limits: &[Option<Resource>]) -> Vec<u64> {
+        let nodes = || (0..).map(NodeIndex).zip(limits);
+        let p99 = Duration::from_millis(600);
+        let each = Signals { processors, served, refused: 100, p99, ..Signals::default() };
+        let mut signals = nodes().map(|(node, _)| (node, each)).collect();
+        let bottlenecks = nodes().filter_map(|(node, limit)| Some((node, (*limit)?))).collect();
+        Overloads::default().correct(MonoTime::ZERO, limits.len(), &bottlenecks, &mut signals);
+        signals.values().map(|of| of.load(Duration::from_millis(25))).collect()
+    }
+
+    #[test]
+    fn an_overload_is_demand_only_if_servers_would_help() {
+        assert_eq!(loads(100, 100, &[DISK, DISK, None]), [1_000, 1_000, 100]);
+        assert_eq!(loads(100, 100, &[DISK, None, None]), [100; 3], "one sick disk");
+        assert_eq!(loads(100, 100, &[DISK]), [100]);
+        assert_eq!(loads(100, 100, &[DISK, DISK, DISK, None, None, None]), [100; 6], "a hot key");
+        assert_eq!(loads(100, 0, &[DISK; 3]), [100; 3], "a storage outage");
+        assert_eq!(loads(400, 100, &[Some(Resource::Link), Some(Resource::Replicas)]), [400; 2]);
+        assert_eq!(loads(320, 100, &[Some(Resource::Cpu), None]), [640, 320]);
+        assert_eq!(loads(900, 100, &[None]), [1_800]);
+    }
+}
