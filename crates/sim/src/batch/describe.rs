@@ -100,10 +100,11 @@ pub fn describe_outcome(outcome: &Outcome) -> String {
     let operations: u64 = outcome.operations.values().sum();
     let faults: u64 = outcome.faults.values().sum();
     format!(
-        "trace {:016x}: {operations} operations, {faults} faults, {:.1} s simulated, {} violations\n{}",
+        "trace {:016x}: {operations} operations, {faults} faults, {:.1} s simulated, {} violations\n{}{}",
         outcome.trace_hash,
         outcome.simulated.as_secs_f64(),
         outcome.violations.len(),
+        indented(&outcome.figures.join("\n")),
         describe_violations(&outcome.violations)
     )
 }

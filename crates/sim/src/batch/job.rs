@@ -51,6 +51,9 @@ pub struct Outcome {
     pub faults: BTreeMap<String, u64>,
     /// Named situations.
     pub situations: BTreeMap<String, u64>,
+    /// Measurements, one line each.
+    #[serde(default)]
+    pub figures: Vec<String>,
     /// Invariant violations.
     pub violations: Vec<ViolationText>,
     /// How often the enabled mutant's code was reached.
@@ -129,6 +132,7 @@ impl From<Report> for Outcome {
             operations: report.operations,
             faults: report.faults,
             situations: report.situations,
+            figures: report.history.figures,
             violations,
             mutant_reached: 0,
         }

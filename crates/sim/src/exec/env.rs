@@ -16,6 +16,9 @@ const JOB_NANOS: (u64, u64) = (20_000, 400_000);
 /// The parallelism reported to a process. Execution is sequential, but the node creates several queues, as on a large machine.
 const PARALLELISM: usize = 4;
 
+/// The task of a node that writes and syncs the log.
+const COMMITTER: &str = "replica-commit";
+
 pub(super) struct SimEnv {
     exec: Exec,
     owner: Owner,
@@ -64,6 +67,7 @@ impl EnvBackend for SimEnv {
     fn blocking(&self, job: Box<dyn FnOnce() + Send>) {
         let mut state = self.exec.shared.state.lock();
         let now = state.now;
+        let commit = state.commit_time.filter(|_| state.polling == COMMITTER).unwrap_or_default();
         let Some(process) = state.processes.get_mut(self.owner.process.0) else { return };
         let stall = process
             .prng
@@ -71,7 +75,7 @@ impl EnvBackend for SimEnv {
             .max(process.hung_until.saturating_sub(now));
         let delay = process.prng.between(JOB_NANOS.0, JOB_NANOS.1).saturating_add(stall);
         drop(state);
-        self.exec.after(Duration::from_nanos(delay), Some(self.owner), job);
+        self.exec.after(Duration::from_nanos(delay) + commit, Some(self.owner), job);
     }
 
     fn exit(&self, reason: &str) -> ! {
@@ -79,7 +83,7 @@ impl EnvBackend for SimEnv {
     }
 
     fn parallelism(&self) -> usize {
-        PARALLELISM
+        if self.exec.shared.state.lock().commit_time.is_some() { 1 } else { PARALLELISM }
     }
 
     fn features(&self) -> Features {

@@ -63,6 +63,10 @@ struct State {
     next: u64,
     pick: Prng,
     poll_nanos: u64,
+    /// The duration of each group commit, if disks are the bottleneck.
+    commit_time: Option<Duration>,
+    /// The name of the task that was polled last.
+    polling: &'static str,
     /// The process whose CPU time is measured.
     profile: Option<(ProcessId, Profile)>,
     ready: Vec<Arc<Task>>,
@@ -92,6 +96,8 @@ impl Exec {
             next: 0,
             pick: Prng::stream(seed, "sched"),
             poll_nanos: POLL_COST_NANOS,
+            commit_time: None,
+            polling: "",
             profile: None,
             ready: Vec::new(),
             events: BTreeMap::new(),
@@ -107,6 +113,11 @@ impl Exec {
     /// Divides the virtual time of a poll among `cores`. Hundreds of nodes would saturate the single core of a small world.
     pub(crate) fn set_cores(&self, cores: u16) {
         self.shared.state.lock().poll_nanos = POLL_COST_NANOS.div_ceil(cores.into());
+    }
+
+    /// Makes each group commit take `time` longer. Nodes that start from now on have one stripe, so a commit holds one batch.
+    pub(crate) fn set_commit_time(&self, time: Duration) {
+        self.shared.state.lock().commit_time = Some(time);
     }
 
     /// Measures the real CPU time of `process` from now on, and returns what was measured until now. The schedule is not affected.
@@ -249,6 +260,7 @@ impl Exec {
         let cost = POLL_COST_NANOS * u64::from(process.slowness.max(1));
         process.busy_until = state.now + cost - POLL_COST_NANOS;
         state.now += state.poll_nanos;
+        state.polling = task.name;
         task.is_queued.store(false, Ordering::Relaxed);
         Work::Poll(task)
     }

@@ -240,6 +240,8 @@ pub enum Final {
 /// The complete history of a run.
 #[derive(Clone, Debug, Default)]
 pub struct History {
+    /// Measurements to print, one line each.
+    pub figures: Vec<String>,
     /// The keys of the workload.
     pub keys: Vec<Key>,
     /// The operations in order of invocation.

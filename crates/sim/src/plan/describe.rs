@@ -8,7 +8,8 @@ impl Plan {
     /// The schedule, one line for each old node and each fault.
     pub fn schedule(&self) -> Vec<String> {
         let old_nodes = self.knobs.old_nodes.iter().map(ToString::to_string);
-        old_nodes.chain(self.faults.iter().map(ToString::to_string)).collect()
+        let overload = self.knobs.overload.iter().map(ToString::to_string);
+        old_nodes.chain(overload).chain(self.faults.iter().map(ToString::to_string)).collect()
     }
 
     /// Cluster, workload and knobs that matter, in one line.

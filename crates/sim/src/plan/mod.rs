@@ -10,6 +10,7 @@ mod describe;
 mod draw;
 mod file;
 mod large;
+mod overload;
 mod parts;
 mod release;
 mod wan;
@@ -20,10 +21,11 @@ use serde::{Deserialize, Serialize};
 pub use check::{PlanError, Problem};
 pub use draw::{
     ALTERATIONS, BACKUPS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, FEEDS, HINTS_ALONE, LOSSY_READS,
-    LOST_DC, LOST_MACHINES, LOST_NODE, MANY_PARTITIONS, MIXED, MOVES, PUBSUB, PURGES, REDIS,
-    REGROUPING, RETIRED_NODES, SCANS, SERIAL, SICK, THREE_REGIONS, TOUCHES, WAN,
+    LOST_DC, LOST_MACHINES, LOST_NODE, MANY_PARTITIONS, MIXED, MOVES, OVERLOAD, PUBSUB, PURGES,
+    REDIS, REGROUPING, RETIRED_NODES, SCANS, SERIAL, SICK, THREE_REGIONS, TOUCHES, WAN,
 };
 pub use file::{FailureFile, FileError};
+pub use overload::{Bottleneck, Overload};
 pub use release::{OldNode, Release};
 pub use wan::WanLinks;
 
@@ -123,6 +125,9 @@ pub struct Knobs {
     /// The rate and load of the links between datacenters; `None` is unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wan: Option<WanLinks>,
+    /// A load beyond the capacity, instead of faults.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub overload: Option<Overload>,
     /// Whether applications use the SDK, and must not notice the faults (I39, I40). It needs serial and Redis clients, three
     /// replicas in each datacenter, and one faulty node at a time.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -93,6 +93,7 @@ impl Knobs {
             skew_ms: vec![0; usize::from(nodes)],
             old_nodes: Vec::new(),
             wan: None,
+            overload: None,
             applications: false,
             audit: super::Audit::Off,
             drift_ppm: vec![0; usize::from(nodes)],

@@ -10,6 +10,7 @@
 //! Invariant: equal plans give equal reports, in every process.
 
 mod large;
+mod overload;
 
 mod phases;
 
@@ -75,7 +76,10 @@ pub struct Report {
 
 /// Runs `plan` to completion.
 pub fn run(plan: &Plan, trace: Trace) -> Report {
-    run_with(plan, trace, phases::execute)
+    match plan.knobs.overload {
+        Some(load) => run_with(plan, trace, |world| overload::execute(world, load)),
+        None => run_with(plan, trace, phases::execute),
+    }
 }
 
 /// Runs `drill` on the cluster of `plan`, instead of its workload and faults.
@@ -97,9 +101,10 @@ fn run_with(plan: &Plan, trace: Trace, execute: impl FnOnce(&mut World)) -> Repo
     };
     let mut violations = check::check(&history);
     // Outages that are not recorded: a disk that a run can fill refuses writes between two samples, and the link of a node that joins
-    // late is slow.
+    // late is slow. An overload has its own invariant.
     if plan.knobs.disk_bytes >= Knobs::plain(0).disk_bytes
         && plan.workload.incident != Some(Incident::Regrouping)
+        && plan.knobs.overload.is_none()
     {
         violations.extend(check::available::unavailable(&history, &terms(plan, founders)));
     }

@@ -109,9 +109,10 @@ pub(super) fn warm_up(world: &mut World) -> Option<Vec<KeyId>> {
         0 => Grouping::WholeKey,
         _ => Grouping::Before(b'/'),
     };
+    let knobs = &world.plan().knobs;
     let needed = [
         (world.plan().workload.lww_keys > 0).then_some(LWW),
-        (world.plan().knobs.wan.is_some() || world.plan().knobs.applications)
+        (knobs.wan.is_some() || knobs.overload.is_some() || knobs.applications)
             .then_some(clients::LOAD_KEYSPACE),
     ];
     let (mut client, owner) = new_client(world, READ_DEADLINE)?;

@@ -47,7 +47,8 @@ use atoll_node::runtime::env::Env;
 use atoll_node::server::node::Node;
 use atoll_node::telemetry::counters::Counter;
 use atoll_prng::Prng;
-use atoll_protocol::ids::{DcIndex, Epoch, NodeIndex};
+use atoll_protocol::identity::{Identity, Role};
+use atoll_protocol::ids::{DcIndex, Epoch, Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::Topology;
@@ -292,6 +293,13 @@ impl World {
     /// Creates a dialler for the client process `owner`.
     pub fn dialler(&self, owner: Owner, env: &Env) -> Option<Arc<dyn Dial>> {
         let identity = client_identity(&self.topology)?;
+        self.carrier.dialler((&self.net, &self.topology), (owner, env), identity)
+    }
+
+    /// The same for a client with its own name, which nodes account for separately.
+    pub(crate) fn dialler_as(&self, name: &str, owner: Owner, env: &Env) -> Option<Arc<dyn Dial>> {
+        let role = Role::Admin { name: Name::new(name).ok()? };
+        let identity = Identity { cluster: self.topology.cluster().clone(), role };
         self.carrier.dialler((&self.net, &self.topology), (owner, env), identity)
     }
 

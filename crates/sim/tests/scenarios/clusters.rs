@@ -24,6 +24,7 @@ fn quiet(seed: u64) -> Plan {
         knobs: Knobs {
             old_nodes: Vec::new(),
             wan: None,
+            overload: None,
             applications: false,
             audit: Audit::Off,
             periodic_ms: None,

@@ -1,7 +1,7 @@
 //! Hand-written failure scenarios for whole clusters, each run with a few seeds.
 //!
 //! - `regressions`: what the simulator found once. Each test names the promise and the fix without which it fails.
-//! - `processes`, `network`, `clocks`, `detection`, `incidents`, `lifecycle`, `pubsub`, `purges`, `upgrades`, `wan`: the promises themselves, one trouble at a time; to be read like documentation.
+//! - `processes`, `network`, `clocks`, `detection`, `incidents`, `lifecycle`, `overload`, `pubsub`, `purges`, `upgrades`, `wan`: the promises themselves, one trouble at a time; to be read like documentation.
 //! - `clusters`: whole runs with most features in use.
 //! - `large`: small forms of the `large` and `scripted` commands, and large topologies.
 //! - `requests`: situations on the request path that random plans rarely reach.
@@ -20,6 +20,7 @@ mod incidents;
 mod large;
 mod lifecycle;
 mod network;
+mod overload;
 mod processes;
 mod pubsub;
 mod purges;

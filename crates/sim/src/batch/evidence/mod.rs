@@ -72,6 +72,9 @@ const WITNESSES: &[(&str, &str)] = &[
         "I52/P6 a write reaches only the keyspace that it was prepared for",
     ),
     ("pubsub-not-resent", "I56 a reachable subscriber misses no message"),
+    ("queueing-delay-ignored", "I57 an overloaded cluster works at its capacity"),
+    ("light-clients-shed", "I57 an overload spares a light client"),
+    ("full-link-unnoticed", "I58 an overloaded cluster can be operated"),
 ];
 
 /// The invariant that `mutant` must violate; `None` if any failure counts.

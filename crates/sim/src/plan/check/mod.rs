@@ -11,7 +11,7 @@ use atoll_protocol::quorum::Level;
 use atoll_protocol::token::Partitions;
 use atoll_storage::Options;
 
-use super::{Fault, FaultKind, Knobs, Plan, Shape, Workload};
+use super::{Bottleneck, Fault, FaultKind, Knobs, Overload, Plan, Shape, Workload};
 
 /// The maximum round-trip time, well above that of any real WAN.
 const RTT_MS_MAX: u64 = 2_000;
@@ -94,6 +94,7 @@ impl Plan {
         }
         check.range("safety_ms", self.safety_ms, 1..=SAFETY_MS_MAX);
         check.faults(self);
+        check.overload(self);
         if check.problems.is_empty() { Ok(()) } else { Err(PlanError { problems: check.problems }) }
     }
 }
@@ -113,6 +114,26 @@ impl Check {
         if !allowed.contains(&found) {
             let (low, high) = allowed.into_inner();
             self.refuse(field, format!("{found} is outside {low} to {high}"));
+        }
+    }
+
+    fn overload(&mut self, plan: &Plan) {
+        let Some(overload) = plan.knobs.overload else { return };
+        self.range("knobs.overload.multiple", overload.multiple, 2..=10);
+        self.range("safety_ms", plan.safety_ms, Overload::SPAN_MS_MIN..=SAFETY_MS_MAX);
+        let (field, found, allowed, dcs) = match overload.bottleneck {
+            Bottleneck::Disk { sync_ms } => ("disk.sync_ms", sync_ms, 10..=500, 1),
+            Bottleneck::Link { bytes_per_second } => {
+                ("link.bytes_per_second", bytes_per_second, 10_000..=10_000_000, 2)
+            }
+        };
+        self.range(&format!("knobs.overload.bottleneck.{field}"), found, allowed);
+        if plan.shape.replicas() != vec![3; dcs] || usize::from(plan.shape.nodes()) != 3 * dcs {
+            let what = format!("this overload needs {dcs} of them, with 3 nodes and replicas each");
+            self.refuse("shape.dcs", what);
+        }
+        if !plan.faults.is_empty() {
+            self.refuse("faults", "an overload has no faults; remove them or `knobs.overload`");
         }
     }
 

@@ -54,6 +54,7 @@ pub(super) fn draw(prng: &mut Prng, nodes: u16) -> Knobs {
         },
         old_nodes: Vec::new(),
         wan: None,
+        overload: None,
         applications: false,
         audit: Audit::On,
         healers: plain.healers,

@@ -20,6 +20,7 @@ mod knobs;
 mod lossy_reads;
 mod mixed;
 mod network;
+mod overload;
 mod processes;
 mod scene;
 mod serial;
@@ -38,6 +39,7 @@ pub use data::{ALTERATIONS, BACKUPS, COLD_KEYS, FEEDS, SCANS, TOUCHES};
 pub use incidents::{EMPTIED_FOUNDER, LOST_DC, LOST_NODE, REGROUPING};
 pub use lossy_reads::LOSSY_READS;
 pub use mixed::MIXED;
+pub use overload::OVERLOAD;
 pub use serial::{PUBSUB, REDIS, SERIAL};
 pub use sick::SICK;
 pub use sizes::{MANY_PARTITIONS, RETIRED_NODES};
@@ -151,6 +153,7 @@ impl Plan {
                 MIXED,
                 WAN,
                 SICK,
+                OVERLOAD,
                 LOSSY_READS,
                 COLD_KEYS,
                 MANY_PARTITIONS,
@@ -223,6 +226,9 @@ impl Plan {
         plan.draw_retired_nodes(share(RETIRED_NODES));
         if share(MIXED) == Share::All {
             plan.draw_mixed();
+        }
+        if share(OVERLOAD) == Share::All {
+            plan.draw_overload();
         }
         debug_assert_eq!(plan.check(), Ok(()), "seed {seed} draws a plan that cannot be run");
         plan

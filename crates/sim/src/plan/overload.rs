@@ -1,0 +1,82 @@
+//! A load beyond the capacity of the disks or of a link.
+
+use std::fmt::{self, Display, Formatter};
+
+use serde::{Deserialize, Serialize};
+
+/// The puts that a node with one stripe commits with one sync.
+const PUTS_PER_SYNC: u64 = 256;
+
+/// The size of a value that crosses a limited link, and of the whole put there, with its key, version and packet headers.
+const LINK_VALUE_BYTES: usize = 1_000;
+const LINK_PUT_BYTES: u64 = 1_200;
+
+/// Puts to the first datacenter, in an open loop. The overload lasts for the safety phase, or until the join has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Overload {
+    /// What sets the capacity.
+    pub bottleneck: Bottleneck,
+    /// The offered load, as a multiple of the capacity.
+    pub multiple: u64,
+    /// Whether a node joins during the overload.
+    pub has_join: bool,
+}
+
+/// The resource that sets the capacity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+#[non_exhaustive]
+pub enum Bottleneck {
+    /// Every node's log.
+    Disk {
+        /// The duration of a sync.
+        sync_ms: u64,
+    },
+    /// The link between two datacenters.
+    Link {
+        /// The rate of each direction.
+        bytes_per_second: u64,
+    },
+}
+
+impl Overload {
+    /// The shortest overload, in milliseconds: shedding begins within two seconds, and is reported after three to five more.
+    pub(super) const SPAN_MS_MIN: u64 = 7_000;
+
+    /// An overload without a join.
+    pub fn new(bottleneck: Bottleneck, multiple: u64) -> Self {
+        Self { bottleneck, multiple, has_join: false }
+    }
+}
+
+impl Bottleneck {
+    /// The puts per second that it allows.
+    pub(crate) fn capacity(self) -> u64 {
+        match self {
+            Self::Disk { sync_ms } => PUTS_PER_SYNC * 1_000 / sync_ms.max(1),
+            Self::Link { bytes_per_second } => bytes_per_second / LINK_PUT_BYTES,
+        }
+    }
+
+    /// The size of the values that are written.
+    pub(crate) fn value_bytes(self) -> usize {
+        match self {
+            Self::Disk { .. } => 8,
+            Self::Link { .. } => LINK_VALUE_BYTES,
+        }
+    }
+}
+
+impl Display for Overload {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let (multiple, capacity) = (self.multiple, self.bottleneck.capacity());
+        let limit = match self.bottleneck {
+            Bottleneck::Disk { sync_ms } => format!("syncs of {sync_ms} ms"),
+            Bottleneck::Link { bytes_per_second } => format!("a link of {bytes_per_second} B/s"),
+        };
+        let join = if self.has_join { ", while a node joins" } else { "" };
+        write!(f, "{multiple} times the capacity of {capacity} puts/s, with {limit}{join}")
+    }
+}
