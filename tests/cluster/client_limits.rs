@@ -72,3 +72,14 @@ async fn a_released_client_is_refused_with_a_limit_that_it_knows() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_set_is_admitted_as_a_whole_at_the_lowest_limit() {
+    let cluster = Cluster::single().await;
+    let once = atoll_client::Profile::new().attempts_max(1);
+    let keyspace = cluster.client().await.keyspace("default").with(once);
+    run(&cluster.cli(), "client limit client 1").await.expect_code(0);
+    let set = async || keyspace.set("k", "v").await.map_err(|error| error.to_string());
+    until("a set succeeds without retries", set).await;
+}

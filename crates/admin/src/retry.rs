@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use atoll_client::{Error as ClientError, Page, Scan};
+use atoll_client::{Error as ClientError, ErrorCode, ErrorKind, Page, Scan};
 
-/// Attempts at one request: with the pauses between them about six seconds of overload or of a node's restart.
+/// Attempts at one request: with the pauses between them about six seconds of a node's restart.
 const ATTEMPTS_MAX: u32 = 8;
 
 /// Pause after the first failed attempt; it doubles with each.
@@ -12,6 +12,35 @@ const PAUSE_FIRST: Duration = Duration::from_millis(100);
 
 /// Longest pause between two attempts.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
+
+/// Longest pause after a refusal. It is below a rate limit's burst of one second, so that no allowance is lost.
+const REFUSAL_PAUSE_MAX: Duration = Duration::from_millis(800);
+
+/// Refusals of one request by overloaded nodes: about ten minutes, in which new servers can join.
+const OVERLOADS_MAX: u32 = 750;
+
+/// The failed attempts at one request. Refusals are counted separately: they slow a command down, and a rate limit never ends it.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Backoff {
+    failures: u32,
+    overloads: u32,
+    refusal_pause: Duration,
+}
+
+impl Backoff {
+    /// How long to wait after `error`; `None` to give up.
+    pub fn pause(&mut self, error: &ClientError) -> Option<Duration> {
+        if error.kind() != ErrorKind::Overloaded {
+            self.failures += 1;
+            return pause(error, self.failures);
+        }
+        self.overloads += u32::from(error.code() != Some(ErrorCode::RateLimited));
+        self.refusal_pause = (self.refusal_pause * 2).clamp(PAUSE_FIRST, REFUSAL_PAUSE_MAX);
+        let wanted: Duration = error.retry_after().unwrap_or_default().min(PAUSE_MAX);
+        (self.overloads < OVERLOADS_MAX).then_some(wanted.max(self.refusal_pause))
+    }
+}
 
 /// How long to wait after a failed attempt; `None` if it will not get better.
 pub fn pause(error: &ClientError, attempt: u32) -> Option<Duration> {
@@ -24,13 +53,20 @@ pub fn pause(error: &ClientError, attempt: u32) -> Option<Duration> {
 
 /// The next page of `scan`, with retries.
 pub async fn page(scan: &Scan) -> Result<Page, ClientError> {
-    let mut attempt = 1;
+    run(|| scan.page()).await
+}
+
+/// Runs a request that is safe to repeat, with retries.
+pub async fn run<T, F: Future<Output = Result<T, ClientError>>>(
+    request: impl Fn() -> F,
+) -> Result<T, ClientError> {
+    let mut backoff = Backoff::default();
     loop {
-        match scan.page().await {
-            Ok(page) => return Ok(page),
-            Err(error) => tokio::time::sleep(pause(&error, attempt).ok_or(error)?).await,
-        }
-        attempt += 1;
+        let pause: Duration = match request().await {
+            Ok(value) => return Ok(value),
+            Err(error) => backoff.pause(&error).ok_or(error)?,
+        };
+        tokio::time::sleep(pause).await;
     }
 }
 
@@ -49,6 +85,16 @@ mod tests {
             operation: Operation::Write,
             failure,
         }
+    }
+
+    #[test]
+    fn refusals_do_not_use_up_the_attempts() {
+        let refusal = |what| failed(Failure::Overloaded { what, retry_after: Duration::ZERO });
+        let mut backoff = Backoff::default();
+        let mut retries = |error| (0..1_000).map_while(|_| backoff.pause(&error)).count();
+        assert_eq!(retries(refusal(Limit::ClientRate)), 1_000);
+        assert_eq!(retries(refusal(Limit::StripeQueue)), 749);
+        assert_eq!(retries(failed(Failure::SessionBehind { answered: 1 })), 7);
     }
 
     #[test]

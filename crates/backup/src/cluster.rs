@@ -95,6 +95,7 @@ pub struct Cluster {
     pub(crate) host: Arc<dyn Host>,
     pub(crate) level: Level,
     retry_for: Duration,
+    last_success: Mutex<MonoTime>,
     next_notice: Mutex<MonoTime>,
     /// A node has reported a typed value, so all nodes know typed reads.
     has_types: AtomicBool,
@@ -124,6 +125,7 @@ impl Cluster {
             host,
             level,
             retry_for,
+            last_success: Mutex::new(MonoTime::ZERO),
             next_notice: Mutex::new(MonoTime::ZERO),
             has_types: AtomicBool::new(false),
             versions: Mutex::default(),
@@ -227,7 +229,7 @@ impl Cluster {
         request: Request,
         payload: Bytes,
     ) -> Result<(Reply, Bytes), SendError> {
-        let (began, mut pause) = (self.host.mono(), PAUSE_MIN);
+        let (mut began, mut pause) = (self.host.mono(), PAUSE_MIN);
         loop {
             let error = match self.attempt(&request, payload.clone()).await {
                 Ok((Reply::Failed(failure), _)) => SendError::Failed(failure),
@@ -235,9 +237,19 @@ impl Cluster {
                     Reason::Overtaken | Reason::Undecided => SendError::Transient(rejection.detail),
                     _ => SendError::Failed(Invalid::Keyspace { detail: rejection.detail }.into()),
                 },
-                Ok(reply) => return Ok(reply),
+                Ok(reply) => {
+                    *self.last_success.lock() = self.host.mono();
+                    return Ok(reply);
+                }
                 Err(error) => error,
             };
+            // A rate limit only slows the command down. So does an overload, while other requests succeed.
+            if let SendError::Failed(failure @ Failure::Overloaded { .. }) = &error {
+                began = match failure.code() {
+                    Some(ErrorCode::RateLimited) => self.host.mono(),
+                    _ => began.max(*self.last_success.lock()),
+                };
+            }
             let retry_for = match &error {
                 SendError::Failed(Failure::Invalid(
                     Invalid::UnknownKeyspace { .. } | Invalid::TooLarge { .. },

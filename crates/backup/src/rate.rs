@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use atoll_protocol::sharing::TokenBucket;
 use atoll_protocol::time::MonoTime;
 use parking_lot::Mutex;
 
@@ -27,8 +28,7 @@ pub(crate) struct RateLimiter {
 
 struct State {
     limited_until: MonoTime,
-    /// When the bytes so far are within the rate.
-    due: MonoTime,
+    bucket: TokenBucket,
     page_bytes: u64,
 }
 
@@ -36,7 +36,7 @@ impl RateLimiter {
     pub(crate) fn new(bytes_per_second: u64) -> Self {
         let state = State {
             limited_until: MonoTime::ZERO,
-            due: MonoTime::ZERO,
+            bucket: TokenBucket::default(),
             page_bytes: PAGE_BYTES_MIN,
         };
         Self { bytes_per_second: bytes_per_second.max(1), state: Mutex::new(state) }
@@ -66,14 +66,12 @@ impl RateLimiter {
         if now >= state.limited_until {
             return Duration::ZERO;
         }
-        state.due = state
-            .due
-            .max(began)
-            .after(Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64));
+        state.bucket.charge(began, bytes, self.bytes_per_second);
+        let due: MonoTime = state.bucket.opens_at(Duration::ZERO);
         let page_bytes =
-            if state.due > now { state.page_bytes * 7 / 8 } else { state.page_bytes * 9 / 8 };
+            if due > now { state.page_bytes * 7 / 8 } else { state.page_bytes * 9 / 8 };
         state.page_bytes = page_bytes.clamp(PAGE_BYTES_MIN, PAGE_BYTES_MAX);
-        state.due.since(now)
+        due.since(now)
     }
 }
 

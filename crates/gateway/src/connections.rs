@@ -23,6 +23,7 @@ use std::time::Duration;
 use atoll_node::runtime::env::Env;
 use atoll_node::telemetry::protocols::GatewayMeter;
 use atoll_protocol::identity::{Identity, Role};
+use atoll_protocol::sharing::eviction_victim;
 use atoll_protocol::time::MonoTime;
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
@@ -195,9 +196,7 @@ impl Table {
     fn victim_for(&self, client: &Role) -> Option<Arc<Activity>> {
         self.idle_victim().or_else(|| {
             let own: usize = self.clients.get(client).map_or(0, Group::len);
-            let larger = self.clients.values().filter(|group| group.len() > own + 1);
-            larger
-                .max_by_key(|group| group.len())?
+            eviction_victim(own, self.clients.values(), |group| group.len())?
                 .values()
                 .min_by_key(|of| of.last_used())
                 .cloned()

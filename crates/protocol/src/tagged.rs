@@ -27,6 +27,14 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
+    /// Appends an empty field, if there is a tag.
+    #[inline]
+    pub(crate) fn put_flag(&mut self, tag: Option<u16>) {
+        if let Some(tag) = tag {
+            self.put(tag, &[]);
+        }
+    }
+
     pub(crate) fn put(&mut self, tag: u16, value: &[u8]) {
         assert!(tag & !CRITICAL > self.last, "field numbers are ascending");
         self.last = tag & !CRITICAL;

@@ -16,13 +16,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use atoll_protocol::identity::Identity;
+use atoll_protocol::sharing::eviction_victim;
 use parking_lot::Mutex;
 
 use crate::alpn::Refusal;
 use crate::close::CloseCode;
-
-/// A client loses connections only to one with at least this many fewer, so clients of similar size do not evict each other in turn.
-pub(crate) const EVICTION_MARGIN: usize = 4;
 
 /// Limits on a listener's client connections. An idle connection uses about 50 KiB, so 8 192 use 400 MiB.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -142,13 +140,10 @@ impl Open {
     /// Evicts the oldest connection of the application with the most connections, if `newcomer` has clearly fewer.
     fn evict_for(&mut self, newcomer: &Identity) -> bool {
         let own: usize = self.by_client.get(newcomer).map_or(0, BTreeMap::len);
-        let larger = self
-            .by_client
-            .iter()
-            .filter(|(of, held)| !of.is_admin() && held.len() >= own + EVICTION_MARGIN);
-        let oldest: Option<(Identity, u64)> = larger
-            .max_by_key(|(_, held)| held.len())
-            .and_then(|(of, held)| Some((of.clone(), *held.keys().next()?)));
+        let applications = self.by_client.iter().filter(|(of, _)| !of.is_admin());
+        let oldest: Option<(Identity, u64)> =
+            eviction_victim(own, applications, |(_, held)| held.len())
+                .and_then(|(of, held)| Some((of.clone(), *held.keys().next()?)));
         let Some(evicted) = oldest.and_then(|(of, number)| self.release(&of, number)) else {
             return false;
         };

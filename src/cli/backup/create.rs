@@ -19,7 +19,7 @@ use super::metrics::Metrics;
 use super::prune::{HEADING, RetentionArgs, describe};
 use super::repository::RepositoryArgs;
 use super::terminal::Terminal;
-use super::transport::{ClusterArgs, parse_rate};
+use super::transport::{ClusterArgs, rate_option};
 use crate::cli::exit::{Error, message};
 use crate::cli::node::Stops;
 use crate::cli::output::{Console, counted, size, span};
@@ -48,7 +48,7 @@ pub(super) struct CreateArgs {
     #[arg(long)]
     full: bool,
     /// Bytes per second while the cluster serves other requests; an idle cluster is read at full speed [default: 12MiB]
-    #[arg(long, value_name = "SIZE", value_parser = parse_rate)]
+    #[arg(long, value_name = "SIZE", value_parser = rate_option)]
     rate: Option<u64>,
     /// Keep running, and start a backup at this interval, such as 1h
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_span)]

@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use super::repository::RepositoryArgs;
 use super::terminal::Terminal;
-use super::transport::{ClusterArgs, parse_rate};
+use super::transport::{ClusterArgs, rate_option};
 use crate::cli::common::key_bytes;
 use crate::cli::exit::Error;
 use crate::cli::output::{Console, counted};
@@ -61,7 +61,7 @@ pub(super) struct RestoreArgs {
     #[arg(long)]
     salvage: bool,
     /// Limit the bytes per second, such as 10MB [default: no limit]
-    #[arg(long, value_name = "SIZE", value_parser = parse_rate)]
+    #[arg(long, value_name = "SIZE", value_parser = rate_option)]
     rate: Option<u64>,
     #[command(flatten)]
     cluster: ClusterArgs,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use atoll_backup::{Cluster, ErrorKind, SendError, Transport, VersionedReply};
 use atoll_client::{Client, Level, Name, ProfileFile, find_profile};
 use atoll_protocol::feed::{FeedPage, ReadFeed};
-use atoll_protocol::units::parse_size;
+use atoll_protocol::units::{self, parse_size};
 use atoll_protocol::wire::{Reply, Request};
 use bytes::Bytes;
 use clap::Args;
@@ -115,10 +115,23 @@ fn classify(error: atoll_client::Error) -> SendError {
     }
 }
 
-/// Reads bytes per second, such as `50MB` or `50MB/s`.
-pub(super) fn parse_rate(text: &str) -> Result<u64, String> {
-    match parse_size(text.trim_end_matches("/s")).map_err(|error| error.to_string())? {
+/// Reads `--rate`: any rate that a link accepts, or the size of one second's data, such as `50MB`.
+pub(super) fn rate_option(text: &str) -> Result<u64, String> {
+    let rate = units::parse_rate(text).map(u64::from);
+    match rate
+        .or_else(|error| parse_size(text.trim_end_matches("/s")).map_err(|_| error.to_string()))?
+    {
         ..RATE_MIN => Err("the lowest rate is 10kB; give a unit, such as 50MB".to_owned()),
         rate => Ok(rate),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_rate_has_the_units_of_links_or_of_sizes() {
+        let rates =
+            ["8Mbit/s", "1MB/s", "1M", "50", "fast"].map(|text| super::rate_option(text).ok());
+        assert_eq!(rates, [Some(1_000_000), Some(1 << 20), Some(1 << 20), None, None]);
     }
 }

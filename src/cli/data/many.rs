@@ -164,13 +164,15 @@ pub(super) async fn delete_prefix(
 
 /// Runs deletions that have a context, with retries: a repeated one deletes nothing else. Adds them to `count`.
 async fn delete_all(mut batch: Batch, count: &mut u64) -> Result<(), ClientError> {
-    let mut attempt = 0;
+    let mut backoff = retry::Backoff::default();
     loop {
         let results = batch.await;
         let done = results.iter().filter(|result| result.is_ok()).count();
-        attempt = if done > 0 { 1 } else { attempt + 1 };
+        if done > 0 {
+            backoff = retry::Backoff::default();
+        }
         let error = results.iter().find_map(|result| result.as_ref().err());
-        let Some(pause) = error.and_then(|error| retry::pause(error, attempt)) else {
+        let Some(pause) = error.and_then(|error| backoff.pause(error)) else {
             return tally(results, count);
         };
         *count += done as u64;

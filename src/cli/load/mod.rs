@@ -43,6 +43,7 @@ use super::common::{ConnectArgs, KeyspaceArg};
 use super::context::connect_for;
 use super::exit::Error;
 use super::output::{Console, counted, escape, span};
+use super::retry;
 use progress::{Fingerprint, LoadIdentity, ProgressFile, Start};
 use reading::ReadingArgs;
 use write::{Loader, Totals, now, read_ahead};
@@ -191,7 +192,7 @@ async fn find_keyspace(
 }
 
 async fn find_target(client: &Client, keyspace: &KeyspaceDefinition) -> Result<Target, Error> {
-    let databases = client.databases().await.map_err(Error::read)?;
+    let databases = retry::run(|| client.databases()).await.map_err(Error::read)?;
     let is_database = databases.iter().any(|database| database.keyspace.id == keyspace.id);
     let kind = Kind::of(keyspace);
     Ok(if is_database { Target::RedisDatabase(kind) } else { Target::Keyspace(kind) })
@@ -278,7 +279,7 @@ async fn confirm(
 }
 
 async fn exists(keyspace: &atoll_client::Keyspace, key: &[u8]) -> Result<bool, Error> {
-    match keyspace.get(key).await {
+    match retry::run(|| keyspace.get(key).into_future()).await {
         Ok(found) => Ok(!found.is_none()),
         Err(error) if error.is_typed_value() => Ok(true),
         Err(error) => Err(Error::read(error)),

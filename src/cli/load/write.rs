@@ -28,7 +28,7 @@ use super::order::{Order, Placed};
 use super::progress::{Prefix, ProgressFile};
 use crate::cli::exit::Error;
 use crate::cli::output::brief;
-use crate::cli::retry::pause;
+use crate::cli::retry::{self, Backoff};
 
 /// Rows that a thread reads before it hands them over.
 const BATCH_ROWS: usize = 256;
@@ -235,7 +235,7 @@ impl Loader<'_> {
         mut outcome: Outcome,
     ) -> Ended {
         let key = &placed.row.key;
-        let mut attempt = 1;
+        let mut backoff = Backoff::default();
         let mut may_have_more = false;
         let result = loop {
             let tried = match &context {
@@ -272,9 +272,8 @@ impl Loader<'_> {
                     if error.may_have_applied() {
                         outcome = Outcome::Unknown;
                     }
-                    let Some(pause) = pause(&error, attempt) else { break Err(error) };
+                    let Some(pause) = backoff.pause(&error) else { break Err(error) };
                     tokio::time::sleep(pause).await;
-                    attempt += 1;
                 }
             }
         };
@@ -307,17 +306,7 @@ impl Loader<'_> {
         for sibling in row.siblings() {
             // No context covers all of them.
             outcome = Outcome::Unknown;
-            let mut attempt = 1;
-            written = loop {
-                match self.put(row, sibling.clone()).await {
-                    Ok(written) => break written,
-                    Err(error) => {
-                        let Some(pause) = pause(&error, attempt) else { return Err(error) };
-                        tokio::time::sleep(pause).await;
-                        attempt += 1;
-                    }
-                }
-            };
+            written = retry::run(|| self.put(row, sibling.clone()).into_future()).await?;
         }
         Ok((written, outcome))
     }

@@ -176,7 +176,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the retries allowed per 100 requests, beyond a burst of 10. Defaults to 10.
+    /// Sets the retries and hedges allowed per 100 requests, beyond a burst of 50. Defaults to 10.
     ///
     /// Reads in flight on a node that dies do not consume the budget. Zero disables retries, except
     /// after a node replies that it is not serving.
@@ -247,7 +247,7 @@ impl ClientBuilder {
     /// - [`Error::Unreachable`] if the node does not respond.
     pub async fn connect_over(self, connection: impl Connection) -> Result<Client, Error> {
         let mut problems = self.request_problems();
-        match Link::start(connection) {
+        match Link::start(connection, None) {
             Some(link) if problems.is_empty() => {
                 let (seed, dc) = (link.node().to_string(), link.dc().clone());
                 return self.seeds([seed]).start(Dialer::Fixed(link), Some(dc)).await;

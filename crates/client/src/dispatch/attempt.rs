@@ -4,9 +4,10 @@
 //! - The node's time budget expires before the client's, so that its timeout error arrives in time.
 //! - `NotSent` means that the node has not received the request and never will.
 
+use std::num::NonZeroU32;
 use std::time::{Duration, Instant};
 
-use atoll_protocol::dispatch::{Silence, budget_for};
+use atoll_protocol::dispatch::budget_for;
 use atoll_protocol::feed::CancelFeed;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::Epoch;
@@ -48,7 +49,7 @@ pub(super) enum Unanswered {
     /// The connection broke after it was sent.
     Lost(String),
     /// No answer came in time.
-    TimedOut(Silence),
+    TimedOut,
     /// The answer makes no sense, or the request cannot be framed.
     Hopeless(Error),
 }
@@ -61,11 +62,14 @@ pub(super) async fn once(
     until: Instant,
 ) -> Result<Answer, Unanswered> {
     let left = until.saturating_duration_since(runtime::now());
-    let mut sent: Sent<'_> = send(link, job, epoch, left).map_err(|boxed| *boxed)?;
+    let mut sent: Sent<'_> = send(link, job, epoch, left, None).map_err(|boxed| *boxed)?;
     match tokio::time::timeout_at(until.into(), sent.ticket.reply()).await {
         Ok(Some(frame)) => read(link, job, frame).map_err(|boxed| *boxed),
         Ok(None) => Err(Unanswered::Lost(link.end_reason())),
-        Err(_) => Err(Unanswered::TimedOut(link.on_timeout())),
+        Err(_) => {
+            link.on_timeout();
+            Err(Unanswered::TimedOut)
+        }
     }
 }
 
@@ -75,6 +79,7 @@ pub(super) fn send<'a>(
     job: &Job,
     epoch: Epoch,
     timeout: Duration,
+    shed: Option<NonZeroU32>,
 ) -> Result<Sent<'a>, Box<Unanswered>> {
     let features: Features = link.features();
     if job.needs_extensions() && !features.has(Feature::Extensions) {
@@ -89,7 +94,7 @@ pub(super) fn send<'a>(
         .map_err(Unanswered::NotSent)?;
     let envelope = Envelope { request: 0, epoch, budget: Some(budget_for(timeout, link.rtt())) };
     let frame: Frame = job
-        .to_frame(features, envelope)
+        .to_frame(features, envelope, shed)
         .map_err(|error| Unanswered::Hopeless(Error::message(&error)))?;
     Ok(Sent { ticket: link.send(frame).map_err(Unanswered::NotSent)?, link, long_poll })
 }

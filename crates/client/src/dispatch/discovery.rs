@@ -37,7 +37,7 @@ impl Discovery {
             Unanswered::NotSent(reason) | Unanswered::Lost(reason) => {
                 Error::unreachable(node.as_str(), &reason)
             }
-            Unanswered::TimedOut(_) => Error::unreachable(node.as_str(), &NO_ANSWER),
+            Unanswered::TimedOut => Error::unreachable(node.as_str(), &NO_ANSWER),
         })?)?;
         let claim = claim_of(&link, view.topology.epoch()).await?;
         Ok(Self { link, view, claim })

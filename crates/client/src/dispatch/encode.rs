@@ -1,5 +1,7 @@
 //! Encodes a request in the form that the chosen node supports.
 
+use std::num::NonZeroU32;
+
 use atoll_protocol::codec::CodecError;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::wire::{Envelope, Extended, Feature, Features, Request, large};
@@ -17,12 +19,14 @@ impl Job {
         &self,
         features: Features,
         envelope: Envelope,
+        shed: Option<NonZeroU32>,
     ) -> Result<Frame, CodecError> {
         let payload = self.payload.clone();
         let mut request = Extended::<&Request>::from(&self.request);
         if features.has(Feature::Extensions) {
             request.extensions = self.extensions.clone();
             request.extensions.accepts_extensions = true;
+            request.extensions.shed = shed;
             request.extensions.known_topology.take_if(|_| !features.has(Feature::LargeClusters));
             request.extensions.accepts_large_reply =
                 large::may_overflow(&self.request) && features.has(Feature::LargeClusters);

@@ -47,7 +47,7 @@ pub(crate) struct Limits {
     pub(crate) deadline: Instant,
     /// What was allowed, for the error.
     pub(crate) allowed: Duration,
-    /// Time of one attempt of a read.
+    /// The time after which a read is hedged.
     pub(crate) attempt_timeout: Duration,
     /// Time that is waited for a connection before another node is asked.
     pub(crate) dial_timeout: Duration,
@@ -55,6 +55,18 @@ pub(crate) struct Limits {
     pub(crate) attempts_max: u32,
     /// Whether the node may hold the request until something changes.
     pub(crate) is_long_poll: bool,
+    pub(crate) purpose: Purpose,
+}
+
+/// What admission must know about the operation that a request belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// The request is the whole operation.
+    Single,
+    /// A read followed by a write.
+    ReadThenWrite,
+    /// The renewal or release of a lease.
+    Renewal,
 }
 
 /// A reply with where it came from.
@@ -76,7 +88,15 @@ impl Limits {
         let deadline = runtime::now() + allowed.min(century);
         let Profile { attempt_timeout, attempts_max, .. } = *profile;
         let dial_timeout = attempt_timeout;
-        Self { deadline, allowed, attempt_timeout, dial_timeout, attempts_max, is_long_poll: false }
+        Self {
+            deadline,
+            allowed,
+            attempt_timeout,
+            dial_timeout,
+            attempts_max,
+            is_long_poll: false,
+            purpose: Purpose::Single,
+        }
     }
 
     /// The limits of an operator's request that begins now.
@@ -84,6 +104,11 @@ impl Limits {
         let allowed = profile.deadline.max(CONTROL_DEADLINE_MIN);
         // Status and explain wait for nodes that are down; another node would wait as well.
         Self { attempt_timeout: allowed, ..Self::begin(profile, allowed) }
+    }
+
+    /// The same limits, for an operation that reads and then writes.
+    pub(crate) fn in_two_steps(self) -> Self {
+        Self { purpose: Purpose::ReadThenWrite, ..self }
     }
 
     /// Time that is left.

@@ -1,6 +1,6 @@
 //! Request dispatch and the state shared by a client's handles.
 //!
-//! `job.rs` describes a request, `run.rs` is the retry loop, `attempt.rs` sends to one node and
+//! `job.rs` describes a request, `run` is the retry loop, `attempt.rs` sends to one node and
 //! `refresh.rs` updates the snapshot. `connect.rs` bootstraps from a seed (`seeds.rs`), and
 //! `rediscover.rs` returns to the seeds. `idle.rs` closes unused connections.
 //!
@@ -51,7 +51,7 @@ mod encode;
 mod job;
 
 pub(crate) use connect::Deps;
-pub(crate) use job::{Aim, Answer, Job, Limits};
+pub(crate) use job::{Aim, Answer, Job, Limits, Purpose};
 
 /// Maximum wait on close. The close frame is one packet, sent immediately.
 const CLOSE_MAX: Duration = Duration::from_millis(100);
@@ -95,7 +95,7 @@ pub struct Counters {
     /// reads before it writes (an update, or a set or delete that must fetch a context) counts at
     /// least twice.
     pub requests: u64,
-    /// Retries after a failed attempt.
+    /// Retries after a failed attempt, and hedges of slow reads.
     pub retries: u64,
 }
 

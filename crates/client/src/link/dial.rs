@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use atoll_protocol::dispatch::LinkGates;
 use atoll_protocol::ids::{Epoch, Name};
 use atoll_quic::{Alpn, CloseCode, Endpoint, ExpectedPeer};
 
@@ -158,7 +159,8 @@ impl QuicDialer {
             Error::from_dials(errors.collect(), None)
         })?;
         // The transport has compared the identity with the expectation, which is a node.
-        Link::start(connection).ok_or_else(|| Error::unreachable(label, &"it is not a node"))
+        Link::start(connection, Some(LinkGates::default()))
+            .ok_or_else(|| Error::unreachable(label, &"it is not a node"))
     }
 }
 

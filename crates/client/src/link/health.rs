@@ -45,8 +45,12 @@ impl Link {
         }
     }
 
-    pub(crate) fn on_timeout(&self) -> Silence {
-        self.health().on_timeout(self.age(runtime::now()))
+    pub(crate) fn on_overdue(&self, now: Instant, waited: Duration) -> Silence {
+        self.health().on_overdue(self.age(now), waited)
+    }
+
+    pub(crate) fn on_timeout(&self) {
+        self.health().on_timeout(self.age(runtime::now()));
     }
 
     /// Whether the node replies within `timeout`, and is not impaired. An older node's rejection of the probe counts as a reply.

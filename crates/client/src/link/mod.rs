@@ -4,7 +4,7 @@
 //! replies to requests.
 //!
 //! 1. [`Link::slot`] waits for capacity, so that a burst queues in the client instead of being
-//!    rejected by the node.
+//!    rejected by the node. [`Link::admit`] bounds that queue.
 //! 2. [`Link::send`] registers the request and queues its frame. Its [`Ticket`] waits for the reply.
 //! 3. One reader task per link delivers replies, and fails pending requests when the connection
 //!    closes.
@@ -19,7 +19,7 @@ use std::task::Waker;
 use std::time::{Duration, Instant};
 
 use atoll_protocol::burst::Burst;
-use atoll_protocol::dispatch::NodeHealth;
+use atoll_protocol::dispatch::{LinkGates, NodeHealth};
 use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::Role;
 use atoll_protocol::ids::Name;
@@ -35,6 +35,7 @@ use crate::runtime;
 use greeting::Greeting;
 use pending::Pending;
 
+mod admission;
 mod dial;
 mod greeting;
 mod health;
@@ -43,6 +44,7 @@ mod pending;
 mod refused;
 mod renewal;
 
+pub(crate) use admission::Admitted;
 pub(crate) use dial::{Dialer, LocalAddresses, QuicDialer, Target};
 pub(crate) use peer::Peer;
 pub(crate) use pending::Ticket;
@@ -82,6 +84,8 @@ pub(crate) struct Link {
     /// When to replace the link, ahead of certificate expiry.
     replace_at: Option<Instant>,
     burst: Mutex<Burst>,
+    /// `None` for an in-process link, which has no queue that the node cannot see.
+    gates: Option<Mutex<LinkGates>>,
 }
 
 /// Capacity held by a request in flight, released on drop.
@@ -108,7 +112,10 @@ struct Shared {
 
 impl Link {
     /// Starts reading from `connection`. The certificate names the node; `None` if it is no node.
-    pub(crate) fn start(connection: impl Connection) -> Option<Arc<Self>> {
+    pub(crate) fn start(
+        connection: impl Connection,
+        gates: Option<LinkGates>,
+    ) -> Option<Arc<Self>> {
         let connection = Arc::new(connection);
         let Role::Node { dc, node, .. } = &connection.node().role else { return None };
         let (dc, node) = (dc.clone(), node.clone());
@@ -141,6 +148,7 @@ impl Link {
             replace_at,
 
             burst: Mutex::default(),
+            gates: gates.map(Mutex::new),
         }))
     }
 

@@ -20,7 +20,7 @@ pub(crate) use find::search_paths;
 /// Default request deadline: about ten intercontinental round trips.
 const DEADLINE_DEFAULT: Duration = Duration::from_secs(1);
 
-/// Default timeout per read attempt. Two attempts fit in the default deadline, and each allows for
+/// Default delay of a hedge. Two attempts fit in the default deadline, and each allows for
 /// an intercontinental quorum (300 ms).
 const ATTEMPT_TIMEOUT_DEFAULT: Duration = Duration::from_millis(400);
 
@@ -114,8 +114,8 @@ impl Profile {
     /// Sets how long to wait for a read reply or a new connection before trying another node.
     /// Defaults to 400 ms.
     ///
-    /// The last attempt of a read waits until the deadline. So does a write, because sending it to
-    /// another node could apply it twice.
+    /// The first attempt stays valid until the deadline, and the first successful reply is used. A
+    /// write is not hedged, because sending it to another node could apply it twice.
     #[must_use]
     pub fn attempt_timeout(self, attempt_timeout: Duration) -> Self {
         Self { attempt_timeout, ..self }

@@ -80,7 +80,7 @@ impl Delete {
         if let Some(written) = self.target.put_if_lww(&self.write, limits).await? {
             return Ok(Deleted::Marked(written));
         }
-        self.read_and_delete(limits).await
+        self.read_and_delete(limits.in_two_steps()).await
     }
 
     /// Reads and deletes, repeating if the siblings do not fit in one reply.

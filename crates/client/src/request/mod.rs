@@ -30,7 +30,7 @@ use bytes::Bytes;
 use smallvec::SmallVec;
 
 use crate::context::Context;
-use crate::dispatch::{Aim, Answer, Dispatcher, Job, Limits};
+use crate::dispatch::{Aim, Answer, Dispatcher, Job, Limits, Purpose};
 use crate::error::{Error, Operation};
 use crate::profile::Profile;
 use crate::session::Past;
@@ -400,7 +400,9 @@ impl Target {
         }
         let reach = self.keyspace.profile.dc_failover.reach(level);
         let aim = Aim::Key { keyspace, key, token: None, reach };
-        let extensions = Extensions::traced(self.trace.filter(|trace| trace.is_sampled()));
+        let mut extensions = Extensions::traced(self.trace.filter(|trace| trace.is_sampled()));
+        extensions.is_step = limits.purpose == Purpose::ReadThenWrite;
+        extensions.is_renewal = limits.purpose == Purpose::Renewal;
         Ok(Job { request, payload, operation, aim, limits, extensions })
     }
 }

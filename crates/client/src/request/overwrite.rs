@@ -97,6 +97,7 @@ async fn send(
     payload: Bytes,
     operation: Operation,
 ) -> Option<Reply> {
-    let job = first.job(request, payload, (operation, first.level), first.begin()).ok()?;
+    let limits = first.begin().in_two_steps();
+    let job = first.job(request, payload, (operation, first.level), limits).ok()?;
     first.keyspace.dispatcher.run(&job).await.ok().map(|answer| answer.reply)
 }

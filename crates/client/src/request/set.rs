@@ -91,6 +91,7 @@ impl Set {
         if let Some(written) = self.target.put_if_lww(&self.write, limits).await? {
             return Ok(written);
         }
+        let limits = limits.in_two_steps();
         loop {
             let found = self.target.get_any(limits).await?;
             let write = Write { context: Some(found.context().clone()), ..self.write.clone() };
@@ -111,7 +112,7 @@ impl Set {
             };
             let may_repeat = error.may_have_applied()
                 && attempts < limits.attempts_max
-                && !limits.left().is_zero()
+                && limits.left() > limits.allowed / 10
                 && self.target.keyspace.dispatcher.take_retry();
             if !may_repeat {
                 // A retry that is refused does not undo an earlier attempt.

@@ -136,6 +136,9 @@ impl Update {
 
     async fn run(mut self) -> Result<Updated, Error> {
         let limits = self.target.begin();
+        // Admission checks the write at the level of the read.
+        let limits =
+            if self.read_level == self.target.level { limits.in_two_steps() } else { limits };
         let mut found = self.target.get(self.read_level, limits).await?;
         if found.context().version().is_some() {
             return Box::pin(self.compare_and_set(found, limits)).await;

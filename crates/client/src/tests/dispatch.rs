@@ -8,7 +8,7 @@ use atoll_protocol::quorum::Level;
 use atoll_protocol::wire::Failure;
 
 use super::fake::{Act, FakeCluster, down, up};
-use super::{is_get, is_put, name, within};
+use super::{PATIENCE, is_get, is_put, name, within};
 use crate::{Client, DcFailover, Error, ErrorKind, FaultCommand, Profile};
 
 fn overloaded() -> Act {
@@ -134,7 +134,7 @@ async fn budget_bounds_the_retries() {
         assert_eq!(error.retry_after(), Some(Duration::from_millis(1)));
     }
     let attempts = cluster.data_requests().len();
-    assert!((50..=54).contains(&attempts), "40 + a burst of 10 + 10 %, not {attempts}");
+    assert!((80..=84).contains(&attempts), "40 + a burst of 40 + 10 %, not {attempts}");
 
     let careful = within(cluster.builder().retry_budget_percent(0).connect()).await.unwrap();
     careful.keyspace("default").get("k").await.unwrap_err();
@@ -147,16 +147,37 @@ async fn budget_bounds_the_retries() {
     within(careful.keyspace("default").get("k").into_future()).await.unwrap();
 }
 
-/// There are four times as many as the budget has saved up.
+/// There are twice as many as the budget has saved up.
 #[tokio::test]
-async fn all_gets_under_way_at_a_dead_node_are_repeated() {
-    for last in [Act::Silence, Act::Break] {
-        let cluster = FakeCluster::new(&[up("eu", "n1")], 1);
-        let users = within(cluster.client()).await.keyspace("default");
-        cluster.script(std::iter::repeat_n(Act::Silence, 39).chain([last]));
-        let gets = (0..40).map(|_| users.get("k").deadline(Duration::from_secs(30)).into_future());
-        let answers = within(futures_util::future::join_all(gets)).await;
-        assert_eq!(answers.iter().filter(|answer| answer.is_err()).count(), 0, "{answers:?}");
+async fn all_gets_on_a_broken_connection_are_repeated() {
+    let cluster = FakeCluster::new(&[up("eu", "n1")], 1);
+    let users = within(cluster.client()).await.keyspace("default");
+    cluster.script(std::iter::repeat_n(Act::Silence, 99).chain([Act::Break]));
+    let gets = (0..100).map(|_| users.get("k").deadline(PATIENCE).into_future());
+    within(futures_util::future::try_join_all(gets)).await.unwrap();
+}
+
+/// A handle that is connected to all three nodes, and hedges after `delay`.
+async fn hedging(cluster: &FakeCluster, delay: Duration) -> crate::Keyspace {
+    let client = within(cluster.client()).await;
+    for node in ["n1", "n2", "n3"] {
+        within(client.fault(node, FaultCommand::Show)).await.unwrap();
+    }
+    client.keyspace("default").with(Profile::new().deadline(PATIENCE).attempt_timeout(delay))
+}
+
+#[tokio::test]
+async fn a_slow_get_outlives_its_hedges() {
+    for hedge in [Act::Silence, overloaded(), Act::Break] {
+        let cluster = FakeCluster::three();
+        let users = hedging(&cluster, Duration::from_millis(20)).await;
+        cluster.script([Act::Hold, hedge.clone(), hedge]);
+        let release = async {
+            cluster.arrived(3, is_get).await;
+            cluster.release();
+        };
+        within(futures_util::future::join(users.get("k").into_future(), release)).await.0.unwrap();
+        assert_eq!(cluster.data_requests().len(), 3);
     }
 }
 
@@ -174,8 +195,7 @@ async fn put_without_an_answer_is_unknown_at_its_deadline() {
 #[tokio::test]
 async fn get_without_an_answer_asks_others_and_then_is_late() {
     let cluster = FakeCluster::three();
-    let profile = Profile::new().attempt_timeout(Duration::from_millis(20));
-    let users = within(cluster.client()).await.keyspace("default").with(profile);
+    let users = hedging(&cluster, Duration::from_millis(20)).await;
     cluster.script([Act::Silence, Act::Silence]);
     within(users.get("k").into_future()).await.unwrap();
     assert_eq!(cluster.data_requests().len(), 3);

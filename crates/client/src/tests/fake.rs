@@ -42,6 +42,8 @@ pub(super) enum Act {
     Break,
     /// Never answer.
     Silence,
+    /// Serve it when the test calls [`FakeCluster::release`].
+    Hold,
 }
 
 /// A node of the fake cluster, as a test writes it.
@@ -76,6 +78,7 @@ pub(super) struct Shared {
     pub(super) log: watch::Sender<Vec<(Name, Request)>>,
     /// Connections that have ended.
     pub(super) ended: watch::Sender<usize>,
+    held: Mutex<Vec<(Arc<Connection>, Frame)>>,
     records: Mutex<BTreeMap<Bytes, Record>>,
 }
 
@@ -170,6 +173,15 @@ impl FakeCluster {
         }
     }
 
+    /// Serves the gets that are held.
+    pub(super) fn release(&self) {
+        for (connection, frame) in self.shared.held.lock().drain(..) {
+            let Request::Get(get) = decode(&frame, Features::OWN) else { panic!("not a get") };
+            let (reply, payload) = self.shared.get(&get);
+            connection.send(reply_to(&frame, self.shared.epoch(), &reply, payload)).unwrap();
+        }
+    }
+
     /// Appends acts to the script.
     pub(super) fn script(&self, acts: impl IntoIterator<Item = Act>) {
         self.shared.script.lock().extend(acts);
@@ -208,6 +220,7 @@ impl Shared {
             connections: Mutex::default(),
             log: watch::Sender::new(Vec::new()),
             ended: watch::Sender::new(0),
+            held: Mutex::default(),
             records: Mutex::default(),
         }
     }
@@ -425,6 +438,7 @@ async fn serve(connection: Connection, node: Name, shared: Arc<Shared>) {
                     Envelope { request: frame.request, epoch: shared.epoch(), budget: None };
                 connection.send(reply.as_ref().to_frame(Bytes::new(), envelope).unwrap()).unwrap();
             }
+            Err(Act::Hold) => shared.held.lock().push((Arc::clone(&connection), frame)),
             Err(Act::Break) => connection.close(CloseCode::Internal, "scripted"),
             Err(_) => {}
         }

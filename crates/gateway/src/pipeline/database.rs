@@ -32,7 +32,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// A flush in the audit log.
 const FLUSH: &str = "database.flush";
 
-/// What happens to a request above its client's rate limit.
+/// What happens to a request above its client's rate limit, or beyond the retry budget.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum AtRateLimit {
     Fail,
@@ -292,6 +292,7 @@ impl Database {
         let env = self.backend.host.env();
         let deadline = self.deadline();
         let mut pause = PAUSE_MIN;
+        self.backend.retries.earn();
         loop {
             let failure = match request(deadline).await {
                 Ok(value) => return Ok(value),
@@ -301,7 +302,13 @@ impl Database {
                 Failure::Overloaded { what: Limit::ClientRate, .. } => {
                     at_rate_limit == AtRateLimit::Retry
                 }
-                Failure::Overloaded { .. } | Failure::NotServing { .. } => true,
+                // A deep pipeline can fill a queue of a healthy node. The pause is then its flow control.
+                Failure::Overloaded { .. } => {
+                    at_rate_limit == AtRateLimit::Retry
+                        || !self.backend.service.is_shedding()
+                        || self.backend.retries.spend()
+                }
+                Failure::NotServing { .. } => true,
                 _ => false,
             };
             if !may_succeed || env.mono().after(pause + TIMEOUT / 2) >= deadline {

@@ -1,4 +1,4 @@
-//! The attempts of one request: which node is next, how long it may take, and when to give up.
+//! The attempts of one request: which node is next, when a read is hedged, and when to give up.
 //!
 //! Invariant: every pass over the nodes makes an attempt or ends the request, so a request is bounded even without its deadline.
 
@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use smallvec::SmallVec;
 
-use super::retry::{self, Asked, KeyspaceHere, Verdict};
+use super::budget::Cause;
+use super::retry::{self, KeyspaceHere, Verdict};
 use super::{
     Access, AttemptError, Condition, NodeHealth, Nodes, Preference, RetryBudget, Silence, routing,
 };
@@ -42,6 +43,27 @@ pub struct Dispatch {
     probes: u32,
     /// Whether a node has reported too few replicas.
     was_unavailable: bool,
+    /// The overdue attempts that have a hedge.
+    hedged: u32,
+}
+
+/// Further attempts of a read, which run beside an overdue one.
+#[derive(Debug)]
+#[must_use]
+#[non_exhaustive]
+pub struct Hedge {
+    overdue: NodeIndex,
+    cause: Cause,
+    hedged_before: u32,
+}
+
+impl Hedge {
+    /// The overdue attempt has succeeded. Its node was not dead, so the hedge has added load.
+    pub fn on_needless(&self, budget: &RetryBudget) {
+        if self.cause == Cause::Gone {
+            budget.spend();
+        }
+    }
 }
 
 impl Dispatch {
@@ -64,6 +86,7 @@ impl Dispatch {
             passes: 0,
             probes: 0,
             was_unavailable: false,
+            hedged: 0,
         }
     }
 
@@ -108,13 +131,37 @@ impl Dispatch {
         self.asked.pop();
     }
 
-    /// Counts an attempt and returns its timeout. A write, and the last attempt of a read, get all the time that is `left`.
+    /// Counts an attempt, and returns the time after which it is overdue. That is all the time `left` if it cannot be hedged.
     pub fn begin_attempt(&mut self, budget: &RetryBudget, left: Duration) -> Duration {
         debug_assert!(!self.asked.is_empty(), "a node was chosen");
         self.attempts += 1;
-        let may_retry =
-            self.access == Access::Read && self.attempts < self.attempts_max && budget.can_spend();
-        if may_retry { left.min(self.attempt_timeout) } else { left }
+        let may_hedge =
+            self.access == Access::Read && self.attempts < self.attempts_max && budget.is_enabled();
+        if may_hedge { left.min(self.attempt_timeout) } else { left }
+    }
+
+    /// Starts a hedge of the last attempt, which is overdue, if there is another node and `budget` allows it.
+    pub fn begin_hedge(
+        &mut self,
+        nodes: &impl Nodes,
+        budget: &RetryBudget,
+        silence: Silence,
+    ) -> Option<Hedge> {
+        assert_eq!(self.access, Access::Read, "only reads are hedged");
+        let overdue: NodeIndex = *self.asked.last()?;
+        let cause = if silence == Silence::Lasts { Cause::Gone } else { Cause::Slow };
+        if !self.has_other_node(nodes) || !budget.allows(cause) {
+            return None;
+        }
+        self.hedged += 1;
+        Some(Hedge { overdue, cause, hedged_before: self.hedged - 1 })
+    }
+
+    /// Ends a hedge that has failed. The overdue attempt is the last one again.
+    pub fn end_hedge(&mut self, hedge: &Hedge) {
+        self.hedged = hedge.hedged_before;
+        self.asked.retain(|node| *node != hedge.overdue);
+        self.asked.push(hedge.overdue);
     }
 
     /// Whether the request continues after its last attempt has failed. If so, the retry is charged to `budget`.
@@ -132,12 +179,15 @@ impl Dispatch {
         if verdict == Verdict::Stop || self.attempts >= self.attempts_max || left.is_zero() {
             return false;
         }
-        let is_gone = matches!(error, AttemptError::Lost | AttemptError::TimedOut(Silence::Lasts));
-        let mut asked = if is_gone { Asked::Gone } else { Asked::Alive };
+        let mut cause: Cause = cause_of(error);
+        let is_too_late: bool = cause == Cause::Slow && left < self.deadline / 10;
+        if is_too_late || self.hedged > 0 && !self.has_other_node(nodes) {
+            return false;
+        }
         if verdict == Verdict::OtherDc {
             let dc = self.asked.last().and_then(|node| dc_of(nodes, *node));
             if self.asks_neighbour(nodes, dc, error, left) {
-                asked = Asked::Gone;
+                cause = Cause::Gone;
             } else {
                 self.excluded.extend(dc);
                 if self.best(nodes, 0).is_none() {
@@ -149,12 +199,13 @@ impl Dispatch {
             error,
             AttemptError::Impaired(_) | AttemptError::Failed(Failure::NotServing { .. })
         );
-        is_free || budget.allows(asked)
+        is_free || budget.allows(cause)
     }
 
-    /// Starts another pass after every node was chosen, and returns the pause before it. `None` if no node could be reached.
+    /// Starts another pass after every node was chosen, and returns the pause before it. `None` if no node could be reached,
+    /// and within a hedge: a node never has two attempts of one request.
     pub fn next_pass(&mut self, retry_after: Option<Duration>) -> Option<Duration> {
-        if self.attempts == self.attempts_before {
+        if self.attempts == self.attempts_before || self.hedged > 0 {
             return None;
         }
         let pause = PAUSE_FIRST * 2u32.pow(self.passes.min(16));
@@ -197,6 +248,10 @@ impl Dispatch {
             })
     }
 
+    fn has_other_node(&self, nodes: &impl Nodes) -> bool {
+        self.best(nodes, 0).is_some_and(|node| nodes.condition(node) != Condition::Down)
+    }
+
     fn best(&self, nodes: &impl Nodes, random: u64) -> Option<NodeIndex> {
         let preference = nodes.preference();
         if let Preference::Only(node) = preference {
@@ -233,6 +288,16 @@ impl Dispatch {
 /// The node's time budget for an attempt: its `timeout` less one round trip and 5%, but at least half.
 pub fn budget_for(timeout: Duration, rtt: Duration) -> Duration {
     timeout.saturating_sub(rtt).saturating_sub(timeout / 20).max(timeout / 2)
+}
+
+fn cause_of(error: AttemptError<'_>) -> Cause {
+    match error {
+        AttemptError::Lost | AttemptError::NotSent => Cause::Gone,
+        AttemptError::TimedOut(_)
+        | AttemptError::Failed(Failure::Deadline { .. } | Failure::Unknown { .. }) => Cause::Slow,
+        AttemptError::Failed(Failure::Overloaded { .. }) => Cause::Refused,
+        AttemptError::Failed(_) | AttemptError::Impaired(_) => Cause::Failed,
+    }
 }
 
 fn dc_of(nodes: &impl Nodes, node: NodeIndex) -> Option<DcIndex> {

@@ -6,9 +6,14 @@
 //!        └──────────────── should_retry, next_pass ◀── failure ────┘
 //! ```
 //!
+//! An attempt must pass the [`LinkGates`] of its connection, and is valid until the deadline. If a read is overdue, the same loop
+//! runs beside it as a [`Hedge`].
+//!
 //! Invariant: a write that may have been applied is never sent again.
 
 mod attempts;
+mod budget;
+mod gates;
 mod node_health;
 mod retry;
 mod routing;
@@ -16,9 +21,11 @@ mod routing;
 #[cfg(test)]
 mod tests;
 
-pub use attempts::{Dispatch, budget_for};
+pub use attempts::{Dispatch, Hedge, budget_for};
+pub use budget::RetryBudget;
+pub use gates::{LinkGates, Pass};
 pub use node_health::{NodeHealth, redial_backoff};
-pub use retry::{AttemptError, RetryBudget, Silence, shows_old_view};
+pub use retry::{AttemptError, Silence, shows_old_view};
 pub use routing::{Condition, Nodes, Preference, Reach};
 
 /// Whether a request can safely be executed twice.

@@ -62,12 +62,21 @@ impl NodeHealth {
         }
     }
 
-    /// A request or a probe has timed out.
+    /// A request or a probe has timed out, or a hedge was answered first.
     pub fn on_timeout(&mut self, now: MonoTime) -> Silence {
         let silence = if self.is_suspect(now) { Silence::Lasts } else { Silence::Begins };
         self.timed_out = Some(now);
         self.avoidance.on_failure(now);
         silence
+    }
+
+    /// A read has had no reply for `waited`. A node that still answers other requests is only slow, and stays in use.
+    pub fn on_overdue(&mut self, now: MonoTime, waited: Duration) -> Silence {
+        if self.silence(now) < waited / 2 {
+            return Silence::Begins;
+        }
+        self.timed_out = Some(now);
+        Silence::Lasts
     }
 
     /// The node's condition, unless it is [up](Condition::Up).

@@ -1,11 +1,11 @@
 //! How clients share a node: rate limits, and a cap on each client's requests while the node is overloaded.
 //!
 //! Invariants
-//! - Over any period, a rate limit admits at most its rate, one second's burst and one batch.
+//! - Over any period, a rate limit admits at most its rate, one second's burst and one batch, and the writes of the
+//!   last two seconds' reads. Every request is charged.
 //! - All clients have the same cap, so it refuses only the largest ones (max-min fairness).
-//!
-//! Source: the generic cell rate algorithm of ITU-T I.371.
 
+mod bucket;
 #[cfg(test)]
 mod tests;
 
@@ -13,6 +13,11 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use crate::time::MonoTime;
+
+pub use bucket::TokenBucket;
+
+/// A client loses a connection only to one with at least this many fewer, so two clients never evict each other in turn.
+pub const EVICTION_MARGIN: usize = 2;
 
 /// The requests in flight that a client may always have.
 pub const SHARE_MIN: usize = 64;
@@ -42,8 +47,21 @@ const _: () = assert!(DRAIN_TIME.as_millis() < DOUBLING_TIME.as_millis());
 #[derive(Clone, Copy, Debug)]
 pub struct RateLimiter {
     per_second: NonZeroU32,
-    /// When the admitted requests would have ended at exactly that rate.
-    due: MonoTime,
+    bucket: TokenBucket,
+    /// The writes that admitted reads entitle the client to, even if the bucket is empty.
+    promised: u32,
+}
+
+/// A request's part in an operation that reads a key and then overwrites it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Step {
+    /// A read, which a write may follow.
+    Read,
+    /// A write with a context or a condition.
+    Overwrite,
+    /// Any other request.
+    Other,
 }
 
 /// The cap on the requests that each client has in flight.
@@ -56,7 +74,7 @@ pub struct Share {
 impl RateLimiter {
     /// A limiter with its full burst.
     pub fn new(per_second: NonZeroU32) -> Self {
-        Self { per_second, due: MonoTime::ZERO }
+        Self { per_second, bucket: TokenBucket::default(), promised: 0 }
     }
 
     /// Its rate.
@@ -69,16 +87,30 @@ impl RateLimiter {
     /// # Errors
     /// The time until a request will be admitted, in whole milliseconds. A refusal costs nothing.
     pub fn admit(&mut self, count: u32, now: MonoTime) -> Result<(), Duration> {
+        self.admit_step(Step::Other, count, now)
+    }
+
+    /// Like [`admit`](Self::admit), but admitting a read also admits its write, on credit. Otherwise reads would take all tokens,
+    /// and no operation would complete.
+    ///
+    /// # Errors
+    /// As for `admit`.
+    pub fn admit_step(&mut self, step: Step, count: u32, now: MonoTime) -> Result<(), Duration> {
         assert!(count > 0, "no request is free");
-        let interval: Duration = Duration::from_secs(1) / self.per_second.get();
-        let wait: Duration = self.due.after(interval).since(now.after(BURST));
+        let rate: u32 = self.per_second.get();
+        let wait: Duration = self.bucket.wait(now, rate.into(), BURST);
         if !wait.is_zero() {
-            debug_assert!(self.due > now, "an idle client is admitted");
-            return Err(Duration::from_millis(
-                u64::try_from(wait.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX),
-            ));
+            let millis: u64 =
+                u64::try_from(wait.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
+            let left = self.promised.checked_sub(count).filter(|_| step == Step::Overwrite);
+            self.promised = left.ok_or(Duration::from_millis(millis))?;
         }
-        self.due = self.due.max(now).after(interval * count);
+        // Operations in progress were admitted from the burst, or from the second in which they must complete.
+        if step == Step::Read {
+            let promised: u32 = self.promised.min(rate.saturating_mul(2)).saturating_add(count);
+            self.promised = self.promised.max(promised);
+        }
+        self.bucket.charge(now, count.into(), rate.into());
         Ok(())
     }
 }
@@ -121,4 +153,13 @@ pub fn may_hold(
     debug_assert!(capacity > 1, "it can be shared");
     total <= capacity
         || (total <= capacity + capacity / 2 && own <= capacity / 2 && own * holders() <= capacity)
+}
+
+/// At a connection limit, the holder that loses a connection to a client with `own` of them: the largest, if it has clearly more.
+pub fn eviction_victim<T>(
+    own: usize,
+    holders: impl Iterator<Item = T>,
+    held: impl Fn(&T) -> usize,
+) -> Option<T> {
+    holders.max_by_key(&held).filter(|largest| held(largest) >= own + EVICTION_MARGIN)
 }

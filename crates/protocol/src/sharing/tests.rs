@@ -46,3 +46,30 @@ fn only_small_holders_exceed_the_capacity() {
     assert!(!may_hold(40, 140, 100, || 3));
     assert!(!may_hold(1, 151, 100, || 3));
 }
+
+#[test]
+fn the_write_of_an_admitted_read_is_admitted_and_charged() {
+    for (rate, count, expected) in [(1, 1, 50), (100, 1, 5_000), (50, 125, 2_500)] {
+        let mut limiter = RateLimiter::new(NonZeroU32::new(rate).unwrap());
+        let mut written: u32 = 0;
+        for now in (0..100).map(|second| at(second * 1_000)) {
+            let reads = (0..200).filter(|_| limiter.admit_step(Step::Read, count, now).is_ok());
+            for _ in 0..reads.count() {
+                assert_eq!(limiter.admit_step(Step::Overwrite, count, now), Ok(()));
+                written += count;
+            }
+        }
+        assert_eq!(written, expected, "at {rate} per second");
+    }
+}
+
+#[test]
+fn credit_needs_reads_and_cannot_be_saved_up() {
+    for (reads, expected) in [(0, 10), (5, 15), (1_000, 31)] {
+        let mut limiter = RateLimiter::new(NonZeroU32::new(10).unwrap());
+        assert!((0..reads).all(|read| limiter.admit_step(Step::Read, 1, at(read * 100)).is_ok()));
+        let writes =
+            (0..100).filter(|_| limiter.admit_step(Step::Overwrite, 1, at(200_000)).is_ok());
+        assert_eq!(writes.count(), expected);
+    }
+}

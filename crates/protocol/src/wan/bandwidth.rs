@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use crate::sharing::TokenBucket;
 use crate::time::MonoTime;
 
 /// The demand of a node that its share does not satisfy.
@@ -31,14 +32,14 @@ pub fn fair_share(limit: u64, own: u64, mut neighbours: Vec<u64>) -> u64 {
     share.max(1)
 }
 
-/// A token bucket that can go into debt, kept as the time until which its tokens are spent.
+/// A node's share of the limit, and what it has used.
 #[derive(Debug, Default)]
-pub(super) struct TokenBucket {
+pub(super) struct Allowance {
     rate: Option<u64>,
-    spent_until: MonoTime,
+    bucket: TokenBucket,
 }
 
-impl TokenBucket {
+impl Allowance {
     /// Bytes per second; `None` is unlimited.
     pub(super) fn rate(&self) -> Option<u64> {
         self.rate
@@ -48,20 +49,19 @@ impl TokenBucket {
         assert_ne!(rate, Some(0), "a limit never stops replication");
         self.rate = rate;
         if rate.is_none() {
-            self.spent_until = MonoTime::ZERO;
+            self.bucket = TokenBucket::default();
         }
     }
 
     pub(super) fn charge(&mut self, now: MonoTime, bytes: u64) {
         if let Some(rate) = self.rate {
-            let cost = Duration::from_nanos(bytes.saturating_mul(1_000_000_000) / rate);
-            self.spent_until = self.spent_until.max(now).after(cost);
+            self.bucket.charge(now, bytes, rate);
         }
     }
 
     /// When the debt is at most the tokens of `debt`.
     pub(super) fn opens_at(&self, debt: Duration) -> MonoTime {
-        MonoTime::ZERO.after(self.spent_until.since(MonoTime::ZERO.after(BURST + debt)))
+        self.bucket.opens_at(BURST + debt)
     }
 }
 

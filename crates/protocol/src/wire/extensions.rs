@@ -37,6 +37,9 @@ const PURGE_AFTER: u16 = 13;
 const ACCEPTS_LARGE_REPLY: u16 = 20;
 const KNOWN_TOPOLOGY: u16 = 30;
 const EXPECTED_KEYSPACE: u16 = 31;
+const SHED: u16 = 32;
+const RENEWAL: u16 = 33;
+const STEP: u16 = 34;
 const SILENCE_DIGEST: u16 = 17;
 
 /// The extensions of one message.
@@ -76,6 +79,12 @@ pub struct Extensions {
     pub known_topology: Option<Box<KnownTopology>>,
     /// On a write: the keyspace that it was prepared for. It is refused if another one has the name.
     pub expected_keyspace: Option<ExpectedKeyspace>,
+    /// On a client's request: how many requests for this node the SDK has refused since it sent the previous one.
+    pub shed: Option<NonZeroU32>,
+    /// On a client's request: it renews or releases a lease.
+    pub is_renewal: bool,
+    /// On a client's request: it is the read or the write of an operation that has both, and is admitted as a whole.
+    pub is_step: bool,
 }
 
 /// What a node announces about its traffic to other datacenters.
@@ -148,6 +157,9 @@ impl Extensions {
             silence_digest: None,
             known_topology: None,
             expected_keyspace: None,
+            shed: None,
+            is_renewal: false,
+            is_step: false,
         }
     }
 
@@ -174,10 +186,11 @@ impl Extensions {
             silence_digest,
             known_topology,
             expected_keyspace,
+            shed,
+            is_renewal,
+            is_step,
         } = self;
-        if *accepts_extensions {
-            fields.put(ACCEPTS_EXTENSIONS, &[]);
-        }
+        fields.put_flag(accepts_extensions.then_some(ACCEPTS_EXTENSIONS));
         if let Some(trace) = trace {
             fields.put(TRACE, &codec::encode(trace)?);
         }
@@ -187,21 +200,15 @@ impl Extensions {
         if let Some(epoch) = expected_epoch {
             fields.put(EXPECTED_EPOCH, &epoch.0.to_le_bytes());
         }
-        if *is_asynchronous {
-            fields.put(ASYNCHRONOUS, &[]);
-        }
-        if *is_delta {
-            fields.put(DELTA, &[]);
-        }
+        fields.put_flag(is_asynchronous.then_some(ASYNCHRONOUS));
+        fields.put_flag(is_delta.then_some(DELTA));
         if let Some(replicas) = replicas {
             fields.put(REPLICAS, &codec::encode(replicas)?);
         }
         if let Some(wan) = wan {
             fields.put(WAN, &codec::encode(wan)?);
         }
-        if *is_impaired {
-            fields.put(IMPAIRED, &[]);
-        }
+        fields.put_flag(is_impaired.then_some(IMPAIRED));
         if let Some(version) = version_max {
             fields.put(VERSION_BOUND, &version.get().to_le_bytes());
         }
@@ -214,15 +221,18 @@ impl Extensions {
         if let Some(digest) = silence_digest {
             fields.put(SILENCE_DIGEST, &digest.get().to_le_bytes());
         }
-        if *accepts_large_reply {
-            fields.put(ACCEPTS_LARGE_REPLY, &[]);
-        }
+        fields.put_flag(accepts_large_reply.then_some(ACCEPTS_LARGE_REPLY));
         if let Some(known) = known_topology {
             fields.put(KNOWN_TOPOLOGY, &codec::encode(known)?);
         }
         if let Some(expected) = expected_keyspace {
             fields.put(EXPECTED_KEYSPACE, &codec::encode(expected)?);
         }
+        if let Some(count) = shed {
+            fields.put(SHED, &count.get().to_le_bytes());
+        }
+        fields.put_flag(is_renewal.then_some(RENEWAL));
+        fields.put_flag(is_step.then_some(STEP));
         Ok(())
     }
 
@@ -246,6 +256,9 @@ impl Extensions {
                 ACCEPTS_LARGE_REPLY => extensions.accepts_large_reply = true,
                 KNOWN_TOPOLOGY => extensions.known_topology = Some(codec::decode(value)?),
                 EXPECTED_KEYSPACE => extensions.expected_keyspace = Some(codec::decode(value)?),
+                SHED => extensions.shed = NonZeroU32::new(codec::decode(value)?),
+                RENEWAL => extensions.is_renewal = true,
+                STEP => extensions.is_step = true,
                 SILENCE_DIGEST => {
                     extensions.silence_digest = NonZeroU64::new(codec::decode(value)?)
                 }

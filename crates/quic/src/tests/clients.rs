@@ -2,7 +2,9 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use crate::clients::{ClientLimits, Clients, EVICTION_MARGIN};
+use atoll_protocol::sharing::EVICTION_MARGIN;
+
+use crate::clients::{ClientLimits, Clients};
 use crate::tests::pki::Authority;
 use crate::tests::{
     ADMIN, CLIENT, addr_of, any_node, bind, client_config, frame, node_config, pair, within,
@@ -23,7 +25,7 @@ fn each_client_all_applications_and_admins_have_a_limit_of_their_own() {
     assert_eq!(refusal.code, CloseCode::Overloaded);
     assert!(refusal.reason.contains(CLIENT) && refusal.reason.contains("10.0.0.1"), "{refusal:?}");
     let third = enter(CLIENT, 2).unwrap();
-    let refusal = enter("atoll://reef/client/other", 2).unwrap_err();
+    let refusal = enter(CLIENT, 3).unwrap_err();
     assert!(refusal.reason.contains("3 connections of applications"), "{refusal:?}");
 
     let _admin =
@@ -90,9 +92,9 @@ fn a_second_client_gets_about_half_of_the_connections() {
     };
     let first = fill(CLIENT);
     let second = fill("atoll://reef/client/other");
-    assert_eq!((first.len(), second.len(), fill(CLIENT).len()), (100, 49, 0));
+    assert_eq!((first.len(), second.len(), fill(CLIENT).len()), (100, 50, 0));
     drop(first);
-    assert_eq!(fill(CLIENT).len(), 51, "an evicted slot is not freed twice");
+    assert_eq!(fill(CLIENT).len(), 50, "an evicted slot is not freed twice");
 }
 
 #[tokio::test]

@@ -34,7 +34,7 @@ impl Writer {
                 && let Some(entry) = waiting.next()
             {
                 bytes += entry.data.len();
-                writes.push(async move { (entry, self.write(entry).await) });
+                writes.push(async move { (entry, retry::run(|| self.attempt(entry)).await) });
             }
             let Some((entry, result)) = writes.next().await else { return Ok(()) };
             bytes -= entry.data.len();
@@ -56,15 +56,6 @@ impl Writer {
                 Err(error) => return Err(error),
             }
         }
-    }
-
-    async fn write(&self, entry: &Entry) -> Result<(), ClientError> {
-        let mut attempt = 1;
-        while let Err(error) = self.attempt(entry).await {
-            tokio::time::sleep(retry::pause(&error, attempt).ok_or(error)?).await;
-            attempt += 1;
-        }
-        Ok(())
     }
 
     async fn attempt(&self, entry: &Entry) -> Result<(), ClientError> {

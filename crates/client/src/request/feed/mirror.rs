@@ -15,7 +15,7 @@ use parking_lot::RwLock;
 use tokio::sync::oneshot;
 
 use super::{Feed, KeyState, backoff};
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::profile::Profile;
 use crate::request::Keyspace;
 use crate::runtime::{self, Stopwatch};
@@ -26,6 +26,9 @@ const STALENESS_DEFAULT: Duration = Duration::from_secs(3);
 
 /// The pause before keys that did not fit are loaded again.
 const RELOAD_PAUSE: Duration = Duration::from_secs(10);
+
+/// Refusals of one page before the first load fails: about a minute.
+const REFUSALS_MAX: u32 = 35;
 
 /// An in-memory copy of the keys with a prefix, created by [`Keyspace::mirror`]. Cheap to clone.
 ///
@@ -156,7 +159,7 @@ impl LoadMirror {
             }),
         });
         while !shared.state.read().machine.is_ready() {
-            shared.update().await?;
+            shared.load_page().await?;
         }
         let (running, mut dropped) = oneshot::channel();
         let mirror = Mirror { shared: shared.clone(), _running: Arc::new(running) };
@@ -267,6 +270,19 @@ impl Shared {
             tracing::debug!(%error, "a mirror could not be updated");
             tokio::time::sleep(pause).await;
         }
+    }
+
+    /// Applies a page of the first load, which a rate limit or an overload only slows down.
+    async fn load_page(&self) -> Result<(), MirrorError> {
+        for refusals in 0..REFUSALS_MAX {
+            match self.update().await {
+                Err(MirrorError::Request(error)) if error.kind() == ErrorKind::Overloaded => {
+                    tokio::time::sleep(backoff(&error, refusals)).await;
+                }
+                result => return result,
+            }
+        }
+        self.update().await
     }
 
     /// Reads and applies one page.

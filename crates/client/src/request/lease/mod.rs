@@ -13,6 +13,7 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{Limits, RequestFuture, Target};
+use crate::dispatch::Purpose;
 use crate::error::Error;
 use crate::runtime::{self, Stopwatch};
 
@@ -227,10 +228,10 @@ impl Driver {
     }
 
     fn limits(&self) -> Limits {
-        Limits::begin(
-            &self.target.keyspace.profile,
-            self.target.deadline.min(self.machine.timeout()),
-        )
+        let allowed: Duration = self.target.deadline.min(self.machine.timeout());
+        let is_held: bool = self.machine.tenure().is_some();
+        let purpose = if is_held { Purpose::Renewal } else { Purpose::Single };
+        Limits { purpose, ..Limits::begin(&self.target.keyspace.profile, allowed) }
     }
 
     fn pause(&self) -> Duration {

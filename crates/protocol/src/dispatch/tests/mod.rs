@@ -1,6 +1,8 @@
 //! The decisions, in tables. The SDK's tests and the simulator run whole requests.
 
 mod cost;
+mod gates;
+mod hedges;
 mod retry;
 mod routing;
 

@@ -8,9 +8,10 @@ use crate::wire::{Failure, Invalid};
 
 use super::name;
 use crate::dispatch::Access::{Read, Write};
+use crate::dispatch::budget::{Cause, RetryBudget};
 use crate::dispatch::retry::KeyspaceHere::{Known, Unknown};
 use crate::dispatch::retry::Verdict::{OtherDc, OtherNode, Stop};
-use crate::dispatch::retry::{AttemptError, RetryBudget, decide};
+use crate::dispatch::retry::{AttemptError, decide};
 
 #[test]
 fn the_table_holds() {
@@ -51,20 +52,20 @@ fn the_table_holds() {
 #[test]
 fn budget_allows_a_burst_and_then_its_share() {
     let budget = RetryBudget::new(10);
-    assert_eq!((0..100).filter(|_| budget.spend()).count(), 10);
+    assert_eq!((0..100).filter(|_| budget.spend()).count(), 50);
     let retries = (0..1_000).filter(|_| {
         budget.earn();
         budget.spend()
     });
     assert_eq!(retries.count(), 100);
     (0..1_000).for_each(|_| budget.earn());
-    assert!(budget.can_spend());
-    assert_eq!((0..100).filter(|_| budget.spend()).count(), 10, "the purse has a bottom");
+    assert!(budget.allows(Cause::Gone));
+    assert_eq!((0..100).filter(|_| budget.spend()).count(), 50, "the balance is capped");
 }
 
 #[test]
 fn budget_of_zero_allows_none() {
     let budget = RetryBudget::new(0);
     budget.earn();
-    assert!(!budget.can_spend() && !budget.spend());
+    assert!(!budget.allows(Cause::Gone) && !budget.spend());
 }

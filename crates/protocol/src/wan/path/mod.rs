@@ -18,7 +18,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::bandwidth::TokenBucket;
+use super::bandwidth::Allowance;
 use super::{Bundle, Channel, Class, Scope, Traffic, UNMET_DEMAND};
 use crate::frame::Frame;
 use crate::mutants::{Mutant, seeded_bug};
@@ -48,7 +48,7 @@ pub struct Path {
     active: BTreeSet<u64>,
     /// The queued frames and bytes of each class.
     queued: BTreeMap<Class, (usize, usize)>,
-    bucket: TokenBucket,
+    bucket: Allowance,
     sequence: u64,
     /// Request bytes that may be sent before background traffic has its turn.
     background_waits_for: usize,

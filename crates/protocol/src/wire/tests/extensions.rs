@@ -37,6 +37,9 @@ const ALL: Extensions = Extensions {
     silence_digest: None,
     known_topology: None,
     expected_keyspace: None,
+    shed: None,
+    is_renewal: false,
+    is_step: false,
 };
 
 pub(super) fn call() -> Call {
@@ -164,4 +167,13 @@ fn golden_bytes_of_a_stored_digest() {
     let field = [11, 0, 8, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0];
     assert!(Request::Status.encode_meta(&extensions).unwrap().ends_with(&field));
     assert_eq!(status_with(&field), Some(extensions));
+}
+
+#[test]
+fn the_admission_extensions_keep_their_bytes() {
+    let shed = 7.try_into().ok();
+    let extensions = Extensions { shed, is_renewal: true, is_step: true, ..Extensions::NONE };
+    let meta = Request::Status.encode_meta(&extensions).unwrap();
+    assert_eq!(Request::decode_meta(&meta).unwrap().extensions, extensions);
+    assert_eq!(meta[4..], [32, 0, 4, 0, 0, 0, 7, 0, 0, 0, 33, 0, 0, 0, 0, 0, 34, 0, 0, 0, 0, 0]);
 }

@@ -7,23 +7,48 @@ use std::time::Duration;
 
 use atoll_node::cluster::net::Link;
 use atoll_node::runtime::env::Env;
-use atoll_protocol::dispatch::{AttemptError, Condition, NodeHealth, budget_for};
+use atoll_protocol::admission::Outcome;
+use atoll_protocol::dispatch::{AttemptError, Condition, LinkGates, NodeHealth, Pass, budget_for};
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::Epoch;
-use atoll_protocol::wire::{self, Envelope, Extended, NOTICE, Reply, Request};
+use atoll_protocol::wire::{self, Envelope, Extended, Extensions, NOTICE, Reply, Request};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use super::DEADLINE;
 use crate::check::releases::SDK_REQUEST_IDS;
 
 pub(super) struct Connection {
     env: Env,
     link: Arc<dyn Link>,
     pub(super) health: Mutex<NodeHealth>,
+    gates: Mutex<LinkGates>,
     pending: Mutex<BTreeMap<u64, oneshot::Sender<Frame>>>,
     requests: AtomicU64,
     is_stopping: AtomicBool,
+}
+
+/// A request in flight. Dropping it ends the request, also when a hedge has won.
+struct InFlight<'a> {
+    connection: &'a Connection,
+    id: u64,
+    pass: Option<Pass>,
+}
+
+impl InFlight<'_> {
+    fn finish(&mut self, outcome: Outcome) {
+        if let Some(pass) = self.pass.take() {
+            self.connection.gates.lock().finish(pass, outcome, self.connection.env.mono());
+        }
+    }
+}
+
+impl Drop for InFlight<'_> {
+    fn drop(&mut self) {
+        self.finish(Outcome::Dropped);
+        self.connection.pending.lock().remove(&self.id);
+    }
 }
 
 impl Connection {
@@ -33,6 +58,7 @@ impl Connection {
             env: env.clone(),
             link,
             health,
+            gates: Mutex::default(),
             pending: Mutex::default(),
             requests: AtomicU64::new(SDK_REQUEST_IDS),
             is_stopping: AtomicBool::new(false),
@@ -51,14 +77,20 @@ impl Connection {
         self.health.lock().degraded(self.env.mono()).unwrap_or(up)
     }
 
-    /// Sends a request. A timeout and a reported impairment update the node's health.
+    /// Sends a request, unless the gate refuses it. A timeout and a reported impairment update the node's health.
     pub(super) async fn call(
         &self,
         request: &Request,
         payload: Bytes,
         timeout: Duration,
     ) -> Result<(Extended<Reply>, Bytes), AttemptError<'static>> {
+        let (bytes, now) = (payload.len(), self.env.mono());
+        let pass = match self.gates.lock().admit(request, &Extensions::NONE, bytes, now, DEADLINE) {
+            Ok(pass) => pass,
+            Err(refusal) => return Ok((Reply::Failed(refusal).into(), Bytes::new())),
+        };
         let id = self.requests.fetch_add(1, Ordering::Relaxed);
+        let mut in_flight = InFlight { connection: self, id, pass };
         let envelope = Envelope {
             request: id,
             epoch: Epoch(1),
@@ -66,6 +98,7 @@ impl Connection {
         };
         let mut request = Extended::<&Request>::from(request);
         request.extensions.accepts_extensions = true;
+        request.extensions.shed = pass.and_then(|pass| pass.shed);
         let frame = request.to_frame(payload, envelope).expect("requests are short");
         if !self.is_usable() || self.link.send(frame).is_err() {
             return Err(AttemptError::NotSent);
@@ -73,10 +106,11 @@ impl Connection {
         let (sender, receiver) = oneshot::channel();
         self.pending.lock().insert(id, sender);
         let Some(received) = self.env.until(self.env.mono().after(timeout), receiver).await else {
-            self.pending.lock().remove(&id);
+            in_flight.finish(Outcome::TimedOut);
             return Err(AttemptError::TimedOut(self.health.lock().on_timeout(self.env.mono())));
         };
         let frame = received.map_err(|_| AttemptError::Lost)?;
+        in_flight.finish(Outcome::Served);
         let reply = wire::from_extended_frame::<Reply>(&frame).expect("nodes send valid replies");
         if reply.extensions.is_impaired {
             self.health.lock().on_impaired();

@@ -2,6 +2,7 @@
 //!
 //! It keeps the founding topology. After a move its requests are forwarded, like those of a client with an outdated view.
 
+mod run;
 mod peer;
 mod connection;
 
@@ -10,25 +11,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_node::runtime::env::Env;
-use atoll_protocol::dispatch::{
-    Access, AttemptError, Condition, Dispatch, Nodes, Preference, Reach, RetryBudget,
-};
+use atoll_protocol::dispatch::{Access, Condition, Nodes, Preference, Reach, RetryBudget};
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::token::{Partition, Token};
 use atoll_protocol::topology::{Placement, Right, Topology};
-use atoll_protocol::wire::{ClusterView, Failure, Reply, Request};
+use atoll_protocol::wire::{ClusterView, Reply, Request};
 use bytes::Bytes;
 
 use crate::exec::ProcessId;
 use crate::net::Dial;
 use peer::Peer;
+use run::Run;
 
 /// The default deadline of the SDK.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(1);
 
-/// Its default timeout of a read attempt and of a dial.
+/// Its default delay of a hedge, and timeout of a dial.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Its default number of attempts.
@@ -85,58 +85,7 @@ impl Sdk {
         payload: Bytes,
         only: Option<NodeIndex>,
     ) -> Option<(Reply, Bytes)> {
-        let view = self.view(request, only);
-        let deadline = self.env.mono().after(DEADLINE);
-        let left = || deadline.since(self.env.mono());
-        let mut dispatch = Dispatch::new(view.access, DEADLINE, ATTEMPT_TIMEOUT, ATTEMPTS_MAX);
-        let mut last = Failure::Unavailable { level: Level::One, dc: None, needed: 1, alive: 0 };
-        self.budget.earn();
-        while !left().is_zero() {
-            let Some(node) = dispatch.choose(&view, self.env.random_u64()) else {
-                let Some(pause) = dispatch.next_pass(None) else { break };
-                self.env.sleep(pause).await;
-                continue;
-            };
-            let Some(peer) = self.peers.get(&node) else { continue };
-            let dialled = deadline.min(self.env.mono().after(ATTEMPT_TIMEOUT));
-            let Some(connection) = self.env.until(dialled, peer.connection()).await.flatten()
-            else {
-                continue;
-            };
-            let health = *connection.health.lock();
-            if let Some(timeout) = dispatch.probe_timeout(&view, &health, self.env.mono(), left()) {
-                let probed = connection.call(&Request::Features, Bytes::new(), timeout).await;
-                if !probed
-                    .is_ok_and(|(reply, _)| !reply.extensions.is_impaired && connection.is_usable())
-                {
-                    dispatch.on_probe_failed();
-                    continue;
-                }
-            }
-            let timeout = dispatch.begin_attempt(&self.budget, left());
-            let (reply, value) = match connection.call(request, payload.clone(), timeout).await {
-                Ok(answered) => answered,
-                Err(error) if dispatch.should_retry(&view, &self.budget, error, left()) => continue,
-                Err(_) => return None,
-            };
-            let failure =
-                if let Reply::Failed(failure) = &reply.message { Some(failure) } else { None };
-            let is_impaired = reply.extensions.is_impaired;
-            if !is_impaired {
-                connection.health.lock().on_result(failure);
-            }
-            let Some(failure) = failure else { return Some((reply.message, value)) };
-            last = failure.clone();
-            let error = if is_impaired {
-                AttemptError::Impaired(failure)
-            } else {
-                AttemptError::Failed(failure)
-            };
-            if !dispatch.should_retry(&view, &self.budget, error, left()) {
-                break;
-            }
-        }
-        Some((Reply::Failed(last), Bytes::new()))
+        Run::new(self.view(request, only), request, payload).attempts().await
     }
 
     fn view(&self, request: &Request, only: Option<NodeIndex>) -> View<'_> {

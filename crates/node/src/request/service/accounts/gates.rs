@@ -44,6 +44,8 @@ pub(in crate::request::service) struct Load {
     pub(in crate::request::service) deadline: MonoTime,
     /// A light client's request is raised from `Normal` to `Light`.
     pub(in crate::request::service) priority: Priority,
+    /// The write that follows this read. The operation is refused now if that write would be.
+    pub(in crate::request::service) then: Option<AccessKind>,
 }
 
 #[derive(Default)]
@@ -70,6 +72,10 @@ impl Gates {
         key: &[u8],
         at: MonoTime,
     ) -> Option<Pass> {
+        if let Some(access) = load.then {
+            let write = Load { class: RequestClass { access, ..load.class }, then: None, ..load };
+            self.cancel(&self.admit(account, write, key, at)?);
+        }
         let ClassGate { gate, largest } = &mut *self.of(load.class).lock();
         let priority = || {
             let own: usize = account.in_flight.load(Relaxed);
@@ -101,6 +107,10 @@ impl Gates {
     /// Ends a request that got no reply.
     pub(super) fn cancel(&self, pass: &Pass) {
         self.of(pass.class).lock().gate.cancel(pass.ticket);
+    }
+
+    pub(super) fn is_shedding(&self, now: MonoTime) -> bool {
+        self.0.iter().any(|of| of.lock().gate.is_shedding(now))
     }
 
     fn of(&self, class: RequestClass) -> &Mutex<ClassGate> {

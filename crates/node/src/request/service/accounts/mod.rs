@@ -20,7 +20,7 @@ use std::time::Duration;
 use atoll_protocol::identity::Role;
 use atoll_protocol::ids::Name;
 use atoll_protocol::limits::Limit;
-use atoll_protocol::sharing::{FLOOD_MIN, RateLimiter, SHARE_MIN, Share};
+use atoll_protocol::sharing::{FLOOD_MIN, RateLimiter, SHARE_MIN, Share, Step};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::Right;
 use atoll_protocol::wire::Failure;
@@ -56,6 +56,7 @@ pub(super) struct Demand<'a> {
     pub(super) key: &'a [u8],
     /// The number of operations in the request.
     pub(super) count: u32,
+    pub(super) step: Step,
     /// Whether it is answered at once, and needs no slot.
     pub(super) is_immediate: bool,
     /// A later reply is a sign of queueing.
@@ -104,7 +105,7 @@ impl Accounts {
         if let Role::Client { name } = role
             && let Some(limit) = view.topology.rate_limits().get(name)
         {
-            account.check_rate(*limit, demand.count, at)?;
+            account.check_rate(*limit, demand, at)?;
         }
         let Some((keyspace, right)) = demand.data else { return Ok(slot) };
         if counts.reads + counts.writes == 0 {
@@ -153,6 +154,11 @@ impl Accounts {
             share.on_overload(at, || self.competitors(at));
             self.is_capped.store(share.cap(at) < usize::MAX, Relaxed);
         }
+    }
+
+    /// Whether any gate has recently refused requests.
+    pub(super) fn is_shedding(&self, now: MonoTime) -> bool {
+        self.gates.is_shedding(now)
     }
 
     /// Increments one counter of a client, and returns its value for this thread and period.
@@ -229,10 +235,19 @@ impl Accounts {
 }
 
 impl Account {
-    fn check_rate(&self, limit: NonZeroU32, count: u32, at: MonoTime) -> Result<(), Failure> {
+    fn check_rate(
+        &self,
+        limit: NonZeroU32,
+        demand: Demand<'_>,
+        at: MonoTime,
+    ) -> Result<(), Failure> {
         let mut limiter = self.limiter.lock();
         limiter.take_if(|limiter| limiter.per_second() != limit);
-        let admitted = limiter.get_or_insert(RateLimiter::new(limit)).admit(count, at);
+        let admitted = limiter.get_or_insert(RateLimiter::new(limit)).admit_step(
+            demand.step,
+            demand.count,
+            at,
+        );
         admitted.map_err(|retry_after| Failure::Overloaded { what: Limit::ClientRate, retry_after })
     }
 }

@@ -30,6 +30,7 @@ impl Rig {
             data: Some((&keyspace, Right::Read)),
             key: key.as_bytes(),
             count: 1,
+            step: Step::Other,
             is_immediate: false,
             slow_after: SLOW_LOCAL,
             load: None,

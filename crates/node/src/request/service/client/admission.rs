@@ -14,7 +14,7 @@ use atoll_protocol::identity::Identity;
 use atoll_protocol::ids::Name;
 use atoll_protocol::limits::Limit;
 use atoll_protocol::quorum::Level;
-use atoll_protocol::sharing::{SLOW_LOCAL, SLOW_REMOTE};
+use atoll_protocol::sharing::{SLOW_LOCAL, SLOW_REMOTE, Step};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::Right;
 use atoll_protocol::wire::{Access, BATCH_KEYS_MAX, Class, Failure, Rule};
@@ -35,6 +35,7 @@ pub(super) struct Requirements {
     pub(super) kind: Option<RequestKind>,
     /// The number of its operations.
     pub(super) count: usize,
+    pub(super) step: Step,
     /// Whether it is answered at once, and needs no slot.
     pub(super) is_immediate: bool,
     pub(super) keys: Option<KeyRequest>,
@@ -63,7 +64,15 @@ impl From<Access<'_>> for Requirements {
             Rule::Grant(keyspace, right) => Permission::Grant(keyspace.clone(), right),
             Rule::Admin(operation) => Permission::Admin(operation),
         };
-        Self { permission, class, kind: None, count: 1, is_immediate: false, keys: None }
+        Self {
+            permission,
+            class,
+            kind: None,
+            count: 1,
+            step: Step::Other,
+            is_immediate: false,
+            keys: None,
+        }
     }
 }
 
@@ -71,7 +80,15 @@ impl Requirements {
     /// For a request that reads or writes the records of `keyspace`.
     pub(super) fn data(keyspace: &Name, right: Right, kind: Option<RequestKind>) -> Self {
         let permission = Permission::Grant(keyspace.clone(), right.min(Right::Write));
-        Self { permission, class: Class::Data, kind, count: 1, is_immediate: false, keys: None }
+        Self {
+            permission,
+            class: Class::Data,
+            kind,
+            count: 1,
+            step: Step::Other,
+            is_immediate: false,
+            keys: None,
+        }
     }
 }
 
@@ -95,7 +112,7 @@ impl ClientService {
         }
         let is_data = request.class == Class::Data;
         if is_data
-            && !self.parts.scaling.admits(at)
+            && !self.is_below_cap(request, at)
             && let Some(kind) = request.kind
         {
             return Err(NotAdmitted::RateLimited(kind));
@@ -152,6 +169,13 @@ impl ClientService {
             .ok_or_else(|| overloaded(Limit::OperationsInflight))
     }
 
+    fn is_below_cap(&self, request: &Requirements, at: MonoTime) -> bool {
+        match request.step {
+            Step::Overwrite => self.parts.scaling.admits_overwrite(at),
+            _ => self.parts.scaling.admits(at),
+        }
+    }
+
     /// The checks that depend on the topology.
     fn check_view(
         &self,
@@ -184,8 +208,15 @@ impl ClientService {
         let load: Option<Load> = data
             .zip(request.keys)
             .and_then(|(data, keys)| self.load_of(view, data, keys, count as usize));
-        let demand =
-            Demand { data, key, count, is_immediate: request.is_immediate, slow_after, load };
+        let demand = Demand {
+            data,
+            key,
+            count,
+            step: request.step,
+            is_immediate: request.is_immediate,
+            slow_after,
+            load,
+        };
         self.admin.reports.accounts.charge(view, &caller.role, demand, at).inspect_err(|failure| {
             if let Some(load) = load
                 && let Failure::Overloaded {

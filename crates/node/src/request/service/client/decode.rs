@@ -13,7 +13,8 @@ use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::keyspace::ExpectedKeyspace;
 use atoll_protocol::quorum::Level;
-use atoll_protocol::serial::write_level;
+use atoll_protocol::serial::{Precondition, write_level};
+use atoll_protocol::sharing::Step;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Grouping;
 use atoll_protocol::topology::Edit;
@@ -41,6 +42,7 @@ pub(super) struct ClientRequest {
     pub(super) trace: Option<TraceContext>,
     pub(super) expected: Option<ExpectedKeyspace>,
     pub(super) priority: Priority,
+    pub(super) is_step: bool,
     /// The requests for this node that the SDK has refused itself.
     pub(super) shed: Option<NonZeroU32>,
 }
@@ -81,6 +83,7 @@ pub(super) fn decode(frame: &Frame, reply_to: &mut ReplyTo) -> Result<ClientRequ
     let operation = convert(request.message, expected)?;
     requirements.kind = operation.kind();
     requirements.count = operation.count();
+    requirements.step = operation.step();
     if let Operation::Admin(admin) = &operation
         && let AdminRequest::Call(call) = &**admin
     {
@@ -94,10 +97,11 @@ pub(super) fn decode(frame: &Frame, reply_to: &mut ReplyTo) -> Result<ClientRequ
         requirements = Access { rule: cancel.rule(), class: Class::Discovery }.into();
     }
     let trace = request.extensions.trace.filter(|trace| trace.is_sampled());
-    let is_renewal: bool =
-        request.extensions.is_renewal && matches!(operation, Operation::Serial(_));
+    let is_renewal: bool = request.extensions.is_renewal
+        && matches!(operation, Operation::Serial(_) | Operation::Get { .. });
     Ok(ClientRequest {
         priority: if is_renewal { Priority::Exempt } else { Priority::Normal },
+        is_step: request.extensions.is_step,
         shed: request.extensions.shed,
         operation,
         requirements,
@@ -144,7 +148,22 @@ impl Operation {
             | Self::CancelFeed(_)
             | Self::Admin(_) => return None,
         };
-        Some(KeyRequest { level, bytes, deadline, priority })
+        Some(KeyRequest { level, bytes, deadline, priority, is_step: false })
+    }
+
+    /// Inferred from the request, so that rate limits treat older SDKs and an application's own get and put alike.
+    fn step(&self) -> Step {
+        match self {
+            Self::Get { touch: None, .. } | Self::Contexts(_) => Step::Read,
+            Self::Put(put) if put.context.is_some() => Step::Overwrite,
+            Self::Puts(batch) if batch.items.iter().all(|put| put.context.is_some()) => {
+                Step::Overwrite
+            }
+            Self::Serial(serial) if serial.change.condition != Precondition::Always => {
+                Step::Overwrite
+            }
+            _ => Step::Other,
+        }
     }
 
     fn count(&self) -> usize {

@@ -22,6 +22,8 @@ pub(super) struct KeyRequest {
     pub(super) bytes: usize,
     pub(super) deadline: MonoTime,
     pub(super) priority: Priority,
+    /// Whether it is the read or the write of an operation that has both.
+    pub(super) is_step: bool,
 }
 
 impl ClientService {
@@ -34,19 +36,24 @@ impl ClientService {
         request: KeyRequest,
         count: usize,
     ) -> Option<Load> {
-        let KeyRequest { level, bytes, deadline, priority } = request;
+        let KeyRequest { level, bytes, deadline, priority, is_step } = request;
         let has_one_dc: bool = view.topology.dcs().len() == 1;
         if right == Right::Read
+            && !is_step
             && (level == Some(Level::LocalOne) || level == Some(Level::One) && has_one_dc)
         {
             return None;
         }
         let keyspace = view.keyspace(keyspace)?;
         let level: Level = level.unwrap_or_else(|| Kind::of(keyspace).level());
-        let access: AccessKind = match right {
-            Right::Read => AccessKind::Read,
-            _ if keyspace.id.is_serial() => AccessKind::SerialWrite,
-            _ => AccessKind::Write,
+        // A serial write may have another level than its read, and is admitted separately.
+        let is_step: bool = is_step && !keyspace.id.is_serial();
+        let write =
+            if keyspace.id.is_serial() { AccessKind::SerialWrite } else { AccessKind::Write };
+        let (access, then, priority): (AccessKind, Option<AccessKind>, Priority) = match right {
+            Right::Read => (AccessKind::Read, is_step.then_some(write), priority),
+            _ if is_step => (write, None, Priority::Light),
+            _ => (write, None, priority),
         };
         let own: DcIndex = self.parts.deps.cluster.own_dc();
         let is_remote: bool = !has_one_dc && !level.is_local() && {
@@ -58,7 +65,7 @@ impl ClientService {
             local < replicas_needed(level, all)
         };
         let class = RequestClass { level, access, is_remote };
-        Some(Load { class, cost: cost(count, bytes), deadline, priority })
+        Some(Load { class, cost: cost(count, bytes), deadline, priority, then })
     }
 
     #[cold]

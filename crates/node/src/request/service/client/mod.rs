@@ -42,6 +42,7 @@ use crate::telemetry::request_latency::RequestKind;
 
 use admission::NotAdmitted;
 use decode::{ClientRequest, Operation, decode};
+use load::KeyRequest;
 
 use stopping::Stopping;
 
@@ -77,14 +78,16 @@ impl ClientService {
         if let Err(limit) = admitted {
             return reply_to.fail(overloaded(limit));
         }
-        let ClientRequest { operation, mut requirements, trace, expected, priority, shed } =
+        let ClientRequest { operation, mut requirements, trace, expected, priority, is_step, shed } =
             match decode(&frame, &mut reply_to) {
                 Ok(request) => request,
                 Err(failure) => return reply_to.fail(failure),
             };
         let params =
             RequestParams { expected, ..RequestParams::new(&self.parts.deps, &frame, trace) };
-        requirements.keys = operation.key_request(frame.payload.len(), params.deadline, priority);
+        requirements.keys = operation
+            .key_request(frame.payload.len(), params.deadline, priority)
+            .map(|keys| KeyRequest { is_step, ..keys });
         if let Some(shed) = shed {
             self.parts.deps.replica.counters().add(Counter::ShedByClients, shed.get().into());
         }

@@ -61,6 +61,11 @@ impl RedisService {
         &self.0.admin.reports.audit
     }
 
+    /// Whether the node is beyond its capacity, as opposed to having a full queue for a moment.
+    pub fn is_shedding(&self) -> bool {
+        self.0.admin.reports.accounts.is_shedding(self.0.parts.deps.env.mono())
+    }
+
     /// The database with this number, if `client` has any right to it.
     pub fn open(&self, client: &Identity, number: u16) -> Option<OpenDatabase> {
         let view = self.0.parts.deps.cluster.view();
@@ -127,6 +132,7 @@ impl RedisService {
             bytes: 0,
             deadline,
             priority: Priority::Normal,
+            is_step: false,
         });
         let (params, slot) = self.admit(client, &requirements, &request.key, deadline).await?;
         let params = RequestParams { expected, ..params };

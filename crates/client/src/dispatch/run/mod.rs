@@ -9,12 +9,16 @@
 //! # Cancellation
 //! Dropping the future abandons the request. A node that has received it still executes it.
 
+mod hedge;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use atoll_protocol::admission;
 use atoll_protocol::dispatch::{Access, AttemptError, Dispatch, NodeHealth, Reach, shows_old_view};
-use atoll_protocol::ids::{Epoch, NodeIndex};
+use atoll_protocol::frame::Frame;
+use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::wire::{ClusterMismatch, Request};
 use tokio::sync::watch;
 use tokio::time::timeout_at;
@@ -25,8 +29,9 @@ use super::view::View;
 use super::{Aim, Answer, Dispatcher, Job, Limits};
 use crate::cluster::Snapshot;
 use crate::error::{Error, Operation, Outcome};
-use crate::link::{Link, Peer, RequestSlot};
+use crate::link::{Admitted, Link, Peer, RequestSlot};
 use crate::runtime;
+use hedge::Overdue;
 
 /// The longest wait for a move to a rebuilt cluster, which takes the refresher's pause and five round trips of up to 300 ms.
 const MOVE_WAIT: Duration = Duration::from_secs(2);
@@ -43,68 +48,101 @@ struct Run<'a> {
     moved: Option<watch::Receiver<()>>,
 }
 
+/// An admitted attempt at one node.
+struct Attempt<'a> {
+    dispatcher: &'a Dispatcher,
+    job: &'a Job,
+    snapshot: &'a Snapshot,
+    link: &'a Link,
+    admitted: Admitted<'a>,
+}
+
+type Attempted = Result<Answer, Box<Unanswered>>;
+
 impl Dispatcher {
     /// Runs `job` to its answer.
     pub(crate) async fn run(&self, job: &Job) -> Result<Answer, Error> {
-        let mut run = Run::new(self, job);
+        Run::new(self, job).attempts().await
+    }
+}
+
+impl Attempt<'_> {
+    /// Ends with a reply, or with `None` if the connection broke.
+    fn on_reply(&mut self, frame: Option<Frame>) -> Attempted {
+        let frame: Frame = frame.ok_or_else(|| Unanswered::Lost(self.link.end_reason()))?;
+        self.admitted.finish(admission::Outcome::Served);
+        if frame.epoch > self.snapshot.epoch() {
+            self.dispatcher.stale.notify_one();
+        }
+        attempt::read(self.link, self.job, frame)
+    }
+
+    fn on_deadline(&mut self) -> Attempted {
+        self.admitted.finish(admission::Outcome::TimedOut);
+        self.link.on_timeout();
+        Err(Unanswered::TimedOut.into())
+    }
+}
+
+impl<'a> Run<'a> {
+    /// Makes the remaining attempts.
+    async fn attempts(&mut self) -> Result<Answer, Error> {
+        let (dispatcher, job) = (self.dispatcher, self.job);
         loop {
-            if self.is_closed() {
-                return Err(Error::Closed);
-            }
             let mut now: Instant = runtime::now();
-            if now >= job.limits.deadline {
-                return Err(run.late(Outcome::NotApplied));
-            }
-            let snapshot: Arc<Snapshot> = self.snapshot();
-            let Some(node) = run.choose(&snapshot, now) else {
-                Box::pin(run.next_pass()).await?;
+            self.check_open(now)?;
+            let snapshot: &Snapshot = &dispatcher.snapshot();
+            let Some(node) = self.choose(snapshot, now) else {
+                Box::pin(self.next_pass()).await?;
                 continue;
             };
             let Some(peer) = snapshot.peer(node) else { continue };
             let mut link: Option<Arc<Link>> = peer.usable_link(now);
             if !link.as_ref().is_some_and(|link| link.is_verified(snapshot.claim())) {
-                link = Box::pin(run.connect(&snapshot, peer)).await;
+                link = Box::pin(self.connect(snapshot, peer)).await;
                 now = runtime::now();
             }
-            let Some(link) = &link else { continue };
+            let Some(link) = link.as_deref() else { continue };
+            let Some(mut attempt) = self.admit(snapshot, link, now)? else { continue };
             link.add_to_burst(now);
             let mut slot: Option<RequestSlot<'_>> = link.try_slot(job.payload.len());
-            if slot.is_none() {
+            // A renewal does not queue: it uses the margin below the node's limit.
+            if slot.is_none() && !job.extensions.is_renewal {
                 slot = Box::pin(link.slot(job.payload.len(), job.limits.deadline)).await;
-                now = runtime::now();
+                now = if slot.is_some() { runtime::now() } else { job.limits.deadline };
             }
-            if slot.is_none() {
-                return Err(run.late(Outcome::NotApplied));
-            }
-            if let Some(timeout) = run.probe_timeout(&snapshot, link, now) {
+            if let Some(timeout) = self.probe_timeout(snapshot, link, now) {
                 if !Box::pin(link.probe(timeout)).await {
-                    run.dispatch.on_probe_failed();
+                    self.dispatch.on_probe_failed();
                     continue;
                 }
                 now = runtime::now();
             }
-            let timeout: Duration = run.begin_attempt(now);
-            let until: Instant = now + timeout;
-            let unanswered: Unanswered = match attempt::send(link, job, snapshot.epoch(), timeout) {
-                Ok(ref mut sent) => match timeout_at(until.into(), sent.ticket.reply()).await {
-                    Ok(Some(frame)) => {
-                        run.compare(&snapshot, frame.epoch);
-                        match attempt::read(link, job, frame) {
-                            Ok(answer) => return Ok(answer),
-                            Err(unanswered) => *unanswered,
-                        }
+            let left: Duration = self.left(now);
+            if left.is_zero() {
+                attempt.admitted.finish(admission::Outcome::TimedOut);
+                return Err(self.late(Outcome::NotApplied));
+            }
+            let wait: Duration = self.begin_attempt(now);
+            let shed = attempt.admitted.shed();
+            let attempted: Attempted = match attempt::send(link, job, snapshot.epoch(), left, shed)
+            {
+                Ok(ref mut sent) => {
+                    match timeout_at((now + wait).into(), sent.ticket.reply()).await {
+                        Ok(frame) => attempt.on_reply(frame),
+                        Err(_) if wait == left => attempt.on_deadline(),
+                        Err(_) => self.hedge(Overdue { attempt, sent, waited: wait }).await,
                     }
-                    Ok(None) => Unanswered::Lost(link.end_reason()),
-                    Err(_) => Unanswered::TimedOut(link.on_timeout()),
-                },
-                Err(unanswered) => *unanswered,
+                }
+                Err(unanswered) => Err(unanswered),
             };
-            run.prepare_retry(unanswered, &snapshot, link)?;
+            match attempted {
+                Ok(answer) => return Ok(answer),
+                Err(unanswered) => self.prepare_retry(*unanswered, snapshot, link)?,
+            }
         }
     }
-}
 
-impl<'a> Run<'a> {
     fn new(dispatcher: &'a Dispatcher, job: &'a Job) -> Self {
         dispatcher.budget.earn();
         dispatcher.counts.requests.fetch_add(1, Ordering::Relaxed);
@@ -118,13 +156,47 @@ impl<'a> Run<'a> {
         }
     }
 
+    /// Fails if the client is closed or the deadline has passed.
+    fn check_open(&mut self, now: Instant) -> Result<(), Error> {
+        if self.dispatcher.is_closed() {
+            return Err(Error::Closed);
+        }
+        if now >= self.job.limits.deadline {
+            return Err(self.late(Outcome::NotApplied));
+        }
+        Ok(())
+    }
+
+    /// Passes the gate of `link`. Its refusal counts like one of the node, and gives `None` if it is retried.
+    #[inline]
+    fn admit<'s>(
+        &mut self,
+        snapshot: &'s Snapshot,
+        link: &'s Link,
+        now: Instant,
+    ) -> Result<Option<Attempt<'s>>, Error>
+    where
+        'a: 's,
+    {
+        let (dispatcher, job) = (self.dispatcher, self.job);
+        match link.admit(&job.request, &job.extensions, job.payload.len(), now, job.limits.allowed)
+        {
+            Ok(admitted) => Ok(Some(Attempt { dispatcher, job, snapshot, link, admitted })),
+            Err(failure) => {
+                self.begin_attempt(now);
+                let refusal = Unanswered::Failed { failure, is_impaired: false };
+                self.prepare_retry(refusal, snapshot, link).map(|()| None)
+            }
+        }
+    }
+
     fn choose(&mut self, snapshot: &Snapshot, now: Instant) -> Option<NodeIndex> {
         self.dispatch.choose(&self.view(snapshot, now), self.dispatcher.prng.bits())
     }
 
     /// The timeout of the probe that must precede a write, if any.
     fn probe_timeout(&self, snapshot: &Snapshot, link: &Link, now: Instant) -> Option<Duration> {
-        if self.job.access() == Access::Read {
+        if self.job.access() == Access::Read || now >= self.job.limits.deadline {
             return None;
         }
         // A copy, because the view takes the same lock.
@@ -137,7 +209,7 @@ impl<'a> Run<'a> {
         )
     }
 
-    /// Counts an attempt and returns its timeout.
+    /// Counts an attempt and returns the time after which it is overdue.
     fn begin_attempt(&mut self, now: Instant) -> Duration {
         if self.dispatch.attempts() > 0 {
             self.dispatcher.counts.retries.fetch_add(1, Ordering::Relaxed);
@@ -161,18 +233,13 @@ impl<'a> Run<'a> {
         let node = || link.node().clone();
         let (is_retried, error) = match unanswered {
             Unanswered::Hopeless(error) => return Err(error),
-            Unanswered::TimedOut(silence) => {
-                let mut outcome = Outcome::Unknown;
-                if operation == Operation::Read {
-                    outcome = Outcome::NotApplied;
-                    self.last = Some(Box::new(Error::Lost {
-                        node: node(),
-                        operation,
-                        reason: "it took too long".to_owned(),
-                    }));
-                }
-                let is_retried = self.should_retry(snapshot, AttemptError::TimedOut(silence));
-                return if is_retried { Ok(()) } else { Err(self.late(outcome)) };
+            Unanswered::TimedOut if operation == Operation::Write => {
+                return Err(self.late(Outcome::Unknown));
+            }
+            Unanswered::TimedOut => {
+                let reason = "it took too long".to_owned();
+                self.last = Some(Box::new(Error::Lost { node: node(), operation, reason }));
+                return Err(self.late(Outcome::NotApplied));
             }
             Unanswered::NotSent(reason) => (
                 self.should_retry(snapshot, AttemptError::NotSent),
@@ -287,13 +354,6 @@ impl<'a> Run<'a> {
 
         self.dials.clear();
         Ok(())
-    }
-
-    /// Asks for a refresh when a node is ahead of `snapshot`.
-    fn compare(&self, snapshot: &Snapshot, epoch: Epoch) {
-        if epoch > snapshot.epoch() {
-            self.dispatcher.stale.notify_one();
-        }
     }
 
     /// The error for an expired deadline. A node's error or a dial failure is preferred as more

@@ -1,0 +1,89 @@
+//! The budget that all retries and hedges of a client share.
+//!
+//! Each request earns a fraction of a retry. As the balance falls, hedges stop first and retries of refusals next. The rest is
+//! reserved for the failover from a sick node.
+//!
+//! Invariant: beyond a burst of [`BURST`], attempts that add load stay within the budget's share of the requests.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use crate::mutants::{Mutant, seeded_bug};
+
+/// The cost of one retry, in thousandths.
+const RETRY_COST: u64 = 1_000;
+
+/// Maximum accumulated retries. Most are for refusals, which cost a node little.
+const BURST: u64 = 50;
+
+/// The part of a full budget that slow reads may use. Small, because a node executes each of them.
+const SLOW_BURST: u64 = 10;
+
+/// The retries that an overload cannot use up.
+const FAILOVER_RESERVE: u64 = 10;
+
+/// Retries and hedges that may still be made, shared by all requests of a client.
+#[derive(Debug)]
+pub struct RetryBudget {
+    /// The credit per request, in thousandths of a retry.
+    earned: u64,
+    /// The maximum balance, in thousandths of a retry.
+    cap: u64,
+    saved: AtomicU64,
+}
+
+/// Why another attempt is wanted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// The node replies, but not in time.
+    Slow,
+    /// The node is overloaded.
+    Refused,
+    /// The node has reported another failure.
+    Failed,
+    /// The node does no work for the request, so the attempt adds no load. It needs a token, but spends none.
+    Gone,
+}
+
+impl RetryBudget {
+    /// A budget of `percent` retries per 100 requests, initially full. 0 allows none.
+    pub fn new(percent: u32) -> Self {
+        let cap = if percent == 0 { 0 } else { BURST * RETRY_COST };
+        let earned = u64::from(percent) * RETRY_COST / 100;
+        Self { earned, cap, saved: AtomicU64::new(cap) }
+    }
+
+    /// Credits the budget for one request.
+    pub fn earn(&self) {
+        let more = |saved: u64| (saved < self.cap).then(|| self.cap.min(saved + self.earned));
+        // A full budget is only read, so that threads do not contend for it.
+        let _ = self.saved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more);
+    }
+
+    /// Charges a retry to the budget; false if the budget is insufficient.
+    pub fn spend(&self) -> bool {
+        self.spend_above(0)
+    }
+
+    /// Whether it ever allows a retry.
+    pub(super) fn is_enabled(&self) -> bool {
+        self.cap > 0
+    }
+
+    /// Whether the budget allows another attempt, which is then charged.
+    pub(super) fn allows(&self, cause: Cause) -> bool {
+        match cause {
+            Cause::Slow => {
+                seeded_bug(Mutant::HedgesAreFree) || self.spend_above(BURST - SLOW_BURST)
+            }
+            Cause::Refused => self.spend_above(FAILOVER_RESERVE),
+            Cause::Failed => self.spend(),
+            Cause::Gone => self.saved.load(Ordering::Relaxed) >= RETRY_COST,
+        }
+    }
+
+    fn spend_above(&self, reserve: u64) -> bool {
+        let less =
+            |saved: u64| saved.checked_sub(RETRY_COST).filter(|left| *left >= reserve * RETRY_COST);
+        self.saved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less).is_ok()
+    }
+}
