@@ -28,7 +28,7 @@ macro_rules! counters {
             $($(#[doc = $doc])+ $counter,)+
         }
 
-        /// Their names, units and metrics, in the order of [`Counter`].
+        /// The name, unit and metric of each counter, in the order of [`Counter`].
         const COUNTERS: &[(&str, Unit, Metric)] = &[
             $(($name, Unit::$unit, Metric::counter($metric, $counted, concat!($($doc),+)))),+
         ];
@@ -52,91 +52,91 @@ counters! {
     ShedByClients = "shed_by_clients", Count, "atoll.admission.shed_by_clients" "{request}";
     /// Changes of serial keys that this node decided, including failed conditions.
     SerialChanges = "serial_changes", Count, "atoll.serial.changes" "{change}";
-    /// Prepare rounds of serial keys. A node that wrote a key last needs none.
+    /// Prepare rounds for serial keys. The node that last wrote a key skips this round.
     SerialPrepares = "serial_prepares", Count, "atoll.serial.prepares" "{round}";
-    /// Accept rounds of serial keys. One decides all changes that wait for its key.
+    /// Accept rounds for serial keys. Each round decides all queued changes of one key.
     SerialAccepts = "serial_accepts", Count, "atoll.serial.accepts" "{round}";
     /// Times that this node waited for another proposer of a serial key.
     SerialContentions = "serial_contentions", Count, "atoll.serial.contentions" "{round}";
-    /// Reads of a Redis or memcached client that were shown only the newest of several concurrent values.
+    /// Redis or memcached reads that returned only the newest of several concurrent values.
     HiddenSiblings = "hidden_siblings", Count, "atoll.redis.hidden_siblings" "{read}";
     /// Replicas that missed a put.
     ReplicasMissed = "replicas_missed", Count, "atoll.coordinator.replicas_missed" "{replica}";
     /// Batches of gets that were sent to other replicas.
     ReadBatches = "read_batches", Count, "atoll.coordinator.read_batches" "{batch}";
-    /// Gets that their batch completed, because all replicas agreed in time.
+    /// Gets completed by a batched read, because all replicas agreed in time.
     BatchedGets = "batched_gets", Count, "atoll.coordinator.batched_gets" "{request}";
-    /// Puts and gets that began again because the topology had changed.
+    /// Puts and gets restarted after a topology change.
     Replanned = "requests_replanned", Count, "atoll.coordinator.replanned" "{request}";
-    /// Pages of scans that it answered.
+    /// Scan pages that this node returned.
     ScanPages = "scan_pages", Count, "atoll.coordinator.scan_pages" "{page}";
-    /// Stored keys that were looked at for these pages: deleted ones and those of other keyspaces, too.
+    /// Stored keys examined by scans, including deleted keys and keys of other keyspaces.
     ScanKeysExamined = "scan_keys_examined", Count, "atoll.coordinator.scan_keys_examined" "{key}";
-    /// Pages of change feeds that it answered.
+    /// Change feed pages that this node returned.
     FeedPages = "feed_pages", Count, "atoll.coordinator.feed_pages" "{page}";
-    /// States in these pages.
+    /// Key states returned in change feed pages.
     FeedStates = "feed_states", Count, "atoll.coordinator.feed_states" "{key}";
     /// Feed requests that were refused because their cursor had expired.
     FeedCursorsExpired = "feed_cursors_expired", Count, "atoll.coordinator.feed_cursors_expired" "{request}";
-    /// Stale replicas that gets repaired.
+    /// Stale replicas updated by read repair.
     ReadRepairs = "read_repairs", Count, "atoll.coordinator.read_repairs" "{replica}";
-    /// Speculative reads, paid from the budget.
+    /// Speculative reads charged to the speculation budget.
     SpeculativeReads = "speculative_reads", Count, "atoll.coordinator.speculative_reads" "{read}";
-    /// Reads beside replicas that had fallen silent; they cost nothing.
+    /// Extra reads sent because a replica was unresponsive, not charged to the speculation budget.
     ReplacementReads = "replacement_reads", Count, "atoll.coordinator.replacement_reads" "{read}";
     /// Speculative reads that answered before a replica that was asked earlier.
     SpeculativeReadsWon = "speculative_reads_won", Count, "atoll.coordinator.speculative_reads_won" "{read}";
-    /// Times that the budget for speculative reads had too little left.
+    /// Times that a speculative read was refused because the budget was exhausted.
     SpeculativeReadsRefused = "speculative_reads_refused", Count, "atoll.coordinator.speculative_reads_refused" "{read}";
-    /// Writes that lost against a concurrent one in an `lww` keyspace.
+    /// Writes discarded in favour of a concurrent write in an `lww` keyspace.
     LwwWritesDropped = "lww_writes_dropped", Count, "atoll.replica.lww_writes_dropped" "{write}";
-    /// Records whose dots were minted twice, or that prove a rollback.
+    /// Records that reuse a write ID (dot), or that reveal a rollback.
     VersionAlarms = "version_alarms", Count, "atoll.replica.version_alarms" "{record}";
-    /// Partitions compared by their roots, in comparisons that this node began.
+    /// Partitions whose Merkle roots were compared in repairs that this node started.
     PartitionsCompared = "repair_partitions_compared", Count, "atoll.repair.partitions_compared" "{partition}";
-    /// Partitions that differed.
+    /// Partitions that repair found to differ between replicas.
     PartitionsDiffered = "repair_partitions_differed", Count, "atoll.repair.partitions_differed" "{partition}";
-    /// Records fetched because they differed or were missing here, but for those that were purged here before.
+    /// Differing or missing records that repair fetched, excluding records that this node had already purged.
     RecordsFetched = "repair_records_fetched", Count, "atoll.repair.records_fetched" "{record}";
-    /// Those of them that arrived by bulk transfer.
+    /// Records that repair fetched by bulk transfer.
     RecordsIngested = "repair_records_ingested", Count, "atoll.repair.records_ingested" "{record}";
-    /// Records sent because they differed or were missing there.
+    /// Records that repair sent because the peer's copy differed or was missing.
     RecordsSent = "repair_records_sent", Count, "atoll.repair.records_sent" "{record}";
     /// Bytes that repair sent and received, records included.
     RepairBytes = "repair_bytes", Bytes, "atoll.repair.traffic" "By";
-    /// The part of it that went to other datacenters, and came from there.
+    /// Bytes that repair sent to and received from other datacenters.
     RepairBytesFar = "repair_bytes_between_datacenters", Bytes, "atoll.repair.far.traffic" "By";
-    /// Bytes that bulk transfers to this node saved, because values arrived compressed.
+    /// Bytes saved by compressed values in bulk transfers to this node.
     RepairBytesSaved = "repair_bytes_saved", Bytes, "atoll.repair.saved.traffic" "By";
-    /// Comparisons that failed.
+    /// Repair comparisons that failed.
     RepairFailures = "repair_failures", Count, "atoll.repair.failures" "{comparison}";
-    /// Merkle trees that were not those of what is stored.
+    /// Merkle trees that did not match the stored data.
     WrongTrees = "repair_wrong_trees", Count, "atoll.repair.wrong_trees" "{tree}";
-    /// Bytes that repair sent and received while this node took over data, and had few requests.
+    /// Bytes sent and received to move data to this node while its request load was low.
     MoveBytes = "move_bytes", Bytes, "atoll.moves.traffic" "By";
-    /// Milliseconds that this took.
+    /// Milliseconds spent moving data to this node while its request load was low.
     MoveTime = "move_milliseconds", Count, "atoll.moves.time" "{millisecond}";
-    /// Bytes that repair sent and received while this node took over data beside requests.
+    /// Bytes sent and received to move data to this node while it was busy with requests.
     MoveBytesBusy = "move_bytes_beside_requests", Bytes, "atoll.moves.busy.traffic" "By";
-    /// Milliseconds that this took.
+    /// Milliseconds spent moving data to this node while it was busy with requests.
     MoveTimeBusy = "move_milliseconds_beside_requests", Count, "atoll.moves.busy.time" "{millisecond}";
     /// Hints written.
     HintsWritten = "hints_written", Count, "atoll.hints.written" "{hint}";
-    /// Hints whose target holds the record now.
+    /// Hints delivered to their target replica.
     HintsDelivered = "hints_delivered", Count, "atoll.hints.delivered" "{hint}";
     /// Hints that no longer applied.
     HintsSuperseded = "hints_superseded", Count, "atoll.hints.superseded" "{hint}";
-    /// Hints that grew too old.
+    /// Hints that expired before delivery.
     HintsExpired = "hints_expired", Count, "atoll.hints.expired" "{hint}";
     /// Hints that were dropped.
     HintsDropped = "hints_dropped", Count, "atoll.hints.dropped" "{hint}";
-    /// Misses that became no hint.
+    /// Missed writes for which no hint could be stored.
     HintsOverflowed = "hints_overflowed", Count, "atoll.hints.overflowed" "{hint}";
     /// Keys purged in the partitions that this node leads.
     KeysPurged = "keys_purged", Count, "atoll.purge.keys" "{key}";
     /// Records that were sent to another datacenter as a delta.
     DeltasSent = "deltas_sent", Count, "atoll.replication.deltas" "{record}";
-    /// Deltas whose receiver lacked the base.
+    /// Deltas rejected because the receiver lacked the base version.
     DeltasRejected = "deltas_rejected", Count, "atoll.replication.deltas_rejected" "{record}";
 }
 
