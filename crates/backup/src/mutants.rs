@@ -36,7 +36,7 @@ atoll_seeded_bug::mutants! {
     /// Backups are ordered by their IDs alone (`history`).
     /// Circumstance: one backup is taken with a wrong clock.
     BackupsOrderedByClock = "backups-ordered-by-clock", "backups restic#21956", "P1", Cluster,
-        "the newest backup is pruned or passed over";
+        "the newest backup is pruned or ignored";
 
     /// A restore takes the passes that began by its time, not those that ended by then (`timeline`).
     /// Circumstance: a write after that time, during a pass.
@@ -46,7 +46,7 @@ atoll_seeded_bug::mutants! {
     /// Changes are applied to a backup from before their feed began (`chain`).
     /// Circumstance: the follower's cursor expires.
     GapIgnored = "gap-ignored", "backups Atoll design", "P1", Tests("atoll_backup", "expired_cursor"),
-        "a restore lacks the writes of a gap";
+        "a restore lacks the writes from a gap in the change log";
 
     /// Retention ignores which backups the kept changes need (`prune`).
     /// Circumstance: the rules keep fewer backups than `--keep-changes` spans.

@@ -61,12 +61,12 @@ atoll_seeded_bug::mutants! {
     /// A new owner runs its final repair before the old owner is sealed (`control/rebalance/take_over`).
     /// Circumstance: a put from a coordinator that is unaware of the move, acknowledged after that repair.
     CopiedBeforeSeal = "copied-before-seal", "moves scylladb#6126", "P1", Cluster,
-        "the last comparison of a move does not wait for the old owner to be sealed";
+        "the final repair of a move starts while the old owner still accepts writes";
 
     /// A new owner counts towards quorums although its final repair failed (`control/rebalance/take_over`).
     /// Circumstance: the old owner is cut off while a partition is joint.
     IncompleteCounts = "incomplete-counts", "moves dalmatinerdb#126", "P1", Cluster,
-        "a move is over although the new owner could not fetch everything";
+        "a move completes although the new owner could not fetch all data";
 
     /// The end of a second link that was never used counts as the loss of its peer.
     /// Circumstance: a node was added with the address of another one, so all nodes keep dialling that one.
@@ -76,7 +76,7 @@ atoll_seeded_bug::mutants! {
     /// A request is sent with the newest epoch, not the one that it was planned in (`cluster/net`).
     /// Circumstance: a partition becomes joint between the plan of a request and one of its messages.
     FrameSaysNewestEpoch = "frame-says-newest-epoch", "moves riak_kv#1754", "P3", Tests("atoll_node", "cluster::net::"),
-        "a sealed owner serves a request that does not ask the new owner";
+        "an old owner serves a request that bypasses the new owner after the handover";
 
     /// A request fails when replicas refuse its plan, and is not planned anew (`request/coordinator`).
     /// Circumstance: one replica is down, and the owners of the key change.
@@ -86,7 +86,7 @@ atoll_seeded_bug::mutants! {
     /// An owner that is being refilled serves as the source of a move (`control/rebalance/seal`).
     /// Circumstance: the disk of an old owner is emptied while its partitions move.
     EmptySource = "empty-source", "moves ambry#3223", "P1", Tests("atoll_node", "control::rebalance::"),
-        "a new owner counts with what it has copied from an emptied node";
+        "a new owner counts towards quorums after copying from a wiped node";
 
     /// An old owner drops a partition at its seal (`control/rebalance/seal`).
     /// Circumstance: a write that the new owner has not copied yet.
@@ -101,7 +101,7 @@ atoll_seeded_bug::mutants! {
     /// A partition stays joint although one of its owners is down (`control/rebalance/mover`).
     /// Circumstance: a new owner dies while its partitions are joint.
     JointNeverTakenBack = "joint-never-taken-back", "moves scylladb#4488", "P1 for changes of the topology", Tests("atoll_node", "control::rebalance::"),
-        "requests go on needing a new owner that is dead";
+        "requests keep depending on a dead new owner";
 
     /// A move waits for an owner at a replication factor that no keyspace has (`control/rebalance/mover`).
     /// Circumstance: a node is added and never starts, and then another one is added. The simulator found it in Atoll itself.
@@ -121,32 +121,32 @@ atoll_seeded_bug::mutants! {
     /// The source of a move is throttled like other background work (`healing/repair/pace`).
     /// Circumstance: nodes join to relieve a node whose requests are slow.
     ReliefStarves = "relief-starves", "moves without a guaranteed share", "P9", Tests("atoll_node", "runtime::pacer::"),
-        "a busy node hands over so slowly that help comes after the peak";
+        "a busy node transfers data so slowly that a scale-out finishes after the peak";
 
     /// A node that regains a partition reuses the counters of its earlier copy (`control/rebalance/take_over`).
     /// Circumstance: a partition leaves a node and returns without a restart in between.
     RegainedUnderOldIncarnation = "regained-under-old-incarnation", "A1 riak_kv#679", "P1", Tests("cluster", "a_node_that_owns_a_partition_again"),
-        "a node that regains a partition mints under the incarnation that it had";
+        "a node that regains a partition reuses its old incarnation for new writes";
 
     /// Hints for a node that no longer owns their key are dropped (`healing/handoff/pass_on`).
     /// Circumstance: a sloppy put that a fallback keeps for an owner which then leaves.
     HeldForLeaverDropped = "held-for-leaver-dropped", "moves scylladb#20558", "P1", Tests("atoll_node", "healing::handoff::"),
-        "a record that is kept for a node is forgotten once that node does not own the key any more";
+        "a hinted write is dropped when its target no longer owns the key";
 
     /// A node is removed although it has undelivered hints (`healing/handoff/leaver`).
     /// Circumstance: a fallback leaves before it has delivered the record of a sloppy put.
     LeaverForgetsHints = "leaver-forgets-hints", "moves CASSANDRA-8132", "P1", Tests("atoll_node", "healing::handoff::"),
-        "a node leaves with records that it keeps for others";
+        "a node is removed with undelivered hints";
 
     /// Purging continues in moving partitions (`healing/purge`).
     /// Circumstance: a value that a new owner has copied, then deleted and purged before the last comparison.
     PurgedWhileMoving = "purged-while-moving", "B1 scylla#8970", "P6", Tests("scenarios", "purges::a_new_owner"),
-        "what was deleted and purged comes back from a new owner that had copied it before";
+        "a new owner resurrects a value that was deleted and purged during the move";
 
     /// Unowned records are dropped, but the purge frontier that covers them is kept (`control/rebalance/cleanup`).
     /// Circumstance: a node that owns a partition for some keyspaces only, after a purge, and later for all of them again.
     StrayFrontierKept = "stray-frontier-kept", "Atoll 2026-12", "P7", Tests("atoll_node", "control::rebalance::"),
-        "what a node has dropped passes for purged once it owns it again";
+        "a node that regains a partition treats the records that it dropped as purged";
 
     /// A change is applied again after it was decided and reverted (`control/topology/decide`).
     /// Circumstance: a node is added and immediately removed, and the proposer misses the decision.
@@ -156,22 +156,22 @@ atoll_seeded_bug::mutants! {
     /// A scaling plan made for an old topology is applied to a newer one (`control/topology/decide`).
     /// Circumstance: one node adds a server while another cancels the request for it.
     OldPlanCounts = "old-plan-counts", "Atoll 2026-12", "P1", Tests("atoll_node", "a_change_that_was_planned_in_an_earlier_epoch"),
-        "a server joins whose request was given up, and its machine ends";
+        "a server joins after its request was cancelled, and its machine is terminated";
 
     /// A scan ends at the first empty page (`request/coordinator/scan`).
     /// Circumstance: a partition without matching keys, followed by one with matching keys.
     EmptyPageIsTheEnd = "empty-page-is-the-end", "scans riak_cs#781", "P3", Cluster,
-        "a scan takes an empty page for its end";
+        "a scan stops at an empty page and misses later keys";
 
     /// A node acknowledges a change of a keyspace without a vote if its own topology has it (`control/topology`).
     /// Circumstance: a setting is changed, and changed back at a node that has missed the first change.
     StaleNodeSkipsChange = "stale-node-skips-change", "Atoll 2026-12", "P10", Tests("atoll_node", "control::topology::"),
-        "a node that was away acknowledges a change of a keyspace, and does not make it";
+        "a node with a stale topology acknowledges a keyspace change without applying it";
 
     /// A replica extends the TTL of a value that has expired by its clock (`store/replica/stripe`).
     /// Circumstance: an extension that arrives late, while the owners agree that the value is dead.
     ExtendedTooLate = "extended-too-late", "Atoll 2026-12", "P2", Tests("atoll_node", "store::replica::"),
-        "one owner keeps a value that the others have agreed to forget";
+        "one owner keeps a value that the others have purged";
 
     /// A node with a stale topology reports refusals by former owners as `Unavailable` (`request/coordinator/replan`).
     /// Circumstance: a scan at a node whose disk stalls during a move.
@@ -191,17 +191,17 @@ atoll_seeded_bug::mutants! {
     /// A context is bound to the token of its key, which all keys of a group share (`store/replica/keys`).
     /// Circumstance: a put with the context of another key of its group, while the key has siblings that no client has read.
     ContextBoundToGroup = "context-bound-to-group", "Atoll 2026-12", "P2", Tests("atoll_node", "store::replica::"),
-        "a context of one key discards values of another one of its group";
+        "one key's context discards values of another key in the same group";
 
     /// A machine is terminated as soon as its node begins to leave (`control/autoscale/supply`).
     /// Circumstance: an autoscaled server leaves while it has data.
     MachineEndsWithData = "machine-ends-with-data", "scaling scylla-operator#3539", "P1", Cluster,
-        "a server that is not needed ends before others have its data";
+        "a surplus server is terminated before its data has moved";
 
     /// A put ignores the session's context (`request/coordinator/session`).
     /// Circumstance: a session that read or wrote a key, and then writes it at a replica that missed that.
     SessionPutForgotten = "session-put-forgotten", "U23 session after fail-over", "P4", Cluster,
-        "a put of a session is minted by a replica that has seen less than the session";
+        "a session's put is coordinated by a replica that is behind the session";
 
     /// Speculative reads ignore their budget (`request/coordinator/budget`).
     /// Circumstance: more slow reads since a node's start than its initial budget allows.
@@ -212,12 +212,12 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: two keys of one partition, or an `lww` key whose record lost our cell. The loss shows after storage was
     /// wiped or damaged while the node kept its identity.
     CounterRestart = "counter-restart", "A1 riak_kv#679", "P2 (a dot is minted once)", Cluster,
-        "the counter restarts when the own record of a key is not found";
+        "the dot counter restarts when a key has no local record";
 
     /// A replicated record overwrites the stored one instead of merging with it (`store/replica/stripe`).
     /// Circumstance: concurrent coordinators of one key, or reordered records from one coordinator.
     BlindApplyOverwrites = "blind-apply-overwrites", "B2 CASSANDRA-6503", "P1", Cluster,
-        "a replica replaces its record by the one that a coordinator ships, older or not";
+        "a replica overwrites its record with the coordinator's, even if that is older";
 
     /// A record that holds nothing but tombstones is removed from the engine (`store/replica/stripe`).
     /// Circumstance: a delete that one replica missed, then a quorum of that one and the delete's coordinator.
@@ -228,7 +228,7 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: two puts without context through one coordinator, the first lost on its way to a replica; then a
     /// get there and a put with that context.
     OnlyNewCellShipped = "only-new-cell-shipped", "A6 riak_kv#746", "P2", Cluster,
-        "a record is shipped without its older siblings: contexts cover what no client read";
+        "a record is replicated without its older siblings, so contexts cover unread values";
 
     /// The sibling limit is not checked (`store/replica/mint`).
     /// Circumstance: 65 puts without context on one key.
@@ -244,7 +244,7 @@ atoll_seeded_bug::mutants! {
     /// A corruption error from the engine is treated as a missing key (`store/replica`).
     /// Circumstance: bit rot in a table, then a get or a put of a key in the damaged block.
     CorruptReadsAsAbsent = "corrupt-reads-as-absent", "A1 riak_kv#679", "P8", Tests("scenarios", "requests::a_damaged_record"),
-        "a damaged block is answered as not found, and put over";
+        "a key in a corrupt block is reported as missing, and is overwritten";
 
     /// A put is minted although its deadline passed, and its client was told that nothing was written
     /// (`store/replica/stripe`, `request/coordinator/running_put`).
@@ -280,12 +280,12 @@ atoll_seeded_bug::mutants! {
     /// A forwarded put whose link broke is forwarded again, to the next replica (`request/service/put/forward`).
     /// Circumstance: a client at a node that does not replicate the key; the link breaks between request and reply.
     ForwardRetried = "forward-retried", "D11 Aerospike retransmission", "P2", Tests("scenarios", "requests::a_forwarded_put"),
-        "a forwarded put that may have been applied is sent again and minted twice";
+        "a forwarded put with an unknown outcome is retried and applied twice";
 
     /// An unclean stop keeps the incarnation, with counters from zero (`store/meta`).
     /// Circumstance: a crash and a restart on the same disk, then a put.
     IncarnationKept = "incarnation-kept", "A11 syncthing#6335", "P2 (a dot is minted once)", Cluster,
-        "after a crash dots are minted again under the old incarnation";
+        "dots of the old incarnation are reused after a crash";
 
     /// The clean marker is not removed at startup (`store/meta`).
     /// Circumstance: a clean stop, a start, puts, a crash, a start.
@@ -295,7 +295,7 @@ atoll_seeded_bug::mutants! {
     /// A clean marker is written when stopping begins, not only when it ends (`server/node`).
     /// Circumstance: a crash during a graceful stop that drains puts.
     CleanMarkerEarly = "clean-marker-early", "H14 etcd 3.5", "P2 (a dot is minted once)", Tests("atoll_node", "a_clean_marker_from_before_the_last_write"),
-        "the clean marker is written before the drain: a crash there reuses its counters";
+        "a crash during shutdown looks like a clean stop, so dot counters are reused";
 
     /// Keyspaces are published and not stored (`cluster/state`).
     /// Circumstance: every node restarts after a keyspace was created.
@@ -310,7 +310,7 @@ atoll_seeded_bug::mutants! {
     /// A voter answers and stores nothing (`control/topology`).
     /// Circumstance: a voter restarts between two proposals for one epoch.
     VoteNotStored = "vote-not-stored", "Lamport, Paxos Made Simple", "P1", Cluster,
-        "a voter forgets in a restart what it has promised and accepted";
+        "a voter loses its promises and accepted proposals when it restarts";
 
     /// Request IDs wrap around at sixteen (`cluster/net/calls`).
     /// Circumstance: a reply that comes after its caller gave up, while a later call under the same id waits.
@@ -320,12 +320,12 @@ atoll_seeded_bug::mutants! {
     /// A coordinator's operation IDs start at the same number after every restart (`request/coordinator`).
     /// Circumstance: an acknowledgement from before a restart arrives after it. The simulator found this bug in Atoll itself.
     OperationIdsRestart = "operation-ids-restart", "Atoll 2026-11", "P1", Cluster,
-        "an acknowledgement that was meant for a coordinator's last life counts for this one's operation";
+        "an acknowledgement from before a coordinator's restart counts for a new operation";
 
     /// A record that was shipped and then refused by the engine is forgotten (`store/replica/stripe`).
     /// Circumstance: a full disk, and another put of the key through the same node. The simulator found it in Atoll itself.
     RefusedMintForgotten = "refused-mint-forgotten", "Atoll 2026-11", "P2", Tests("atoll_node", "a_refused_put_does_not_block_cuts"),
-        "a context claims a write that its coordinator shipped and never stored";
+        "a context covers a write that its coordinator replicated but never stored";
 
     /// A shipped record whose write failed is tried again only after a full disk (`store/replica/refusal.rs`).
     /// Circumstance: a read fails in a compaction that a write waits for. The simulator found it in Atoll itself.
@@ -340,12 +340,12 @@ atoll_seeded_bug::mutants! {
     /// Records of other coordinators do not mark their leaves (`store/replica/stripe`).
     /// Circumstance: a tree that was hashed before the record came.
     LeafMarkLost = "leaf-mark-lost", "E1 riak_kv PR#473", "P7", Cluster,
-        "a leaf is not hashed again after a record from a peer: replicas look equal and are not";
+        "a Merkle leaf is not rehashed after a replicated write, so differing replicas look equal";
 
     /// Repair fetches missing records but never sends any (`healing/repair/exchange`).
     /// Circumstance: a replica lacks records in a partition whose repair its peer initiates.
     RepairNeverSends = "repair-never-sends", "C8 Dynomite#649", "P7", Cluster,
-        "a replica that was away is compared with others and not repaired";
+        "a replica that was down is compared with others but not repaired";
 
     /// A partition's leader agrees on a purge with the owners without first repairing them (`healing/purge`).
     /// Circumstance: an owner that missed a deletion, and has not heard of it by the time that the others purge.
@@ -355,7 +355,7 @@ atoll_seeded_bug::mutants! {
     /// A purge round continues without nodes that are down or cannot answer (`healing/purge`).
     /// Circumstance: an owner away for longer than `purge_after` while others delete.
     PurgeWhileAway = "purge-while-away", "B4 CASSANDRA-6117", "P6", Tests("scenarios", "purges::an_isolated_owner"),
-        "deletions are purged while an owner is away";
+        "deletions are purged while an owner is unreachable";
 
     /// A round does not ask whether a node keeps hints (`healing/purge`).
     /// Circumstance: hints that wait while every node is up.
@@ -370,7 +370,7 @@ atoll_seeded_bug::mutants! {
     /// A hint is removed although its target did not acknowledge it (`healing/handoff/deliver`).
     /// Circumstance: a put that misses a replica, and a target that is lost, busy or slow as its hints are delivered.
     HintRemovedUnacked = "hint-removed-unacked", "C1 scylla#4122", "P7", Tests("atoll_node", "healing::handoff::"),
-        "hints are removed once they were sent, whether or not they are held";
+        "hints are removed after sending, even if the target did not store the write";
 
     /// A hint is removed because another node was asked to deliver its record (`healing/handoff/deliver`).
     /// Circumstance: two nodes hold hints for one key, and the chosen one is lost before it delivers. In 512 simulated cases the
@@ -382,7 +382,7 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a put misses the target after an earlier hint's record was read and before the target replies. In 439
     /// simulated cases nothing was lost: the write was already in that record, or arrived another way.
     TouchedHintForgotten = "touched-hint-forgotten", "C3 garage Merkle todo", "P7", Tests("atoll_node", "healing::handoff::"),
-        "a hint that was added again while it was delivered is removed all the same";
+        "a hint that is added again during its delivery is lost";
 
     /// A fallback acknowledges a write before storing it (`healing/handoff`).
     /// Circumstance: a sloppy put, and a fallback that dies, or has no room, before the record is written.
@@ -392,7 +392,7 @@ atoll_seeded_bug::mutants! {
     /// A suspect is marked down although other nodes hear it (`cluster/membership/detector`).
     /// Circumstance: a suspect that others hear: a lossy network, or a cut within a datacenter of two nodes.
     OneObserverMarksDown = "one-observer-marks-down", "U17 scylladb#5677", "P3", Cluster,
-        "one node's unanswered probes mark a node down that others hear";
+        "one node's failed probes mark down a node that others can reach";
 
     /// A node that no peer hears is marked down only after a failed probe (`cluster/membership/detector`).
     /// Circumstance: many nodes fail at once.
@@ -407,7 +407,7 @@ atoll_seeded_bug::mutants! {
     /// The detector mistakes its own pause for the silence of its peers (`cluster/membership/detector`).
     /// Circumstance: a process is paused for longer than the silence timeout.
     PauseUnguarded = "pause-unguarded", "U17 scylladb#2014", "P3", Cluster,
-        "a node that stood still suspects all others when it goes on";
+        "a paused node suspects all its peers when it resumes";
 
     /// A node that was marked down stays down, and never advances its generation (`cluster/membership`).
     /// Circumstance: a node that was marked down and comes back.
@@ -427,12 +427,12 @@ atoll_seeded_bug::mutants! {
     /// A copied directory's incarnation issues dots before another node has confirmed it (`node`).
     /// Circumstance: a clean stop, a copy, a run on the original, and a start on the copy.
     CopiedIncarnationReused = "copied-incarnation-reused", "A11 syncthing#6335", "P1", Tests("scenarios", "a_clean_rolling_restart_keeps_the_incarnations"),
-        "a restored copy mints the dots that its original has used";
+        "a node restored from a disk copy reuses dots";
 
     /// An outdated copy keeps records that the other replicas have since deleted and purged (`repair`).
     /// Circumstance: a deletion that is purged between the copy and its return.
     PurgedCopyKept = "purged-copy-kept", "B3 scylla#3560", "P6", Tests("scenarios", "an_older_copy_forgets_what_was_purged_since"),
-        "a restored copy brings back what was deleted and purged since it was taken";
+        "a node restored from a disk copy resurrects deleted and purged values";
 
     /// The check for contexts from the future also rejects timestamps that the replica has stored (`replica/mint`).
     /// Circumstance: a clock that was days ahead when a key was written, and is right again.
@@ -467,7 +467,7 @@ atoll_seeded_bug::mutants! {
     /// A lone founder with a new data directory does not wait for calls (`healing/data_dir/founding`).
     /// Circumstance: the disk of the only founder is emptied after the cluster has grown.
     FounderServesAtOnce = "founder-serves-at-once", "Atoll 2026-12", "P3", Cluster,
-        "an emptied founder answers for the whole cluster until it is called";
+        "a wiped initial node serves as the whole cluster until a peer contacts it";
 
     /// A peer is assumed to have every feature of this node (`healing/data_dir/features`).
     /// Circumstance: a vote or a move in a cluster with an older release.
@@ -487,7 +487,7 @@ atoll_seeded_bug::mutants! {
     /// Other nodes are not asked what an unmet node understands (`healing/data_dir/features`).
     /// Circumstance: a node is added or emptied while a founder is down.
     UnmetNodeCountsAsOld = "unmet-node-counts-as-old", "Atoll 2026-12", "P11", Tests("scenarios", "incidents::a_node_that_joins"),
-        "a node refuses scans and touches because it has never met a founder";
+        "a node refuses scans and touches because it has never connected to one of the initial nodes";
 
     /// A node is declared lost without a probe (`control/changes/probe`).
     /// Circumstance: an operator mistypes the name of the lost node.
@@ -537,7 +537,7 @@ atoll_seeded_bug::mutants! {
     /// A forwarded change is sent to the next replica when its connection breaks (`request/coordinator/serial`).
     /// Circumstance: a proposer that dies after its accept.
     AddRepeatedByForwarder = "add-repeated-by-forwarder", "serial Atoll design", "P11", Tests("scenarios", "requests::a_forwarded_serial_write"),
-        "an addition counts twice";
+        "an increment is applied twice";
 
     /// Stripes keep running while an ingestion commits (`store/replica/ingest`).
     /// Circumstance: a put reads its key just before the commit.
@@ -602,12 +602,12 @@ atoll_seeded_bug::mutants! {
     /// A page of a feed counts without a quorum (`request/coordinator/feed`).
     /// Circumstance: a consumer reaches only a minority of the replicas.
     PassWithoutQuorum = "pass-without-quorum", "feeds Atoll design", "P3", Cluster,
-        "a mark omits writes of the majority";
+        "a completed feed pass omits writes that a majority stores";
 
     /// A listed key is read by an ordinary get, and its listers advance (`request/coordinator/feed`).
     /// Circumstance: a write that has reached one replica.
     ListerNotAsked = "lister-not-asked", "feeds Atoll design", "P3", Tests("atoll_node", "a_lister_that"),
-        "a position passes a write that was not delivered";
+        "a feed position advances past an undelivered write";
 
     /// A serial record with a promise is delivered (`request/coordinator/feed`).
     /// Circumstance: a cell that was copied to a majority without their votes.
@@ -617,7 +617,7 @@ atoll_seeded_bug::mutants! {
     /// A feed leaves out keys whose values have expired (`request/service/client/feed`).
     /// Circumstance: a value with a short TTL replaces a permanent one.
     ExpiredStateOmitted = "expired-state-omitted", "feeds Atoll design", "P3", Cluster,
-        "a copy keeps the previous value";
+        "a feed consumer keeps the previous value of an expired key";
 
     /// A purge does not wait for `keep_deletions` (`healing/purge`).
     /// Circumstance: a consumer pauses for longer than `purge_after`.
@@ -657,7 +657,7 @@ atoll_seeded_bug::mutants! {
     /// An ingestion leaves the cached rounds (`store/replica/stripe/write`).
     /// Circumstance: a bulk transfer contains a later term.
     CachedRoundSurvivesIngest = "cached-round-survives-ingest", "Atoll design", "P3", Tests("atoll_node", "a_cached_round_hides"),
-        "a replica votes for an outvoted term";
+        "a replica votes in a superseded term";
 
     /// Finalization does not check the members (`request/service/admin/upgrade`).
     /// Circumstance: a node was rolled back.

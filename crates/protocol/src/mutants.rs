@@ -26,7 +26,7 @@ atoll_seeded_bug::mutants! {
     /// The SDK retries a write that got no reply (`protocol/dispatch`).
     /// Circumstance: a connection that breaks during a write.
     SdkRepeatsUnknownWrite = "sdk-repeats-unknown-write", "Atoll 2026-12", "P11", Tests("atoll_protocol", "dispatch::"),
-        "an addition counts twice";
+        "an increment is applied twice";
 
     /// A node that hears one peer trusts its own clock (`protocol/clocks`).
     /// Circumstance: a start with a wrong clock while another node is unreachable.
@@ -41,7 +41,7 @@ atoll_seeded_bug::mutants! {
     /// A copy that is still in transit counts as failed (`protocol/put/relays`).
     /// Circumstance: a full link between datacenters.
     SlowLinkResends = "slow-link-resends", "Atoll 2026-12", "P7", Tests("scenarios", "wan::"),
-        "a full link is sent every write several times, and never drains";
+        "writes are resent over a saturated link, so its backlog never drains";
 
     /// A put stops counting acknowledgements at the client's deadline (`protocol/put/relays`).
     /// Circumstance: a timeout below the round trip.
@@ -66,7 +66,7 @@ atoll_seeded_bug::mutants! {
     /// Of one write, cells with different expiries are both kept (`protocol::record`).
     /// Circumstance: a value whose life is extended.
     ExtensionMakesSibling = "extension-makes-sibling", "Atoll 2026-12", "P2", Cluster,
-        "a value whose life was extended stands beside itself";
+        "a value whose TTL was extended appears twice, as its own sibling";
 
     /// Of two expiries of one write, a join keeps the earlier one (`protocol::record`).
     /// Circumstance: a touch, and a get after it.
@@ -76,17 +76,17 @@ atoll_seeded_bug::mutants! {
     /// A touch takes no expiry for the earliest one (`protocol::record`).
     /// Circumstance: a touch of a value that lives for ever.
     NeverIsSoonest = "never-is-soonest", "Atoll 2026-12", "P1", Cluster,
-        "a touch makes a value expire that lived for ever";
+        "a touch makes a value without a TTL expire";
 
     /// Each replica's list counts to its own end (`protocol::scan`).
     /// Circumstance: a scan whose replicas have not the same keys, and several pages.
     PagesNotCut = "pages-not-cut", "scans CASSANDRA-2643", "P3", Tests("atoll_protocol", "scan::"),
-        "a page of a scan ends where the farthest replica stopped";
+        "a scan page extends past the key at which some replicas stopped listing";
 
     /// A key that not every replica has is left out (`protocol::scan`).
     /// Circumstance: a scan while a replica has missed a write.
     LoneKeyLeftOut = "lone-key-left-out", "scans minio#14635", "P3", Cluster,
-        "a scan finds only what all replicas that it asks have";
+        "a scan returns only the keys that every queried replica has";
 
     /// A replica that refused, or whose link broke, is put among those that acknowledged (`protocol/put`).
     /// Circumstance: a link lost, or a send refused, while a put is in flight.
@@ -107,7 +107,7 @@ atoll_seeded_bug::mutants! {
     /// A get replies before its result is stored on a quorum, and repairs stale replicas afterwards (`protocol/quorum`).
     /// Circumstance: a put that reached a minority, then two gets that ask different majorities.
     NoReadWriteBack = "no-read-write-back", "D2 scylla#20458", "P3", Tests("atoll_protocol", "get::tests::scenarios"),
-        "a quorum get does not wait for its read repair: a later one returns less";
+        "a quorum get does not wait for its read repair, so a later get returns older data";
 
     /// A replica that failed a read is taken for one that has nothing (`protocol/get`).
     /// Circumstance: one replica holds the value, one missed it, one fails or loses its link during the read. At ONE a
@@ -138,17 +138,17 @@ atoll_seeded_bug::mutants! {
     /// During a replication factor change, quorums do not distinguish old from new replicas (`protocol::quorum`).
     /// Circumstance: a get reads new replicas, which lack writes that the old ones acknowledged.
     NextReplicasCountAlike = "next-replicas-count-alike", "Cassandra, replication factor raised before a repair", "P3", Tests("atoll_protocol", "quorum::"),
-        "a keyspace with more replicas than before reads from those that have no data yet";
+        "after a replication factor increase, gets rely on replicas that have no data yet";
 
     /// During a partition move, a get requires a quorum of only the old owners (`protocol/get`).
     /// Circumstance: a get before, and one after a put that was planned under the new owners.
     JointGetCountsOne = "joint-get-counts-one", "Garage, Jepsen set2", "P3", Tests("atoll_protocol", "get::"),
-        "during a move, the answer of a get stands on the old owners only";
+        "during a move, a get reaches a quorum of the old owners only";
 
     /// A replica executes requests that were planned with an outdated topology (`protocol/topology`).
     /// Circumstance: a coordinator is still unaware of a move when its final repair begins, or long afterwards.
     StalePlanAccepted = "stale-plan-accepted", "moves riak_kv#1754", "P1", Tests("atoll_protocol", "topology::owners::"),
-        "an owner that has handed a partition over goes on serving those who do not know";
+        "a former owner keeps serving coordinators with an outdated topology";
 
     /// A node is found by its name although it was removed (`protocol/topology`).
     /// Circumstance: a removed node starts again, or a new one gets its name.
@@ -158,42 +158,42 @@ atoll_seeded_bug::mutants! {
     /// A server that does not report its load is counted as idle (`protocol/scale`).
     /// Circumstance: a server that is too busy to answer.
     SilentNodeCountsIdle = "silent-node-counts-idle", "scaling kubernetes#104387", "P9", Tests("atoll_protocol", "scale::"),
-        "no servers come while the busiest ones are silent";
+        "the autoscaler adds no servers while the busiest servers report no load";
 
     /// Refused requests are not counted as load (`protocol/scale`).
     /// Circumstance: a server that refuses most of its requests.
     RefusedLoadNotCounted = "refused-load-not-counted", "scaling dynamic-dynamodb#319", "P9", Tests("atoll_protocol", "scale::"),
-        "too few servers come for traffic that is being refused";
+        "the autoscaler adds too few servers while requests are being refused";
 
     /// Scale-in leaves fewer servers than the replication factor (`protocol/scale`).
     /// Circumstance: a quiet datacenter with more replicas than fixed servers.
     ShrinksBelowFactor = "shrinks-below-factor", "scaling tidb-operator#3182", "P1", Tests("atoll_protocol", "scal"),
-        "a datacenter is to have fewer servers than replicas";
+        "the autoscaler plans fewer servers than a datacenter has replicas";
 
     /// A server that leaves keeps a share that it was given again (`protocol/topology/scaling`).
     /// Circumstance: an operator reverts the topology while a server leaves.
     LeaverKeepsShare = "leaver-keeps-share", "Atoll 2026-12", "P9", Tests("atoll_protocol", "topology::"),
-        "the server never leaves, and no other one can";
+        "a draining server is never removed, and blocks further removals";
 
     /// An order for more servers counts although another one was made meanwhile (`protocol/scale`).
     /// Circumstance: two nodes that both believe that they scale the datacenter.
     OrderedAgain = "ordered-again", "scaling kubernetes#78761", "P9", Tests("atoll_protocol", "scal"),
-        "two nodes that scale a datacenter at once bring twice as many servers";
+        "two nodes that scale a datacenter concurrently add twice as many servers";
 
     /// A replica with a purge frontier joins whatever arrives (`protocol/purge`).
     /// Circumstance: a copy of a deleted value that is still in flight, or held for another node, when its deletion is purged.
     FrontierIgnored = "frontier-ignored", "B3 scylla#3560", "P6", Tests("atoll_protocol", "purge::"),
-        "what was purged comes back with a late message";
+        "a delayed message resurrects a purged value";
 
     /// A record is purged although the owners have not agreed on all of it (`protocol/purge`).
     /// Circumstance: a deletion that came after the cut, while an owner is down or a copy is in flight.
     PurgeUnseen = "purge-unseen", "D9 CASSANDRA-6117", "P6", Cluster,
-        "a deletion is purged although it is later than what all owners have seen";
+        "a deletion beyond the agreed purge frontier is purged";
 
     /// A join skips entries that hold a floor and no cell, unless they bring a greater counter (`protocol/record`).
     /// Circumstance: a write superseded through another coordinator than its own: replicas keep the covered cell.
     FloorsNotJoined = "floors-not-joined", "B13 riak_kv#1850", "P6", Cluster,
-        "a join forgets that a write was superseded when nothing newer of its writer is left";
+        "a merge forgets that a write was superseded if its incarnation has no newer cell";
 
     /// A put notes only those writers of its context that its own record knows (`protocol/record`).
     /// Circumstance: the coordinator of a put or delete missed the write that the client saw, and receives it later.
@@ -213,7 +213,7 @@ atoll_seeded_bug::mutants! {
     /// A timestamp is the wall clock's, even if a later one was seen (`protocol/version`).
     /// Circumstance: skewed clocks, an `lww` key written through the fast clock and then through the slow one.
     WallClockOnly = "wall-clock-only", "G1 Garage reg1/reg2", "P3", Cluster,
-        "timestamps do not grow along causality: a slow clock's later write loses";
+        "timestamps ignore causality, so a later write from a node with a slow clock loses";
 
     /// Of two definitions of one keyspace the later one stands (`protocol/keyspace`).
     /// Circumstance: one name created on both sides of a partition, data written under the earlier definition.
@@ -233,7 +233,7 @@ atoll_seeded_bug::mutants! {
     /// A get ignores the session's context (`protocol/get/session`).
     /// Circumstance: a session that writes or reads at one replica, and then reads at a weak level at another.
     SessionGetForgotten = "session-get-forgotten", "U23 session after fail-over", "P4", Cluster,
-        "a get of a session answers with less than the session has seen";
+        "a get returns older data than its session has seen";
 
     /// A key that only one of two replicas holds is no difference (`protocol/merkle/compare`).
     /// Circumstance: a replica that missed every write of a key.
@@ -258,12 +258,12 @@ atoll_seeded_bug::mutants! {
     /// A filled directory serves once it has caught up with one other replica (`repair`).
     /// Circumstance: an emptied disk, and a write that the first replica asked has missed.
     OneSourceIsEnough = "one-source-is-enough", "D7 scylla#10887", "P3", Tests("atoll_protocol", "directory::"),
-        "a filled data directory serves before it has caught up with a majority of the others";
+        "a refilled node serves before it has caught up with a majority of the other replicas";
 
     /// Metadata is trusted although it belongs to a different store (`node/data`).
     /// Circumstance: the store's folder or the metadata is lost.
     StoreNotBound = "store-not-bound", "H14 etcd 3.5", "P1", Cluster,
-        "metadata is believed beside a store that was lost";
+        "a node trusts its metadata although its store was lost";
 
     /// An acknowledgement of a directory that is gone still counts (`coordinator`).
     /// Circumstance: a disk emptied between its acknowledgement and the end of the put.
@@ -273,17 +273,17 @@ atoll_seeded_bug::mutants! {
     /// The later of two definitions of one keyspace is dropped with its data (`protocol/keyspace`).
     /// Circumstance: different definitions created on both sides of a partition.
     LostKeyspaceForgotten = "lost-keyspace-forgotten", "F7 CASSANDRA-7069", "P1", Cluster,
-        "what was written under the other definition of a keyspace cannot be reached any more";
+        "data written under the losing definition of a keyspace becomes unreachable";
 
     /// A peer whose queue is full is treated as dead (`coordinator`).
     /// Circumstance: more requests at once than the queue to a peer holds.
     FullCountsAsDead = "full-counts-as-dead", "D3 Jepsen Scylla 4.2-rc3", "P11", Tests("atoll_protocol", "get::"),
-        "a replica that is asked too much is reported as not alive";
+        "an overloaded replica is reported as down";
 
     /// A purge frontier leaves out what a dead incarnation minted last in an `lww` keyspace (`purge`).
     /// Circumstance: a session whose write was overwritten and purged, and whose coordinator has died.
     DeadWriterUncovered = "dead-writer-uncovered", "U23 session after fail-over", "P4", Tests("atoll_protocol", "purge::"),
-        "a session can never go on after a purge, because the writer of what it saw has died";
+        "after a purge, a session that saw a write of an ended incarnation is refused forever";
 
     /// A get sends speculative reads only once (`protocol/get`).
     /// Circumstance: several replicas die at once, and are not marked down yet.
@@ -298,7 +298,7 @@ atoll_seeded_bug::mutants! {
     /// A founder that was no voter is never chosen (`protocol/topology/voters`).
     /// Circumstance: a cluster with more than five founders shrinks.
     FounderNeverVotes = "founder-never-votes", "Atoll 2026-12", "P9", Tests("atoll_protocol", "change::"),
-        "voters dwindle until the last one cannot be removed";
+        "removed voters are not replaced, and the last voter cannot be removed";
 
     /// A revert without an epoch always goes to the last other shares (`protocol/change`).
     /// Circumstance: the command is repeated.
@@ -313,7 +313,7 @@ atoll_seeded_bug::mutants! {
     /// No check for keys without another replica (`protocol/change`).
     /// Circumstance: a node with the only replica of some keys is declared lost.
     LastReplicaDropped = "last-replica-dropped", "Atoll 2026-12", "P1", Tests("atoll_protocol", "change::"),
-        "the last replica of keys is given up without consent or a record";
+        "the last replica of some keys is abandoned without confirmation or a record of the loss";
 
     /// A loss never lowers a replication factor (`protocol/change`).
     /// Circumstance: a datacenter loses a node, and has no spare.
@@ -363,7 +363,7 @@ atoll_seeded_bug::mutants! {
     /// A proposer continues a term of another incarnation (`protocol::serial`).
     /// Circumstance: a restart, or a second proposer.
     TermOutlivesIncarnation = "term-outlives-incarnation", "serial Atoll design", "P1", Cluster,
-        "two cells of one term are not made from each other";
+        "a cell is not derived from the previous cell of the same term";
 
     /// A proposer uses a later promise than the one that it prepared (`protocol::serial`).
     /// Circumstance: a second prepare before the first accept.
@@ -383,7 +383,7 @@ atoll_seeded_bug::mutants! {
     /// A join drops the promise beside a copied cell (`protocol::serial`).
     /// Circumstance: a move or refill between prepare and accept.
     PromisesNotCopied = "promises-not-copied", "serial scylladb#5251", "P1", Tests("atoll_protocol", "serial::"),
-        "a new owner votes for an outvoted term";
+        "a new owner votes in a superseded term";
 
     /// A cell of an ended term is joined where its deletion was purged (`protocol::serial`).
     /// Circumstance: a late copy.
@@ -413,7 +413,7 @@ atoll_seeded_bug::mutants! {
     /// An outvoted proposer does not look for its earlier round (`protocol::serial`).
     /// Circumstance: a round that another proposer has completed.
     RetryIsNew = "retry-is-new", "serial aws-sdk-java#2667", "P11", Cluster,
-        "an addition counts twice";
+        "an increment is applied twice";
 
     /// A round that is not listed counts as not applied, however short the list (`protocol::serial`).
     /// Circumstance: eight other proposers, or a purge, before the retry.
@@ -423,7 +423,7 @@ atoll_seeded_bug::mutants! {
     /// A round is recognized only if the list could hold each of its changes (`protocol::serial`).
     /// Circumstance: an outvoted round of more than eight changes.
     LongRoundRunsAgain = "long-round-runs-again", "serial Atoll design", "P11", Tests("atoll_protocol", "serial::"),
-        "the additions of a hot key count twice";
+        "increments of a hot key are applied twice";
 
     /// A holder counts its lease from the reply (`protocol::serial`).
     /// Circumstance: a slow reply.
@@ -433,7 +433,7 @@ atoll_seeded_bug::mutants! {
     /// The value of a lease expires with its TTL, by the nodes' clocks (`protocol::serial`).
     /// Circumstance: a node whose clock is ahead.
     LeaseTakenByWallClock = "lease-taken-by-wall-clock", "serial Atoll design", "P1", Tests("atoll_protocol", "serial::"),
-        "a lease is free while its holder still counts";
+        "a lease expires while its holder still considers it valid";
 
     /// A contender keeps counting when the version changes (`protocol::serial`).
     /// Circumstance: a lease that is held for longer than its TTL.
@@ -543,12 +543,12 @@ atoll_seeded_bug::mutants! {
     /// Keys that were written during a pass are left out (`feed/candidate`).
     /// Circumstance: a key is overwritten during a pass.
     ListHasUpperBound = "list-has-upper-bound", "feeds Atoll design", "P3", Tests("atoll_protocol", "feed::"),
-        "a mark omits an acknowledged write";
+        "a completed feed pass omits an acknowledged write";
 
     /// One replica with an old copy suppresses a key (`feed/candidate`).
     /// Circumstance: a write has reached one replica when a feed begins.
     OneOldCopySuppresses = "one-old-copy-suppresses", "feeds Atoll design", "P3", Tests("atoll_protocol", "feed::"),
-        "a copy stays outdated";
+        "a feed consumer keeps an outdated value";
 
     /// The position of a node that missed a page advances (`feed/cursor`).
     /// Circumstance: a node fails during a pass.
@@ -563,7 +563,7 @@ atoll_seeded_bug::mutants! {
     /// A cursor never expires (`feed/cursor`).
     /// Circumstance: a deletion is purged while the consumer is away.
     ExpiredCursorAccepted = "expired-cursor-accepted", "feeds Atoll design", "P3", Tests("atoll_protocol", "feed::"),
-        "a copy keeps a deleted key";
+        "a feed consumer keeps a deleted key";
 
     /// A mirror's age counts from a reply instead of its request (`mirror`).
     /// Circumstance: a delayed reply.

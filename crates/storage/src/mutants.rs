@@ -21,7 +21,7 @@ atoll_seeded_bug::mutants! {
     /// A get reads the active memtable and the tables, but not sealed memtables (`storage/engine/view`).
     /// Circumstance: a get or a put of a key between the sealing of its memtable and the end of the flush.
     SealedMemtableUnread = "sealed-memtable-unread", "B10 scylla test_data_resurrection_in_memtable", "P3", Cluster,
-        "what is being flushed is invisible to gets until the flush is installed";
+        "gets miss the contents of a memtable while it is being flushed";
 
     /// A partial record written to a full disk remains after the log's end (`storage/wal/segment`).
     /// Circumstance: the disk fills up during an append, space is freed, a shorter record is appended or the segment is sealed,
@@ -31,7 +31,7 @@ atoll_seeded_bug::mutants! {
 
     /// A sealed segment counts as durable before the removal of its padding is.
     TrimNotSynced = "trim-not-synced", "Atoll 2026-12", "P1", Tests("atoll_storage", "a_sealed_segment_is_synced_again"),
-        "after a crash a sealed log segment has its padding again, and recovery takes that for damage";
+        "a sealed log segment's padding reappears after a crash, and recovery reports corruption";
 
     /// A segment gets its name before its content is synced (`storage/wal/segment`).
     /// Circumstance: a crash, a recovery, and a second crash before the next fsync of the log.
@@ -41,7 +41,7 @@ atoll_seeded_bug::mutants! {
     /// A bad record before valid ones is cut off like a torn tail (`storage/wal/replay`).
     /// Circumstance: bit rot within the last log segment, then a restart after a crash.
     MidLogDamageTruncated = "mid-log-damage-truncated", "H2 FAST'17 CORDS", "P1", Tests("atoll_storage", "wal::"),
-        "damage in the middle of the log passes for a torn tail: what follows is dropped";
+        "corruption within the log is treated as a torn tail, and later records are dropped";
 
     /// The name of a new segment is not synced (`storage/files`).
     /// Circumstance: a crash after a memtable was sealed and before its table's name is synced.
@@ -72,12 +72,12 @@ atoll_seeded_bug::mutants! {
     /// The checksum of a block is not compared (`storage/sstable/frame`).
     /// Circumstance: bit rot in a table, then a read of that block.
     BlockChecksumSkipped = "block-checksum-skipped", "H2 FAST'17 CORDS", "P8", Tests("atoll_storage", "sstable::frame::"),
-        "a damaged block is read as if it were sound";
+        "a corrupt block is read as valid";
 
     /// Checksums do not cover the location of the data (`storage/checksum`).
     /// Circumstance: a misdirected write or read of well-formed bytes.
     ChecksumWithoutPlace = "checksum-without-place", "H7 commonware#4260", "P8", Tests("atoll_storage", "sstable::"),
-        "a sound block in the wrong place passes its check";
+        "a valid block at the wrong location passes its checksum";
 
     /// Operands that are folded above older entries become a put, which hides those (`storage/fold`).
     /// Circumstance: two operands of one key in one memtable or compaction, and older siblings of it in a table.
@@ -87,7 +87,7 @@ atoll_seeded_bug::mutants! {
     /// A compaction that moves down does not check the levels below its outputs (`storage/compaction/pick`).
     /// Circumstance: tables of three levels that overlap in a key, with operands above and a base at the bottom.
     DeeperLevelIgnored = "deeper-level-ignored", "B1 CASSANDRA-18507", "P2", Tests("atoll_storage", "compaction::"),
-        "a compaction takes its outputs for the bottom although deeper levels hold the key";
+        "a compaction treats its output as the bottom level although deeper levels hold the key";
 
     /// An input whose last key is the one that a unit stopped at is dropped permanently (`storage/compaction/execute`).
     /// Circumstance: a unit whose budget ends right before the last key of an input. A node's budget of 32 MiB makes
@@ -104,7 +104,7 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: `periodic` durability, a flush before the next sync of the log, then a power loss. Plans that are
     /// drawn have none there.
     FlushedSegmentNotSynced = "flushed-segment-not-synced", "H6 fjall#282", "P1", Enumerator,
-        "a table enters the manifest before the log segment is synced that it points into";
+        "a table enters the manifest before the log segment that it references is synced";
 
     /// The segment of a flushed memtable is removed although the table points into it (`storage/engine/flusher`).
     /// Circumstance: a value that is long enough to be separated, a flush, a start.
@@ -114,12 +114,12 @@ atoll_seeded_bug::mutants! {
     /// The files that are being emptied are removed after the first unit, before its edit (`storage/engine/compactor`).
     /// Circumstance: a crash between the two; or a pass of more than one unit, and a start before its end.
     EmptiedFileUnlinkedEarly = "emptied-file-unlinked-early", "H8 titan#81", "P1", Tests("engine", "io_errors::"),
-        "a value file is removed before the edit is durable that drops its last reference";
+        "a value file is removed before the manifest edit that drops its last reference is durable";
 
     /// The digest of a value is not compared (`storage/value_log/file`).
     /// Circumstance: bit rot in a value file, then a read of that value.
     ValueDigestSkipped = "value-digest-skipped", "H2 FAST'17 CORDS", "P8", Tests("engine", "values::a_damaged_value_fails_its_key_only"),
-        "a damaged value is read as if it were sound";
+        "a corrupt value is read as valid";
 
     /// A relocation treats its table as the bottom level (`storage/compaction/execute`).
     /// Circumstance: an operand or a delete in a relocated table, with older entries of the key one level deeper. Simulated
@@ -130,13 +130,13 @@ atoll_seeded_bug::mutants! {
     /// An unreadable value is relocated with wrong contents and a matching digest (`storage/compaction/outputs`).
     /// Circumstance: bit rot in a value, its relocation, then a read.
     RelocationBlessesDamage = "relocation-blesses-damage", "H2 lsm-tree#300", "P8", Tests("engine", "values_kept::"),
-        "a relocation writes a damaged value anew as if it were sound";
+        "a relocation rewrites a corrupt value as valid";
 
     /// A flush that a full disk kept out of the manifest removes the segment of its memtable (`storage/engine/store/install`).
     /// Circumstance: the disk fills up between a table and its edit, then a crash before the next flush. Faults of a
     /// cluster begin between jobs, never within one.
     AbandonedFlushUnlinksSegment = "abandoned-flush-unlinks-segment", "H13 CASSANDRA-18336", "P1", Tests("engine", "values_kept::"),
-        "a flush that a full disk stopped removes the log segment that it points into";
+        "a flush that fails on a full disk removes the log segment of its memtable";
 
     /// Value pointers ignore the record header (`storage/wal/segment`).
     /// Circumstance: a separated value, and a read after its flush.
@@ -146,7 +146,7 @@ atoll_seeded_bug::mutants! {
     /// Recovery loses a record's offset in the new segment (`storage/engine/recovery`).
     /// Circumstance: a crash with separated values in the log, a start, a flush.
     RelogForgetsPlace = "relog-forgets-place", "H6 fjall#317", "P1", Cluster,
-        "after a recovery all values in the log are taken to be in its first record";
+        "after recovery, all value pointers into the log refer to its first record";
 
     /// A segment that is sealed with unsynced bytes is not synced any more (`storage/wal/log`).
     /// Circumstance: `periodic` durability, a memtable sealed between two syncs, then a power loss before its flush.
@@ -156,17 +156,17 @@ atoll_seeded_bug::mutants! {
     /// A record declares earlier segments durable before they are (`storage/wal/log`).
     /// Circumstance: `periodic` durability, a memtable sealed, a write, then a power loss that keeps only the latter.
     UnsyncedVouchedFor = "unsynced-vouched-for", "H3 RocksDB PR 10185", "P1", Enumerator,
-        "a record says that the log before it is durable when it is not: a crash passes for damage";
+        "a record declares unsynced log data durable, so a crash is reported as corruption";
 
     /// Log records omit how much of the log was durable when they were written (`storage/wal/log`).
     /// Circumstance: bit rot within the log, then a restart after a crash.
     RecordsVouchForNothing = "records-vouch-for-nothing", "H2 FAST'17 CORDS", "P1", Tests("atoll_storage", "wal::"),
-        "no record vouches for the log before it: damage passes for a torn tail";
+        "records omit the durable log position, so corruption is treated as a torn tail";
 
     /// Each round of maintenance prepares another segment, and forgets the one before (`storage/engine/writer/segments`).
     /// Circumstance: two rounds while the active memtable is half full. The files go at the next start.
     SpareForgotten = "spare-forgotten", "H11 tikv#16256", "P9", Enumerator,
-        "log segments that were prepared ahead are forgotten: files without end";
+        "preallocated log segments are leaked";
 
     /// Cache keys contain only the offset, not the file (`storage/cache`).
     /// Circumstance: a cache, and two files that are read at one offset.
