@@ -1,4 +1,4 @@
-//! The arguments of the commands, and how a command ends.
+//! Command-line arguments, and the result types of the commands.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -10,67 +10,67 @@ use atoll_sim::run::Trace;
 use clap::builder::PossibleValuesParser;
 use clap::{Args, ColorChoice, Parser, Subcommand, ValueEnum};
 
-/// Deterministic simulation of whole clusters: one seed replays one worst day.
+/// Deterministic simulation of Atoll clusters under faults; each run is reproducible from its seed
 #[derive(Debug, Parser)]
 #[command(name = "atoll-sim", version, color = ColorChoice::Never, max_term_width = 110)]
 #[command(disable_help_subcommand = true)]
 #[command(after_help = "Exit codes: 0 all promises kept, 1 a violation, 2 usage.")]
 pub(crate) struct Cli {
-    /// Arm a seeded bug (only in builds that have them: `cargo xtask sim … --mutant NAME`)
+    /// Enable a seeded bug (needs a build that includes them: `cargo xtask sim … --mutant NAME`)
     #[arg(long, value_name = "NAME", global = true)]
     pub(crate) mutant: Option<String>,
     #[command(subcommand)]
     pub(crate) command: Command,
 }
 
-/// What to do.
+/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run many seeds, or one
+    /// Run a batch of seeds, or a single seed
     Run(RunArgs),
-    /// Run the plan of a file
+    /// Replay a failure file or a plan file
     Replay(ReplayArgs),
-    /// Make a failing plan small; writes FILE.min.json
+    /// Minimize a failing plan; writes FILE.min.json
     Shrink(ShrinkArgs),
-    /// Open a store from the images that a crash may leave of its disk
+    /// Test storage recovery on the disk images that a crash can leave
     Enumerate(EnumerateArgs),
-    /// Count the seeds that it takes to find each seeded bug
+    /// Count the seeds needed to find each seeded bug
     Mutants(MutantsArgs),
-    /// Simulate datacenters that scale with their traffic, beside the usual ratio rule
+    /// Simulate autoscaling, and compare Atoll's policy with a conventional ratio rule
     Scale(ScaleArgs),
     /// Run large clusters through a rack failure and a scale-out, and compare their traffic per node
     Large(LargeArgs),
-    /// Run one real node among scripted peers, a third of which fall silent
+    /// Run one real node among scripted peers, a third of which stop responding
     Scripted(ScriptedArgs),
-    /// Carry out jobs from standard input, for a batch
+    /// Worker process of a batch; reads jobs from standard input
     #[command(hide = true)]
     Worker,
 }
 
-/// Which seeds, and how.
+/// The options of `run`.
 #[derive(Debug, Args)]
 pub(crate) struct RunArgs {
-    /// Seeds to run; 100, or as many as the time allows
+    /// Number of seeds [default: 100, or as many as --time allows]
     #[arg(long, value_name = "N")]
     pub(crate) seeds: Option<u64>,
-    /// The first seed
+    /// First seed
     #[arg(long, value_name = "S", default_value_t = 0)]
     pub(crate) from: u64,
-    /// Begin no seed after this time, such as `5m`
+    /// Stop starting new seeds after this duration, such as `5m`
     #[arg(long, value_name = "SPAN", value_parser = humantime::parse_duration)]
     pub(crate) time: Option<Duration>,
     /// Run every seed twice and compare the traces
     #[arg(long)]
     pub(crate) verify_all: bool,
-    /// Kinds of trouble that every plan has for certain
+    /// Faults and features that every plan must include
     #[arg(long, value_name = "KIND", value_delimiter = ',', value_parser = PossibleValuesParser::new(Plan::kinds()))]
     pub(crate) with: Vec<String>,
-    /// Run only this seed, here and now
+    /// Run only this seed, in the current process
     #[arg(long, value_name = "S", conflicts_with_all = ["seeds", "from", "time", "verify_all"])]
     pub(crate) seed: Option<u64>,
     #[command(flatten)]
     pub(crate) tracing: TraceArgs,
-    /// What the network is made of
+    /// Layer at which the network is simulated
     #[arg(long, value_enum, default_value_t = TierName::Messages)]
     pub(crate) tier: TierName,
     #[command(flatten)]
@@ -89,10 +89,10 @@ impl RunArgs {
 /// Worker processes.
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct WorkerArgs {
-    /// Worker processes
+    /// Number of worker processes
     #[arg(long, value_name = "J", default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=256))]
     pub(crate) jobs: u16,
-    /// Wall clock that one run may take
+    /// Wall-clock time limit of each run
     #[arg(long, value_name = "SPAN", default_value = "2m", value_parser = humantime::parse_duration)]
     pub(crate) limit: Duration,
 }
@@ -105,7 +105,7 @@ pub(crate) struct ReplayArgs {
     pub(crate) tracing: TraceArgs,
 }
 
-/// Whether the run is told.
+/// The tracing options.
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct TraceArgs {
     /// Print every event of a single run to standard error
@@ -123,20 +123,20 @@ impl TraceArgs {
 pub(crate) struct ShrinkArgs {
     /// A failure file or a plan
     pub(crate) file: PathBuf,
-    /// Runs at most
+    /// Maximum number of runs
     #[arg(long, value_name = "N", default_value_t = 1_000)]
     pub(crate) runs: u32,
-    /// Wall clock that one run may take
+    /// Wall-clock time limit of each run
     #[arg(long, value_name = "SPAN", default_value = "2m", value_parser = humantime::parse_duration)]
     pub(crate) limit: Duration,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct EnumerateArgs {
-    /// Stop after the workload that reaches so many images
+    /// Stop after this many crash images, once the current workload is complete
     #[arg(long, value_name = "N", default_value_t = 1_000_000)]
     pub(crate) images: u64,
-    /// The seed of what is sampled
+    /// Random seed for sampling
     #[arg(long, value_name = "S", default_value_t = 0)]
     pub(crate) seed: u64,
     /// Number of the first workload
@@ -146,16 +146,16 @@ pub(crate) struct EnumerateArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct ScaleArgs {
-    /// Instead, print how long it takes to halve this many servers in three racks
+    /// Only print how long it takes to scale this many servers in three racks down to half
     #[arg(long, value_name = "SERVERS", value_parser = clap::value_parser!(u16).range(12..=900))]
     pub(crate) halve: Option<u16>,
-    /// Datacenters of each kind
+    /// Number of seeds for each traffic pattern
     #[arg(long, value_name = "N", default_value_t = 100)]
     pub(crate) seeds: u64,
-    /// The first seed
+    /// First seed
     #[arg(long, value_name = "S", default_value_t = 0)]
     pub(crate) from: u64,
-    /// Threads
+    /// Number of threads
     #[arg(long, value_name = "J", default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=256))]
     pub(crate) jobs: u16,
 }
@@ -168,7 +168,7 @@ pub(crate) struct LargeArgs {
     /// Partitions for each node; the total is rounded up to a power of two
     #[arg(long, value_name = "P", default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=64))]
     pub(crate) partitions_per_node: u16,
-    /// The seed
+    /// Random seed
     #[arg(long, value_name = "S", default_value_t = 1)]
     pub(crate) seed: u64,
 }
@@ -181,23 +181,23 @@ pub(crate) struct ScriptedArgs {
     /// Partitions for each node; the total is rounded up to a power of two
     #[arg(long, value_name = "P", default_value_t = 32, value_parser = clap::value_parser!(u16).range(1..=64))]
     pub(crate) partitions_per_node: u16,
-    /// The seed
+    /// Random seed
     #[arg(long, value_name = "S", default_value_t = 1)]
     pub(crate) seed: u64,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct MutantsArgs {
-    /// Only these
+    /// Search only for these mutants
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     pub(crate) only: Vec<String>,
-    /// Seeds for each mutant at most
+    /// Maximum number of seeds per mutant
     #[arg(long, value_name = "N", default_value_t = 20_000)]
     pub(crate) seeds: u64,
-    /// Time for each mutant at most
+    /// Time limit per mutant
     #[arg(long, value_name = "SPAN", default_value = "30m", value_parser = humantime::parse_duration)]
     pub(crate) time_per: Duration,
-    /// What the network is made of
+    /// Layer at which the network is simulated
     #[arg(long, value_enum, default_value_t = TierName::Messages)]
     pub(crate) tier: TierName,
     #[command(flatten)]
@@ -206,7 +206,7 @@ pub(crate) struct MutantsArgs {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum TierName {
-    /// Frames, carried by the simulator
+    /// Simulated delivery of whole frames, without QUIC
     Messages,
     /// Real QUIC over simulated UDP
     Quic,
@@ -221,7 +221,7 @@ impl From<TierName> for Tier {
     }
 }
 
-/// Whether all promises were kept.
+/// Whether all invariants held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Kept,

@@ -17,7 +17,7 @@ use atoll_sim::run::Trace;
 
 use crate::args::{Error, MutantsArgs, RunArgs, ScaleArgs, Verdict, WorkerArgs, say};
 
-/// Seeds of a batch that names neither their number nor a time.
+/// The number of seeds if neither `--seeds` nor `--time` is given.
 const SEEDS_DEFAULT: u64 = 100;
 
 /// The number of failures reported in full. Later ones show only seed and invariant, since one bug fails many seeds.
@@ -32,7 +32,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 /// Where failure files go, below the current folder.
 const FAILURE_FOLDER: &str = "target/sim";
 
-/// A batch of seeds.
+/// Runs a batch of seeds.
 pub(crate) fn run(arguments: &RunArgs, mutant: Option<&str>) -> Result<Verdict, Error> {
     let unbounded = arguments.time.is_some() && arguments.seeds.is_none();
     let options = Options {
@@ -243,7 +243,7 @@ pub(crate) fn commit() -> String {
     text.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned()).unwrap_or_default()
 }
 
-/// The time since this call.
+/// Returns a function that measures the time since this call.
 #[expect(
     clippy::disallowed_methods,
     reason = "a batch has a budget of real time; runs never see it"

@@ -36,11 +36,11 @@ pub struct Tally {
     pub node_hours: f64,
     /// The total number of scale-outs and scale-ins.
     pub changes: usize,
-    /// Broken promises: servers that left too soon, or with data.
+    /// Violations: servers that were removed too early, or while they still held data.
     pub broken: Vec<String>,
 }
 
-/// Runs `seeds` scenarios of each course from seed `from` on, with `jobs` threads; by course and policy.
+/// Runs `seeds` scenarios per traffic pattern, starting at seed `from`, on `jobs` threads. Returns totals by pattern and policy.
 pub fn tally(from: u64, seeds: u64, jobs: u16) -> BTreeMap<(&'static str, &'static str), Tally> {
     let (next, all) = (AtomicU64::new(from), Mutex::new(BTreeMap::new()));
     std::thread::scope(|scope| {

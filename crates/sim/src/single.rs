@@ -1,4 +1,4 @@
-//! Commands about one plan: a seed, a replay, shrinking; and the images of a crashed disk.
+//! The commands that run one seed, replay or shrink a plan, and enumerate crash images.
 
 use std::path::Path;
 
@@ -11,14 +11,14 @@ use atoll_sim::shrink::{ShrinkProgress, shrink as shrink_plan};
 use crate::args::{EnumerateArgs, Error, ShrinkArgs, Verdict, say};
 use crate::commands;
 
-/// One seed in this process.
+/// Runs one seed in this process.
 pub(crate) fn run_seed((seed, tier): (u64, Tier), needs: &[&str], trace: Trace) -> Verdict {
     let plan = Plan::draw_with(seed, tier, needs);
     eprintln!("seed {seed}: {}", plan.summary());
     run_plan(plan, trace)
 }
 
-/// The plan of a file in this process.
+/// Replays a plan file in this process.
 pub(crate) fn replay(path: &Path, trace: Trace) -> Result<Verdict, Error> {
     let file = FailureFile::load(path)?;
     eprintln!("{}: {}", path.display(), file.plan.summary());
@@ -73,7 +73,7 @@ pub(crate) fn shrink(arguments: &ShrinkArgs, mutant: Option<&str>) -> Result<Ver
     Ok(Verdict::Kept)
 }
 
-/// Crash images of the storage engine.
+/// Runs the crash enumerator on the storage engine.
 pub(crate) fn enumerate(arguments: &EnumerateArgs) -> Result<Verdict, Error> {
     let EnumerateArgs { images, seed, first_workload } = *arguments;
     let options = enumerate::Options { images, seed, first_workload };

@@ -47,7 +47,7 @@ pub(crate) struct Executor {
     /// The scheduling priority of the pacer thread; unset in a closed loop.
     pub(crate) pacer: OnceLock<Precedence>,
     pub(super) sequence: AtomicU64,
-    /// Used only if stale reads can be detected.
+    /// Tracks overlapping writes. Used only if stale reads can be detected.
     order: Mutex<WriteOrder>,
     writer: Writer,
     check: Check,
@@ -212,7 +212,7 @@ impl Executor {
             given.store(sequence, Ordering::Relaxed);
             executor.value(request, sequence)
         };
-        // All rounds count as one write, whose own sequence number is below theirs.
+        // All attempts of the update count as one write, whose sequence number is below those of the attempts.
         let write = self.begin_write(request.key);
         let result = space.update(&state.key, resolve).level(request.level).await;
         self.end_write(request, write, result.is_err().then(|| last.load(Ordering::Relaxed)));

@@ -52,7 +52,7 @@ pub(crate) use precedence::raise_worker;
 /// The request timeout if neither the plan nor the profile sets one. Matches the SDK's default.
 const DEADLINE: Duration = Duration::from_secs(1);
 
-/// One process of a run, connected.
+/// A connected load-generating process.
 pub(crate) struct Agent {
     plan: Arc<Plan>,
     number: u64,

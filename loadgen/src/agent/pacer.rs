@@ -69,7 +69,7 @@ type PendingRequest = Pin<Box<dyn Future<Output = ()> + Send>>;
 impl Pacer {
     /// Runs until no more requests are due. Blocks its thread.
     pub(crate) fn run(mut self) {
-        // Cannot fail: this is the only place that sets it.
+        // Cannot fail: the pacer's priority is set only here.
         let _ = self.executor.pacer.set(raise_pacer());
         let runtime = self.runtime.clone();
         // The SDK needs the runtime's context for its timers and tasks when a request is polled on this thread.

@@ -14,7 +14,7 @@ use crate::workload::{keys, value};
 /// Bytes that the keys of a group share: all but the last three digits.
 const GROUP_BYTES: u8 = 13;
 
-/// Keys of a group.
+/// The number of keys in a group.
 const GROUP_KEYS: u64 = 1_000;
 
 /// Refuses a keyspace in which each scan would look at all keys.

@@ -37,7 +37,7 @@ pub(crate) struct Arrivals {
     spacing: Spacing,
     /// Mean gap in nanoseconds.
     gap: f64,
-    /// Due time of the first constant arrival, in gaps.
+    /// The offset of the first request in a constant schedule, as a multiple of `gap`.
     phase: f64,
     count: u64,
     /// The time of the last Poisson arrival, in nanoseconds since the start.

@@ -1,4 +1,4 @@
-//! The options of every command, as clap reads them.
+//! The command-line options.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::workload::levels::LevelOption;
 use crate::workload::mix::Mix;
 use crate::workload::value::Lengths;
 
-/// Load generator of Atoll: open loop, free of coordinated omission
+/// Open-loop load generator for Atoll that avoids coordinated omission
 #[derive(Debug, Parser)]
 #[command(name = "loadgen", version = env!("ATOLL_BUILD_VERSION"), disable_help_subcommand = true)]
 pub(super) struct Cli {
@@ -25,7 +25,7 @@ pub(super) struct Cli {
     pub(super) command: Command,
 }
 
-/// What to do.
+/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
     /// Populate an empty keyspace, writing every key once
@@ -45,7 +45,7 @@ pub(super) enum Command {
     Agent,
 }
 
-/// How to print.
+/// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Format {
     /// Human-readable table.
@@ -54,7 +54,7 @@ pub(super) enum Format {
     Json,
 }
 
-/// The cluster, and the datacenters to ask it from.
+/// The target cluster and the clients' datacenters.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Cluster")]
 pub(super) struct TargetArgs {
@@ -80,7 +80,7 @@ pub(super) struct TargetArgs {
     pub(super) answers: Answers,
 }
 
-/// What is asked for.
+/// The keys, values and consistency levels of the workload.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Workload")]
 pub(super) struct WorkloadArgs {
@@ -101,7 +101,7 @@ pub(super) struct WorkloadArgs {
     pub(super) seed: u64,
 }
 
-/// Which operations on which keys.
+/// The operation mix and key distribution.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Workload")]
 pub(super) struct ChoiceArgs {
@@ -119,7 +119,7 @@ pub(super) struct ChoiceArgs {
     pub(super) blind: Writes,
 }
 
-/// How requests are spread and bounded.
+/// The request schedule and concurrency limits.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Load")]
 pub(super) struct PaceArgs {
@@ -134,7 +134,7 @@ pub(super) struct PaceArgs {
     pub(super) processes: u64,
 }
 
-/// When a run ends.
+/// The length of a run.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Load")]
 pub(super) struct ExtentArgs {
@@ -156,7 +156,7 @@ pub(super) struct ExtentArgs {
     pub(super) force: ShortRuns,
 }
 
-/// What happens and is watched meanwhile.
+/// The commands to run and the processes to monitor during a run.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Watching")]
 pub(super) struct WatchArgs {
@@ -171,7 +171,7 @@ pub(super) struct WatchArgs {
     pub(super) dev: Option<PathBuf>,
 }
 
-/// Where results go.
+/// The report directory and output format.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Output")]
 pub(super) struct OutputArgs {
@@ -183,7 +183,7 @@ pub(super) struct OutputArgs {
     pub(super) output: Format,
 }
 
-/// `load`.
+/// The options of `load`.
 #[derive(Debug, Args)]
 pub(super) struct LoadArgs {
     /// Total puts per second across all processes [default: as fast as the --closed clients can write]
@@ -210,7 +210,7 @@ pub(super) struct LoadArgs {
     pub(super) output: OutputArgs,
 }
 
-/// What a measured run asks, of which cluster, and for how long.
+/// The options that `run` and `sweep` share.
 #[derive(Debug, Args)]
 pub(super) struct MeasuredArgs {
     #[command(flatten)]
@@ -225,7 +225,7 @@ pub(super) struct MeasuredArgs {
     pub(super) target: TargetArgs,
 }
 
-/// `run`.
+/// The options of `run`.
 #[derive(Debug, Args)]
 pub(super) struct RunArgs {
     /// Total requests per second across all processes
@@ -252,7 +252,7 @@ pub(super) struct RunArgs {
     pub(super) output: OutputArgs,
 }
 
-/// `sweep`.
+/// The options of `sweep`.
 #[derive(Debug, Args)]
 pub(super) struct SweepArgs {
     /// SLO that a rate must meet, such as p99<10ms or errors<0.1%; repeatable
@@ -279,7 +279,7 @@ pub(super) struct SweepArgs {
     pub(super) output: OutputArgs,
 }
 
-/// `show`.
+/// The options of `show`.
 #[derive(Debug, Args)]
 pub(super) struct ShowArgs {
     /// Directory of a run, or its report.json
@@ -290,7 +290,7 @@ pub(super) struct ShowArgs {
     pub(super) output: Format,
 }
 
-/// `compare`.
+/// The options of `compare`.
 #[derive(Debug, Args)]
 pub(super) struct CompareArgs {
     /// Baseline run: a directory, or its report.json
@@ -307,7 +307,7 @@ pub(super) struct CompareArgs {
     pub(super) output: Format,
 }
 
-/// `hdr`.
+/// The options of `hdr`.
 #[derive(Debug, Args)]
 pub(super) struct HdrArgs {
     /// An interval log (.hlog) or a percentile distribution (.hgrm)
@@ -318,7 +318,7 @@ pub(super) struct HdrArgs {
     pub(super) output: Format,
 }
 
-/// A parser for a flag that is one of two values: `absent` unless it is given, then `present`.
+/// A parser that yields `present` if a flag is given, and `absent` otherwise.
 fn flag<T: Copy + Send + Sync + 'static>(
     absent: T,
     present: T,

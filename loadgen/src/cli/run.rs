@@ -43,7 +43,7 @@ pub(super) async fn load(args: LoadArgs) -> Result<(), Error> {
 /// Runs a benchmark.
 ///
 /// # Errors
-/// [`Error::InvalidRun`] and [`Error::Missed`], after the report was written; anything else before.
+/// [`Error::InvalidRun`] and [`Error::Missed`] are returned after the report is written. Other errors occur before that.
 pub(super) async fn run(args: RunArgs) -> Result<(), Error> {
     let pace = match (args.rate, args.closed) {
         (Some(rate), _) => Pace::Open { rate: rate as f64, spacing: args.measured.pace.arrivals },

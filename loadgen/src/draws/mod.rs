@@ -31,7 +31,7 @@ pub(crate) struct Request {
     pub(crate) level: Level,
     /// The index of the client, which is also that of its datacenter.
     pub(crate) client: u16,
-    /// Index of its series.
+    /// The index of the request's statistics series.
     pub(crate) series: usize,
     pub(crate) key: u64,
     /// For an insert, its index within this process.

@@ -49,9 +49,9 @@ pub(crate) enum Measure {
 /// A difference with its confidence interval.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub(crate) struct Difference {
-    /// In the first run: nanoseconds, or requests per second.
+    /// The metric's value in the first run, in nanoseconds or requests per second.
     pub(crate) before: f64,
-    /// In the second run.
+    /// The metric's value in the second run.
     pub(crate) after: f64,
     /// `after / before - 1`.
     pub(crate) change: f64,

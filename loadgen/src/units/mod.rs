@@ -102,7 +102,7 @@ pub(crate) fn share(part: u64, whole: u64) -> f64 {
     if whole == 0 { 0.0 } else { part as f64 / whole as f64 }
 }
 
-/// `value` as a whole number, if it is one below 2^53.
+/// Converts `value` to an integer; `None` unless it is a whole number below 2^53.
 pub(crate) fn whole(value: f64) -> Option<u64> {
     let is_whole = value.fract() == 0.0 && (0.0..9.007e15).contains(&value);
     #[expect(clippy::cast_possible_truncation, reason = "checked in the line above")]

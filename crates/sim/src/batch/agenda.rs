@@ -1,9 +1,9 @@
 //! Decides which seed a free worker takes next.
 //!
 //! 1. Fresh seeds are handed out in order.
-//! 2. One seed of fifty, chosen by its hash, runs a second time. A worker takes such a second run if it was another
-//!    process that ran the seed first; if only second runs are left, it takes one anyway in a new process.
-//! 3. When nothing is left and fewer than two seeds ran twice, those with the least hashes do.
+//! 2. One seed in fifty, chosen by its hash, is rerun. A worker takes a rerun if another process did the first run. If only its
+//!    own reruns are left, it runs one in a new process.
+//! 3. If fewer than two seeds were rerun by the end, the seeds with the lowest hashes are rerun.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,11 +18,11 @@ const REPEATS_MIN: usize = 2;
 /// Which seeds run twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Repeat {
-    /// None.
+    /// No seed.
     Nothing,
-    /// Two per cent, and at least two.
+    /// Two per cent of the seeds, and at least two.
     Sample,
-    /// Every one.
+    /// Every seed.
     All,
 }
 
@@ -62,12 +62,12 @@ impl Agenda {
         Self { next: from, end, repeat, firsts, waiting, chosen }
     }
 
-    /// No more fresh seeds.
+    /// Stops handing out new seeds.
     pub(super) fn close(&mut self) {
         self.end = self.next;
     }
 
-    /// No more second runs either.
+    /// Cancels the reruns.
     pub(super) fn forget_repeats(&mut self) {
         self.repeat = Repeat::Nothing;
         self.waiting.clear();

@@ -1,4 +1,4 @@
-//! The seeded bugs of all crates, and arming one in this process.
+//! Lists the seeded bugs (mutants) of all crates, and enables one in this process.
 
 pub use atoll_seeded_bug::{Finder, Row as Candidate};
 
@@ -18,7 +18,7 @@ pub(super) fn all() -> Vec<Candidate> {
 /// Every mutant that is compiled in.
 ///
 /// # Errors
-/// Says how to get them in a build without any.
+/// If the build has no mutants. The message explains how to include them.
 pub fn candidates() -> Result<Vec<Candidate>, String> {
     match atoll_seeded_bug::ENABLED {
         true => Ok(all()),
@@ -26,7 +26,7 @@ pub fn candidates() -> Result<Vec<Candidate>, String> {
     }
 }
 
-/// Arms the mutant called `name` in this process.
+/// Enables the mutant called `name` in this process.
 ///
 /// # Errors
 /// No mutant has this name.

@@ -61,7 +61,7 @@ fn distinct(violations: &[ViolationText]) -> Vec<String> {
     names
 }
 
-/// A failure in full, with the commands for its file.
+/// Formats a full failure report, with the commands to investigate it.
 pub fn describe_failure(failure: &Failure, plan: &Plan, file: &Path) -> String {
     let mut text = format!("seed {}: {}\n", failure.seed, plan.summary());
     for line in plan.schedule() {

@@ -49,7 +49,7 @@ pub struct Outcome {
     pub operations: BTreeMap<String, u64>,
     /// Faults by kind.
     pub faults: BTreeMap<String, u64>,
-    /// Named situations.
+    /// Coverage counters of rare branches, by name.
     pub situations: BTreeMap<String, u64>,
     /// Measurements, one line each.
     #[serde(default)]
@@ -67,7 +67,7 @@ pub struct ViolationText {
     pub invariant: String,
     /// What happened.
     pub detail: String,
-    /// The timeline of events that led to it.
+    /// The timeline of events that led to the violation.
     pub account: String,
 }
 
@@ -80,14 +80,14 @@ impl Display for ViolationText {
 /// A run that did not complete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RunFailure {
-    /// Its process died.
+    /// The worker process died.
     Died {
         /// Its exit code or signal.
         how: String,
         /// The tail of its standard error.
         said: String,
     },
-    /// It exceeded the time limit and was killed.
+    /// The run exceeded the time limit and was killed.
     Hung {
         /// The time limit.
         limit: Duration,

@@ -96,11 +96,11 @@ pub struct Failure {
 /// How a seed failed.
 #[derive(Clone, Debug)]
 pub enum Defect {
-    /// It violated invariants.
+    /// The run violated invariants.
     Violated(Outcome),
-    /// It died or hung.
+    /// The run crashed or hung.
     RunFailure(RunFailure),
-    /// It ran twice and differed.
+    /// Two runs of the seed had different traces.
     Unequal {
         /// Digest of the first run.
         first: u64,
@@ -110,7 +110,7 @@ pub enum Defect {
 }
 
 impl Failure {
-    /// The violations in words, one each.
+    /// A description of each violation.
     pub fn violations(&self) -> Vec<String> {
         match &self.defect {
             Defect::Violated(outcome) => {
@@ -285,7 +285,7 @@ impl Batch {
         self.failures.push(failure);
     }
 
-    /// The second run of a seed against its first one.
+    /// Compares the second run of a seed with the first.
     fn compare(&mut self, seed: u64, verdict: Verdict) -> Option<Defect> {
         self.summary.compared += 1;
         let first = self.agenda.first_hash(seed)?;

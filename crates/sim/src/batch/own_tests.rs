@@ -110,7 +110,7 @@ impl TestPrograms {
         let mut tests = Command::new(program);
         tests.args(arguments).current_dir(folder).env_remove("ATOLL_MUTANT");
         tests.arg("--include-ignored").env("ATOLL_SLOW_TESTS", "1");
-        // A failure with a mutant is no regression to record.
+        // A failure caused by a mutant must not be saved as a regression case.
         tests
             .env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "1")
             .env("PROPTEST_MAX_SHRINK_ITERS", "0");

@@ -2,7 +2,7 @@
 //!
 //! A name is listed here when the code that counts it is written; the summary lists those that no seed reached.
 
-/// Kinds of faults, as runs count them once they took effect.
+/// The names under which runs count the faults that took effect.
 pub const KNOWN_FAULTS: &[&str] = &[
     "bit flip",
     "clean stop",

@@ -115,7 +115,7 @@ impl Worker for Process {
                 Err(RunFailure::Hung { limit: self.launch.limit, said })
             }
             Err(RecvTimeoutError::Disconnected) => {
-                // Its output is closed, so it is about to end by itself.
+                // The process has closed its output, so it is about to exit.
                 drop(live.jobs.take());
                 let how = live.child.wait().map_or_else(|e| e.to_string(), |s| s.to_string());
                 let (_, said) = live.end();
@@ -162,7 +162,7 @@ fn forward(stdout: ChildStdout, answers: &SyncSender<String>) {
     }
 }
 
-/// Reads to the end and keeps the last of it.
+/// Reads standard error until it closes, and returns its tail.
 fn tail(mut stderr: ChildStderr) -> String {
     let mut kept: VecDeque<u8> = VecDeque::new();
     let mut chunk = [0; 1_024];

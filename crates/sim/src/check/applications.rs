@@ -13,16 +13,16 @@ pub(crate) const UNEXPIRED: &str = "I40 one wrong clock expires nothing early";
 pub(crate) const LIVES: &str = "I51 a new value lives for its TTL";
 pub(crate) const COUNTED_ONCE: &str = "I25 a change takes effect at most once";
 
-/// The documented time in which requests learn to avoid a sick node.
+/// The documented time until requests are routed around an unhealthy node.
 const DETECTION: Duration = Duration::from_secs(2);
 
-/// The documented time in which all nodes follow a step of most clocks.
+/// The documented time until all nodes adopt the new time after a majority of the clocks has stepped.
 const CATCH_UP: Duration = Duration::from_secs(1);
 
 /// How long before and after its fault a node does not count as healthy: a restart, an idle timeout and a redial.
 const MARGIN: Range<Duration> = Duration::from_secs(1)..Duration::from_secs(6);
 
-/// Whether a request may fail that ran `during` this part of the safety phase.
+/// Whether a request that ran `during` this part of the safety phase is allowed to fail.
 pub(crate) fn may_fail(faults: &[Fault], during: &Range<Duration>) -> bool {
     faults.iter().any(|fault| {
         let at = Duration::from_millis(fault.at_ms);

@@ -31,7 +31,8 @@ const ROUND_TRIPS: u32 = 6;
 /// Additional time that a deadline must allow: the minimum wait for a silent replica, and disk I/O.
 const LOCAL_WORK: Duration = Duration::from_millis(300);
 
-/// A node that was just heard is sent a put without a probe. Its last frames arrive up to half a round trip after its death.
+/// A put is forwarded without a probe to a node that was heard from this recently. A node's last frames arrive up to half a round
+/// trip after it dies.
 const JUST_HEARD: Duration = Duration::from_millis(200);
 
 /// The run parameters that the checker needs.
@@ -54,7 +55,7 @@ pub fn unavailable(history: &History, params: &RunParams) -> Vec<Violation> {
         let invariant = if is_wrongly_denied(history, params, op) {
             promise::DENIED
         } else {
-            // A page needs the replicas of every partition.
+            // A scan page needs the replicas of every partition.
             let replicas: Vec<_> = key
                 .all_owners()
                 .chain(params.founders.iter().copied().filter(|_| id.is_none()))
@@ -75,7 +76,7 @@ pub fn unavailable(history: &History, params: &RunParams) -> Vec<Violation> {
     all.filter_map(violation).take(super::VIOLATIONS_MAX).collect()
 }
 
-/// Whether a request with this `deadline` has time to go around a failed replica.
+/// Whether a request with this `deadline` has time to fall back from a failed replica to another.
 pub(crate) fn has_time(deadline: Duration, round_trip: Duration) -> bool {
     deadline >= round_trip * ROUND_TRIPS + LOCAL_WORK
 }
@@ -111,7 +112,7 @@ fn is_wrongly_denied(history: &History, params: &RunParams, op: &Op) -> bool {
         && only_it_forgot
 }
 
-/// Whether the level is met by the `replicas` that serve, with every number of replicas that the key has had.
+/// Whether the serving `replicas` satisfy the level, at every replication factor that the key has had.
 fn could_succeed(history: &History, op: &Op, key: &Key, replicas: &[(NodeIndex, DcIndex)]) -> bool {
     let Some(end) = op.end else { return false };
     let recent = || {

@@ -19,19 +19,19 @@ pub type Values = BTreeMap<Bytes, Option<WallTime>>;
 /// The history of one value, by the clock of the machine that also takes the backups.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Life {
-    /// The expiry time that it was put with, which no run reaches.
+    /// The value's expiry time, which is after the end of any run.
     pub expires_at: Option<WallTime>,
-    /// When its put was sent.
+    /// When the value's put was sent.
     pub sent: WallTime,
-    /// When that was acknowledged.
+    /// When the put was acknowledged.
     pub acked: Option<WallTime>,
-    /// When the first write was sent that replaces it.
+    /// When the first write that replaces the value was sent.
     pub replacement_sent: Option<WallTime>,
-    /// When the first such write was acknowledged.
+    /// When a write that replaces the value was first acknowledged.
     pub replaced: Option<WallTime>,
 }
 
-/// What is wrong with the `restored` values of a key, from a backup that ran `during` this time.
+/// Checks the `restored` values of a key against a backup that ran `during` this time, and describes any error.
 pub fn judge(
     written: &BTreeMap<Bytes, Life>,
     during: &Range<WallTime>,

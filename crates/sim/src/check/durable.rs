@@ -20,9 +20,9 @@ use crate::history::{OpId, OpKind, Violation};
 /// The final state of an acknowledged write.
 enum WriteState {
     Kept,
-    /// Every replica that stored it lost its data.
+    /// Every replica that stored the write lost its data.
     LostWithPermission,
-    /// These owners lack it without a cause.
+    /// These owners lack the write, and no data loss explains that.
     Lost(Vec<NodeIndex>),
     /// Never observed on any replica, and no write can have superseded it.
     NeverSeen,

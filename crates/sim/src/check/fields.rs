@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use atoll_protocol::ids::DcIndex;
 
-/// The name in reports.
+/// The invariant's name in reports.
 pub const INVARIANT: &str = "I35 a field stays until it is removed, and never returns";
 
 /// What an operation does after it has read the key.
@@ -36,9 +36,9 @@ pub enum Effect {
 pub enum Reach {
     /// A majority in one datacenter.
     Local(DcIndex),
-    /// A majority of all.
+    /// A majority of all replicas.
     Quorum,
-    /// All, after the healing.
+    /// All replicas. Used after the faults have healed.
     All,
 }
 
@@ -54,11 +54,11 @@ pub enum Disks {
 /// One operation.
 #[derive(Clone, Debug)]
 pub struct Operation {
-    /// When it was sent, in nanoseconds.
+    /// When the request was sent, in nanoseconds.
     pub begin: u64,
-    /// When it ended.
+    /// When the operation ended.
     pub end: u64,
-    /// Its level.
+    /// The operation's consistency level.
     pub reach: Reach,
     /// The requested effect.
     pub effect: Effect,

@@ -36,7 +36,7 @@ pub struct Creation {
 pub enum Created {
     /// Nothing was written.
     Refused,
-    /// It was created, or may have been.
+    /// The keyspace was created, or may have been.
     Maybe,
 }
 
@@ -45,7 +45,7 @@ pub enum Created {
 pub struct Deposit {
     /// The keyspace's name at the time of the write.
     pub keyspace: Name,
-    /// The key; no other deposit has it.
+    /// The key, which is written only once.
     pub key: Bytes,
     /// The value.
     pub value: Bytes,

@@ -117,7 +117,7 @@ pub(crate) fn satisfies(replicas: &[u8], (level, local): Asked, count: &[u8]) ->
     }
 }
 
-/// Every count that satisfies `asked` and would not with one replica less.
+/// The minimal counts that satisfy `asked`.
 fn smallest_counts(replicas: &[u8], asked: Asked) -> Vec<Count> {
     let is_smallest = |count: &Count| {
         satisfies(replicas, asked, count)

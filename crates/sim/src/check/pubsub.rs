@@ -19,7 +19,7 @@ const NO_GAP: &str = "I56 a reachable subscriber misses no message";
 /// After an outage, a connection may still time out (4 s) and be dialled again (6 s).
 const RECONNECT: Duration = Duration::from_secs(10);
 
-/// After that, a node that a relay has missed is called directly for 5 s.
+/// After reconnecting, a node that a relay failed to reach is sent messages directly for 5 s.
 const REJOIN: Duration = Duration::from_secs(15);
 
 /// What publishers, subscribers and the network have seen. A message is identified by its index.
@@ -29,9 +29,9 @@ pub(crate) struct MessageLog {
     pub(crate) subscribers: Vec<Subscription>,
     /// When each message was sent into a datacenter from another one.
     pub(crate) crossings: BTreeMap<(usize, Name), Vec<MonoTime>>,
-    /// All outages. They excuse a second crossing.
+    /// All outages. During an outage, a message may be sent into a datacenter twice.
     pub(crate) outages: Vec<Outage>,
-    /// The outages that can break a connection. They excuse a loss between its two nodes.
+    /// The outages that can break a connection. Messages between its two nodes may then be lost.
     pub(crate) breaks: Vec<Outage>,
 }
 
@@ -42,7 +42,7 @@ pub(crate) struct Published {
     pub(crate) publisher: (NodeIndex, u64),
     pub(crate) channel: String,
     pub(crate) at: MonoTime,
-    /// The subscribers that must get it, because it was published while nothing failed.
+    /// The subscribers that must receive the message, because no fault was active when it was published.
     pub(crate) owed_to: Vec<usize>,
 }
 
@@ -52,7 +52,7 @@ pub(crate) struct Subscription {
     pub(crate) node: NodeIndex,
     pub(crate) dc: Name,
     pub(crate) channels: Vec<String>,
-    /// From when it must have no gaps (I56).
+    /// The time from which the subscriber must miss no message (I56).
     pub(crate) judged_from: Option<MonoTime>,
     pub(crate) received: Vec<(usize, MonoTime)>,
 }
@@ -136,7 +136,8 @@ impl MessageLog {
         !is_affected(&self.breaks, &ends, message.at..until, RECONNECT)
     }
 
-    /// Whether something failed among the publisher's node and those of `dc`. After healing, nothing is an excuse.
+    /// Whether a fault among the publisher's node and the nodes of `dc` justifies sending message `id` there again. Never true
+    /// after healing.
     fn may_cross_again(&self, id: usize, dc: &Name, times: &[MonoTime]) -> bool {
         let Some((message, last)) = self.messages.get(id).zip(times.last()) else { return false };
         let there = self.subscribers.iter().filter(|subscriber| subscriber.dc == *dc);
@@ -175,7 +176,7 @@ pub(crate) fn message_id(payload: &[u8]) -> usize {
 mod tests {
     use super::*;
 
-    /// Two messages of one publisher, both owed to one subscriber.
+    /// A log with two messages from one publisher, both of which one subscriber must receive.
     fn log(received: &[usize], crossings: usize) -> MessageLog {
         let (node, dc) = (NodeIndex(0), Name::new("eu").unwrap());
         let at = MonoTime::ZERO;

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use atoll_protocol::serial::{Action, Change, Outcome, Precondition, Version};
 
-/// The name in reports.
+/// The invariant's name in reports.
 pub const INVARIANT: &str = "I23/I25 a serial key has one order, with each write once";
 
 /// The maximum number of operations per key: each takes one bit of a mask.
@@ -29,9 +29,9 @@ pub enum Told {
 /// One operation. All values are integers.
 #[derive(Clone, Copy, Debug)]
 pub struct Operation {
-    /// When it was sent, in nanoseconds.
+    /// When the request was sent, in nanoseconds.
     pub begin: u64,
-    /// When it ended.
+    /// When the operation ended.
     pub end: u64,
     /// The requested change.
     pub change: Change,
@@ -52,7 +52,7 @@ struct State {
 }
 
 impl State {
-    /// The state after a client has seen `version`, if it can have.
+    /// The state after a client has observed `version`; `None` if that observation is impossible.
     fn seen(self, version: Option<Version>) -> Option<Self> {
         let is_possible =
             if self.version.is_some() { self.version == version } else { version > self.latest };
@@ -115,7 +115,7 @@ pub fn judge(history: &[Operation]) -> Option<String> {
         let expired =
             state.may_expire.then_some((placed, State { value: None, may_expire: false, ..state }));
         let mut ready: Vec<_> = open().filter(|(_, it)| it.begin <= due).collect();
-        // The last one is tried first.
+        // Sort operations with a known outcome last, so that they are popped from the stack first.
         ready.sort_by_key(|(_, it)| it.told != Told::Unknown);
         let next = ready
             .into_iter()

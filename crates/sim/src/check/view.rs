@@ -22,7 +22,7 @@ use crate::history::{
     Final, History, Key, KeyId, LossKind, Op, OpId, OpKind, Outcome, ReadCell, ValueId, Violation,
 };
 
-/// Everything about one key.
+/// The history of one key, indexed for the checkers.
 pub(super) struct KeyView<'a> {
     pub(super) history: &'a History,
     pub(super) id: KeyId,
@@ -116,7 +116,8 @@ impl<'a> KeyView<'a> {
         self.ops.iter().filter_map(|&(id, op)| as_read(id, op))
     }
 
-    /// The copies of feed consumers at their marks. They are not among the operations, so their IDs mean nothing.
+    /// The state of each feed consumer's copy at the end of a pass, as a read. These are not in `ops`, so their IDs are
+    /// meaningless.
     pub(super) fn feed_copies(&self) -> impl Iterator<Item = Read<'a>> {
         let copies = self.history.feed_copies.get(&self.id).into_iter().flatten();
         copies.filter_map(|op| as_read(OpId(usize::MAX), op))

@@ -19,7 +19,7 @@ const GRACE: Duration = Duration::from_millis(200);
 /// The share of requests, per 1 000, that a client sends to a node other than its usual one.
 const WANDER_PER_MILLE: u32 = 200;
 
-/// Sends a request, and waits for the answer that has its number.
+/// Sends a request, and waits for the reply with the same request ID.
 pub async fn exchange(
     link: &dyn Link,
     envelope: Envelope,
@@ -29,7 +29,7 @@ pub async fn exchange(
     exchange_frame(link, wire::to_frame(request, payload, envelope).ok()?).await
 }
 
-/// The same for an encoded request.
+/// Like `exchange`, for an encoded request.
 pub(crate) async fn exchange_frame(link: &dyn Link, request: Frame) -> Option<(Reply, Bytes)> {
     let id = request.request;
     link.send(request).ok()?;
@@ -42,9 +42,9 @@ pub(crate) async fn exchange_frame(link: &dyn Link, request: Frame) -> Option<(R
 }
 
 impl Client {
-    /// Usually the node it is connected to, sometimes another one.
+    /// Chooses the node for the next request: usually the connected node, sometimes another.
     pub(super) async fn choose_node(&mut self) -> usize {
-        // A session matters to a client that changes nodes.
+        // Session clients switch nodes more often, because only a switch tests the session guarantees.
         let wander = if self.session.is_some() { 2 * WANDER_PER_MILLE } else { WANDER_PER_MILLE };
         let is_open = self.link.as_ref().is_some_and(|(_, link)| !link.is_closed());
         if is_open

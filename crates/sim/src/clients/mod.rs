@@ -68,7 +68,7 @@ pub struct Control {
 
 /// A client's dependencies.
 pub struct ClientDeps {
-    /// Clock and random numbers of its machine.
+    /// The clock and random source of the client's machine.
     pub env: Env,
     /// Writes the history.
     pub recorder: Recorder,
@@ -78,14 +78,14 @@ pub struct ClientDeps {
     pub dial: Arc<dyn Dial>,
     /// The nodes and their datacenters.
     pub nodes: Vec<(NodeIndex, DcIndex)>,
-    /// The random source for its operations.
+    /// The random source for the client's operations.
     pub prng: Prng,
 }
 
 /// One client.
 pub struct Client {
     number: usize,
-    /// Clock and random numbers of its machine.
+    /// The clock and random source of the client's machine.
     pub env: Env,
     recorder: Recorder,
     exec: Exec,
@@ -97,13 +97,13 @@ pub struct Client {
     pub connect_patience: Duration,
     /// The share of writes, per 1 000, that fallbacks may acknowledge.
     pub sloppy_per_mille: u32,
-    /// Whether its gets and puts carry a trace context.
+    /// Whether gets and puts carry a trace context.
     pub(crate) is_traced: bool,
     /// The maximum number of unchecked gets that precede each get.
     pub(crate) pipelined_gets: u32,
     link: Option<(usize, Arc<dyn Link>)>,
     requests: u64,
-    /// The context of its last answer for each key.
+    /// The context of the last reply for each key.
     seen: BTreeMap<KeyId, Context>,
     /// The session's context for each key, if the client uses a session.
     session: Option<BTreeMap<KeyId, Context>>,
@@ -114,7 +114,7 @@ pub struct Client {
 pub struct Draw {
     /// The workload.
     pub workload: Workload,
-    /// Its levels.
+    /// The consistency levels to choose from.
     pub levels: Vec<Level>,
     /// The keys.
     pub keys: Vec<KeyId>,
@@ -192,7 +192,7 @@ impl Client {
         match self.prng.weighted(&[mix.get, mix.modify, mix.follow, mix.blind, mix.delete]) {
             0 => {
                 let share = draw.workload.data.touch_per_mille;
-                // Plans without touches draw nothing for them.
+                // Consume no random number if the plan has no touches.
                 let is_touch = share > 0 && self.prng.per_mille(share);
                 let ttl = is_touch.then(|| self.prng.between(1, TOUCH_MS_MAX));
                 self.read(key, level, ttl.map(Duration::from_millis)).await;
@@ -250,7 +250,7 @@ impl Client {
         self.read(key, level, None).await
     }
 
-    /// A get, or with `ttl` a touch.
+    /// Sends a get or, with `ttl`, a touch, which also extends the key's TTL.
     async fn read(&mut self, key: KeyId, level: Level, ttl: Option<Duration>) -> Option<Context> {
         let (name, bytes, token) = self.names(key)?;
         let node = self.choose_node().await;
@@ -358,7 +358,7 @@ impl Client {
         }
     }
 
-    /// The cluster as a node knows it.
+    /// Fetches a node's view of the cluster.
     pub async fn cluster(&mut self, node: usize) -> Option<ClusterView> {
         match self.ask(node, &Request::Cluster, Bytes::new()).await {
             Some((Reply::Cluster(view), _)) => Some(view),

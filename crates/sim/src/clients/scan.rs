@@ -80,7 +80,7 @@ impl Client {
         }
     }
 
-    /// Scans the keyspace of some key, or its group; `None` if it gives up.
+    /// Scans the keyspace or group of a random key; `None` if the scan is abandoned.
     async fn draw_scan(&mut self, draw: &Draw, control: &Control) -> Option<()> {
         let sample = self.draw_key(draw)?;
         let (keyspace, key, _) = self.names(sample)?;
@@ -128,7 +128,8 @@ impl Client {
         Some(())
     }
 
-    /// Asks some node of the datacenter `local` for a page; its cursor, or `None` if it fails. `sample` is a key of the keyspace.
+    /// Requests a page from a node in datacenter `local`, and returns its cursor; `None` on failure. `sample` is a key of the
+    /// keyspace.
     async fn page(
         &mut self,
         request: &ScanRequest,

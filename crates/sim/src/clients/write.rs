@@ -102,7 +102,7 @@ impl Client {
         let all = {
             let state = self.recorder.state();
             let key = state.history.ops.get(op.0).map(|op| op.key);
-            // The put may have been planned before some of them left.
+            // The put may have been planned before some of the key's owners left.
             let key = key.and_then(|key| state.history.keys.get(key.0));
             key.map(|key| key.all_owners().count())
         };
@@ -119,7 +119,7 @@ impl Client {
         }
     }
 
-    /// A put that covers nothing must not leave more siblings than the limit.
+    /// Checks that a put whose context covers no version does not exceed the sibling limit.
     fn check_siblings(&self, context: Option<&Bytes>, acknowledged: &wire::Acknowledged) {
         let siblings = usize::from(acknowledged.siblings);
         if siblings == SIBLINGS_MAX {

@@ -41,7 +41,7 @@ impl State {
         true
     }
 
-    /// Where another write began, or the start of any sector; never the intended place.
+    /// Picks the target of a misdirected write: the start of an earlier write or of any sector, but never the intended position.
     fn wrong_place(&mut self, file: FileNumber, offset: u64) -> Option<(FileNumber, u64)> {
         if self.prng.per_mille(EARLIER_PLACE_PER_MILLE) {
             let known = |(at, _): &&(FileNumber, u64)| self.volume.files.contains_key(at);
@@ -81,8 +81,8 @@ impl State {
         None
     }
 
-    /// A sector of a named file: half of the time each file is as likely as its length, half of the time all are equally
-    /// likely, because the metadata's file would get nearly all of the damage.
+    /// Picks a random sector of a linked file. Files are weighted by size only half of the time, because the metadata file would
+    /// otherwise get nearly all of the damage.
     fn any_sector(&mut self) -> Option<(FileNumber, u64)> {
         let named = self.volume.names.cached().values();
         let sectors: Vec<(FileNumber, u64)> = named

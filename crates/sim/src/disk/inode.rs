@@ -4,7 +4,7 @@
 //!
 //! 1. `pages` is what the process reads: pages of 4 KiB, shared with images, copied on write; a hole is `None`.
 //! 2. Before a sector is changed for the first time since the last sync, its old bytes go to `dirty`.
-//! 3. A sync forgets `dirty`. A failed sync moves a part of it to `doomed`: clean in the cache, old on the platter.
+//! 3. A sync clears `dirty`. A failed sync moves some of its sectors to `doomed`: clean in the page cache, but stale on disk.
 //! 4. An image is a copy of `pages` with the old bytes put back where the new ones were lost.
 //! 5. Length changes since the last sync are kept in order: a crash leaves the old length or one of them. An append may survive
 //!    up to any byte; `set_len` is atomic, as in a journalling file system.
@@ -144,7 +144,7 @@ impl Inode {
         &self.unsynced_lengths
     }
 
-    /// Sectors that differ from the platter and would be written by a sync.
+    /// The sectors that differ from their durable contents and would be written by a sync.
     pub(super) fn unsynced_sectors(&self) -> impl Iterator<Item = u64> {
         let changed = self.dirty.iter().filter(|(sector, old)| !self.equals(**sector, old));
         changed.map(|(sector, _)| *sector)
@@ -205,7 +205,7 @@ impl Inode {
         self.pages.get(index).and_then(Option::as_ref)
     }
 
-    /// Keeps the platter's bytes of a sector that is about to change.
+    /// Saves the durable contents of a sector that is about to change.
     fn remember(&mut self, sector: u64) {
         if self.dirty.contains_key(&sector) {
             return;

@@ -3,7 +3,7 @@
 //! A simulated node opens its storage engine and redb file on this disk. After a simulated crash, the next process starts on the
 //! crash image.
 //!
-//! 1. A file is a list of sectors and, for those not synced, what the platter still holds (`inode.rs`).
+//! 1. A file is a list of sectors, plus the durable contents of those that are not synced (`inode.rs`).
 //! 2. A directory is a map of names and a list of changes that are not synced (`names.rs`).
 //! 3. [`SimDisk::crash`] draws which of the unsynced items survive and builds the image (`unsynced.rs`, `survival.rs`,
 //!    `volume.rs`).
@@ -69,7 +69,7 @@ pub struct SimDisk {
 pub enum Loss {
     /// The process died. The page cache survives, and unsynced data stays unsynced.
     ProcessKilled,
-    /// The machine lost power: a legal image, drawn at random.
+    /// The machine lost power. A random valid subset of the unsynced changes survives.
     PowerLost,
 }
 
@@ -179,7 +179,7 @@ impl SimDisk {
         self.state.lock().ledger.trace
     }
 
-    /// Paths of all files, in order. Not a call: works on a dead disk too.
+    /// The sorted paths of all files. Not counted as a disk call, and also works after a crash.
     pub fn names(&self) -> Vec<String> {
         let state = self.state.lock();
         state.volume.names.cached().keys().map(|name| name.to_string()).collect()
@@ -200,7 +200,7 @@ impl SimDisk {
         self.state.lock().volume.clone()
     }
 
-    /// Never makes a transfer short: for tests that count calls.
+    /// Disables short reads and writes, for tests that count calls.
     #[cfg(test)]
     fn transfer_whole(&self) {
         self.state.lock().short_per_mille = 0;

@@ -30,7 +30,7 @@ pub(super) enum NameChange {
     Rename(Arc<str>, Arc<str>),
 }
 
-/// The names of a disk.
+/// The file names of a disk.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Names {
     cached: NameMap,
@@ -49,7 +49,7 @@ impl Names {
         &self.pending
     }
 
-    /// Makes a change, not durably.
+    /// Applies a change without making it durable.
     pub(super) fn change(&mut self, change: NameChange) {
         change.apply(&mut self.cached);
         self.pending.push(change);

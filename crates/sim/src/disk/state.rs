@@ -61,7 +61,7 @@ pub(super) enum Life {
     Running,
     /// The process is dead, but its crash image is not yet built.
     Halted,
-    /// Dead, and the next process works on the image.
+    /// The process is dead, and its successor uses the crash image.
     Crashed,
 }
 
@@ -88,7 +88,7 @@ impl Ledger {
     }
 }
 
-/// A call as the trace sees it.
+/// The description of a disk call for the trace.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Call<'a> {
     pub(super) kind: &'static str,
@@ -144,7 +144,7 @@ impl State {
         }
     }
 
-    /// Runs one call through the gate.
+    /// Runs, counts and traces one disk call. Fails if the process is dead.
     pub(super) fn answer(
         &mut self,
         call: Call<'_>,
@@ -266,7 +266,7 @@ impl State {
         Ok(())
     }
 
-    /// The error of a full disk, counted. Every other one is that of an exceeded quota, which must make no difference.
+    /// Counts and returns a disk-full error. Every second error reports an exceeded quota, which callers must handle identically.
     pub(super) fn full(&mut self) -> io::Error {
         self.ledger.count("disk full");
         match self.ledger.calls.is_multiple_of(2) {

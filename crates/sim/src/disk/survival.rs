@@ -54,7 +54,7 @@ impl Survival {
         Self::everything(items).flipped(index)
     }
 
-    /// Each item survives in `per_mille` of 1 000 cases, and lengths may be those in between.
+    /// Each item survives with a probability of `per_mille` in 1 000, and files may have intermediate lengths.
     pub(crate) fn by_chance(unsynced: &Unsynced, per_mille: u32, prng: &mut Prng) -> Self {
         let kept = (0..unsynced.len()).map(|_| prng.per_mille(per_mille)).collect();
         let mut cuts = BTreeMap::new();
@@ -84,7 +84,7 @@ impl Survival {
         survival.made_legal(unsynced)
     }
 
-    /// Loses every change of a name that builds on a lost one.
+    /// Discards every name change that depends on a lost change.
     pub(crate) fn made_legal(mut self, unsynced: &Unsynced) -> Self {
         for (first, second) in unsynced.dependencies() {
             if !self.keeps(*first)
@@ -116,7 +116,7 @@ impl Survival {
         kept.map(|(_, words)| words.clone()).chain(cuts).collect()
     }
 
-    /// One name of a fault for each item that is lost.
+    /// The fault name to count for each lost item.
     pub(super) fn lost(&self, unsynced: &Unsynced) -> Vec<&'static str> {
         let lost = unsynced.items.iter().zip(&unsynced.words).enumerate();
         let lost = lost.filter(|(index, _)| !self.keeps(*index));

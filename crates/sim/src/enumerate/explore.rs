@@ -1,13 +1,13 @@
 //! [`Explorer`]: builds and checks the disk images at every crash point of a workload.
 //!
 //! 1. Record the workload; take its crash points in order.
-//! 2. At each: the images of a power loss, and the one of a killed process, whose unsynced bytes are still unsynced.
+//! 2. At each point, build the images of a power loss, and the image of a process kill, which keeps unsynced data unsynced.
 //! 3. Check each image, unless it was already checked against an equivalent expectation.
 //! 4. Crash the recovery of some of them, chosen at random, at each of its calls.
 //!
 //! Invariants
-//! - What a power loss has left is on the platter: every recovery of such an image finds the same batches.
-//! - After a killed process a power loss during recovery may take unsynced batches, until recovery has returned.
+//! - Everything that survives a power loss is durable, so every recovery of such an image finds the same batches.
+//! - After a process kill, a power loss may still lose unsynced batches until recovery has returned.
 
 use std::collections::BTreeSet;
 
@@ -48,9 +48,9 @@ struct Case<'a> {
 #[derive(Clone, Copy)]
 struct Origin<'a> {
     case: Case<'a>,
-    /// The crash during recovery comes after the one of the workload.
+    /// The crash point in the workload, followed by the crash point in recovery, if any.
     points: [Option<&'a str>; 2],
-    /// Empty for a killed process.
+    /// The unsynced items that survived each crash; `None` for a process kill.
     survivors: [Option<(&'a Unsynced, &'a Survival)>; 2],
 }
 
@@ -184,7 +184,7 @@ impl<'a> Explorer<'a> {
         self.judge(image, expectation, origin)
     }
 
-    /// Whether no equal image was judged with an equal expectation.
+    /// Whether this combination of image and expectation has not been checked yet.
     fn is_new(&mut self, image: &Volume, expectation: Expectation<'_>) -> bool {
         let unsynced = image.unsynced();
         let mut hashes = image.hash().to_le_bytes().to_vec();

@@ -17,7 +17,7 @@ use crate::disk::{Survival, Unsynced};
 pub(super) struct Depth {
     /// Up to this many items all subsets are tried.
     pub(super) items_exhaustive_max: usize,
-    /// Images of a crash point with more items.
+    /// The number of images to sample if there are more items than `items_exhaustive_max`.
     pub(super) samples: usize,
     /// The number of subsets with intermediate file lengths.
     pub(super) cuts: usize,

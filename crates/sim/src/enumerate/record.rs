@@ -34,12 +34,12 @@ pub(super) struct Promise {
     pub(super) durable: usize,
 }
 
-/// A moment between two calls.
+/// A crash point: the state between two disk calls.
 #[derive(Clone, Debug)]
 pub(super) struct Point {
     pub(super) volume: Volume,
     pub(super) promise: Promise,
-    /// The number of calls before it, and the call that comes next.
+    /// A description with the number of preceding calls, and the next call.
     pub(super) words: String,
 }
 
@@ -199,7 +199,7 @@ impl<'a> Run<'a> {
     }
 }
 
-/// A disk that keeps the volume before each call.
+/// A disk wrapper that takes a snapshot before each mutating call.
 #[derive(Clone)]
 struct Recorder {
     disk: SimDisk,

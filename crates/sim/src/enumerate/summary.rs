@@ -13,25 +13,25 @@ pub struct Summary {
     pub workloads: u64,
     /// The workload to resume at; `None` if all were run.
     pub next_workload: Option<u64>,
-    /// Their steps.
+    /// The total number of steps in the workloads run.
     pub operations: u64,
-    /// Workloads whose last step met or made value files.
+    /// Workloads whose store had value files before or after the last step.
     pub with_values: u64,
     /// Workloads whose last step relocated values: crash points lie within the relocation.
     pub with_relocation: u64,
-    /// Moments at which crashes were tried.
+    /// The number of crash points.
     pub crash_points: u64,
-    /// Images built of these moments.
+    /// The number of images built at the crash points.
     pub images: u64,
     /// Images that are distinct in content or expected state. Each was recovered and checked.
     pub images_distinct: u64,
     /// Images of crashes during recovery, repetitions included.
     pub images_depth_two: u64,
-    /// The distinct depth-two images, which were checked.
+    /// The distinct images of crashes during recovery. Each was checked.
     pub images_depth_two_distinct: u64,
-    /// Wrong outcomes.
+    /// The total number of violations.
     pub violations_found: u64,
-    /// The first of them.
+    /// The first violations, in full.
     pub violations: Vec<Violation>,
 }
 
@@ -40,7 +40,7 @@ pub struct Summary {
 pub struct Violation {
     /// Number of the workload.
     pub workload: u64,
-    /// Its store, options and steps.
+    /// A description of the workload's store, options and steps.
     pub story: String,
     /// The number of disk calls before the crash, and the call that would have followed.
     pub crash_point: String,

@@ -1,4 +1,4 @@
-//! The engine passes, and broken disks do not.
+//! The enumerator finds no violation on a correct disk, and detects broken disks.
 
 use std::io;
 use std::sync::Arc;

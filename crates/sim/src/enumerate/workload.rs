@@ -85,11 +85,11 @@ pub(super) enum Store {
 enum Memtable {
     /// Every write seals the previous write's memtable.
     Tiny,
-    /// Never within a workload.
+    /// No workload fills the memtable.
     Roomy,
 }
 
-/// Which values are separated.
+/// Which values are stored in value files instead of tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Separation {
     /// The values of pairs, and sufficiently long merged values. Tables hold both values and pointers.
@@ -247,7 +247,7 @@ impl Model {
         Self { states: vec![self.last().clone()] }
     }
 
-    /// The first `batches` only.
+    /// A copy of the model with only the first `batches` batches.
     pub(super) fn upto(&self, batches: usize) -> Self {
         Self { states: self.states.iter().take(batches + 1).cloned().collect() }
     }

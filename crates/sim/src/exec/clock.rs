@@ -1,4 +1,4 @@
-//! The clocks of a process: monotonic from its start, and a wall clock that is wrong.
+//! The clocks of a process: a monotonic clock that starts with it, and a skewed wall clock.
 //!
 //! Both run `ppm` parts per million too fast. Monotonic time goes on while a process is paused, as CLOCK_MONOTONIC
 //! does during SIGSTOP. A [`Suspension`] stops timers, and may stop the clocks.
@@ -13,13 +13,13 @@ const MILLION: i128 = 1_000_000;
 /// A clock's skew and drift.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClockSetting {
-    /// Wall clock against the world's at the start, in milliseconds.
+    /// The initial offset of the wall clock from global simulated time, in milliseconds.
     pub skew_ms: i64,
     /// Drift in parts per million.
     pub drift_ppm: i32,
 }
 
-/// What stands still with a machine.
+/// What stops while a machine is suspended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Suspension {
     /// System sleep.
@@ -85,7 +85,7 @@ impl Clock {
         MonoTime::from_nanos(self.run(now.saturating_sub(self.booted)))
     }
 
-    /// The world's time at which the process's clock shows `at`, rounded up.
+    /// The global simulated time at which the process's clock shows `at`, rounded up.
     pub(super) fn world(&self, at: MonoTime) -> u64 {
         if self.drift_ppm == 0 {
             return self.booted.saturating_add(at.as_nanos());

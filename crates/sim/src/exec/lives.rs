@@ -49,7 +49,7 @@ impl Exec {
         self.start_process_with(id, Features::OWN)
     }
 
-    /// The same for a node that has only `features`.
+    /// Like `start_process`, for a node that supports only `features`.
     pub(crate) fn start_process_with(&self, id: ProcessId, features: Features) -> (Owner, Env) {
         let mut state = self.shared.state.lock();
         let now = state.now;
@@ -168,7 +168,7 @@ impl Exec {
         state.wall(id)
     }
 
-    /// Deaths since the last call, in order.
+    /// Returns the process exits and panics since the last call, in order.
     pub fn take_deaths(&self) -> Vec<Death> {
         std::mem::take(&mut self.shared.state.lock().deaths)
     }

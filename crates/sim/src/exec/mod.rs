@@ -126,7 +126,7 @@ impl Exec {
         before.map(|(_, profile)| profile).unwrap_or_default()
     }
 
-    /// The world's time.
+    /// The global simulated time.
     pub fn now(&self) -> MonoTime {
         MonoTime::from_nanos(self.shared.state.lock().now)
     }
@@ -314,7 +314,7 @@ impl Exec {
 }
 
 impl Work {
-    /// Its name in the profile of `process`; `None` if it belongs to another one.
+    /// The name of this work in the CPU profile of `process`; `None` if the work belongs to another process.
     fn name_in(&self, process: ProcessId) -> Option<&'static str> {
         match self {
             Self::Poll(task) if task.owner.process == process => Some(task.name),
@@ -350,7 +350,7 @@ impl State {
             return Work::Act { owner: None, action: event.action };
         };
         if !self.is_alive(owner) {
-            // The caller drops it after releasing the lock.
+            // The caller drops the action after releasing the lock.
             return Work::Act { owner: None, action: Box::new(move || drop(event.action)) };
         }
         match self.processes.get_mut(owner.process.0) {

@@ -15,7 +15,7 @@ use super::clock::Clock;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ProcessId(pub usize);
 
-/// One life of a process, from a start to a death.
+/// One instance of a process, from its start to its exit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Owner {
     /// The process.
@@ -43,7 +43,7 @@ pub(super) struct Event {
 }
 
 pub(super) struct Process {
-    /// `None` while it is not running.
+    /// The number of the running instance; `None` while the process is down.
     pub(super) life: Option<u64>,
     pub(super) lives: u64,
     pub(super) clock: Clock,
@@ -70,7 +70,7 @@ pub(super) struct Task {
     pub(super) name: &'static str,
     pub(super) is_queued: AtomicBool,
     pub(super) woken: Weak<Woken>,
-    /// `None` while it is being polled, and after it has ended.
+    /// `None` while the task is being polled, and after it has ended.
     pub(super) future: Mutex<Option<BoxFuture<'static, ()>>>,
 }
 

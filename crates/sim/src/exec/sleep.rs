@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use super::Exec;
 use super::process::{Event, Owner};
 
-/// Resolves at an instant of the world, which a suspension of the machine postpones.
+/// A future that resolves at a given simulated time. Suspending the machine postpones it.
 pub(super) struct Sleep {
     exec: Exec,
     owner: Owner,

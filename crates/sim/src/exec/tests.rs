@@ -1,4 +1,4 @@
-//! The executor's own laws.
+//! Tests of the executor's invariants.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -64,7 +64,7 @@ impl Notes {
         self.hash.lock().digest() ^ self.polls.load(Ordering::Relaxed)
     }
 
-    /// Folds one poll in: cheap, because it happens millions of times.
+    /// Adds one task poll to the hash. Must be cheap, because a run has millions of polls.
     pub(super) fn count(&self, task: u64) {
         let before = self.polls.load(Ordering::Relaxed);
         self.polls.store(xxh3_64_with_seed(&task.to_le_bytes(), before), Ordering::Relaxed);

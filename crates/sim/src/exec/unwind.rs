@@ -13,9 +13,9 @@ thread_local! {
 
 /// The reason why simulated code unwound.
 pub(super) enum Panic {
-    /// It asked to exit.
+    /// The process requested an exit.
     Exit(String),
-    /// It panicked.
+    /// The process panicked.
     Message(String),
 }
 

@@ -44,7 +44,7 @@ pub struct Key {
     pub key: Bytes,
     /// The key's hash, to which its contexts are bound.
     pub token: u64,
-    /// Its owners and their datacenters, by the latest topology.
+    /// The key's owners and their datacenters in the latest topology.
     pub owners: Vec<(NodeIndex, DcIndex)>,
     /// Its previous owners.
     pub earlier_owners: Vec<(NodeIndex, DcIndex)>,
@@ -55,13 +55,13 @@ pub struct Key {
 }
 
 impl Key {
-    /// The nodes that have owned it at some time.
+    /// All current and former owners of the key.
     pub fn all_owners(&self) -> impl Iterator<Item = (NodeIndex, DcIndex)> {
         let gone = self.earlier_owners.iter().filter(|node| !self.owners.contains(node));
         self.owners.iter().chain(gone).copied()
     }
 
-    /// The replicas per datacenter that it has had at some time.
+    /// All current and former values of the key's replica counts per datacenter.
     pub fn all_counts(&self) -> impl Iterator<Item = &Vec<u8>> {
         std::iter::once(&self.counts).chain(&self.earlier_counts)
     }
@@ -82,11 +82,11 @@ pub struct Op {
     pub kind: OpKind,
     /// How many replicas must take part.
     pub level: Level,
-    /// Whether it is part of the client's session. Each client has at most one.
+    /// Whether the operation is part of the client's session. Each client has at most one session.
     pub in_session: bool,
-    /// When the client sent it.
+    /// When the client sent the request.
     pub start: MonoTime,
-    /// When its outcome was known; `None` while it is in flight.
+    /// When the outcome became known; `None` while the request is in flight.
     pub end: Option<MonoTime>,
     /// The result.
     pub outcome: Outcome,
@@ -105,7 +105,7 @@ pub enum OpKind {
         length: usize,
         /// The client's context; `None` for a blind put.
         context: Option<Context>,
-        /// Whether it expires.
+        /// Whether the value has a TTL.
         expires: bool,
     },
     /// Delete the versions in the client's context.
@@ -122,9 +122,9 @@ pub enum Outcome {
     Pending,
     /// The write reached its level.
     Acked {
-        /// Covers the write.
+        /// The returned context, which covers the write.
         context: Context,
-        /// Replicas that held it durably by the coordinator's count.
+        /// The number of durable copies that the coordinator reported.
         acked: u16,
     },
     /// The result of a read.
@@ -135,7 +135,7 @@ pub enum Outcome {
         cells: Vec<ReadCell>,
         /// Replicas that answered by the coordinator's count.
         answered: u16,
-        /// The serving node's wall clock is between these two.
+        /// The lower and upper bounds of the serving node's wall clock.
         wall: (WallTime, WallTime),
     },
     /// The node returned an error.
@@ -153,14 +153,14 @@ pub struct ReadCell {
     pub timestamp: Timestamp,
     /// The value's ID; `None` if its bytes are corrupt.
     pub value: Option<ValueId>,
-    /// When it expires.
+    /// When the value expires.
     pub expires_at: Option<WallTime>,
 }
 
 /// A completed scan.
 #[derive(Clone, Debug)]
 pub struct Scan {
-    /// Its level, and the datacenter of all nodes that it asked.
+    /// The scan's consistency level, and the datacenter of its coordinators.
     pub asked: (Level, DcIndex),
     /// When the first page was requested.
     pub start: MonoTime,
@@ -179,7 +179,7 @@ pub struct Sighting {
     pub digest: u64,
     /// The value's ID; `None` for a tombstone.
     pub value: Option<ValueId>,
-    /// When it was first seen.
+    /// When the cell was first seen.
     pub first: MonoTime,
 }
 
@@ -233,7 +233,7 @@ pub enum Final {
     Record(Record),
     /// No record is stored.
     Absent,
-    /// It could not be read, or the node is not running.
+    /// The record could not be read, or the node is not running.
     Unreadable(String),
 }
 
@@ -250,7 +250,7 @@ pub struct History {
     pub scans: Vec<Scan>,
     /// Pages of scans that have failed, each as a get of some key of the keyspace.
     pub failed_pages: Vec<Op>,
-    /// The copies of feed consumers at their marks, each as a get during the pass.
+    /// The state of each feed consumer's copy at the end of a pass, recorded as a get that spans the pass.
     pub feed_copies: BTreeMap<KeyId, Vec<Op>>,
     /// When each node first started.
     pub started: BTreeMap<NodeIndex, MonoTime>,
@@ -291,9 +291,9 @@ pub struct History {
 pub struct Outage {
     /// The affected component.
     pub of: Affected,
-    /// When it began, at the earliest.
+    /// The earliest possible start of the outage.
     pub from: MonoTime,
-    /// When it ended, at the latest.
+    /// The latest possible end of the outage.
     pub to: MonoTime,
 }
 
@@ -313,11 +313,11 @@ pub enum Affected {
 pub struct Verdict {
     /// The observing node.
     pub observer: NodeIndex,
-    /// The node that it is about.
+    /// The observed peer.
     pub node: NodeIndex,
     /// The new state; `None` for alive.
     pub state: Option<SuspicionState>,
-    /// When it was seen.
+    /// When the change was sampled.
     pub at: MonoTime,
 }
 
@@ -326,7 +326,7 @@ pub struct Verdict {
 pub struct Purge {
     /// When the first owner was told to purge.
     pub at: MonoTime,
-    /// Values that had expired by then counted as dead.
+    /// Values that had expired by this time were treated as deleted.
     pub expired_by: WallTime,
     /// The purged cells.
     pub dots: BTreeSet<Dot>,
@@ -341,11 +341,11 @@ pub struct Purge {
 pub struct Violation {
     /// The invariant (`I1` … `I15`) and the promise behind it (`P1` …), such as `I1/P1 no lost acked write`.
     pub invariant: &'static str,
-    /// The key, if it concerns one.
+    /// The affected key, if any.
     pub key: Option<KeyId>,
     /// A human-readable description.
     pub detail: String,
-    /// The operations that prove it.
+    /// The operations that prove the violation.
     pub ops: Vec<OpId>,
 }
 

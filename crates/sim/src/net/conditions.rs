@@ -60,7 +60,7 @@ pub(super) enum Delivery {
     Cut,
     /// Lost in transit.
     Lost,
-    /// It arrives after each of these delays.
+    /// One copy arrives after each of these delays.
     Arrives(Vec<Duration>),
 }
 
@@ -71,7 +71,7 @@ pub(super) struct Conditions {
     dcs: Vec<usize>,
     rtt: Duration,
     troubles: BTreeMap<FaultId, Impairment>,
-    /// By sender and receiver.
+    /// The random stream of each direction, indexed by sender and receiver.
     prng: Vec<Vec<Option<Prng>>>,
     /// When each throttled direction will have drained its queue, in nanoseconds.
     busy_until: BTreeMap<(usize, usize), u64>,

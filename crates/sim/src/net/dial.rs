@@ -66,7 +66,7 @@ impl Net {
         })
     }
 
-    /// Makes a pair between a dialler and a listener: the listener's end, and the dialler's.
+    /// Opens a link, and returns the listener's end and the dialler's end.
     fn open(
         &self,
         (owner, identity): (Owner, Identity),

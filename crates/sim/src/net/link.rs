@@ -153,8 +153,8 @@ pub(crate) fn describe(frame: &Frame) -> String {
     format!("#{} {short}", frame.request)
 }
 
-/// Streams of QUIC never deliver twice; notices, replies and reads must survive it all the same, because relays and
-/// repairs repeat them. A forwarded put or serial change is never repeated: it would be a second write.
+/// Whether the network may duplicate `frame`. QUIC streams never do, but relays and repairs repeat notices, replies and reads, so
+/// nodes must tolerate that. A forwarded put or serial change is never duplicated, because it would be a second write.
 fn may_arrive_twice(frame: &Frame) -> bool {
     match Kind::from_byte(frame.kind) {
         Some(Kind::PeerNotice | Kind::PeerReply) => true,

@@ -147,7 +147,7 @@ impl Net {
         self.release();
     }
 
-    /// A process died: its ends fall silent.
+    /// Disconnects a dead process without notifying its peers.
     pub fn forget(&self, process: ProcessId) {
         let mut state = self.shared.state.lock();
         let listener = state.listeners.remove(&process);

@@ -30,7 +30,7 @@ pub(super) struct EndId {
 }
 
 impl EndId {
-    /// The end that frames of this one arrive at.
+    /// The opposite end of the link.
     pub(super) fn other(self) -> Self {
         Self { side: 1 - self.side, ..self }
     }
@@ -47,7 +47,7 @@ pub(super) struct End {
     datagrams: VecDeque<Bytes>,
     /// Wakes the task that waits for a datagram.
     datagram_waker: Option<Waker>,
-    /// Wake the tasks that wait for a frame, or for the end.
+    /// The wakers of the tasks that wait for a frame, or for the link to close.
     wakers: Vec<Waker>,
     closed: Option<String>,
     /// The process is dead or has dropped the link, so this end is never polled again.
@@ -64,7 +64,7 @@ pub(super) struct End {
 }
 
 impl End {
-    /// The delay of a client request. Those of one instant share a packet, and so the delay of the first.
+    /// The delay of a client request. Requests sent at the same instant share a packet, and so have the same delay.
     pub(super) fn delay_of_request(&mut self, now: u64, drawn: Duration) -> Duration {
         self.last_request.take_if(|(sent, _)| *sent != now);
         self.last_request.get_or_insert((now, drawn)).1
@@ -102,7 +102,7 @@ impl Pair {
         self.ends.each_ref().map(|end| end.owner.process)
     }
 
-    /// The end of a side, and the other one.
+    /// Returns the end at `side`, followed by the opposite end.
     pub(super) fn ends_from(&mut self, side: usize) -> (&mut End, &mut End) {
         let [first, second] = &mut self.ends;
         if side == 0 { (first, second) } else { (second, first) }
@@ -125,7 +125,7 @@ impl Pair {
         here.inbox.clear();
     }
 
-    /// The sides that this life holds open.
+    /// The sides that the process instance `owner` holds open.
     pub(super) fn sides_of(&self, owner: Owner) -> impl Iterator<Item = usize> + '_ {
         let open = move |(_, end): &(usize, &End)| end.owner == owner && end.speaks();
         self.ends.iter().enumerate().filter(open).map(|(side, _)| side)
@@ -204,7 +204,7 @@ impl Pair {
         None
     }
 
-    /// A frame from a side will never arrive.
+    /// Records the loss of a frame sent from `side`.
     pub(super) fn lose(&mut self, side: usize) {
         let (here, _) = self.ends_from(side);
         here.flying = here.flying.saturating_sub(1);

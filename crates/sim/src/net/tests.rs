@@ -1,4 +1,4 @@
-//! Links between two processes, through cuts and deaths.
+//! Tests of links between two processes under partitions and crashes.
 
 use std::sync::Arc;
 use std::time::Duration;

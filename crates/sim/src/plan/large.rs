@@ -8,10 +8,10 @@ const SPREAD: u16 = 3;
 /// How long the rack is down: remote datacenters mark a node down after about 8 s.
 const OUTAGE_MS: u64 = 12_000;
 
-/// The cluster grows by one node for this many founders.
+/// The scale-out adds one node for this many initial nodes.
 const FOUNDERS_PER_NEWCOMER: u32 = 16;
 
-/// What 1,000 founders leave of the limit of 1,024 nodes.
+/// The maximum number of added nodes, so that a cluster of 1,000 stays within 1,024 nodes.
 const NEWCOMERS_MAX: u32 = 24;
 
 impl Plan {

@@ -45,7 +45,7 @@ pub struct Plan {
     pub workload: Workload,
     /// The faults, in order of time.
     pub faults: Vec<Fault>,
-    /// The duration of the safety phase, after which all faults heal.
+    /// The duration of the safety phase, in which clients run under faults. All faults heal when it ends.
     pub safety_ms: u64,
 }
 
@@ -65,7 +65,7 @@ pub enum Tier {
 pub struct Shape {
     /// The datacenters, 1 to 3.
     pub dcs: Vec<DcShape>,
-    /// Round-trip time between any two of them.
+    /// The round-trip time between any two datacenters.
     pub rtt_ms: u64,
     /// Partitions, a power of two.
     pub partitions: u32,
@@ -115,7 +115,7 @@ pub struct Knobs {
     pub purge_after_ms: Option<u64>,
     /// The capacity of each disk, including the reserve of `Options::free_bytes_min`.
     pub disk_bytes: u64,
-    /// Wall clock of each node against the world's at the start, in milliseconds.
+    /// The initial offset of each node's wall clock from global simulated time, in milliseconds.
     pub skew_ms: Vec<i64>,
     /// Drift of each node's clocks in parts per million.
     pub drift_ppm: Vec<i32>,
@@ -179,9 +179,9 @@ pub struct Workload {
     pub levels: Vec<String>,
     /// The maximum size of a regular value, in bytes.
     pub value_bytes: u32,
-    /// Puts of 1 000 that are just at or just over the size limit.
+    /// The share of puts, per 1 000, that are at or just over the size limit.
     pub oversize_per_mille: u32,
-    /// Puts of 1 000 that expire.
+    /// The share of puts, per 1 000, that have a TTL.
     pub ttl_per_mille: u32,
     /// Keyspaces that are created during the safety phase.
     pub keyspaces: u32,
@@ -226,7 +226,7 @@ pub enum Incident {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct DataFeatures {
-    /// Scans that one more client makes.
+    /// The number of scans, which an additional client runs.
     pub scans: u32,
     /// Groups that the keys of the `lww` keyspace lie in; 0 if it has no grouping.
     pub groups: u32,
@@ -268,7 +268,7 @@ pub struct Mix {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Fault {
-    /// When it begins.
+    /// When the fault begins.
     pub at_ms: u64,
     /// The duration, ignored by instantaneous faults. For a killed or wiped node, the time until its restart. (A supervisor
     /// restarts a node 0.7 s after it exits by itself, or 0.3 s after `KillAtDiskCall`.)
@@ -336,7 +336,7 @@ pub enum FaultKind {
         /// The slowdown factor.
         factor: u32,
     },
-    /// Nothing gets from any of `from` to any of `to`. Both ways are two faults.
+    /// Blocks all traffic from `from` to `to`. Cutting both directions takes two faults.
     Cut {
         /// Senders.
         from: Vec<u16>,
@@ -351,7 +351,7 @@ pub enum FaultKind {
         to: Vec<u16>,
         /// The frame loss rate, per 1 000.
         loss_per_mille: u32,
-        /// Frames of 1 000 that arrive twice.
+        /// The frame duplication rate, per 1 000.
         duplicate_per_mille: u32,
         /// Longest extra delay: reorders whatever may be reordered.
         jitter_ms: u64,

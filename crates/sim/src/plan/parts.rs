@@ -46,7 +46,7 @@ impl Plan {
         self.faults.iter().any(|fault| matches!(fault.kind, FaultKind::Churn { .. }))
     }
 
-    /// Machines that may be lost so that each key keeps a replica. Changes of factors leave two replicas at least.
+    /// How many machines can be lost while each key keeps a replica. Replication factor changes leave at least two replicas.
     pub(super) fn lost_machines_max(&self) -> u32 {
         let replicas: u32 = self.shape.replicas().into_iter().map(u32::from).sum();
         let fewest = if self.workload.factor_changes > 0 { replicas.min(2) } else { replicas };

@@ -49,13 +49,13 @@ pub struct OldNode {
     pub release: Release,
     /// When the current release is installed. It takes effect at the node's next start. `None` means after the faults.
     pub upgrade_ms: Option<u64>,
-    /// When its initial release, but at least `40105c18`, is installed after that. The node keeps its data.
+    /// When the node is rolled back to its initial release, or to `40105c18` if that is newer. The node keeps its data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollback_ms: Option<u64>,
 }
 
 impl Release {
-    /// The features that its nodes announce.
+    /// The features that nodes of this release announce.
     pub(crate) fn features(self) -> Features {
         match self {
             Self::First => Features::NONE,
@@ -69,7 +69,7 @@ impl Release {
         }
     }
 
-    /// The newest cluster version that it supports.
+    /// The newest cluster version that this release supports.
     pub(crate) fn cluster_version(self) -> ClusterVersion {
         self.features().cluster_version()
     }

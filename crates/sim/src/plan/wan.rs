@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub struct WanLinks {
     /// The rate of each direction.
     pub bytes_per_second: u64,
-    /// The part of that rate that the first datacenter writes in incompressible values.
+    /// The first datacenter's write load, as a percentage of `bytes_per_second`. The values are incompressible.
     pub load_percent: u64,
     /// When the links run at a sixth of their rate.
     pub slow_ms: std::ops::Range<u64>,

@@ -46,11 +46,11 @@ pub use udp::{SimUdp, UdpCounts, UdpNet, Wire};
 /// The dependencies of a process's endpoint.
 #[derive(Clone)]
 pub struct EndpointDeps {
-    /// Its clocks and tasks.
+    /// The process's clocks and tasks.
     pub env: Env,
     /// The network.
     pub net: UdpNet,
-    /// Its address, also if it only dials.
+    /// The process's address. Needed even if it only dials.
     pub address: SocketAddr,
     /// Its certificate.
     pub credentials: Credentials,
@@ -61,7 +61,7 @@ pub struct EndpointDeps {
 /// A node's transport: it listens, and dials peers.
 ///
 /// # Errors
-/// [`BindError::AddressInUse`] while another life has the address.
+/// [`BindError::AddressInUse`] if another process instance has bound the address.
 pub fn node_transport(deps: &EndpointDeps) -> Result<Arc<dyn Transport>, BindError> {
     let (credentials, spawner) = (deps.credentials.clone(), spawner(&deps.env));
     let endpoint = bind(deps, EndpointConfig::node(deps.address, credentials, spawner))?;
@@ -71,7 +71,7 @@ pub fn node_transport(deps: &EndpointDeps) -> Result<Arc<dyn Transport>, BindErr
 /// A client's transport: it only dials, as an application does, over one socket. Dropping it closes its links.
 ///
 /// # Errors
-/// [`BindError::AddressInUse`] while another life has the address.
+/// [`BindError::AddressInUse`] if another process instance has bound the address.
 pub fn client_transport(deps: &EndpointDeps) -> Result<Arc<dyn Transport>, BindError> {
     let (credentials, spawner) = (deps.credentials.clone(), spawner(&deps.env));
     let endpoint = bind(deps, EndpointConfig::client(credentials, spawner))?;

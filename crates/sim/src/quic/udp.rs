@@ -1,4 +1,4 @@
-//! UDP without a kernel: a switchboard of bound addresses, and sockets on it.
+//! Simulated UDP: in-memory sockets, and a table that routes datagrams to them.
 //!
 //! 1. A sent datagram is handed to the [`Wire`] with its length and a call to make when it arrives: never, once, or
 //!    several times, now or later.
@@ -59,7 +59,7 @@ pub struct UdpCounts {
     pub received: u64,
     /// Dropped at a full receive buffer.
     pub overflowed: u64,
-    /// Arrived where no socket has the address.
+    /// Datagrams that arrived at an unbound address.
     pub unheard: u64,
 }
 
@@ -199,7 +199,7 @@ fn arrive(board: &Weak<Board>, to: SocketAddr, datagram: &Datagram) {
     counter.fetch_add(1, Ordering::Relaxed);
 }
 
-/// Whether there was room.
+/// Whether a datagram fitted into the receive buffer.
 enum Taken {
     In,
     Overflow,

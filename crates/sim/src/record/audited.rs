@@ -23,7 +23,7 @@ const EXCUSES: [&str; 4] = ["error", "disk full", "bit flip", "misdirected"];
 /// The changes of keyspaces and passwords on one link.
 #[derive(Default)]
 pub(super) struct Commands {
-    /// Their objects, by request ID.
+    /// The keyspace or client name that each pending request changes, by request ID.
     pending: BTreeMap<u64, Name>,
     acknowledged: BTreeMap<Name, usize>,
 }

@@ -11,7 +11,7 @@ use super::Recorder;
 #[derive(Default)]
 pub(super) struct Documents {
     by_checksum: BTreeMap<u64, Bytes>,
-    /// The hashes of the updates that were read. Most nodes get the same one.
+    /// The hashes of the updates already decoded. Most nodes receive identical updates.
     read: BTreeSet<u64>,
 }
 

@@ -41,7 +41,7 @@ impl Recorder {
         let (Some((owner, key)), Some((store, disk))) = (asked, store) else { return };
         self.reach("record kept by a fallback");
         let kept = disk.observe(|| store.keeps(owner, &key));
-        // It may have been handed over already.
+        // The fallback may already have delivered the record to its owner.
         let handed_over = || {
             let of_owner = self.state().engines.get(&owner).cloned();
             of_owner.is_some_and(|(engine, disk)| {

@@ -18,7 +18,7 @@ impl Recorder {
     /// Called before `leader` sends a purge request to an owner.
     pub(super) fn on_purge_request(&self, leader: NodeIndex, request: &PurgeRequest) {
         match request {
-            // It only asks whether the topology has changed.
+            // A request without partitions only checks whether the topology has changed.
             PurgeRequest::Cut { partitions } if partitions.is_empty() => {}
             PurgeRequest::Cut { partitions } => {
                 let cut = (self.exec.now(), partitions.clone());
@@ -84,7 +84,7 @@ impl Recorder {
         self.reach("deletion purged");
         for (node, record) in &held {
             let was_ordered = self.state().purges.ordered.contains(&(*node, key));
-            // The owner may have purged part of it in an earlier sweep that this leader missed.
+            // The owner may have purged part of the record in an earlier sweep that this leader missed.
             let left = if was_ordered { self.not_purged_before(key, whole) } else { whole.clone() };
             let has_seen = record.as_ref().map_or(was_ordered, |record| has_seen(record, &left));
             // A node that lost data is repaired before the next round.

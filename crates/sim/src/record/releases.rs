@@ -38,7 +38,7 @@ impl Recorder {
     /// Checks a frame from a peer that arrives at `node`, which runs `release`.
     pub(super) fn receive_as(&self, node: NodeIndex, release: Release, frame: &mut Frame) {
         if release == Release::First {
-            // That release has a fixed topology. The current code would fetch a later one.
+            // The first release has a fixed topology. Hide later epochs, which the current code would fetch.
             frame.epoch = Epoch(1);
         }
         if release < Release::Current && has_ignored_payload(frame) {
@@ -82,7 +82,7 @@ impl Recorder {
         }
     }
 
-    /// Reports only the first such frame of a run, because senders repeat it.
+    /// Reports an undecodable frame. Only the first in a run is reported, because senders retry.
     fn report_undecodable(&self, receiver: &str, frame: &Frame) {
         let is_first =
             self.state().history.findings.iter().all(|found| found.invariant != DECODABLE);

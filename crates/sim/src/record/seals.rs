@@ -18,7 +18,8 @@ use crate::history::KeyId;
 /// A node, the epoch in which a key became joint, and the key.
 type Joint = (NodeIndex, Epoch, KeyId);
 
-/// The seals that were asked for, and the new owners that were checked against them.
+/// The state of old owners when they were sealed (told to stop serving a partition under the old topology), and the new owners
+/// already checked against it.
 #[derive(Default)]
 pub(super) struct Seals {
     /// The cells that an old owner had acknowledged when it was first asked for a seal.

@@ -31,7 +31,7 @@ use crate::plan::Audit;
 pub struct State {
     /// The history so far.
     pub history: History,
-    /// Situations that were reached.
+    /// Coverage counters of rare branches, by name.
     pub situations: BTreeMap<String, u64>,
     /// Digests of the topologies that were seen, and of their parents, by epoch.
     pub topologies: BTreeMap<Epoch, (u64, u64)>,
@@ -44,7 +44,7 @@ pub struct State {
     pub(crate) pubsub: MessageLog,
     /// The founders of a cluster with older releases, until an operator tries to finalize it.
     pub(crate) reversible: Vec<NodeIndex>,
-    /// The cluster version that they may reach without an operator.
+    /// The cluster version that the initial nodes may reach without an operator.
     pub(crate) founding_version: Option<ClusterVersion>,
     /// By epoch, the digest of the part of the topology that clients get.
     pub(super) client_topologies: BTreeMap<Epoch, u64>,
@@ -98,7 +98,7 @@ impl Held {
 /// The writes that may still be unreplicated.
 #[derive(Debug, Default)]
 pub(super) struct Watched {
-    /// Each with a node that has stored it, which may be its coordinator.
+    /// Newly observed writes, each with a node that has stored it and may be its coordinator.
     pub(super) new: Vec<(KeyId, Dot, NodeIndex, MonoTime)>,
     pub(super) open: BTreeSet<(KeyId, Dot, NodeIndex, MonoTime, DcIndex)>,
 }
@@ -108,9 +108,9 @@ pub(super) struct Watched {
 pub(super) struct Purges {
     /// Keys that an owner was told to purge.
     pub(super) ordered: BTreeSet<(NodeIndex, KeyId)>,
-    /// Hints for owners at the last cut that each leader asked for.
+    /// The hints for owners that were pending at the last `PurgeRequest::Cut`.
     pub(super) at_cut: BTreeSet<Waiting>,
-    /// When that cut was sent, and its partitions. It goes to many nodes in one instant.
+    /// The time and partitions of the last `PurgeRequest::Cut`, which is sent to many nodes at the same instant.
     pub(super) cut: (MonoTime, Vec<Partition>),
 }
 

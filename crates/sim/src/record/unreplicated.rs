@@ -14,12 +14,12 @@ pub(crate) struct Unreplicated {
     pub(crate) dc: DcIndex,
     pub(crate) key: KeyId,
     pub(crate) dot: Dot,
-    /// When the coordinator was first seen to have it.
+    /// When the coordinator was first seen to store the write.
     pub(crate) since: MonoTime,
 }
 
 impl Recorder {
-    /// The writes that a datacenter certainly lacks now. One that it has had, even if it lost it later, is not lag.
+    /// The writes that a datacenter certainly lacks now. A write that arrived there and was later lost does not count as lag.
     pub(crate) fn unreplicated(&self, members: &[(NodeIndex, DcIndex)]) -> Vec<Unreplicated> {
         let Watched { new, mut open } = std::mem::take(&mut self.state().watched);
         for (key, dot, node, since) in new {
@@ -42,7 +42,7 @@ impl Recorder {
         lacking
     }
 
-    /// `None` while a replica there cannot be read.
+    /// Whether a datacenter lacks a write; `None` while one of its replicas is unreadable.
     fn lacks(
         &self,
         &Unreplicated { coordinator, dc, key, dot, .. }: &Unreplicated,

@@ -20,7 +20,7 @@ use crate::world::World;
 /// The attempts in the final checks before a node counts as unresponsive.
 pub(super) const ATTEMPTS: usize = 6;
 
-/// The client.
+/// An administrator's client.
 pub(super) struct Admin {
     pub(super) env: Env,
     pub(super) prng: Prng,
@@ -72,7 +72,7 @@ impl Admin {
         None
     }
 
-    /// The answer of a node; `None` if there is none in time.
+    /// Sends a request to a node, and returns the reply; `None` on a timeout.
     pub(super) async fn ask(
         &mut self,
         node: usize,
@@ -82,7 +82,7 @@ impl Admin {
         self.ask_extended(node, request.into(), payload).await
     }
 
-    /// The same for a request with extensions.
+    /// Like `ask`, for a request with extensions.
     pub(super) async fn ask_extended(
         &mut self,
         node: usize,

@@ -1,8 +1,9 @@
 //! An administrator who alters, drops and restores one keyspace under faults, each time at another node, and erases a second one.
 //!
 //! Once everything has healed (I31):
-//! 1. The first one is as the last acknowledged change left it, or as a change with an unknown outcome did. It has all its values.
-//! 2. No node stores a record of the second one, and a new keyspace of its name is empty.
+//! 1. The first keyspace has all its values, and reflects either the last acknowledged change or a change with an unknown
+//!    outcome.
+//! 2. No node stores a record of the erased keyspace, and a new keyspace with its name is empty.
 //!
 //! With an odd number of changes above one, a third keyspace is recreated after each change (`recreation.rs`).
 
@@ -35,7 +36,7 @@ const INVARIANT: &str = "I31 a changed keyspace stays so";
 /// The limits that the keyspace gets in turn.
 const LIMITS: [u32; 2] = [1_000, 2_000];
 
-/// How long the first keyspace can be restored: longer than any clock jumps.
+/// How long the dropped keyspace can be restored: longer than any clock jump.
 const KEEP: Duration = Duration::from_hours(24 * 365 * 100);
 
 /// Pause before a request is repeated.
@@ -167,7 +168,8 @@ pub(super) fn check_altered(world: &mut World, altered: &Altered) {
     }
 }
 
-/// One limit has no comment, so the topology document changes its version in both directions.
+/// The keyspace comment to set with `limit`. The first limit has none, so the topology document's format version both rises and
+/// falls.
 fn comment_for(limit: u32) -> Option<&'static str> {
     (limit != LIMITS[0]).then_some("raised")
 }
@@ -295,7 +297,8 @@ impl Alterer {
         }
     }
 
-    /// Values are put at ONE. Whether the node that acknowledged the one of `key` may have lost its disk.
+    /// Whether the node that acknowledged the put of `key` may have lost its disk. Puts use `ONE`, so it may have had the only
+    /// copy.
     fn may_be_lost(&self, key: &Bytes) -> bool {
         let lacked = |node| self.holdings.get(key).and_then(|of| of.get(node)) == Some(&false);
         self.recorder.state().history.forgettings.iter().any(|forgot| !lacked(&forgot.node))

@@ -285,8 +285,8 @@ pub(super) fn drain_unstarted(world: &World, changes: &Changes) -> Vec<Edit> {
     unstarted.map(|(name, _)| Edit::Weigh { node: name.clone(), capacity: 0 }).collect()
 }
 
-/// Whether the last change of `node` may be gone by the epoch `last`: voters were replaced by force since, and it had reached only
-/// nodes that have lost their disks.
+/// Whether the last change to `node` may have been lost by epoch `last`: the change reached only nodes that lost their disks, and
+/// the voters were then replaced by force.
 fn went_with_voters(recorder: &Recorder, node: &Name, last: Epoch) -> bool {
     let state = recorder.state();
     let Some(&decided) = state.nodes_acked.get(node) else { return false };

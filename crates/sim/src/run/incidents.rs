@@ -164,7 +164,7 @@ pub(super) fn empty_founder(world: &mut World) -> bool {
     wait_for(world, &doing) && wait_until_settled(world)
 }
 
-/// The two nodes leave again.
+/// Removes the two nodes that `grow` added.
 fn shrink(world: &mut World) -> bool {
     let removals = JOINERS.iter().filter_map(|name| {
         Some(Change::Remove { node: Name::new(name).ok()?, removal: Removal::Leaving })

@@ -216,7 +216,7 @@ fn judge(world: &World, reports: &FinalReports, ledger: &Ledger) {
         for problem in applied_though_refused(&ledger.creations, map) {
             recorder.find("P11 a refused keyspace is not created", problem);
         }
-        // The one node that knew it may have been wiped: a definition is acknowledged by one node.
+        // A definition is acknowledged once a single node stores it, and that node may have been wiped.
         for problem in acked.iter().filter_map(|seen| forgotten(seen, map)) {
             if !has_forgotten {
                 recorder.find("I9/P1 keyspaces", problem);

@@ -47,7 +47,7 @@ enum Return {
 /// A founder whose machine is lost.
 #[derive(Clone)]
 struct Lost {
-    /// Its place in the plan.
+    /// The node's index in the plan.
     number: usize,
     name: Name,
     capacity: u32,
@@ -60,18 +60,18 @@ struct Lost {
 /// The lost machines of a run.
 #[derive(Default)]
 pub(super) struct Losses {
-    /// Taken when they are added again.
+    /// The lost nodes. The list is emptied when they are added to the cluster again.
     lost: Mutex<Vec<Lost>>,
     /// A description of what the administrator is waiting for; `None` once the nodes are removed.
     waits_for: Arc<Mutex<Option<String>>>,
 }
 
-/// The administrator who replaces them.
+/// The administrator that replaces the lost machines.
 struct Replacer {
     admin: Admin,
     recorder: Recorder,
     lost: Vec<Lost>,
-    /// The processes that it asks: the founders that are left, and the successors once they start.
+    /// The processes that receive the requests: the surviving initial nodes, and the replacements once they start.
     seats: Vec<usize>,
     waits_for: Arc<Mutex<Option<String>>>,
 }

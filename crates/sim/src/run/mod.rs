@@ -1,7 +1,7 @@
-//! One run: a plan in, a report out.
+//! Executes one plan, and reports the result.
 //!
 //! 1. Warm-up: every node starts, all connect, the keys are known. No faults yet.
-//! 2. Safety: clients work while the nemesis carries out the plan's faults.
+//! 2. Safety: clients run while the fault injector (`world/nemesis.rs`) applies the plan's faults.
 //! 3. Liveness: everything heals; every node must come back, every operation must end, replicas must become equal
 //!    without being read, every key is read at `ALL`, and the cluster must come to rest (`rest.rs`).
 //! 4. In half of the runs all nodes lose power once more, and everything is read again.
@@ -66,9 +66,9 @@ pub struct Report {
     pub operations: BTreeMap<String, u64>,
     /// Faults that took effect, by kind.
     pub faults: BTreeMap<String, u64>,
-    /// Named situations that were reached.
+    /// Coverage counters of rare branches, by name.
     pub situations: BTreeMap<String, u64>,
-    /// Broken promises; empty for a clean run.
+    /// The invariant violations; empty for a clean run.
     pub violations: Vec<Violation>,
     /// The run's history, used to explain a violation.
     pub history: History,

@@ -65,7 +65,7 @@ pub(super) fn try_new_features(world: &World, span: Duration) {
     world.exec.spawn(owner, "admin", Box::pin(work));
 }
 
-/// A change that needs topology document 8.
+/// A change that needs version 8 of the topology document format.
 pub(super) fn set_comment() -> Request {
     let mut settings = KeyspaceSettings::default();
     settings.comment = Some("upgraded".to_owned());

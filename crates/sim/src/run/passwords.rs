@@ -19,7 +19,7 @@ const INVARIANT: &str = "I34 a password is valid until it is revoked";
 pub(super) struct Rotation {
     name: Name,
     attempts: u8,
-    /// Whether each must be valid. Those with an unknown outcome are left out.
+    /// Whether each password must be valid. Passwords whose last change has an unknown outcome are omitted.
     expected: BTreeMap<PasswordId, bool>,
 }
 

@@ -133,7 +133,7 @@ pub(super) fn warm_up(world: &mut World) -> Option<Vec<KeyId>> {
     if !world.run_until(end, move |_| done.lock().is_some()) {
         return None;
     }
-    // A lone founder first waits for calls from an existing cluster.
+    // A sole initial node first waits to see whether an existing cluster contacts it.
     let founding = if world.plan().shape.nodes() == 1 { FOUNDING_WAIT } else { Duration::ZERO };
     let settled = world.exec.now().after(Duration::from_secs(2) + founding);
     world.run_until(settled, |_| false);

@@ -24,7 +24,7 @@ const LATE_CHANNEL: &str = "late";
 /// The time for a subscription and a burst: many round trips.
 const ROUND: Duration = Duration::from_secs(4);
 
-/// A node is at rest only after the batches that faults have lost have ended, which takes an older relay 10 s.
+/// The time until lost message batches time out, which takes 10 s on a relay of an older release. Nodes are not idle before then.
 const LOST_BATCH: Duration = Duration::from_secs(11);
 
 /// Longer than the replacement of a relay, and shorter than the timeout of a connection.

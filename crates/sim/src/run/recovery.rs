@@ -19,7 +19,7 @@ use crate::exec::Owner;
 use crate::record::Recorder;
 use crate::world::World;
 
-/// The invariant.
+/// The invariant's name in reports.
 pub(super) const RECOVERABLE: &str = "I33 documented commands restore health";
 
 /// Conditions that no healthy cluster has.
@@ -38,7 +38,7 @@ pub(super) struct Operator {
 }
 
 impl Operator {
-    /// Starts one that asks the first `seats` nodes, and does `work`.
+    /// Starts an operator that runs `work`, and sends its requests to the first `seats` nodes.
     pub(super) fn start<F>(world: &World, seats: usize, work: impl FnOnce(Self) -> F) -> Doing
     where
         F: Future<Output = ()> + Send + 'static,
@@ -67,7 +67,7 @@ impl Operator {
         self.admin.ask(seat, request, Bytes::new()).await
     }
 
-    /// Gives a command once. The error has the rejection, if there is one.
+    /// Sends a command once. The error contains the rejection, if any.
     pub(super) async fn command(&mut self, change: &Change) -> Result<(), Option<Rejection>> {
         let answer = self.ask(&Request::Change(change.clone())).await.map(|(reply, _)| reply);
         *self.doing.lock() = Some(format!("{change:?}, answered with {answer:?}"));
@@ -77,14 +77,15 @@ impl Operator {
         }
     }
 
-    /// Gives a command until it is accepted.
+    /// Retries a command until it is accepted.
     pub(super) async fn insist(&mut self, change: &Change) {
         while self.command(change).await.is_err() {
             self.admin.env.sleep(RETRY_DELAY).await;
         }
     }
 
-    /// Gives up the `lost` machines with the command that `change` makes.
+    /// Declares the `lost` machines lost, with the command that `change` builds. Accepts data loss or replaces the voters if
+    /// necessary.
     pub(super) async fn give_up(&mut self, lost: &[Name], change: impl Fn(Removal) -> Change) {
         let mut removal = Removal::Lost;
         while let Err(rejection) = self.command(&change(removal)).await {
@@ -143,7 +144,7 @@ pub(super) fn wait_for(world: &mut World, doing: &Doing) -> bool {
     is_done
 }
 
-/// Waits until no change is in progress at any running member; false, with a finding, if one never ends.
+/// Waits until no running member has a change in progress. On a timeout, records a violation and returns false.
 pub(super) fn wait_until_settled(world: &mut World) -> bool {
     let in_progress = |topology: &Arc<Topology>| {
         let shrinking = topology.dc_indices().filter(|dc| topology.is_shrinking(*dc)).count();

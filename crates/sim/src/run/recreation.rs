@@ -17,7 +17,7 @@ use crate::record::Recorder;
 
 const INVARIANT: &str = "I52/P6 a write reaches only the keyspace that it was prepared for";
 
-/// The operator and the client of that keyspace.
+/// The state of the operator that recreates the keyspace, and of the client that writes to it.
 pub(super) struct Recreation {
     pub(super) definition: Keyspace,
     pub(super) recorder: Recorder,

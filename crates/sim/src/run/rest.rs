@@ -33,7 +33,7 @@ pub(super) fn heal_without_reads(world: &mut World, keys: &[KeyId]) {
     }
 }
 
-/// The time allowed for all suspicions to clear after reconnection. One still in flight at that point is refuted within seconds.
+/// The time allowed for all suspicions to clear after reconnection. A suspicion still in flight then is refuted within seconds.
 const BELIEF: Duration = Duration::from_secs(20);
 
 /// Once everything is connected, no node suspects another one (I9).
@@ -77,7 +77,7 @@ fn do_owners_agree(world: &World, key: KeyId) -> bool {
 /// The audit log retries a failed write after 10 s (`docs/reference/audit.md`). One more second covers the write.
 const AUDIT_RETRY: Duration = Duration::from_secs(11);
 
-/// Waits for the retry of audit writes that failed before `healed`. One that fails again leaves a task for [`check_rest`].
+/// Waits for the retry of audit writes that failed before `healed`. A failed retry leaves a task that [`check_rest`] reports.
 pub(super) fn settle_audit(world: &mut World, healed: MonoTime) {
     let is_pending = |tasks: &BTreeMap<&str, usize>| tasks.get("audit-flush") > Some(&0);
     world.run_until(healed.after(AUDIT_RETRY), |world| !world.tasks().iter().any(is_pending));
@@ -106,7 +106,8 @@ pub(super) fn check_rest(world: &World, resting: &[BTreeMap<&'static str, usize>
     }
 }
 
-/// No node keeps a minted record in memory only (I13): it could not hand over or purge the partitions of that stripe.
+/// Checks that no node has a record that it coordinated but never stored (I13). Such a record blocks moves and purges of the
+/// partitions that share its write queue (stripe).
 pub(super) fn check_written(world: &World) {
     for node in world.nodes_with_unwritten() {
         let detail = format!("node {node} has a minted record that is not on its disk");

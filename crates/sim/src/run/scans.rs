@@ -32,7 +32,7 @@ pub(super) fn check_scans(world: &mut World, keys: &[KeyId]) {
             let detail = format!("a scan of `{name}` at ALL did not end");
             return world.recorder.find("I13 liveness", detail);
         };
-        // Emptied disks may have lost its definition.
+        // The keyspace's definition may have been lost with wiped disks.
         let Some(found) = found else { continue };
         // Deletes that were in flight may have arrived during the scan.
         let (still_lasting, any_later) = held(world, keys, name);

@@ -23,10 +23,10 @@ const DEADLINE: Duration = Duration::from_millis(150);
 /// The lag of a link without a backlog: a round trip, the queue and the bursts of the writers.
 const DRAINED_LAG: Duration = Duration::from_millis(1_500);
 
-/// Clients with larger values can fill the capacity that the load leaves.
+/// The largest client value size that cannot saturate the bandwidth left by the background load.
 const SMALL_VALUE_BYTES: u32 = 300;
 
-/// Stops the load when it is set.
+/// A flag that stops the background load.
 pub(super) type Load = Arc<AtomicBool>;
 
 /// Limits the links and starts the load, if the plan says so.

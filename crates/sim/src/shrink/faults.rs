@@ -64,7 +64,7 @@ fn soften(search: &mut impl Attempts, index: usize) {
     for softer in softer_kinds(&kind) {
         let adopt = |plan: &mut Plan| change(plan, index, |fault| fault.kind = softer.clone());
         if search.try_change("a weaker fault", &adopt) {
-            // Try to weaken its other parameters too.
+            // Try to weaken the fault's other parameters too.
             return soften(search, index);
         }
     }

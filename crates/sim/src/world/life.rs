@@ -136,7 +136,8 @@ impl World {
         (0..self.nodes.len()).for_each(|number| self.note_incarnation(number));
     }
 
-    /// Records a node's current incarnation. It resumes the one from before its clean stop once its peers have confirmed it.
+    /// Records a node's current incarnation. After a clean stop, a node resumes its previous incarnation once its peers confirm
+    /// it.
     fn note_incarnation(&self, number: usize) {
         let Some((own, node)) = self
             .nodes

@@ -21,7 +21,7 @@ pub(super) enum Stop {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DiskHealth {
     Sound,
-    /// It was damaged in a way that no crash can explain, and has not been replaced since.
+    /// The disk was corrupted in a way that no crash can explain, and has not been replaced since.
     Damaged,
 }
 
@@ -29,7 +29,7 @@ pub(super) enum DiskHealth {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DiskAge {
     Latest,
-    /// It is an older copy, and no node has started on it yet.
+    /// The disk is an older copy, and no node has started on it yet.
     Older,
 }
 
@@ -43,7 +43,7 @@ pub(super) enum DiskCopy {
     Taken(SimDisk),
 }
 
-/// A node of the world.
+/// A simulated node.
 pub(super) struct Member {
     pub(super) process: ProcessId,
     pub(super) own: (NodeIndex, DcIndex),
@@ -55,21 +55,21 @@ pub(super) struct Member {
     /// Start attempts since the last one that succeeded.
     pub(super) failed_starts: u32,
     pub(super) boot_pending: bool,
-    /// The combined trace hash of its replaced disks.
+    /// The combined trace hash of the node's replaced disks.
     pub(super) old_disks: u64,
-    /// A copy of its disk, which will take its place.
+    /// A copy of the node's disk, to be restored later.
     pub(super) copy: DiskCopy,
-    /// The release of its running or last process.
+    /// The release that the node runs, or last ran.
     pub(super) release: Release,
-    /// The release of its next process.
+    /// The release that the node will run after its next start.
     pub(super) installed: Release,
-    /// Features of its release that its next process lacks.
+    /// Features that are disabled at the node's next start.
     pub(super) withheld: Features,
 }
 
 /// A second process with the identity of a node.
 pub(super) struct ClonedNode {
-    /// The node that it was copied from.
+    /// The index of the original node.
     pub(super) of: usize,
     pub(super) process: ProcessId,
     pub(super) disk: SimDisk,
@@ -105,7 +105,7 @@ impl Member {
         self.life.is_some()
     }
 
-    /// Whether it still has a machine.
+    /// Whether the node still has a machine.
     pub(super) fn is_there(&self) -> bool {
         self.stop != Stop::ForGood
     }

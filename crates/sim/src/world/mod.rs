@@ -79,7 +79,8 @@ const CLIENTS_MAX: usize = 64;
 /// The supervisor's delay before it restarts a node that has exited.
 const RESTART_AFTER: Duration = Duration::from_millis(700);
 
-/// The most founders of a drawn plan. A larger world has a core for each, and evaluates conditions only periodically.
+/// The maximum number of initial nodes in a random plan. Larger clusters get one simulated core per node, and their wait
+/// conditions are evaluated only periodically.
 const SMALL_NODES_MAX: u16 = 15;
 
 /// An action that runs between two executor steps.
@@ -121,7 +122,7 @@ pub struct World {
     pub topology: Arc<Topology>,
     /// The topology of epoch 1.
     founding: Arc<Topology>,
-    /// The time between two evaluations of a condition, which may look at every link.
+    /// The interval between evaluations of a `run_until` condition, which may inspect every link.
     condition_interval: Duration,
     /// The nodes whose disks may halt by themselves.
     halting: BTreeSet<usize>,
@@ -366,7 +367,7 @@ impl World {
         all.filter_map(|(number, member)| Some((number, impure(member)?))).collect()
     }
 
-    /// Running nodes with a record that they have minted and could not write.
+    /// The running nodes that have a record which they coordinated but could not store.
     pub fn nodes_with_unwritten(&self) -> Vec<usize> {
         let has_any = |of: &Member| of.life.iter().any(|(_, node)| node.replica().has_unwritten());
         self.nodes.iter().enumerate().filter(|(_, of)| has_any(of)).map(|(node, _)| node).collect()
@@ -402,7 +403,7 @@ impl World {
             Command::Join(process) => self.on_join(process),
             Command::Retire(process) => self.on_retire(process),
             Command::Lose { node, how } => self.on_lose(node, how),
-            // After the faults, an operator may finalize.
+            // Skip rollbacks after healing, because an operator may then finalize the upgrade.
             Command::Install(_, release) if self.is_healing && release < Release::Current => {}
             Command::Install(node, release) => self.install(node, release),
             Command::Return(node) => self.on_return(node),

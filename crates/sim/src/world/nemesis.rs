@@ -1,4 +1,4 @@
-//! The nemesis: begins and ends the plan's faults.
+//! The fault injector (*nemesis*, as in Jepsen): starts and ends the plan's faults.
 
 use std::time::Duration;
 
@@ -91,7 +91,7 @@ impl World {
             FaultKind::Restore { node, stopped: true } => self.stop_and_copy(usize::from(*node)),
             FaultKind::Restore { node, stopped: false } => self.take_copy(usize::from(*node)),
             FaultKind::Clone { node } => self.begin_clone(usize::from(*node)),
-            // An administrator carries it out (`run/churn.rs`).
+            // An administrator injects this fault (`run/churn.rs`).
             FaultKind::Churn { .. } => return false,
             FaultKind::Pause { node } => {
                 self.with(*node, "pause", |world, process| world.exec.pause(process));

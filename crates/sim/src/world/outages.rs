@@ -72,7 +72,7 @@ impl World {
         }
     }
 
-    /// Records a node that doubts its clock after a step. The doubt may end before the next sample.
+    /// Records an outage for a node that distrusts its clock after a step, because that state may end before the next sample.
     pub(super) fn note_clock_doubt(&self, node: u16) {
         if let Some(member) = self.nodes.get(usize::from(node))
             && member.life.as_ref().is_some_and(|(_, node)| node.is_clock_disputed())
@@ -81,7 +81,7 @@ impl World {
         }
     }
 
-    /// Records an outage from now on, or extends the one that has not ended.
+    /// Records an outage that starts now, or extends an ongoing outage.
     pub(super) fn note_outage(&self, of: Affected, lasting: Duration) {
         let (from, outages) = (self.exec.now(), &mut self.recorder.state().history.outages);
         let to = from.after(lasting);

@@ -34,10 +34,10 @@ const TRANSIENT_CHANNEL: &str = "transient";
 /// The usual time between two bursts of a publisher, and between two attempts to subscribe.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// A subscription that takes this long may have stopped waiting for a node, which it does after 2 s.
+/// A subscription that takes this long may have hit its 2 s timeout while waiting for a node.
 const SLOW_SUBSCRIPTION: Duration = Duration::from_millis(1_900);
 
-/// In bursts of this size, which only scenarios have, the padding is incompressible. They can fill a link.
+/// Bursts of this size have incompressible padding, and can saturate a link. Only scenario tests use them.
 const HEAVY_BURST: u32 = 50;
 
 /// The state of the workload.
@@ -250,7 +250,7 @@ impl Client {
         }
     }
 
-    /// The messages are close enough in time to overtake each other, and far enough apart for several batches.
+    /// Publishes `count` messages, close enough in time to be reordered, and far enough apart to form several batches.
     async fn publish_burst(&self, count: u32, channels: &[String], owed_to: &[usize]) {
         let mut prng = Prng::stream(self.env.random_u64(), "publisher");
         for _ in 0..count {

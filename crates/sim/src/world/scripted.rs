@@ -37,12 +37,12 @@ pub(crate) type SilenceReport = Arc<Mutex<Vec<NodeIndex>>>;
 /// One peer's end of a link to the real node.
 struct Peer {
     own: NodeIndex,
-    /// The pool in which the real node judges it.
+    /// The SWIM membership pool in which the real node monitors this peer.
     pool: Pool,
     env: Env,
     link: Arc<dyn Link>,
     silent: SilenceReport,
-    /// Its last gossip, which begins as a copy of the real node's.
+    /// This peer's last gossip message, initially a copy of the real node's.
     gossip: Option<Gossip>,
     /// The real node, as its last SWIM packet named it.
     real: Option<SwimId>,

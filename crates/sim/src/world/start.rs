@@ -91,7 +91,7 @@ impl World {
     ) -> Result<Data, StartError> {
         let (_, owner) = shape::identity_of(&self.topology, node)
             .expect("every node of the plan is in the topology");
-        // A founder is configured with the founding file, however the cluster has changed.
+        // An initial node is always configured with the initial topology, even after the cluster has changed.
         let topology =
             if node.0 < self.plan.shape.nodes() { &self.founding } else { &self.topology };
         let claim = Claim { owner, topology: topology.clone() };

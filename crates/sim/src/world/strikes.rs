@@ -1,6 +1,7 @@
 //! Faults that strike while partitions have old and new owners, a period too short for the plan's faults to hit by chance.
 //!
-//! Each time that partitions become joint, one of the plan's own faults begins again. So does one during the first bulk transfers.
+//! Whenever partitions become joint, one of the plan's faults is injected again. The same happens during the first bulk
+//! transfers.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Checks of nodes and processes, each on a cluster that violates it.
+//! Tests that each node and process check reports a cluster that violates it.
 
 use atoll_node::telemetry::counters::Counter;
 

@@ -30,7 +30,7 @@ impl World {
         }
     }
 
-    /// Makes a node lack `features` from its next start, as this release will lack those of a later one.
+    /// Disables `features` from a node's next start, to model the current release in a cluster that runs a future release.
     pub(crate) fn withhold(&mut self, number: usize, features: Features) {
         if let Some(member) = self.nodes.get_mut(number) {
             member.withheld = features;

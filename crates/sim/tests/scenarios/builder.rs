@@ -38,7 +38,7 @@ impl Scenario {
         Self::dcs(&[nodes])
     }
 
-    /// A plan that the simulator has drawn, with its own seed.
+    /// Loads a plan that the simulator generated, and keeps its seed.
     pub(crate) fn drawn(json: &str) -> Self {
         let plan: Plan = serde_json::from_str(json).expect("the file is a plan");
         Self { seeds: plan.seed..=plan.seed, plan }
@@ -232,7 +232,7 @@ impl Scenario {
         self
     }
 
-    /// Over real QUIC.
+    /// Uses real QUIC instead of the message tier.
     pub(crate) fn over_quic(mut self) -> Self {
         self.plan.tier = Tier::Quic;
         self
@@ -254,7 +254,7 @@ impl Scenario {
         self.run_seeds(|seed| self.report(seed))
     }
 
-    /// The same for `drill`, which replaces the workload and the faults.
+    /// Like `run`, but `drill` replaces the workload and the faults.
     pub(crate) fn drill(self, drill: Drill) -> Runs {
         let runs = self
             .run_seeds(|seed| run_drill(&Plan { seed, ..self.plan.clone() }, drill, Trace::Hash));
@@ -293,7 +293,7 @@ impl Runs {
         self
     }
 
-    /// No run reached the situation.
+    /// Asserts that no run reached the situation `name`.
     #[track_caller]
     pub(crate) fn none_had(&self, name: &str) -> &Self {
         for (seed, report) in &self.reports {

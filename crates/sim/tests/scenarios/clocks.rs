@@ -27,7 +27,7 @@ fn a_dropped_keyspace_survives_a_restart_with_a_fast_clock() {
     Scenario::nodes(3).seeds(1..=2).drill(Drill::RestartWithFastClock);
 }
 
-/// I38, for a step that is shorter than the downtime and for one that is longer.
+/// The reported replication lag is never too low (I38), whether the clock step is shorter or longer than the downtime.
 #[test]
 #[ignore = "slow"]
 fn lag_includes_the_downtime_of_a_node_whose_clock_was_set_back() {

@@ -5,7 +5,7 @@ use atoll_sim::plan::{
 };
 use atoll_sim::run::{Trace, run};
 
-/// Enough that the shares below are not an accident.
+/// Enough seeds that the asserted proportions are not due to chance.
 const SEEDS_OF_VALUES: u64 = 20;
 
 /// Enough seeds that, in one of them, six consecutive handshakes would take over a second.
@@ -103,7 +103,7 @@ fn a_quiet_cluster_answers_everything() {
     assert_eq!(count("put unknown") + count("put without answer"), 0, "{:?}", report.operations);
 }
 
-/// Without it neither value files nor relocation would be simulated at all.
+/// Ensures that random plans exercise value files and their relocation.
 #[test]
 #[ignore = "slow"]
 fn drawn_plans_separate_values_and_relocate_them() {
@@ -159,7 +159,7 @@ fn lost_machines_are_replaced_while_clients_write() {
     plan.shape.dcs = vec![dc; 3];
     plan.workload.lost_machines = 2;
     plan.safety_ms = 20_000;
-    // With seed 18 they are lost while a keyspace is joint, and the survivor is about to drop its replica.
+    // With seed 18, the machines are lost while a keyspace is joint and the survivor is about to drop its replica.
     // The long round trip keeps that change from finishing first, which would leave no replica.
     for (seed, rtt_ms) in [(3, 80), (18, 170)] {
         plan.shape.rtt_ms = rtt_ms;

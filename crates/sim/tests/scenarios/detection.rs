@@ -32,7 +32,7 @@ fn marked_down(history: &History, node: u16, at: MonoTime) -> Vec<(u16, Duration
     first
 }
 
-/// Each of `observers` marked `node` down within `limit` of its death, in every run; the longest time that one took.
+/// Asserts that in every run all `observers` marked `node` down within `limit` of its death. Returns the longest detection time.
 #[track_caller]
 fn marked_down_within(runs: &Runs, node: u16, observers: &[u16], limit: Duration) -> Duration {
     let mut longest = Duration::ZERO;
@@ -76,7 +76,7 @@ fn a_dead_node_is_marked_down_in_time() {
     eprintln!("longest time until a dead node was marked down: {longest:?}");
 }
 
-/// The same with real connections, which have time-outs and handshakes of their own.
+/// The detection time also holds over QUIC, which has its own timeouts and handshakes.
 #[test]
 fn a_dead_node_is_marked_down_in_time_over_quic() {
     let runs = Scenario::nodes(3)
@@ -88,7 +88,7 @@ fn a_dead_node_is_marked_down_in_time_over_quic() {
     marked_down_within(&runs, 1, &[0, 2], NEAR);
 }
 
-/// And within 15 s by all nodes of another one.
+/// All nodes of another datacenter mark a dead node down within 15 s.
 #[test]
 #[ignore = "slow"]
 fn another_datacenter_learns_of_a_dead_node_in_time() {

@@ -5,7 +5,8 @@ use atoll_sim::plan::{DirectoryPart, FaultKind, Incident};
 use crate::builder::Scenario;
 use crate::trouble::kill;
 
-/// Each datacenter once: a quorum begins with the nearest other one. The checker of availability judges the pages of scans.
+/// Kills each datacenter in turn, because a quorum request tries the nearest remote datacenter first. The availability checker
+/// covers the scan pages.
 #[test]
 #[ignore = "slow"]
 fn no_quorum_request_to_the_others_fails_when_a_datacenter_dies() {
@@ -69,7 +70,7 @@ fn an_emptied_founder_rejoins() {
         .nothing_was_lost();
 }
 
-/// The new node has never met that founder, and must learn the founder's features from the others.
+/// The new node has never connected to the initial node that is down, and must learn its features from the other nodes.
 #[test]
 #[ignore = "slow"]
 fn a_node_that_joins_while_a_founder_is_down_answers_scans() {

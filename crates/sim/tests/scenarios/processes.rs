@@ -207,7 +207,7 @@ fn node_3_misses_a_move() -> Scenario {
         .during(0..20_000, disk_stall(3, 100))
 }
 
-/// The former owners must refuse.
+/// The former owners must refuse the scan requests of a node with an outdated topology.
 #[test]
 #[ignore = "slow"]
 fn a_scan_at_a_node_that_missed_a_move_leaves_no_key_out() {

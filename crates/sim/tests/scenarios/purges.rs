@@ -5,7 +5,7 @@ use atoll_sim::plan::Incident;
 use crate::builder::Scenario;
 use crate::trouble::cut;
 
-/// With `purge-while-away`, it violates "every owner has seen what is purged".
+/// With the mutant `purge-while-away`, this test violates "every owner has seen what is purged".
 #[test]
 fn an_isolated_owner_delays_a_purge() {
     Scenario::nodes(3)
@@ -18,7 +18,8 @@ fn an_isolated_owner_delays_a_purge() {
         .all_had(&["cut", "deletion purged"]);
 }
 
-/// The new node copies over a slow link. With `purged-while-moving`, it violates "every owner has seen what is purged".
+/// The new node copies over a slow link. With the mutant `purged-while-moving`, this test violates "every owner has seen what is
+/// purged".
 #[test]
 #[ignore = "slow"]
 fn a_new_owner_brings_no_purged_value_back() {

@@ -3,7 +3,7 @@
 use crate::builder::Scenario;
 use crate::trouble::{bit_rot, disk_full, disk_stall, failing_reads, kill, pause, power_loss};
 
-/// redb syncs its file, and the node did not sync the file's name: a power loss soon after the first start took all metadata.
+/// redb synced its file, but the node did not sync the directory: a power loss soon after the first start lost all metadata.
 /// Promise: P1 for definitions; an acknowledged keyspace survives whatever its node survives.
 /// Fix: `crates/node/src/server/node/data.rs` syncs the directory once the metadata is open.
 #[test]
@@ -18,7 +18,7 @@ fn power_loss_right_after_the_first_start_keeps_the_keyspaces() {
         .nothing_was_lost();
 }
 
-/// A compaction that met a damaged table stopped the node, and met the same table after every start.
+/// A compaction that read a corrupt table stopped the node, and did so again after every restart.
 /// Promise: P8; damage costs a replica the damaged records, not its process.
 /// Fix: the maintenance task in `crates/node/src/server/node/mod.rs` stops the node only when the log is in doubt.
 #[test]
@@ -32,7 +32,7 @@ fn a_damaged_table_does_not_stop_its_node() {
         .none_had("node stopped itself");
 }
 
-/// A keyspace that met a full disk was refused, and so was every later one: redb refuses all after an I/O error.
+/// After one keyspace creation failed on a full disk, all later ones failed too: redb rejects everything after an I/O error.
 /// Promise: I9; once everything has healed, all nodes agree on the keyspaces, without a restart.
 /// Fix: `crates/node/src/store/meta/mod.rs` opens the database again after a full disk.
 #[test]
@@ -47,8 +47,8 @@ fn keyspaces_that_met_a_full_disk_arrive_once_there_is_room() {
         .none_had("node stopped itself");
 }
 
-/// A node whose disk was full had shipped a record that it could not store. Its next record of the key claimed to have
-/// seen that one, and a put with such a context discarded an acknowledged write that no client had read.
+/// A node with a full disk replicated a record that it could not store. Its next record of the key claimed to have seen that
+/// write, so a put with this context discarded an acknowledged write that no client had read.
 /// Promise: P2; a context covers only what was seen.
 /// Fix: the stripe in `crates/node/src/store/replica/stripe/mod.rs` keeps refused records and mints on top of them.
 #[test]
@@ -81,10 +81,10 @@ fn a_late_acknowledgement_does_not_count_in_the_next_life() {
         .all_had(&["kill", "disk stall"]);
 }
 
-/// A node was paused while a peer was killed several times. On resuming, it heard all of the peer's processes at once, judged
-/// an earlier one after a later one, and found a sound data directory outdated.
+/// A node was paused while a peer restarted several times. On resuming, it handled the messages of the peer's processes out of
+/// order, and declared an intact data directory outdated.
 /// Promise: I9; a directory that lacks nothing is not filled again.
-/// Fix: `crates/node/src/healing/data_dir/memory.rs` hears no process that connected before the one that was judged last.
+/// Fix: `crates/node/src/healing/data_dir/memory.rs` ignores processes that connected before the last one checked.
 #[test]
 #[ignore = "slow"]
 fn a_node_that_stood_still_takes_no_earlier_process_for_a_later_one() {
@@ -97,7 +97,8 @@ fn a_node_that_stood_still_takes_no_earlier_process_for_a_later_one() {
         .all_had(&["kill", "pause"]);
 }
 
-/// A node with a slow disk took records of a new keyspace, and learnt its definition only after it was erased. It kept them.
+/// A node with a slow disk stored records of a new keyspace, learnt its definition only after it was erased, and kept the
+/// records.
 /// Promise: I31; no node stores a record of an erased keyspace.
 /// Fix: `crates/node/src/control/rebalance/release.rs` looks for them, and `crates/node/src/healing/repair/records.rs` takes no more.
 #[test]
@@ -112,8 +113,8 @@ fn a_keyspace_that_is_erased_before_a_node_knows_it_leaves_nothing() {
     }
 }
 
-/// A write waited for a compaction, which could not read a table. Its minted record was never tried again, and the node could hand
-/// over no partition of that stripe.
+/// A write failed while waiting for a compaction that could not read a table. The write was never retried, so the node could not
+/// hand over any partition that shared its write queue (stripe).
 /// Promise: I13; failed writes are tried again.
 /// Fix: `crates/node/src/store/replica/refusal.rs` tries again after every failed write, not only after a full disk.
 #[test]

@@ -102,7 +102,7 @@ fn a_damaged_record_is_not_reported_as_absent() {
         .all_had(&["bit flip"]);
 }
 
-/// With `read-failure-is-not-found`, it violates I5b.
+/// With the mutant `read-failure-is-not-found`, this test violates I5b.
 #[test]
 #[ignore = "slow"]
 fn a_failed_read_is_not_an_answer() {
@@ -116,7 +116,7 @@ fn a_failed_read_is_not_an_answer() {
         .all_had(&["disk read error"]);
 }
 
-/// With `get-speculates-once`, it violates I32: a dead replica is backed up by another dead one.
+/// With the mutant `get-speculates-once`, this test violates I32: the only speculative read also goes to a dead replica.
 #[test]
 #[ignore = "slow"]
 fn a_get_outlasts_several_replicas_that_die_at_once() {

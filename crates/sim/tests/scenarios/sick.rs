@@ -67,12 +67,12 @@ fn a_wrong_clock_expires_nothing() {
     for by_ms in [7_200_000, -7_200_000] {
         let stepped = || applications().at(2_000, FaultKind::ClockJump { node: 0, by_ms });
         check(stepped());
-        // It restarts with that clock, and hears only one peer. Gateway clients return to it.
+        // Node 0 restarts with the wrong clock, and hears from only one peer. Gateway clients reconnect to it.
         check(stepped().lasting(16_000).at(2_000, stop(0)).during(2_000..16_000, cut(&[2], &[0])));
     }
 }
 
-/// I51: the first node is outvoted after its own step, and must notice those of the others.
+/// I51: the first node whose clock steps is outvoted, and must notice when the other clocks follow.
 #[test]
 #[ignore = "slow"]
 fn corrected_clocks_lose_no_new_value() {

@@ -14,7 +14,7 @@ const FAILED_MAX: usize = 100_000;
 /// The writes of this process that have not been acknowledged.
 #[derive(Debug, Default)]
 pub(super) struct WriteOrder {
-    /// Keys and sequence numbers.
+    /// The key and sequence number of each write in flight.
     in_flight: BTreeSet<(u64, u64)>,
     failed: BTreeSet<u64>,
     /// Failures below this sequence number may have been forgotten.

@@ -25,26 +25,26 @@ const ERROR_BYTES_MAX: usize = 300;
 /// Whether a request had to wait before it began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wait {
-    /// It started without queueing.
+    /// The request started without queueing.
     NotQueued,
-    /// It was queued because of the in-flight limit.
+    /// The request was queued because of the in-flight limit.
     Queued,
 }
 
 /// The result of one completed request.
 #[derive(Debug)]
 pub(crate) struct Done {
-    /// Index of its series.
+    /// The index of the request's statistics series.
     pub(crate) series: usize,
-    /// The phase in which it was scheduled.
+    /// The phase in which the request was scheduled.
     pub(crate) phase: Phase,
     /// Nanoseconds from the scheduled time to the reply.
     pub(crate) latency: u64,
     /// Nanoseconds from the actual start to the reply.
     pub(crate) service: u64,
-    /// The error kind and message, if it failed.
+    /// The error kind and message, if the request failed.
     pub(crate) failure: Option<(String, String)>,
-    /// Its contribution to the other counters.
+    /// The request's contribution to the other counters.
     pub(crate) facts: Facts,
 }
 

@@ -99,7 +99,7 @@ pub(crate) struct Interval {
     pub(crate) index: u64,
     /// The phase in which its requests were scheduled.
     pub(crate) phase: Phase,
-    /// When it began, in seconds since the measured phase began; negative during the warm-up.
+    /// The start of the interval, in seconds since the measured phase began; negative during the warm-up.
     pub(crate) begin: f64,
     /// The duration, in seconds.
     pub(crate) seconds: f64,

@@ -31,7 +31,7 @@ pub(crate) struct Report {
     pub(crate) schema: String,
     /// Version of the load generator.
     pub(crate) version: String,
-    /// The commit that it was built from, if `ATOLL_COMMIT` was set at build time.
+    /// The load generator's commit, if `ATOLL_COMMIT` was set at build time.
     pub(crate) commit: Option<String>,
     /// When the measured phase began, as RFC 3339 in UTC.
     pub(crate) began: String,
@@ -74,16 +74,16 @@ pub(crate) struct Event {
     pub(crate) due: f64,
     pub(crate) began: f64,
     pub(crate) ended: f64,
-    /// `None` if a signal ended it, or it was not started.
+    /// `None` if the command was killed by a signal or never started.
     pub(crate) exit_code: Option<i32>,
-    /// The beginning of its stdout and stderr.
+    /// The beginning of the command's stdout and stderr.
     pub(crate) output: String,
 }
 
 /// The resource usage of a node's process over time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct NodeTrace {
-    /// Its name, or its process id.
+    /// The node's name or PID.
     pub(crate) name: String,
     pub(crate) seconds: Vec<NodeSecond>,
 }
@@ -140,7 +140,7 @@ pub(crate) struct Sweep {
     pub(crate) plan: Plan,
     pub(crate) range: Range,
     pub(crate) objectives: Vec<Objective>,
-    /// In the order in which they were measured.
+    /// The steps, in the order in which they ran.
     pub(crate) steps: Vec<SweepStep>,
     /// The highest rate that met every objective.
     pub(crate) knee: Option<u64>,
@@ -162,7 +162,7 @@ pub(crate) struct SweepStep {
     pub(crate) late: f64,
     /// The 99.9th percentile of the scheduling error, in milliseconds.
     pub(crate) scheduling: f64,
-    /// The folder of its report.
+    /// The directory of this step's report.
     pub(crate) folder: String,
 }
 

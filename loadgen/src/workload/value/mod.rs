@@ -51,9 +51,9 @@ const FILLER_SLACK_BYTES: usize = 64 * 1_024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub(crate) struct Lengths {
-    /// The shortest, in bytes.
+    /// The minimum value size, in bytes.
     pub(crate) least: u32,
-    /// The longest, in bytes.
+    /// The maximum value size, in bytes.
     pub(crate) most: u32,
     /// Whether values are JSON documents instead of random bytes.
     is_json: bool,

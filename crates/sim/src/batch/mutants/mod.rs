@@ -1,11 +1,11 @@
 //! Tests the simulator itself: how many seeds until each seeded bug is found?
 //!
-//! 1. Every worker of a hunt is armed with one mutant; the hunt is a batch that stops at its first failure. If the mutant
-//!    has an expected invariant (`evidence`), only a violation of that one counts.
-//! 2. What counts is the lowest failing seed, so that the result does not depend on the number of workers. It is run again
-//!    without the mutant: a seed that fails all the same shows a bug of Atoll's own, and finds no mutant.
-//! 3. The table says for each mutant whether it was found, by which invariant, and how often its line was reached: one
-//!    that is reached and not found lacks a checker, one that is not reached lacks a situation.
+//! 1. The search for a mutant (a *hunt*) is a batch that enables it in every worker and stops at the first failure. If the mutant
+//!    has an expected invariant (`evidence`), only a violation of that invariant counts.
+//! 2. The lowest failing seed is reported, so that the result does not depend on the number of workers. That seed is rerun
+//!    without the mutant. If it still fails, it shows a real bug, and the mutant does not count as found.
+//! 3. The result table shows which invariant detected each mutant, and how often its code was reached. A mutant that is reached
+//!    but not found needs a better checker. A mutant that is not reached needs better plans.
 
 use std::time::Duration;
 
@@ -103,16 +103,16 @@ pub fn needs(mutant: &str) -> &'static [&'static str] {
     NEEDS.iter().find(|(name, _)| *name == mutant).map_or(&[], |(_, needs)| needs)
 }
 
-/// A line of the table.
+/// The search result for one mutant.
 #[derive(Clone, Debug)]
 pub struct Row {
     /// The mutant.
     pub candidate: Candidate,
-    /// Seeds until it was found, and the invariant that it violated; `None` if it was not.
+    /// The number of seeds needed to find the mutant, and the violated invariant; `None` if it was not found.
     pub found: Option<(u64, String)>,
     /// Seeds that were run.
     pub seeds: u64,
-    /// How often its line was reached.
+    /// How often the mutant's code was reached.
     pub reached: u64,
     /// The seed that ended the search and its failure, if it also fails without the mutant.
     pub own_bug: Option<(u64, String)>,
@@ -161,7 +161,7 @@ impl Hunt {
     }
 }
 
-/// Hunts `candidate`, which must be armed in this process, with the crash enumerator; its workloads count as seeds.
+/// Searches for `candidate`, which must be enabled in this process, with the crash enumerator. Workloads count as seeds.
 pub fn enumerate(candidate: Candidate, hunt: &Hunt, elapsed: impl Fn() -> Duration) -> Row {
     let listed = FIRST_WORKLOADS.iter().find(|(name, _)| *name == candidate.name);
     let mut first_workload = listed.map_or(0, |(_, first)| *first);
@@ -185,7 +185,7 @@ pub fn enumerate(candidate: Candidate, hunt: &Hunt, elapsed: impl Fn() -> Durati
     Row { candidate, found: None, seeds: first_workload, reached: reached(), own_bug: None }
 }
 
-/// `failure` is that of the lowest seed, and all lower seeds were run.
+/// Builds a result row. `failure` must be that of the lowest failing seed, and all lower seeds must have run.
 fn row(candidate: Candidate, summary: &Summary, failure: Option<&Failure>) -> Row {
     let found = failure.map(|failure| {
         let invariants = invariants_of_failure(failure);
@@ -194,7 +194,7 @@ fn row(candidate: Candidate, summary: &Summary, failure: Option<&Failure>) -> Ro
     Row { candidate, found, seeds: summary.seeds, reached: summary.mutant_reached, own_bug: None }
 }
 
-/// The table, and the median of the seeds that were needed.
+/// Formats the result table, with the median number of seeds needed.
 pub fn table(rows: &[Row]) -> String {
     let heads = ["mutant", "source", "found", "seeds", "reached", "invariant"];
     let mut cells = vec![heads.map(str::to_owned)];

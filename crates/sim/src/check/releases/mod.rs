@@ -30,7 +30,7 @@ pub(crate) const SDK_REQUEST_IDS: u64 = 1 << 48;
 /// The number of variants of an enum in each of [`RELEASES`].
 type Variants = [u32; 4];
 
-/// [`Release::Seventh`] has the same variants as the last of these.
+/// The releases that index a `Variants` table. [`Release::Seventh`] has the same variants as the last entry.
 const RELEASES: [Release; 4] = [Release::First, Release::Second, Release::Third, Release::Sixth];
 const PEER_REQUESTS: Variants = [12, 28, 33, 34];
 const PEER_REPLIES: Variants = [16, 27, 31, 32];
@@ -86,7 +86,7 @@ const CRITICAL: u16 = 1 << 15;
 const EXPECTED_EPOCH: u16 = 4 | CRITICAL;
 const DELTA: u16 = 6 | CRITICAL;
 
-/// Replaces the silence report in gossip. A release would skip it, and conclude that no node is silent.
+/// The extension that replaces the silence report in gossip. An older release would skip it, and conclude that no node is silent.
 const SILENCE_DIGEST: u16 = 17;
 
 /// The last critical section of a topology document in [`Release::Sixth`].
@@ -111,7 +111,7 @@ pub(crate) fn required_by(frame: &Frame) -> Release {
     required.unwrap_or(Release::Current)
 }
 
-/// Whether `frame` is beyond [`Release::Fourth`], which skips unknown optional extensions.
+/// Whether `frame` needs a release after [`Release::Fourth`], which skips unknown optional extensions.
 pub(crate) fn needs_wan(frame: &Frame) -> bool {
     match Kind::from_byte(frame.kind) {
         Some(Kind::PeerNotice) => wire::from_frame::<PeerNotice>(frame).is_err(),

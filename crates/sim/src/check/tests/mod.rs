@@ -124,7 +124,7 @@ const LEVELS: [Level; 10] = [
     Level::LocalQuorumPlus(2),
 ];
 
-/// Two independent pieces of arithmetic agree on every level, shape and count of acknowledgements.
+/// The checker's quorum arithmetic agrees with the production code for every level, cluster shape and acknowledgement count.
 #[test]
 fn levels_agree_with_the_shipped_arithmetic() {
     use atoll_protocol::quorum::{QuorumSpec, Tally, Verdict};

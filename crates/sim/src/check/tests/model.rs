@@ -215,7 +215,7 @@ impl Model {
     fn next_dot(&mut self, node: usize, context: &Context) -> Dot {
         let had = &self.history.incarnations[&NodeIndex(u16::try_from(node).unwrap())];
         let life = *had.last().unwrap();
-        // A replica that ships nothing else does not read anything else either.
+        // With `ShipsNewCellOnly`, the coordinator does not read its stored record either.
         let unread = Record::empty(self.history.keys[0].conflict);
         let reads = self.flaw != Flaw::ShipsNewCellOnly;
         let record = if reads { &self.records[node] } else { &unread };

@@ -42,7 +42,7 @@ pub(super) fn history(text: &str) -> History {
         let had = vec![Incarnation(u64::from(b'a') + u64::from(node))];
         script.history.incarnations.insert(NodeIndex(node), had);
     }
-    // What was seen must be known before it is read.
+    // Parse the `final` lines last, because they refer to cells that the other lines define.
     let (finals, others): (Vec<_>, Vec<_>) =
         text.lines().partition(|line| line.starts_with("final "));
     others.into_iter().chain(finals).for_each(|line| script.line(line));

@@ -37,7 +37,7 @@ fn count(database: &Database) -> u64 {
     }
 }
 
-/// A database whose name is durable and that holds 1.
+/// Creates a database with a durable file name, and stores the value 1 in it.
 fn started(seed: u64) -> (SimDisk, Database) {
     let disk = SimDisk::new(Prng::stream(seed, "disk"), 64 * MIB);
     let database = open(&disk).unwrap();

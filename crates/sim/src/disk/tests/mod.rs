@@ -1,4 +1,4 @@
-//! One small table per promise of the disk.
+//! Table-driven tests of the simulated disk's guarantees.
 
 mod crashes;
 
@@ -28,7 +28,7 @@ fn write(file: &dyn DiskFile, offset: u64, bytes: &[u8]) {
     }
 }
 
-/// Creates `path` with `bytes`, durable but for its name.
+/// Creates `path` with `bytes`, and syncs the file but not its directory.
 fn synced(disk: &SimDisk, path: &str, bytes: &[u8]) -> Box<dyn DiskFile> {
     let file = disk.open(path, OpenHow::Create).unwrap();
     write(&*file, 0, bytes);

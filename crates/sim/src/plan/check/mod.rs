@@ -25,10 +25,10 @@ const CLIENTS_MAX: u64 = 64;
 /// The maximum number of operations. Checking is quadratic in the operations of a key.
 const OPERATIONS_MAX: u64 = 100_000;
 
-/// Keys of one keyspace of the workload; each is read at every owner at the end.
+/// The maximum number of keys per keyspace. Each key is read at every owner at the end.
 const KEYS_MAX: u64 = 1_000;
 
-/// Keyspaces that a workload creates.
+/// The maximum number of keyspaces that a workload creates.
 const KEYSPACES_MAX: u64 = 16;
 
 /// The maximum number of changes of the topology by one administrator.

@@ -51,7 +51,7 @@ impl Plan {
         }
     }
 
-    /// Only where no acknowledged write can be lost, and where the disks have space for the restored copies.
+    /// Adds backups only if no acknowledged write can be lost, and the disks have space for the restored copies.
     pub(super) fn draw_backups(&mut self, share: Share) {
         let (mut prng, ample) =
             (Prng::stream(self.seed, "plan/backups"), Knobs::plain(0).disk_bytes);
@@ -75,7 +75,7 @@ impl Plan {
             self.workload.data.scans = small(&mut prng, 4, 24);
             self.workload.data.groups = small(&mut prng, 0, 2);
         }
-        // Their read repairs would hide other bugs if every plan had them.
+        // Only some plans have pipelined gets, because their read repairs would hide other bugs.
         let mut prng = Prng::stream(self.seed, "plan/pipelines");
         if prng.below(4) == 0 {
             self.workload.data.pipelined_gets = small(&mut prng, 2, 5);

@@ -21,7 +21,7 @@ pub const REGROUPING: &str = "regrouping";
 /// The only founder of a cluster that has grown gets an empty disk.
 pub const EMPTIED_FOUNDER: &str = "emptied_founder";
 
-/// Each one, and the runs of 1 000 that have it if their shape allows it.
+/// Each incident, with its probability per 1 000 runs whose cluster shape allows it.
 const INCIDENTS: [(&str, Incident, u32); 4] = [
     (LOST_DC, Incident::LostDc, 120),
     (LOST_NODE, Incident::LostNode, 40),

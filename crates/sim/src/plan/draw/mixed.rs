@@ -53,7 +53,7 @@ impl Plan {
     fn draw_rollbacks(&mut self) {
         let losses = self.faults.iter().filter(|fault| fault.kind.loses_data());
         let emptied: Vec<u16> = losses.flat_map(|fault| fault.kind.nodes()).collect();
-        // They would found a new cluster, which finalizes itself.
+        // If all nodes lose their data, they form a new cluster, which finalizes itself and cannot be rolled back.
         if (0..self.shape.nodes()).all(|node| emptied.contains(&node)) {
             return;
         }

@@ -98,7 +98,7 @@ pub const THREE_REGIONS: &str = "three_regions";
 /// Deletions are purged.
 pub const PURGES: &str = "purges";
 
-/// Hints alone heal replicas.
+/// Anti-entropy is paused, so replicas must converge through hints.
 pub const HINTS_ALONE: &str = "hints_alone";
 
 /// Whether a feature is drawn with its usual probability or forced.
@@ -236,7 +236,7 @@ impl Plan {
 }
 
 impl Plan {
-    /// Keyspaces of the same names are created on both sides of a cut.
+    /// May add a network partition, on both sides of which keyspaces with the same names are created.
     fn draw_apart(&mut self) {
         let mut prng = Prng::stream(self.seed, "plan/apart");
         let nodes = self.shape.nodes();
@@ -319,7 +319,7 @@ impl Plan {
         }
     }
 
-    /// A key with one replica is purged without a message, which the recorder could not see.
+    /// May enable purges. Keys need several replicas: a sole replica purges without a message, so the recorder would miss it.
     fn draw_purges(&mut self, share: Share) {
         let mut prng = Prng::stream(self.seed, "plan/purge");
         let replicas: u32 = self.shape.replicas().into_iter().map(u32::from).sum();

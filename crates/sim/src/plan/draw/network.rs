@@ -38,7 +38,7 @@ pub(super) fn partial_partition(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault
     cut_both_ways(scene, prng, vec![one], vec![other])
 }
 
-/// Two groups of any size do not hear each other.
+/// Partitions the nodes into two groups of random size.
 pub(super) fn split(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     let mut nodes = scene.shuffled(prng);
     let last = u64::try_from(nodes.len()).unwrap_or(0).saturating_sub(1).max(1);
@@ -77,13 +77,13 @@ pub(super) fn swizzle_clog(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     faults
 }
 
-/// The whole network loses, repeats and reorders.
+/// All links drop, duplicate and reorder traffic.
 pub(super) fn flaky(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     let all: Vec<u16> = (0..scene.nodes()).collect();
     degrade(scene, prng, all.clone(), all)
 }
 
-/// One link, or all links of one node, lose, repeat and reorder, in one direction.
+/// One link, or all links of one node, drop, duplicate and reorder traffic in one direction.
 pub(super) fn bad_link(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     let Some((node, other)) = scene.pair(prng) else {
         return Vec::new();
@@ -150,7 +150,7 @@ fn cut_both_ways(
     both_ways(scene, (at_ms, for_ms), &ours, &theirs)
 }
 
-/// Cuts from `at_ms` on, for `for_ms`; none if a side has no node.
+/// Cuts both directions between two groups at `at_ms`, for `for_ms`. Returns no faults if a group is empty.
 fn both_ways(
     scene: &Scene<'_>,
     (at_ms, for_ms): (u64, u64),

@@ -28,7 +28,7 @@ pub(super) fn kill_at_disk_call(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault
     Vec::from_iter(scene.fault(at_ms, skewed(prng, 20, 5_000), kind))
 }
 
-/// A kill, and power loss again while the node recovers from it, once or twice.
+/// Kills a node, then cuts its power once or twice during recovery.
 pub(super) fn kill_during_recovery(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     let node = scene.node(prng);
     let power = prng.per_mille(POWER_PER_MILLE);
@@ -36,7 +36,7 @@ pub(super) fn kill_during_recovery(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fa
     let mut down_ms = skewed(prng, 20, 2_000);
     let mut faults = Vec::from_iter(scene.fault(at_ms, down_ms, FaultKind::Kill { node, power }));
     for _ in 0..prng.between(1, 2) {
-        // Either just before the restart, so that its first disk call counts, or during it.
+        // Start the fault either during the restart, or just before it so that the first disk call is counted.
         at_ms += if prng.per_mille(500) { down_ms - 1 } else { down_ms + prng.between(0, 20) };
         down_ms = skewed(prng, 20, 1_000);
         let kind = FaultKind::KillAtDiskCall { node, calls: calls(prng, 60) };
@@ -125,7 +125,7 @@ pub(super) fn clock_jump(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     Vec::from_iter(scene.fault(at_ms, 0, kind))
 }
 
-/// A wall clock is days ahead for a while, and right again.
+/// A wall clock jumps days ahead, and is later corrected.
 pub(super) fn clock_days(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     let node = scene.node(prng);
     let by_ms = i64::try_from(prng.between(DAYS_MS.0, DAYS_MS.1)).unwrap_or(0);

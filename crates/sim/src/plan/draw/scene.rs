@@ -7,7 +7,7 @@ use crate::plan::{Fault, FaultKind, Plan, Tier};
 /// Fault intensities: the probability per mille of each fault kind, and the weight with which that intensity is drawn.
 const STORMS: [(u32, u32); 5] = [(0, 1), (80, 4), (150, 6), (250, 4), (450, 2)];
 
-/// The share of runs that may exceed the budget.
+/// The share of runs that may exceed the fault budget, which limits disk failures and data loss.
 const EXCESS_PER_MILLE: u32 = 100;
 
 /// The smallest replica count of which one replica is a minority.

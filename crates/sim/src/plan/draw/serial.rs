@@ -17,7 +17,8 @@ pub const PUBSUB: &str = "pubsub";
 const ORDINARY_OPERATIONS: u32 = 8;
 
 impl Plan {
-    /// An older copy of a directory can vote until it is noticed (decision 0018), so there is none.
+    /// Adds serial clients. Removes disk rollbacks and clones, because an outdated data directory can vote until it is detected
+    /// (decision 0018).
     pub(super) fn draw_serial(&mut self) {
         self.faults.retain(|fault| {
             !matches!(fault.kind, FaultKind::Restore { .. } | FaultKind::Clone { .. })

@@ -29,10 +29,10 @@ const LAYOUTS: [Layout; 7] = [
     Layout::Anything,
 ];
 
-/// Weights of [`LAYOUTS`].
+/// The weights of [`LAYOUTS`] on the message tier.
 const MESSAGES: [u32; 7] = [35, 7, 7, 15, 18, 14, 4];
 
-/// Weights of [`LAYOUTS`] where every packet is encrypted: three nodes at most, nearly always.
+/// The weights of [`LAYOUTS`] on the QUIC tier. Encryption is expensive, so nearly all clusters have at most three nodes.
 const QUIC: [u32; 7] = [40, 15, 20, 2, 12, 11, 0];
 
 pub(super) fn draw(prng: &mut Prng, tier: Tier) -> Shape {

@@ -1,4 +1,4 @@
-//! Plans in which one node at a time is sick, and applications must not notice. They are drawn only on request.
+//! Plans in which one node at a time is faulty ("sick"), and applications must not notice. They are drawn only on request.
 
 use atoll_prng::Prng;
 
@@ -14,7 +14,7 @@ const RECOVERY_MS: u64 = 9_000;
 /// Two hours, which is twice the TTL of the applications' values.
 const CLOCK_STEP_MS: i64 = 7_200_000;
 
-/// Ten minutes, which those values outlive.
+/// The size of a clock correction: ten minutes, which is less than the TTL of the applications' values.
 const CORRECTION_MS: i64 = 600_000;
 
 impl Plan {

@@ -11,7 +11,7 @@ pub const MANY_PARTITIONS: &str = "many_partitions";
 /// Hundreds of nodes are added and removed, if the plan changes the topology.
 pub const RETIRED_NODES: &str = "retired_nodes";
 
-/// The share of each among the plans that allow it.
+/// The probability of each of these two features, among the plans that allow it.
 const MANY_PARTITIONS_PER_MILLE: u32 = 20;
 const RETIRED_NODES_PER_MILLE: u32 = 60;
 
@@ -43,7 +43,7 @@ impl Plan {
             return;
         }
         let node = u16::try_from(prng.below(self.shape.nodes().into())).unwrap_or(0);
-        // Placeholders begin beyond 1,024 nodes.
+        // Retired nodes are replaced by placeholders only beyond 1,024 nodes.
         let kind = FaultKind::Churn { node, count: if prng.per_mille(250) { 300 } else { 1_200 } };
         self.faults.push(Fault { at_ms: prng.below(self.safety_ms), for_ms: 0, kind });
         self.faults.sort_by_key(|fault| fault.at_ms);

@@ -8,11 +8,11 @@ use crate::plan::{DataFeatures, Plan, WanLinks};
 /// Links between datacenters are limited and loaded.
 pub const WAN: &str = "wan";
 
-/// Plans of 1 000 that have such links, among those that can.
+/// The share of eligible plans, per 1 000, with rate-limited links between datacenters.
 const WAN_PER_MILLE: u32 = 250;
 
 impl Plan {
-    /// Moves and scans are left out: their volume is not bounded by the load.
+    /// May limit the links between datacenters. Excludes moves and scans, whose traffic is not bounded by the write load.
     pub(super) fn draw_wan(&mut self, share: Share) {
         let mut prng = Prng::stream(self.seed, "plan/wan");
         let workload = &mut self.workload;

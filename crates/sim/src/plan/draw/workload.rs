@@ -14,7 +14,7 @@ const STRICT: [(Level, u32); 4] =
 /// Levels with weaker guarantees.
 const WEAK: [Level; 4] = [Level::One, Level::Two, Level::LocalOne, Level::LocalQuorumPlus(1)];
 
-/// The share of runs whose clients hardly do anything but put blindly to one key, so that its siblings reach their limit.
+/// The share of runs whose clients mostly send blind puts to one key, so that it reaches the sibling limit.
 const PILE_UP_PER_MILLE: u32 = 40;
 
 /// The share of runs in which some clients work in sessions.
@@ -80,7 +80,7 @@ pub(super) fn small(prng: &mut Prng, low: u64, high: u64) -> u32 {
 
 /// Chooses a think time that spreads the operations over all or part of the safety phase, or sends them without pause.
 fn think_ms(prng: &mut Prng, safety_ms: u64, clients: u32, operations: u32) -> u64 {
-    // A pause is half the longest one on average.
+    // The mean think time is half the maximum.
     let filling = 2 * safety_ms * u64::from(clients) / u64::from(operations.max(1));
     match prng.weighted(&[5, 3, 1]) {
         0 => filling,

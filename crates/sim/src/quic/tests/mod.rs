@@ -34,7 +34,7 @@ fn a_seed_gives_one_sequence_of_datagrams_and_another_seed_another_one() {
         assert_eq!(first, second);
         assert!(first.0.len() > 1_000, "{} datagrams", first.0.len());
         assert_ne!(first.0, scene(8).0);
-        // For the test below, in another process.
+        // The cross-process determinism test below reads this output.
         eprintln!("digest {:016x}", digest(&first));
     }
 }
@@ -150,7 +150,7 @@ fn processes_vanish_in_the_midst_of_anything() {
             }),
         );
         lab.pass(Duration::from_millis(millis));
-        // Tasks first, while the socket is still bound and handles are still held: the other order is `kill`.
+        // Drop the tasks while the socket is still bound and the handles are still held. `Lab::kill` uses the opposite order.
         lab.exec.kill(n2.owner.process);
         drop(n2);
         lab.pass(Duration::from_secs(5));
@@ -212,7 +212,7 @@ fn send(socket: &SimUdp, to: u8, contents: &[u8], segment_size: Option<usize>) {
     socket.try_send(&transmit).unwrap();
 }
 
-/// Takes everything out of a socket: contents, and sizes of batches.
+/// Drains a socket, and returns the datagrams and the batch sizes.
 fn drain(socket: &SimUdp) -> (Vec<Vec<u8>>, Vec<usize>) {
     let (mut contents, mut batches) = (Vec::new(), Vec::new());
     let mut idle = 0;

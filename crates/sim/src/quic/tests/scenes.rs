@@ -50,7 +50,7 @@ pub(super) fn exchange(seed: u64) -> (Vec<Sent>, MonoTime) {
     n1.deps.env.spawn("test", Box::pin(converse_as(&n1, &served)));
     app.deps.env.spawn("test", Box::pin(converse_as(&app, &client)));
     lab.block_on(&n1, converse_as(&n1, &ours));
-    // The others end, the acknowledgements of the last frames included.
+    // Let the other three tasks finish, and their last frames be acknowledged.
     lab.pass(Duration::from_secs(20));
     assert!([ours, theirs, client, served].iter().all(|link| !link.is_closed()));
     let log = std::mem::take(&mut *lab.wire.log.lock());
@@ -115,7 +115,7 @@ fn chat(host: &Host, to: &Host) {
     host.deps.env.spawn("test", Box::pin(chat));
 }
 
-/// Whether the first answer of `listener` to a dialler was a Retry, the only one that is short.
+/// Whether the first packet from `listener` to a dialler was a QUIC Retry, which is recognized by its small size.
 fn was_asked_to_retry(log: &[Sent], listener: SocketAddr) -> bool {
     let mut first = BTreeMap::new();
     for (_, from, to, length) in log {
@@ -126,7 +126,7 @@ fn was_asked_to_retry(log: &[Sent], listener: SocketAddr) -> bool {
     first.values().any(|length| *length < 300)
 }
 
-/// One number for a scene: all datagrams and its end.
+/// A hash of a scenario's datagram trace and end time.
 pub(super) fn digest((log, end): &(Vec<Sent>, MonoTime)) -> u64 {
     xxh3_64(format!("{end:?} {log:?}").as_bytes())
 }

@@ -1,4 +1,4 @@
-//! A follower with its backups and prunes, and restores to a time (I27).
+//! Tests continuous backup and point-in-time restore (I27). The *follower* is the process that records the change feed.
 //!
 //! 1. Under faults, the follower is killed and restarted while an application writes. One time is restored.
 //! 2. Once everything has healed, the last write must become restorable, and the repository must verify.
@@ -31,13 +31,13 @@ use super::machine::STORE_TIMEOUT;
 use super::writer::Writer;
 use crate::check::backups::{INVARIANT, OMISSIONS};
 
-/// The followers that run one after the other under faults.
+/// How many times the follower is started under faults.
 const ROUNDS: u32 = 4;
 
-/// The writes under faults.
+/// The number of writes under faults.
 const WRITES: u32 = 40;
 
-/// The windows that are restored at the end.
+/// The maximum number of restorable time ranges that are tested at the end.
 const WINDOWS_MAX: usize = 3;
 
 /// The usual length of an outage of the follower. It exceeds the simulated `purge_after`.
@@ -129,7 +129,7 @@ impl<'a> Journal<'a> {
         Ok(())
     }
 
-    /// Deletes the last object but one.
+    /// Deletes the second-to-last object of the change log.
     async fn lose_object(&self, follower: &Follower<'_>) -> Result<(), Error> {
         let Operator { machine, recorder, .. } = self.operator;
         let latest = || self.repository.choose_at(RestoreTime::Latest, None, &[]);
@@ -158,13 +158,13 @@ impl<'a> Journal<'a> {
                 self.operator.pause().await;
             }
         };
-        // No scheduled backup comes in time.
+        // With an interval of one hour, no scheduled backup can close the gap: the follower must notice the loss.
         select(Box::pin(self.follow(follower, Duration::from_hours(1))), Box::pin(repaired)).await;
         self.keep_deletions(Duration::ZERO).await;
         Ok(())
     }
 
-    /// Returns false if a node has no change feeds.
+    /// Sets the keyspace's `keep_deletions` to `span`. Returns false if a node does not support change feeds.
     async fn keep_deletions(&self, span: Duration) -> bool {
         let mut settings = KeyspaceSettings::default();
         settings.keep_deletions = Some(span);

@@ -82,7 +82,7 @@ impl Machine {
         })
     }
 
-    /// One attempt at some node; `None` if it does not answer.
+    /// Sends `request` once, to any node; `None` if there is no reply.
     pub(super) async fn ask(&self, request: &Request, payload: Bytes) -> Option<(Reply, Bytes)> {
         let connected = self.idle.lock().pop().filter(|_| self.below(8) > 0);
         let (mut admin, node) = connected.unwrap_or_else(|| {

@@ -292,7 +292,7 @@ impl Operator {
         self.recorder.reach("backup restored");
     }
 
-    /// Checks that the keyspace `name` has the values of `writer`, as `source` has read them `during` this time.
+    /// Checks the restored keyspace `name` against the history of `writer`, for a backup `source` that ran `during` this time.
     async fn check_values(
         &self,
         writer: &Writer,

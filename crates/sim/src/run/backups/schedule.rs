@@ -32,7 +32,8 @@ use crate::check::backups::INVARIANT;
 /// How far a wrong clock is off: 20 days.
 const CLOCK_ERROR_MICROS: i64 = 20 * 24 * 3_600 * 1_000_000;
 
-/// Backups after the healing until one must have the expected keyspaces. Disks and moves can still delay the first ones.
+/// The backup attempts after healing, one of which must contain the expected keyspaces. Disks and moves can still delay the first
+/// attempts.
 const ATTEMPTS: usize = 8;
 
 /// The fault injected during one backup.
@@ -47,7 +48,7 @@ enum Trouble {
     Clock(i64),
 }
 
-/// The machine, with the trouble of the current backup.
+/// Wraps the backup machine to inject the current backup's fault.
 struct Troubled {
     machine: Arc<Machine>,
     trouble: Mutex<Trouble>,
@@ -58,7 +59,7 @@ pub(super) struct Schedule<'a> {
     host: Arc<Troubled>,
     cluster: Cluster,
     repository: Repository,
-    /// Writes the keyspace of the outages.
+    /// Writes to the keyspace that the simulated outages affect.
     regional: Writer,
     /// The ID of the newest backup of each keyspace.
     newest: BTreeMap<Name, String>,
@@ -155,7 +156,7 @@ impl<'a> Schedule<'a> {
         Ok(())
     }
 
-    /// One backup, its prune, and the check of the repository. `None` if the cluster failed.
+    /// Takes a backup, prunes, and checks the repository. `None` if the cluster failed.
     async fn back_up(&mut self, trouble: Trouble) -> Result<Option<Manifest>, Error> {
         let recorder = &self.operator.recorder;
         let keyspaces = vec![self.operator.keyspace.name.clone(), self.regional.keyspace.clone()];

@@ -22,7 +22,7 @@ pub(super) const LONG_TTL: Duration = Duration::from_hours(24 * 365 * 50);
 pub(super) struct Writer {
     pub(super) machine: Arc<Machine>,
     pub(super) keyspace: Name,
-    /// By key and value.
+    /// The history of each written value, by key and value.
     pub(super) written: Mutex<BTreeMap<Bytes, BTreeMap<Bytes, Life>>>,
 }
 

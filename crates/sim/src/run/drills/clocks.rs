@@ -13,7 +13,7 @@ const KEPT: &str = "I51 a dropped keyspace is kept for its retention";
 
 const KEEP: Duration = Duration::from_hours(1);
 
-/// Twice the retention.
+/// The clock step: twice the retention period of the dropped keyspace.
 const STEP_MS: i64 = 7_200_000;
 
 const OTHERS: [ProcessId; 2] = [ProcessId(1), ProcessId(2)];
@@ -32,7 +32,7 @@ pub(super) fn restart_with_fast_clock(world: &mut World) -> Option<()> {
     world.exec.jump_clock(FOUNDER, STEP_MS);
     OTHERS.into_iter().for_each(|node| world.exec.pause(node));
     world.run_until(world.exec.now().after(Duration::from_secs(2)), |_| false);
-    // A proposal that the first node has made alone would now find its voters.
+    // Once the other voters are up, a proposal that the first node made alone could commit.
     OTHERS.into_iter().for_each(|node| world.exec.resume(node));
     pause(world);
     require(world, KEPT, "one fast clock has erased it", |world| !is_erased(world))?;

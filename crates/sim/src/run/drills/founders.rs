@@ -53,7 +53,7 @@ pub(super) fn found_second_cluster(world: &mut World) -> Option<()> {
         !happens(world, |world| both.iter().any(|node| world.admitted_links(*node) > 0))
             && ids(world) == before
     })?;
-    // The documented remedy.
+    // Apply the documented remedy: empty the founder's disk.
     world.empty_disk(FOUNDER.0);
     pause(world);
     require(world, RECOVERABLE, "the emptied founder does not rejoin", |world| {

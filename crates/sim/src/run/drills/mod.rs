@@ -14,7 +14,7 @@ use super::feeds::roll_back;
 use super::phases::warm_up;
 use crate::world::World;
 
-/// A scripted event. Each needs one datacenter with the stated number of founders.
+/// A scripted event. Each needs one datacenter with the stated number of founders (initial nodes).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Drill {
@@ -34,7 +34,8 @@ pub enum Drill {
     ManyNewcomers,
     /// One of five nodes is cut off from the voters and asked for a keyspace with four replicas, while the cluster grows.
     KeyspaceWithoutVoters,
-    /// The same with five replicas, in a cluster of `297eb6ba` whose upgrade is finalized just after the cut.
+    /// Like `KeyspaceWithoutVoters`, with five replicas, in a cluster of `297eb6ba` whose upgrade is finalized just after the
+    /// cut.
     KeyspaceDuringFinalization,
     /// A cluster of any shape is rolled back to copies of its disks, while a consumer holds cursors.
     ClusterRollback,
@@ -48,7 +49,7 @@ impl Drill {
         if warm_up(world).is_none() {
             return world.recorder.find("liveness", "the cluster did not come up".to_owned());
         }
-        // The cluster takes its first decision.
+        // Wait for the voters to commit their first topology change.
         steps::pause(world);
         let script = match self {
             Self::ReinstalledFounder => founders::reinstall,

@@ -1,4 +1,4 @@
-//! Servers that are added together cost no quorum and few epochs.
+//! Adding several servers at once must keep quorums available, and take few epochs.
 
 use std::time::Duration;
 

@@ -42,7 +42,7 @@ pub(super) fn create_without_voters(world: &mut World) -> Option<()> {
 }
 
 pub(super) fn create_during_finalization(world: &mut World) -> Option<()> {
-    // After a move, the owners differ from those that the nodes alone would give.
+    // After a move, the owners can no longer be computed from the list of nodes alone.
     grow(world, "early", "dc0")?;
     world.upgrade_older_than(Release::Current);
     pause(world);

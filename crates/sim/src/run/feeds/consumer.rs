@@ -33,10 +33,10 @@ pub(super) struct Consumer {
     pub(super) exec: Exec,
     pub(super) topology: Arc<Topology>,
     pub(super) serial: Serial,
-    /// Its client number.
+    /// The consumer's client number in the history.
     pub(super) number: usize,
     pub(super) nodes: Vec<(NodeIndex, DcIndex)>,
-    /// The index in `nodes` of its coordinator.
+    /// The index of the current coordinator in `nodes`.
     pub(super) node: usize,
     pub(super) level: Level,
     pub(super) request: ReadFeed,
@@ -134,7 +134,7 @@ impl Consumer {
         Some(page.mark.is_some())
     }
 
-    /// Discards the copy.
+    /// Discards the consumer's copy of the keyspace, and restarts the feed at `level`.
     pub(super) fn restart(&mut self, level: Level) {
         self.level = level;
         self.request.start = FeedStart::Beginning;
@@ -142,7 +142,7 @@ impl Consumer {
         self.copy.clear();
     }
 
-    /// Its coordinator, and the datacenter that `LOCAL` means.
+    /// The current coordinator, and the datacenter to which `LOCAL` levels refer.
     pub(super) fn coordinator(&self) -> (NodeIndex, DcIndex) {
         *self.nodes.get(self.node).expect("it was drawn from them")
     }
@@ -156,7 +156,7 @@ impl Consumer {
                 }
                 self.restart(self.level);
             }
-            // Its datacenter no longer has replicas.
+            // The coordinator's datacenter no longer has replicas.
             (_, Failure::Invalid(Invalid::Level { .. })) => self.restart(Level::Quorum),
             (Some(_), _) | (_, Failure::Internal { .. }) => {
                 self.recorder.find(promise::FEED, failure.to_string())

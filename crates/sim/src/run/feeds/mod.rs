@@ -81,7 +81,7 @@ pub(super) fn check_feeds(world: &mut World, feeds: &Feeds) {
     }
 }
 
-/// As for other keyspace changes, only in plans whose voters keep their votes.
+/// Varies `keep_deletions`. Like other keyspace changes, this runs only in plans in which no voter loses data.
 fn change_retention(world: &World, keyspace: Name, span: Duration) {
     let plan = world.plan();
     let forgets = plan

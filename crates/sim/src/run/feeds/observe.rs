@@ -12,7 +12,7 @@ use crate::record::name_of;
 use crate::run::serial::Serial;
 
 impl Consumer {
-    /// A state is what a get could have returned since `sent`.
+    /// Records a key's state from the feed as a get that began at `sent`.
     pub(super) fn observe_state(&self, state: &FeedState, sent: MonoTime, now: WallTime) {
         self.recorder.reach(if state.values.is_empty() {
             "deletion in a feed"
@@ -36,13 +36,13 @@ impl Consumer {
         }
     }
 
-    /// At a mark, the copy is as fresh as gets that began with the pass.
+    /// Records the consumer's copy at a mark (the end of a pass). It must be as fresh as gets that began with the pass.
     pub(super) fn observe_mark(&self, mark: &Mark, began: MonoTime) {
         self.recorder.reach("feed pass completed");
         if let Serial::Keys(workload) = &self.serial {
             for key in workload.keys() {
                 let state = self.copy.get(&key);
-                // Expiry is not an event, so such a value may be gone.
+                // Skip values with a TTL: feeds do not report expiry, so they may already be gone.
                 if state.is_none_or(|state| {
                     state.values.iter().all(|(cell, _)| cell.expires_at.is_none())
                 }) {

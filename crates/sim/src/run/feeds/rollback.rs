@@ -1,4 +1,4 @@
-//! I55: a feed never continues into another history.
+//! I55: a feed cursor is refused once the cluster has been rolled back to before its position.
 //!
 //! 1. A consumer reads a page, which may end within a pass. Then all disks are copied, while the nodes run or after a clean stop.
 //! 2. Keys are written, and the consumer reads another page. Its cursor must survive a crash of all nodes.
@@ -49,7 +49,7 @@ pub(in crate::run) fn draw_rollback(world: &mut World) {
     }
 }
 
-/// Carries out the steps. `None` after a finding.
+/// Runs the steps in the module documentation. Returns `None` after recording a violation.
 pub(in crate::run) fn roll_back(world: &mut World) -> Option<()> {
     let mut prng = Prng::stream(world.plan().seed, "rollback/steps");
     let mut feed = ReadFeed::new(keyspace(), FeedStart::Beginning);

@@ -35,7 +35,7 @@ pub fn run_large(plan: &Plan, progress: &mut dyn FnMut(&str)) -> (Report, Measur
 }
 
 fn execute(world: &mut World, observer: &mut Observer<'_>) -> Option<()> {
-    // Before any client, so that each node's process has the node's number.
+    // Create these processes before any client, so that process numbers equal node numbers.
     let newcomers = world.prepare_newcomers(world.plan().workload.newcomers);
     let keys = start(world, observer)?;
     let resting = resting_tasks(world, newcomers.len());
@@ -84,7 +84,7 @@ fn start(world: &mut World, observer: &mut Observer<'_>) -> Option<Vec<KeyId>> {
     Some(keys)
 }
 
-/// The tasks of each idle founder. Those that it runs for every peer are also counted for the `added` nodes.
+/// The expected task counts of each initial node when idle. Per-peer tasks are scaled up to include the `added` nodes.
 fn resting_tasks(world: &World, added: usize) -> Vec<BTreeMap<&'static str, usize>> {
     let mut tasks = world.tasks();
     let peers = tasks.len().saturating_sub(1).max(1);

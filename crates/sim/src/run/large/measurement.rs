@@ -27,7 +27,7 @@ pub struct Measurement {
 pub(super) struct Phase {
     pub(super) name: &'static str,
     pub(super) span: Duration,
-    /// The real nodes at its end.
+    /// The number of real nodes at the end of the phase.
     pub(super) nodes: usize,
     pub(super) traffic: Vec<(String, Volume)>,
     /// The CPU time of one node.
@@ -43,7 +43,7 @@ pub struct Growth<'a> {
 }
 
 impl Measurement {
-    /// Compares it with the measurement of a `larger` cluster.
+    /// Compares this measurement with that of a `larger` cluster.
     pub fn growth_to<'a>(&'a self, larger: &'a Self) -> Growth<'a> {
         Growth { smaller: self, larger }
     }

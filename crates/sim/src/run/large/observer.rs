@@ -23,7 +23,7 @@ pub(super) struct Observer<'a> {
 }
 
 impl<'a> Observer<'a> {
-    /// An observer of so many real `nodes`.
+    /// Creates an observer. `nodes` is the number of real nodes.
     pub(super) fn new(
         nodes: usize,
         profiled: ProcessId,
@@ -45,7 +45,7 @@ impl<'a> Observer<'a> {
         world.exec.restart_profile(self.profiled);
     }
 
-    /// Runs until `is_done`; `None`, with a finding, if that takes too long.
+    /// Runs until `is_done`. On a timeout, records a violation and returns `None`.
     pub(super) fn wait(
         &mut self,
         world: &mut World,

@@ -47,7 +47,7 @@ fn execute(world: &mut World, observer: &mut Observer<'_>) -> Option<()> {
     observer.begin(world, "a third falls silent");
     let silent: Vec<NodeIndex> = (2..nodes).step_by(3).map(NodeIndex).collect();
     for node in &silent {
-        // In this order, the links fall silent instead of being closed.
+        // Disconnect before killing the process, so that its links go silent instead of closing.
         world.net.forget(process(*node));
         world.exec.kill(process(*node));
     }

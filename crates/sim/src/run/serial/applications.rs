@@ -31,16 +31,16 @@ use crate::plan::Fault;
 use crate::record::Recorder;
 use crate::world::World;
 
-/// Longer than any run, and shorter than a clock step.
+/// The TTL of long-lived values: longer than any run, and shorter than a clock step.
 const TTL: Duration = Duration::from_secs(3_600);
 
-/// Shorter than a correction of the clocks, and longer than a freeze that no peer notices.
+/// The TTL of short-lived values: shorter than a clock correction, and longer than a freeze that no peer notices.
 const SHORT_TTL: Duration = Duration::from_secs(4);
 
-/// How soon such a value must have been read for its absence to count.
+/// A missing value with `SHORT_TTL` is a violation only if it was read within this time.
 const READ_BACK_MAX: Duration = Duration::from_millis(500);
 
-/// The counters of each application.
+/// The number of counters per application.
 const COUNTERS: u64 = 8;
 
 /// The longest pause between two requests of each application, in milliseconds. The slow ones have idle connections.

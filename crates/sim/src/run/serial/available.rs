@@ -22,7 +22,7 @@ use crate::run::epochs::RETRY_DELAY;
 use crate::run::rest::{HEALING, HEALING_STEP};
 use crate::world::World;
 
-/// Beats in a run.
+/// The number of beats in a run. A beat is a time at which all clients send a request.
 const BEATS: u32 = 40;
 
 pub(in crate::run) struct Collections {
@@ -157,7 +157,7 @@ impl Collections {
         }
     }
 
-    /// Returns whether the operation has entered the history.
+    /// Runs one operation, and returns whether it was added to the history.
     async fn run(
         &self,
         client: &mut SerialClient,

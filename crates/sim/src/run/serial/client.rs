@@ -34,7 +34,7 @@ pub(super) fn keyspace() -> Name {
     Name::new("serial").expect("a legal name")
 }
 
-/// The integer in `text`, or one that no client writes.
+/// Parses `text` as an integer. Invalid text yields a value that no client writes.
 pub(super) fn number(text: &[u8]) -> i64 {
     String::from_utf8_lossy(text).trim().parse().unwrap_or(i64::MIN)
 }
@@ -109,7 +109,7 @@ impl SerialClient {
         Some(cells.first().map(|cell| (Version(cell.timestamp.0), value)))
     }
 
-    /// `None` if the node says that the change has had no effect.
+    /// Sends `change`, and returns its result; `None` if the node reports that it was not applied.
     pub(super) async fn write(&mut self, key: &str, change: Change, value: Bytes) -> Option<Told> {
         let request = SerialRequest {
             keyspace: keyspace(),

@@ -23,7 +23,7 @@ use crate::world::World;
 
 const INVARIANT: &str = "I53/P1 a delete removes exactly what it saw";
 
-/// Races in a run.
+/// The number of keys, each of which is used for one race.
 const KEYS: u32 = 10;
 
 /// Ten years, which outlast every wrong clock.
@@ -40,7 +40,7 @@ enum Expected {
 }
 
 impl Deletes {
-    /// Starts the client if the cluster is finalized, once all founders know that.
+    /// If the cluster is finalized, waits until all initial nodes know that, and starts the client.
     pub(super) fn start(world: &mut World) -> Arc<Self> {
         let deletes = Arc::new(Self::default());
         let founders = usize::from(world.plan().shape.nodes());
@@ -89,7 +89,7 @@ impl Deletes {
     }
 }
 
-/// `None` if a failed request leaves the state of the key open.
+/// Races a delete with a change of expiry. `None` if a failed request leaves the key's state unknown.
 async fn race(client: &mut SerialClient, key: &str) -> Option<Expected> {
     // Each client writes once, so that both are connected when the race begins.
     let mut other = client.sibling();

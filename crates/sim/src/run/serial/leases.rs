@@ -1,4 +1,5 @@
-//! Two clients contend for a lease. Fences must grow, and holders must not overlap while the nodes' clocks are close (I24).
+//! Two clients contend for a lease. Fencing numbers must grow, and holders must not overlap while the nodes' clocks are close
+//! (I24).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +25,7 @@ const TTL: Duration = Duration::from_secs(2);
 /// The greatest skew with which all clocks are within a minute.
 const SKEW_MS_MAX: u64 = 25_000;
 
-/// One run in so many has leases.
+/// One in `EVERY` runs tests leases.
 const EVERY: u64 = 3;
 
 pub(super) fn contend(world: &World, span: Duration) {

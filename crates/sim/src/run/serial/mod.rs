@@ -70,7 +70,7 @@ pub(super) fn start_serial(world: &mut World) -> Serial {
         id,
     );
     if world.plan().knobs.applications {
-        // Every node must know the new database before no request may fail.
+        // Application requests must not fail, so wait until every node knows the new database.
         world.run_until(world.exec.now().after(PATIENCE), World::has_one_topology);
     }
     let cluster = fetch_cluster(world);
@@ -190,7 +190,7 @@ fn check_keys(world: &mut World, workload: &Arc<Workload>) {
     }
 }
 
-/// Not combined with machine losses: losing one of two replicas leaves no majority.
+/// Varies the keyspace's replication factors, except in runs with machine losses: losing one of two replicas leaves no majority.
 fn change_factors(world: &World, keyspace: KeyspaceId, span: Duration) {
     let workload = &world.plan().workload;
     let count = if workload.lost_machines == 0 { workload.factor_changes } else { 0 };

@@ -1,4 +1,4 @@
-//! Redis requests, and changes of serial keys in that form.
+//! Sends Redis requests, and translates changes of serial keys into them.
 
 use atoll_protocol::change::Change as ClusterChange;
 use atoll_protocol::codec;
@@ -29,7 +29,7 @@ pub(super) fn command(line: &str) -> Step {
     Step::Command(line.split_whitespace().map(|word| word.to_owned().into()).collect())
 }
 
-/// The step that does exactly what `change` does, if there is one.
+/// The Redis transaction step that is equivalent to `change`, if any.
 pub(super) fn step_of(key: &str, change: Change, value: i64) -> Option<Step> {
     Some(match (change.action, change.condition) {
         (Action::Read, _) => command(&format!("get {key}")),
@@ -103,7 +103,7 @@ impl SerialClient {
         }
     }
 
-    /// Runs the [`step_of`] an action, and a dump for the version; `None` if it has had no effect.
+    /// Runs `action`, a result of [`step_of`], followed by a dump to get the key's version. `None` if the action was not applied.
     pub(super) async fn run_step(&mut self, key: &str, action: Action, step: Step) -> Option<Told> {
         let (reply, after) = match self.transact(keyspace(), key, None, [step, Step::Dump]).await {
             Ok([Reply::Error(error), _]) if error.starts_with("BUSY") => return None,

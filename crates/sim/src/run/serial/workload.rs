@@ -1,7 +1,7 @@
 //! Draws and records the operations on serial keys.
 //!
-//! Clients act on a common beat, so that their requests meet. They use one or two keys at a time, and return to earlier ones, which
-//! may have been purged or moved meanwhile.
+//! All clients send at the same times (*beats*), so that their requests contend. They use one or two keys at a time, and return
+//! to earlier keys, which may have been purged or moved meanwhile.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -24,7 +24,7 @@ use crate::run::epochs::RETRY_DELAY;
 /// Beats in a run.
 const BEATS: u32 = 30;
 
-/// Unknown writes of a key after which clients leave it: each one multiplies the checker's work.
+/// Clients stop using a key after this many writes with an unknown outcome, because each multiplies the checker's work.
 const UNKNOWN_MAX: usize = 5;
 
 /// Values are padded up to this, so that memtables are flushed.
@@ -44,7 +44,7 @@ pub(in crate::run) struct Workload {
     /// Beats after which the clients turn to the next key.
     beats_per_key: usize,
     deletes_per_mille: u32,
-    /// 1 beside Redis clients: their counters take no padding.
+    /// The maximum padded size of a value. It is 1 in runs with Redis clients, whose counters cannot be padded.
     width_max: usize,
     histories: Mutex<BTreeMap<usize, Vec<Operation>>>,
     /// What feed consumers saw, by key and consumer.
@@ -141,7 +141,7 @@ impl Workload {
         }
     }
 
-    /// The key in this place whose history has room, and the last version that was seen of it.
+    /// Returns `key`, or a substitute if its history is too large to check, with the last observed version.
     fn usable_key(&self, mut key: usize) -> (usize, Option<Version>) {
         let histories = self.histories.lock();
         let is_full = |history: &Vec<Operation>| {

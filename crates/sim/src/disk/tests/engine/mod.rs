@@ -141,7 +141,7 @@ impl Story {
         let allowed: Vec<&Content> = self.states.iter().skip(self.acknowledged).collect();
         let text = || (text(&found), allowed.iter().map(|state| text(state)).collect::<Vec<_>>());
         assert!(allowed.contains(&&found), "seed {} life {life}: {:#?}", self.seed, text());
-        // Recovery has made it durable.
+        // Recovery has made the recovered state durable.
         self.states = vec![found];
         (self.acknowledged, self.durable) = (0, 0);
         true
