@@ -1,4 +1,4 @@
-//! The readings of the peers' clocks, and the conditions for those that differ from the majority's.
+//! Tracks the peers' clocks, and raises a health condition for each clock that differs from the majority.
 //!
 //! `healing/data_dir/clock.rs` takes the readings, and publishes the time that follows from them.
 

@@ -1,4 +1,5 @@
-//! What depends on the number of nodes: a small cluster reacts to every event at once, and a large one batches and paces.
+//! Behaviour that depends on cluster size: a small cluster handles each event immediately, and a large one batches and paces
+//! events.
 
 use std::time::Duration;
 

@@ -19,7 +19,7 @@ pub(crate) fn first_of_three(folder: &TempDir) -> Deps {
     first_of(folder, include_str!("../../../../topology/single-dc.toml"))
 }
 
-/// The same for the topology file `text`.
+/// Like `first_of_three`, with the topology file `text`.
 pub(crate) fn first_of(folder: &TempDir, text: &str) -> Deps {
     let topology = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();
     let topology = Arc::new(topology);

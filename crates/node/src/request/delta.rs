@@ -30,7 +30,7 @@ const LONG_BYTES: usize = 256 * 1_024;
 
 /// The number of records in [`RecentRecords`], which is searched linearly.
 const RECENT_RECORDS_MAX: usize = 64;
-/// Their total size: 256 KiB each on average.
+/// The total size of the recent records: 256 KiB each on average.
 const RECENT_BYTES_MAX: usize = 16 * 1_024 * 1_024;
 
 /// The delta from `base` to `record`, if it is much smaller than `record`.

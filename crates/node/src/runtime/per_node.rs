@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use atoll_protocol::ids::NodeIndex;
 
-/// The places of a page, and the number of pages: one for each value of a byte of the index.
+/// The slots in a page, and the number of pages: one for each value of a byte of the index.
 const FAN_OUT: usize = 256;
 
-/// Values are boxed, so that the place of a retired node costs 16 bytes at most.
+/// Values are boxed, so that the slot of a retired node costs 16 bytes at most.
 type Page<T> = Box<[OnceLock<Box<T>>]>;
 
 /// A table with one value per node. Values are created on first access, and never move in memory.

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::{Mutex, MutexGuard};
 
-/// One for each stripe of the largest node.
+/// The number of shards: one for each stripe of the largest node.
 const SHARDS: u8 = 16;
 
 /// Several instances of `T`, chosen by a number.

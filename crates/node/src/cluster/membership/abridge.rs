@@ -13,15 +13,17 @@ use crate::cluster::size::SMALL_NODES_MAX;
 /// The longest list that every peer of a large cluster gets. It is about as large as the extension with a digest.
 pub(crate) const LISTED_MAX: usize = 8;
 
-/// The witnesses of `own` among the nodes that it has `heard`, which are in order and include itself. They are evenly spaced,
-/// and thereby spread over the datacenters. Each `turn` has other ones, so that even a rare report reaches all nodes in the end.
+/// The witnesses of `own` among the nodes that it has `heard`, which are in order and include itself. They are evenly spaced, and
+/// thereby spread over the datacenters. Each `turn` has different witnesses, so that even a rare report reaches all nodes in the
+/// end.
 pub(super) fn witnesses(own: NodeIndex, heard: &[NodeIndex], turn: usize) -> Vec<NodeIndex> {
     let stride = heard.len().div_ceil(SMALL_NODES_MAX).max(1);
     let next = heard.partition_point(|node| *node <= own) + turn % stride;
     heard.iter().cycle().skip(next).take(heard.len()).step_by(stride).copied().collect()
 }
 
-/// Keeps a few of the `targets` of backlogs. One announcement defers repair with a target, and each node keeps other ones.
+/// Truncates the list of nodes for which this node announces a hint backlog. One announcement is enough to defer repair with a
+/// target, and each node keeps a different sample.
 pub(super) fn sample(own: NodeIndex, targets: &mut Vec<NodeIndex>) {
     targets.sort_by_cached_key(|node| xxh3_64_with_seed(&node.0.to_le_bytes(), own.0.into()));
     targets.truncate(LISTED_MAX);

@@ -186,7 +186,8 @@ impl Membership {
         let greeted = self.env.mono();
         self.links.open_peer(link).await?;
         if self.peers.wan.path_to(peer).is_none() {
-            // The hello is about a quarter of a handshake. The rest may have waited for a peer that was not listening yet.
+            // Cap the sample at four times the hello, which is about a quarter of a handshake. The total may include waiting for
+            // a peer that was not listening yet.
             let now = self.env.mono();
             pacer.note_handshake(now.since(began).min(now.since(greeted) * 4));
         }
@@ -205,7 +206,7 @@ impl Membership {
         {
             return opened;
         }
-        // A starting node waits no longer for the verdict of this peer.
+        // A starting node stops waiting for this peer's verdict on its data directory.
         if !self.peers.was_tried(peer) {
             self.peers.note_trouble(peer, &no_answer(address, DIAL_DEADLINE));
         }

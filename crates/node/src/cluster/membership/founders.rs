@@ -1,4 +1,5 @@
-//! Keeps contacting the addresses of removed founders, and the first addresses of moved ones.
+//! Keeps dialling the addresses of removed founders (nodes of the initial topology file), and the original addresses of moved
+//! ones.
 //!
 //! A founder that is reinstalled from its original configuration knows only the topology file, and would found a second cluster.
 //! The handshake gives it the current topology while it still waits (`healing/data_dir/founding.rs`), and then refuses its link.
@@ -74,7 +75,8 @@ impl Membership {
         members
     }
 
-    /// Whether none of the `members` at that address answers, and the ordinary dialling would not reach the founder there.
+    /// Whether none of the `members` at the address of `founder` answers, and the ordinary dialling would not reach the founder
+    /// there.
     fn is_vacant(&self, topology: &Topology, members: &[NodeIndex], founder: &PeerAddress) -> bool {
         !members.iter().any(|&member| {
             member == self.cluster.own()
@@ -85,8 +87,9 @@ impl Membership {
         })
     }
 
-    /// Takes an empty founder at its first address out of service. With the topology, it would compete with the moved node.
-    /// Returns the address if a node with a later epoch answers, because it is then an alias of the new one.
+    /// Tells a founder that was reinstalled at its original address that it was removed. If it were sent the topology instead, it
+    /// would compete with the moved node. Returns the address if a node with a later epoch answers: it is then an alias of the
+    /// new address.
     async fn dismiss(&self, founder: PeerAddress) -> Option<String> {
         let attempt = async {
             let link = self.transport.connect(founder.clone()).await.ok()?;
@@ -98,7 +101,8 @@ impl Membership {
         self.env.until(self.env.mono().after(DIAL_DEADLINE), attempt).await?
     }
 
-    /// Whether this node contacts them. The voters do, and the first node of each datacenter on each side of a partition.
+    /// Whether this node contacts the founders' addresses. The voters do, and the first node of each datacenter on each side of a
+    /// partition.
     fn is_responsible(&self, topology: &Topology) -> bool {
         let own = self.cluster.own();
         let mut earlier = topology.nodes_in(self.cluster.own_dc()).take_while(|node| *node < own);

@@ -77,7 +77,7 @@ impl Gossiper {
         topology.dc_indices().filter(|dc| *dc != here).filter_map(configure).collect()
     }
 
-    /// The gossip with the report `silent`, and with only its digest.
+    /// Builds two gossip messages: one with the silence report `silent`, and one with only the report's digest.
     fn notices(
         &self,
         silent: &[NodeIndex],

@@ -110,7 +110,7 @@ impl EmulatedLinks {
         self.apply_bottlenecks(&links);
     }
 
-    /// Hands the emulator the bottlenecks, by the current addresses of their peers.
+    /// Installs the bottlenecks in the emulator, using the current addresses of their peers.
     fn apply_bottlenecks(&self, links: &BTreeMap<Name, (Peer, LinkRule)>) {
         self.bottlenecks.lock().retain_mut(|Bottleneck { nodes, bytes_per_second }| {
             nodes.retain(|node| links.contains_key(node));

@@ -76,7 +76,7 @@ impl Peers {
             || self.slots[peer].forwarding.state.lock().avoidance.is_active(now)
     }
 
-    /// Forwards a write, and learns from its result.
+    /// Forwards a write, and records the result for outlier detection.
     pub(crate) async fn forward(
         &self,
         to: NodeIndex,

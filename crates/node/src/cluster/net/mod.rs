@@ -253,9 +253,9 @@ pub trait Handler: Send + Sync + 'static {
     fn on_client_frame(&self, client: &Arc<ClientLink>, frame: Frame);
     /// Handles a peer's request or notice. Replies go directly to their calls.
     fn on_peer_frame(&self, from: &PeerLink, frame: Frame);
-    /// This peer has a later topology than this node.
+    /// Called when a peer has a later topology than this node.
     fn on_later_epoch(&self, peer: NodeIndex, epoch: Epoch);
-    /// A datagram of a peer.
+    /// Handles a datagram from a peer.
     fn on_peer_datagram(&self, from: &PeerLink, datagram: Bytes);
     /// Called when a link to a peer is registered.
     fn on_peer_link(&self, to: &PeerLink);

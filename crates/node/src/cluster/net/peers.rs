@@ -144,7 +144,7 @@ pub struct PeerState {
 /// The effect of dropping one of a peer's links.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AfterDrop {
-    /// Nothing was in flight on it: it was never used for sending, or another link replaced it long enough ago.
+    /// Nothing was in flight on the link: it was never used for sending, or was replaced long enough ago.
     Unused,
     /// Another link is open.
     StillConnected,
@@ -354,7 +354,7 @@ impl Peers {
     pub fn drop_link(&self, peer: NodeIndex, id: LinkId, why: &str) -> AfterDrop {
         let slot = &self.slots[peer];
         let mut state = slot.state.write();
-        // Nothing is sent on a link before its other end has identified itself and won any contest.
+        // Nothing is sent on a link before its other end has identified itself and passed the duplicate node check.
         let is_unused = state.links.iter().any(|open| open.id == id && open.trial != Trial::Over);
         state.links.retain(|open| open.id != id);
         // No other link is left that could contest the newest one.

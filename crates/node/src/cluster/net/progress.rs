@@ -114,8 +114,8 @@ impl Peers {
         self.wan.announcements.heard_by(node, is_heard)
     }
 
-    /// Whether `peer` is in another datacenter and some node is about to bring it the writes of an outage. Repair would send them
-    /// a second time.
+    /// Whether `peer` is in another datacenter and some node is about to deliver the writes that it missed during an outage.
+    /// Repair would send them a second time.
     pub(crate) fn awaits_backlog(&self, peer: NodeIndex) -> bool {
         if self.wan.path_to(peer).is_none() {
             return false;

@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 pub(crate) enum Impairment {
     Isolated,
     DiskStalled,
-    /// The stall has lasted for seconds.
+    /// A disk stall has lasted for seconds.
     DiskHung,
     ClockDisputed,
     Stopping,

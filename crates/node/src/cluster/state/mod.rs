@@ -194,7 +194,8 @@ impl Cluster {
         if view.topology.is_dropped_since(keyspace, planned) {
             return false;
         }
-        // No floor is later than this node's epoch, so a current plan takes no lock.
+        // A floor (the oldest accepted plan epoch) never exceeds this node's epoch, so a current plan skips the lookup and its
+        // lock.
         if planned < view.topology.epoch()
             && self.seals.floors.since(partition).is_some_and(|floor| planned < floor)
         {

@@ -39,7 +39,7 @@ pub struct View {
     /// The current tables of each keyspace. Omits IDs that different definitions share.
     tables: BTreeMap<KeyspaceId, Vec<TableId>>,
     tables_in_use: BTreeSet<TableId>,
-    /// Those of them whose owners this node can rely on.
+    /// The tables whose owners this node can rely on.
     tables_served: BTreeSet<TableId>,
     /// The partitions of the default keyspace, by node index.
     loads: Arc<[u32]>,
@@ -87,7 +87,8 @@ impl View {
             },
         };
         let placed = before.filter(|view| view.topology.has_same_placement(&topology));
-        // If this node has ever confirmed that a closed table is unused, it may have been dropped and opened with other owners.
+        // If this node has ever confirmed that a closed table is unused, the table may have been dropped and opened with other
+        // owners.
         let is_served = |table: &TableId| {
             let was_served = before.is_some_and(|view| view.tables_served.contains(table));
             topology.is_open(*table) || (was_served && topology.is_agreed(*table))

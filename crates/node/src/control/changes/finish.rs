@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum wait for the voters.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The maximum wait for the hints of a departing node. One that does not answer cannot deliver them.
+/// The timeout for querying the hints of a departing node. A node that does not answer cannot deliver its hints either.
 const HINTS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The worker that proposes due steps if this node is the first live voter.

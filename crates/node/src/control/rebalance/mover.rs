@@ -21,7 +21,7 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The bounds of [`joint_limit`]. Requests for a joint partition involve an extra replica, and are more exposed to a node failure.
 const JOINT_LIMIT_MIN: usize = 256;
-/// At this many, a vote has about 50 kB.
+/// With this many joint partitions, a vote has about 50 kB.
 const JOINT_LIMIT_MAX: usize = 4_096;
 
 /// Every node fetches and syncs each epoch. This limits the cluster to 250 fetches per second.

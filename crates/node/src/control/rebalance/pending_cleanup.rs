@@ -89,7 +89,7 @@ impl PendingCleanup {
     }
 }
 
-/// Each set of `owned` once, however many keyspaces share it.
+/// The distinct partition sets in `owned`. Several keyspaces may share a set.
 fn distinct(owned: &Owned) -> Vec<&Arc<BTreeSet<Partition>>> {
     let mut seen = BTreeSet::new();
     owned.values().filter(|set| seen.insert(Arc::as_ptr(set))).collect()

@@ -79,7 +79,7 @@ impl Readiness {
             && is_needed(view, node, place)
     }
 
-    /// The moves whose new owners are bypassed.
+    /// The moves that continue without their new owner, because it is down and has nothing to copy.
     pub(super) fn empty_moves(&self, topology: &Topology) -> Vec<EmptyMove> {
         let mut moves = Vec::new();
         for (place, next) in topology.moves().take_while(|_| !self.down_since.is_empty()) {

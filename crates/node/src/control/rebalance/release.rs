@@ -52,7 +52,8 @@ impl Releaser {
         let Deps { env, replica, frontiers, .. } = &self.moves.inner.deps;
         let mut received = self.moves.inner.repair.take_received();
         let current = view.placement_version();
-        // Records can arrive before their keyspace is known, and it may be erased by the time that it is.
+        // Records can arrive before their keyspace definition, and the keyspace may already be erased when the definition
+        // arrives.
         let is_missed = |id| view.topology.is_erased(id) && !self.leftovers.knows(id);
         if view.keyspaces.iter().any(|keyspace| is_missed(keyspace.id)) {
             received = view.topology.partitions().iter().collect();

@@ -14,12 +14,12 @@ use futures_util::future::join_all;
 use super::Moves;
 use super::take_over::SEAL_MAX;
 
-/// The part of a move that waits for one such new owner.
+/// The part of a move that waits for a new owner that is down and has nothing to copy.
 pub(super) struct EmptyMove {
     pub(super) newcomer: NodeIndex,
     pub(super) place: DcPartition,
     pub(super) joint: Option<Epoch>,
-    /// The owners that it replaces, with the replication factors.
+    /// The owners that the new owner replaces, with the replication factors.
     pub(super) sources: Vec<(NodeIndex, u8)>,
 }
 
@@ -30,7 +30,7 @@ pub(super) struct Confirmation {
 }
 
 impl Moves {
-    /// The progress that the new owners of `moves`, which are of `epoch`, would report.
+    /// The progress that the new owners of `moves` would report in `epoch`.
     pub(super) async fn stand_in(
         &self,
         moves: &[EmptyMove],

@@ -29,13 +29,13 @@ const RETRY_MIN: Duration = Duration::from_millis(20);
 /// epoch, and their earlier requests have ended. Safety does not depend on it: a refused request is planned again.
 pub(super) const SPREAD: Duration = Duration::from_secs(1);
 
-/// The part of that time that does not depend on distance: coordinators sync the new topology, and replicas their puts.
+/// The part of the seal delay that does not depend on distance: coordinators sync the new topology, and replicas their puts.
 const SPREAD_MIN: Duration = Duration::from_millis(100);
 
-/// The rest, in round trips: one to hear of the epoch, one to fetch the topology, and two for a forwarded put.
+/// The rest of the seal delay, in round trips: one to hear of the epoch, one to fetch the topology, and two for a forwarded put.
 const SPREAD_ROUND_TRIPS: u32 = 4;
 
-/// The maximum wait for an old owner: it syncs first.
+/// The timeout of a seal request. The old owner syncs its log before it replies.
 pub(super) const SEAL_MAX: Duration = Duration::from_secs(5);
 
 /// This node's progress on incoming partitions.

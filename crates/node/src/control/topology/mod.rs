@@ -53,10 +53,10 @@ pub use decide::ChangeError;
 const REMOVED: &str = "this node was removed from the cluster: stop it. To have it back, empty its data directory, set `join = true`, \
                        and add it again";
 
-/// The same for a node whose data directory has never served as a replica.
+/// The removal message for a node whose data directory has never served as a replica.
 const REINSTALLED: &str = "this node was removed from the cluster, and serves nothing. Stop it, or add it again with `atoll topology add`";
 
-/// Why a node stops that has a new index.
+/// The exit message of a node that was added again under a new index.
 const ADDED_AGAIN: &str = "this node was added to the cluster again. The cluster's topology is now stored in the data directory: start \
                            the node again";
 

@@ -99,7 +99,7 @@ impl Epochs {
         keyspace.pairs(topology).filter(|table| !is_open(table)).collect()
     }
 
-    /// Has the voters open the tables of `keyspace`. Returns the resulting topology, if that needed a decision.
+    /// Asks the voters to open the tables of `keyspace`. Returns the resulting topology, if that needed a decision.
     ///
     /// # Errors
     /// [`ChangeError`].

@@ -46,7 +46,7 @@ impl Epochs {
         self.clear_unapplied();
     }
 
-    /// Ends the condition, if this node has reached that epoch.
+    /// Clears the `topology-not-applied` condition once this node has reached the epoch that it failed to apply.
     pub(super) fn clear_unapplied(&self) {
         if self.inner.deps.peers.epoch().0 >= self.inner.unapplied.load(Ordering::Relaxed) {
             self.inner.deps.conditions.clear(ConditionKind::TopologyNotApplied, "");

@@ -28,7 +28,7 @@ impl Directory {
         let deps = &self.inner.deps;
         let period = self.introduction_period();
         let mut quiet = BTreeSet::new();
-        // Bounded by the reply timeout. A silent peer must not delay the next question to the others.
+        // Bounded by the reply timeout. A silent peer must not delay the next clock request to the other peers.
         let mut questions = FuturesUnordered::new();
         loop {
             let replies = async {
@@ -88,7 +88,7 @@ impl Directory {
             self.inner.clocks.note_reply(&deps.env, peer, name, theirs.wall, asked);
             self.inner.clocks.anchor().on_boot(peer, theirs.directory.progress.boot);
         }
-        // Both visit every clock, so a large cluster leaves them to the periodic checks.
+        // Both calls visit every clock, so a large cluster leaves them to the periodic checks.
         if !self.is_large() {
             self.update_clock();
             self.report_clocks();

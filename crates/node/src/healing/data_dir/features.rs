@@ -219,7 +219,7 @@ impl Directory {
         self.count_features(None);
     }
 
-    /// The same after a change that concerns only `peer`.
+    /// Like `note_features`, after a change that concerns only `peer`.
     pub(super) fn note_features_of(&self, peer: NodeIndex) {
         self.count_features(Some(peer));
     }
@@ -254,7 +254,7 @@ impl Directory {
     }
 
     fn allowed_by(&self, topology: &Topology, node: NodeIndex) -> Allowed {
-        // In this order: the features of a known node are never the default.
+        // Read `is_known` first, so that a known node is never paired with the default features.
         let is_known = self.inner.others.is_known(node);
         let Features(bits) = self.inner.others.features(node);
         if is_known {

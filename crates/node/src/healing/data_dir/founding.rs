@@ -22,7 +22,7 @@ use crate::store::meta::FirstStart;
 /// connections take up to 4 s to time out. They then redial after 0.1 s, and at least every 1.5 s.
 pub const FOUNDING_WAIT: Duration = Duration::from_secs(5);
 
-/// Why the verdicts of other nodes are not acted on for now.
+/// Why this node does not yet act on its peers' verdicts about its data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Hold {
     None,
@@ -68,7 +68,8 @@ impl Directory {
             && self.inner.own.lock().directory.is_original()
     }
 
-    /// Ends the founding durably. By the first decision, the peer with the older release may be down or emptied.
+    /// Durably records that a peer runs an older release, so the cluster no longer counts as new. By the time of the first
+    /// topology decision, that peer may be down or wiped.
     pub(crate) async fn note_older_release(&self) {
         let start = FirstStart::WithOlderRelease;
         if self.is_founding() && self.has_stored(move |meta| meta.store_first_start(start)).await {
@@ -108,7 +109,8 @@ impl Directory {
             *hold = Hold::Rejoining;
             replica.set_standing(ServingState::Undecided);
         }
-        // After a crash from here on, the node waits for the verdict of another one. After a failure the hold lasts until the next call.
+        // After a crash from here on, the node waits for the verdict of a peer. After a failure the hold lasts until the next
+        // call.
         let mut directory = self.inner.own.lock().directory;
         directory.standing = ServingState::Unconfirmed;
         if !self.has_stored(move |meta| meta.store_directory(&directory)).await {

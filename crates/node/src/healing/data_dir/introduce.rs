@@ -13,7 +13,7 @@ use crate::telemetry::conditions::ConditionKind;
 impl Directory {
     /// Sends this node's introduction on a new connection, and records the verdict.
     pub async fn introduce(&self, to: &PeerLink) {
-        // A peer that did not count until now may run an older release.
+        // A peer that was left out of feature negotiation until now may run an older release.
         self.note_features_of(to.peer);
         while !to.link.is_closed() {
             let request = PeerRequest::Introduce(self.introduction());
@@ -50,7 +50,7 @@ impl Directory {
     async fn take_reply(&self, from: NodeIndex, asked: MonoTime, reply: PeerReply) {
         match reply {
             PeerReply::Introduced { introduction, verdict } => {
-                // Before the verdict, which may let the node serve.
+                // Record the clock before the verdict, because the verdict may let this node start serving.
                 self.note_clock(from, &introduction, asked);
                 let standing = introduction.directory.standing;
                 self.inner.others.take_opinion(from, Opinion::Said(verdict), standing);

@@ -38,7 +38,7 @@ struct Other {
     reported: Option<Features>,
     /// The peer's verdict on this node's directory.
     opinion: Opinion,
-    /// Whether it answers reads.
+    /// Whether the peer answers reads.
     standing: ServingState,
     /// Whether the peer has registered this process's directory, replacing any earlier one.
     has_met: bool,

@@ -184,7 +184,7 @@ impl Directory {
         let clocks = Clocks::new(base(deps.env.machine_wall(), started));
         let first_start =
             deps.meta.first_start().unwrap_or_else(|error| deps.env.exit(&error.to_string()));
-        // Releases without the feature do not maintain it.
+        // Releases without the feature do not maintain the start history.
         let history = match deps.env.features().has(Feature::FeedHistory) {
             true => {
                 deps.meta.start_history().unwrap_or_else(|error| deps.env.exit(&error.to_string()))
@@ -216,7 +216,7 @@ impl Directory {
             );
         }
         this.apply_verdicts();
-        // Before any worker can erase data by a clock that was never compared.
+        // Update the clock first, so that no worker erases data based on an unverified clock.
         this.update_clock();
         this
     }
@@ -293,7 +293,7 @@ impl Directory {
         let stored = self.inner.own.lock().directory.standing;
         let opinions = self.opinions();
         let next = match deps.cluster.is_removed() && self.is_unused() {
-            // It must stay unused, so that it can join when it is added again.
+            // The directory must stay unused, so that the node can join when it is added again.
             true => ServingState::Unconfirmed,
             false => standing(now, stored, &opinions),
         };

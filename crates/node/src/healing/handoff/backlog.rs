@@ -16,7 +16,7 @@ pub(super) struct Waiting {
     pub(super) hints: u64,
     /// Their total size.
     pub(super) bytes: u64,
-    /// A lower bound on their stamps.
+    /// A lower bound on the hints' stamps (`stamps.rs`).
     pub(super) oldest: Option<WallTime>,
 }
 
@@ -31,7 +31,7 @@ pub(super) struct Backlog {
     waiting: Mutex<Waiting>,
     /// How many hints of each stamp are queued for the writer.
     unwritten: Mutex<BTreeMap<WallTime, usize>>,
-    /// Until this time, deliveries to the target's neighbours do not include it.
+    /// Until this time, the target is left out of relayed deliveries to other nodes of its datacenter.
     excluded_until: Mutex<MonoTime>,
     /// Notified when a hint is added or an operator requests a replay.
     wake: Notify,
@@ -66,7 +66,7 @@ impl Backlog {
 
     /// A lower bound on the stamps of the queued and the stored hints.
     pub(super) fn oldest(&self) -> Option<WallTime> {
-        // In this order, because a hint is stored before it leaves the queue.
+        // Check the queue first, because a hint is stored before it leaves the queue.
         let unwritten = self.unwritten.lock().keys().next().copied();
         unwritten.into_iter().chain(self.waiting().oldest).min()
     }

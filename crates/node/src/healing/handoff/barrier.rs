@@ -22,8 +22,8 @@ pub(crate) const BARRIER_METHOD: &str = "hints.barrier";
 /// The pause between polls: about one round trip between regions.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Polls without progress after which the round is left to the next attempt: longer than a put takes to leave its hints, and
-/// their delivery to start.
+/// The number of polls without progress after which the purge round gives up. They last longer than a put needs to store its
+/// hints and for their delivery to start.
 const IDLE_POLLS_MAX: u32 = 25;
 
 #[derive(Serialize, Deserialize)]

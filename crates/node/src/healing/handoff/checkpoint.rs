@@ -44,7 +44,7 @@ impl Handoff {
         self.inner.first_stamp.get().copied().unwrap_or_default()
     }
 
-    /// Stores that every write before `replicated` has reached every datacenter.
+    /// Durably records that every write before `replicated` has reached every datacenter.
     pub(crate) fn checkpoint(&self, replicated: WallTime) {
         self.inner.stamps.lost_time().forget_before(replicated);
         // If this fails, the previous checkpoint is still a bound.

@@ -31,7 +31,7 @@ const RETRY_LONGEST: Duration = Duration::from_secs(5);
 /// How long repair with the target waits for the next page.
 const REPAIR_WAITS: Duration = Duration::from_secs(5);
 
-/// The pause before hints are offered again that another node is delivering.
+/// The delay before offering hints again while another node is delivering the same records.
 const COMING: Duration = Duration::from_millis(250);
 
 /// Pages in flight to one remote target. A page of 1 KiB values takes about three round trips, so at 150 ms these are 110 Mbit/s.
@@ -46,8 +46,8 @@ const PAGES_PER_PASS: usize = 512;
 /// A pass starts with this many pages in flight.
 const PAGES_MIN: usize = 2;
 
-/// More pages follow only while one takes less than this time plus its round trips. On a slow link, hints then stay on disk, where
-/// later writes of a key merge and any connection can still take them.
+/// More pages are put in flight only while a page takes less than this time plus its round trips. On a slow link, hints then stay
+/// on disk, where later writes of a key merge and any connection can still take them.
 const PAGE_TIME: Duration = Duration::from_secs(1);
 
 /// The pause after a page without deliverable hints.

@@ -17,7 +17,7 @@ pub(super) struct LostTime {
     started: WallTime,
     /// The node's time as last observed, as a base (`protocol::clocks`).
     base: i64,
-    /// The sum of its forward steps, and a stamp after the last of them.
+    /// The sum of the clock's forward steps. `skipped_before` is a stamp taken after the last step.
     skipped: Duration,
     skipped_before: WallTime,
 }
@@ -39,14 +39,14 @@ impl LostTime {
         self.base = base;
     }
 
-    /// Forgets the steps once no write before them is waiting.
+    /// Forgets the clock steps once all writes that precede them have been delivered.
     pub(super) fn forget_before(&mut self, replicated: WallTime) {
         if replicated > self.skipped_before {
             self.skipped = Duration::ZERO;
         }
     }
 
-    /// How much older than its age the write with `stamp` may be.
+    /// The time that may be missing from the measured age of the write with `stamp`.
     pub(super) fn since(&self, stamp: WallTime) -> Duration {
         if stamp > self.inherited {
             return if stamp <= self.skipped_before { self.skipped } else { Duration::ZERO };
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn downtime_is_unbounded_until_a_slow_clock_is_corrected() {
-        // Down for 60 s, and 600 s behind.
+        // The node was down for 60 s, and its clock is 600 s behind.
         let mut lost = LostTime::new(at(9_000), at(8_460), 0);
         assert_eq!(lost.since(at(9_000)).as_secs(), 9_000);
         assert_eq!(lost.since(at(9_001)), Duration::ZERO);

@@ -83,7 +83,7 @@ pub use store::HintStore;
 /// The maximum sleep of a worker, so that it also notices changes that send no notification.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Changes that wait for the writer: a few MiB, and the hints of all puts that a broken link has in flight.
+/// The capacity of the writer's queue: a few MiB, enough for the hints of all puts in flight on a broken link.
 const CHANGES_MAX: usize = 65_536;
 
 /// The limits on the hints for one target.

@@ -25,7 +25,7 @@ const EXCLUSION: Duration = Duration::from_secs(5);
 pub(super) enum Delivery {
     /// Some hints were completed.
     Ended,
-    /// Other nodes or workers are delivering them.
+    /// Other nodes or workers are delivering the hints.
     Coming,
     Failed,
 }
@@ -63,7 +63,7 @@ impl Handoff {
             page.last = Some(claim.hint.clone());
             match self.prepare(target, &claim, attempt) {
                 Ok((relay, record)) => {
-                    // The size of a successor's record is not known here.
+                    // An empty record means that the key's new owner supplies it, so its size is estimated.
                     bytes += if record.is_empty() { RECORDS_BYTES_MAX / 16 } else { record.len() };
                     let keyspace =
                         StoredKey::keyspace_in(key.as_bytes()).filter(|_| self.uses_relays(target));
@@ -114,7 +114,7 @@ impl Handoff {
         if self.settle(ends).await { delivery } else { Delivery::Failed }
     }
 
-    /// The relay and the record for a hint, or how the hint ends without them.
+    /// Returns the relay and the record for a hint, or the hint's outcome if nothing is to be sent.
     fn prepare(
         &self,
         target: NodeIndex,
@@ -124,7 +124,7 @@ impl Handoff {
         let key = &claim.hint.key;
         let owners = self.owners(key);
         if !owners.contains(&target) {
-            // The next pass hands it to the current owners.
+            // The next pass hands the hint to the current owners.
             return Err(HintEnd::Kept);
         }
         let is_owner = owners.contains(&self.inner.cluster.own());

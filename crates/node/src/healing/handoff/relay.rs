@@ -16,7 +16,8 @@ use parking_lot::Mutex;
 use super::Handoff;
 use super::ship::{Keyed, Route};
 
-/// The keys that are on a detour, each with its first target. A holder that times out must not have them sent again.
+/// The keys being relayed to another datacenter, each with its first target. This prevents a second transfer if the hint holder
+/// times out and retries.
 #[derive(Default)]
 pub(super) struct Detours(Mutex<BTreeSet<(NodeIndex, Bytes)>>);
 

@@ -17,7 +17,7 @@ use super::Handoff;
 use crate::store::replica::StoredKey;
 
 impl Handoff {
-    /// The nodes that can bring `key` to `target`, best first. Those in `hinted` lack it too.
+    /// The nodes that can deliver `key` to `target`, best first. The nodes in `hinted` also lack the record.
     pub(super) fn relays(
         &self,
         target: NodeIndex,
@@ -54,7 +54,7 @@ impl Handoff {
             .collect()
     }
 
-    /// Whether any node can bring something to `target`.
+    /// Whether `target` is reachable, directly or through a relay.
     pub(super) fn is_reachable(&self, target: NodeIndex) -> bool {
         let view = self.inner.cluster.view();
         self.is_alive(target)

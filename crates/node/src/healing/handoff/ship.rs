@@ -44,9 +44,9 @@ pub(super) struct Route {
 /// The result for one record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Shipped {
-    /// These targets have it durably.
+    /// These targets have stored the record durably.
     Stored(Vec<NodeIndex>),
-    /// Another node is delivering it, and may still fail.
+    /// Another node is delivering the record, and may still fail.
     Coming,
     Failed,
 }

@@ -22,7 +22,7 @@ pub(super) struct Stamps {
 }
 
 impl Stamps {
-    /// Stamps that are greater than `stored`.
+    /// Creates a generator whose stamps are greater than `stored`.
     pub(super) fn new(env: Env, stored: WallTime) -> Self {
         let (wall, now) = (env.wall(), env.mono());
         let first = wall.max(stored);
@@ -40,7 +40,7 @@ impl Stamps {
         Duration::from_micros(now.saturating_sub(stamp.as_micros()))
     }
 
-    /// The time that ages may miss, as of now.
+    /// The downtime and clock steps that the ages of stamps may not include.
     pub(super) fn lost_time(&self) -> MutexGuard<'_, LostTime> {
         let mut lost = self.lost.lock();
         let now = self.now().max(self.last.load(Ordering::Acquire));

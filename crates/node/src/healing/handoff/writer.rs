@@ -128,7 +128,7 @@ struct Planned {
 pub(super) struct HintWriter {
     handoff: Handoff,
     queue: mpsc::Receiver<Change>,
-    /// Taken from the queue already.
+    /// Changes that were dequeued but not yet applied.
     changes: Vec<Change>,
     in_flight: InFlight,
 }

@@ -92,10 +92,10 @@ struct Inner {
     /// This node's hints for others.
     handoff: Handoff,
     pacing: PurgePacing,
-    /// One for each value of `keep_deletions`.
+    /// One ledger for each value of `keep_deletions`.
     ledgers: Mutex<BTreeMap<Duration, Ledger>>,
     retention: Mutex<retention::Retention>,
-    /// The families of the last step, with its view.
+    /// The keyspace families of the last step, and the view that they were computed from.
     families: Mutex<Option<(Arc<View>, Families)>>,
 }
 

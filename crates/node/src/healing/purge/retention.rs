@@ -1,4 +1,4 @@
-//! The wait between an agreement and its sweep, on which the cursors of change feeds rely.
+//! The delay between agreeing on a purge frontier and deleting the tombstones. Change feed cursors rely on this delay.
 //!
 //! Invariants
 //! - The wait is at least the keyspace's `keep_deletions`, and the `purge_after` of every owner. So a feed can learn its retention
@@ -25,7 +25,7 @@ pub(super) struct Retention {
     announced: BTreeMap<NodeIndex, Duration>,
     /// The nonzero `keep_deletions` that the ledgers reflect; `None` before the first step.
     settings: Option<BTreeMap<KeyspaceId, Duration>>,
-    /// Whether the metadata may hold waits.
+    /// Whether the metadata may contain stored purge delays.
     has_stored: bool,
 }
 
@@ -35,7 +35,7 @@ impl Purge {
         NonZeroU32::new(u32::try_from(self.inner.pacing.after.as_millis()).unwrap_or(u32::MAX))
     }
 
-    /// The wait that every leader observes for this node's keys.
+    /// The minimum purge delay that every partition leader applies to this node's keys.
     pub(crate) fn announced_delay(&self) -> Duration {
         self.announced_millis()
             .map_or(Duration::ZERO, |millis| Duration::from_millis(millis.get().into()))
@@ -49,7 +49,7 @@ impl Purge {
             .insert(node, Duration::from_millis(millis.get().into()));
     }
 
-    /// The wait after an agreement among `owners`.
+    /// The delay before the sweep, once `owners` have agreed on a frontier.
     pub(super) fn delay<'a>(
         &self,
         family: &Family,

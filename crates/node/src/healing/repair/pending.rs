@@ -23,7 +23,7 @@ pub(super) struct PendingComparisons {
 struct PeerComparisons {
     trees: Mutex<BTreeSet<MerkleTreeId>>,
     gaps: Mutex<BTreeMap<MerkleTreeId, Gap>>,
-    /// The regroupings of the view that `gaps` last followed.
+    /// The value of `View::regroupings` when `gaps` was last updated for it.
     regroupings: AtomicU64,
     added: Notify,
     /// Until when hints for the peer are being delivered, in nanoseconds of `MonoTime`.
@@ -81,7 +81,7 @@ impl PendingComparisons {
         }
     }
 
-    /// The comparison has succeeded: `peer` has every write that it had missed at its beginning.
+    /// Records a successful comparison: `peer` now has every write that it lacked when the comparison began.
     pub(super) fn complete(&self, peer: NodeIndex, tree: MerkleTreeId) {
         let mut gaps = self.peers[peer].gaps.lock();
         if let Some(since) = gaps.remove(&tree).and_then(|gap| gap.uncovered) {

@@ -52,7 +52,7 @@ pub(super) struct PeerRepair {
     peer: NodeIndex,
     /// Present while the peer is alive.
     session: Option<Session>,
-    /// The epoch for which its gaps were last checked.
+    /// The epoch for which the peer's gaps (missed writes without hints) were last checked.
     epoch: Epoch,
 }
 

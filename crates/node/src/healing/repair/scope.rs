@@ -116,7 +116,7 @@ impl Initiator {
         Ok(valid)
     }
 
-    /// Those of `partitions` in which the peer's side has not changed.
+    /// The subset of `partitions` for which the peer's stamp or frontiers are still valid.
     async fn confirmed(
         &self,
         scope: &Scope,
@@ -180,7 +180,7 @@ impl LocalReplica {
         self.salt ^ self.replica.incarnation().0 ^ regroupings.wrapping_mul(SPREAD)
     }
 
-    /// This node's side of a comparison that begins now.
+    /// Captures this node's state at the start of a comparison.
     pub(super) fn opening(&self, group: PlacementGroup, partitions: &[Partition]) -> Opening {
         let stamp = self.stamp();
         let mut keyspaces = self.cluster.view().keyspaces_of(group);

@@ -104,7 +104,8 @@ impl Responder {
         Ok((reply, Bytes::new()))
     }
 
-    /// Whether `request` is about a partition that cannot be repaired with `from` now. Otherwise it is claimed for that.
+    /// Whether `request` is about a partition that cannot be repaired with `from` now. Otherwise the partition is claimed for
+    /// `from`.
     fn is_busy_for(&self, from: NodeIndex, request: &RepairRequest) -> Result<bool, Failure> {
         Ok(match request {
             RepairRequest::Leaves { partition, .. } => {

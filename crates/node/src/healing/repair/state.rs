@@ -95,7 +95,7 @@ impl Schedule {
         self.env.mono() < self.pending.deferred_until(peer) || self.peers.awaits_backlog(peer)
     }
 
-    /// Closes the gaps of `trees`, whose comparison with `peer` has succeeded.
+    /// Closes the gaps (missed writes without hints) of `trees`, whose comparison with `peer` has succeeded.
     pub(super) fn close_gaps(&self, peer: NodeIndex, trees: impl Iterator<Item = MerkleTreeId>) {
         self.follow_regrouping(peer);
         trees.for_each(|tree| self.pending.complete(peer, tree));

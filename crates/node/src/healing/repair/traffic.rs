@@ -1,4 +1,4 @@
-//! The compression scope of repair messages. One with keys of several keyspaces is not compressed.
+//! The compression scope of repair messages. A message with keys of several keyspaces is not compressed.
 
 use atoll_protocol::wan::Scope;
 use atoll_protocol::wire::{RepairReply, RepairRequest, decode_piece};

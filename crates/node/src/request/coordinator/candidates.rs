@@ -12,7 +12,8 @@ use futures_util::stream::FuturesUnordered;
 use super::{Coordinator, Inner};
 use crate::mutants::{Mutant, seeded_bug};
 
-/// A peer that was heard so recently gets a put without a probe. If it has just died, the put is like one that was in flight.
+/// A peer that was heard within this time gets a put without a probe. If the peer has just died, the outcome is unknown, as for
+/// any put in flight.
 const HEARD_WITHIN: Duration = Duration::from_millis(10);
 
 impl Coordinator {
@@ -47,7 +48,7 @@ impl Coordinator {
                 return Some(node);
             }
             let answer = peers.call(node, &PeerRequest::Probe, Bytes::new(), deadline).await;
-            // A full outbox is reported as such.
+            // Accept a peer with a full outbox, so that the write fails as overloaded.
             (answer.is_ok() || peers.is_full(node)).then_some(node)
         };
         let mut probes = FuturesUnordered::from_iter([probe(first)]);

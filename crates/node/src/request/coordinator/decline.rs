@@ -38,7 +38,7 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Declines a write that may compute an expiry time while this node does not know the time.
+    /// Declines a write that may compute an expiry time while this node cannot trust its clock.
     pub(crate) fn check_clock(&self, target: &Target) -> Result<(), Failure> {
         if self.inner.env.is_clock_in_doubt() {
             self.inner.env.request_clock_check();

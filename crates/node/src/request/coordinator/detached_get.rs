@@ -71,7 +71,7 @@ impl RunningGet {
         self.handle_at(&mut run, GetInput::Start, || began);
     }
 
-    /// Takes the record of a peer of the batch. Without one, it reads that peer again.
+    /// Handles a peer's answer to the batch. If `record` is `None`, reads from that peer again.
     pub(super) fn take_batch_answer(self: &Arc<Self>, from: NodeIndex, record: Option<Record>) {
         let mut run = self.lock();
         let Some(BatchedRead { known, .. }) = run.state.take_batched(from) else { return };

@@ -1,4 +1,4 @@
-//! What puts derive from the topology, cached so that their work does not grow with the cluster.
+//! Caches the topology lookups of puts, so that their cost does not grow with the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};

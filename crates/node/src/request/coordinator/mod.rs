@@ -131,7 +131,7 @@ struct Inner {
     lookups: lookups::Lookups,
     slow_replicas: SlowReplicas,
     tasks: Tasks,
-    /// One for each request thread, so that they rarely contend.
+    /// One timer queue for each request thread, so that they rarely contend.
     timers: Vec<Arc<TimerQueue>>,
     tracer: Tracer,
 }

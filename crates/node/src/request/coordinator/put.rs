@@ -89,7 +89,8 @@ impl Coordinator {
         let params = put.params();
         let Put { target, body, context, expiry, deadline, .. } = put;
         let conflict = target.keyspace.conflict;
-        // Not only in Redis databases: the keyspace may become one before all replicas have the deletion.
+        // A deletion keeps its context even outside Redis databases: the keyspace may become a database before all replicas have
+        // the deletion.
         let keeps_context = body == CellBody::Tombstone
             && conflict == Conflict::Siblings
             && target.view.topology.cluster_version() >= ClusterVersion::V3;

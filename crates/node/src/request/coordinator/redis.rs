@@ -74,7 +74,7 @@ impl Coordinator {
         });
     }
 
-    /// The same for one operation, if the local record is in memory and is enough for `get`.
+    /// The fast path of `redis_read` for one operation, if the local record is in memory and satisfies `get`.
     pub(in crate::request) fn redis_read_alone(
         &self,
         get: &Get,
@@ -229,7 +229,7 @@ impl Coordinator {
             };
             let wanted =
                 page.items.iter().filter(|found| found.record.as_ref().is_none_or(is_wanted));
-            // A copy frees the page.
+            // Copy the keys, so that they do not keep the page's buffer alive.
             items.extend(wanted.map(|Found { stored, .. }| {
                 (stored.token(), Bytes::copy_from_slice(&stored.user_key()))
             }));

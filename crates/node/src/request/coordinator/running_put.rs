@@ -53,7 +53,7 @@ pub(super) struct PutOperation {
     is_deletion: bool,
     /// The record, once there is one. Set with the [`Run`] locked.
     minted: OnceLock<Minted>,
-    /// The proposal whose offer the record is, for a serial key. Its acknowledgements are votes.
+    /// For a serial key, the proposal that offers this record. Acknowledgements then count as votes.
     proposal: Option<Arc<Mutex<Proposal>>>,
 }
 
@@ -226,7 +226,7 @@ impl RunningPut {
     ) {
         let Some(proposal) = &self.operation.proposal else { return };
         if let Vote::Ended(time) = vote {
-            // Otherwise a majority could continue in a term that this replica will never accept.
+            // End the terms locally too. Otherwise a majority could continue in a term that the voting replica will never accept.
             self.coordinator
                 .inner
                 .replica
@@ -289,13 +289,13 @@ impl RunningPut {
         self.operation.minted.get().expect("the machine gets no input before the mint")
     }
 
-    /// Its stamp, and the datacenters that are not known to store its record.
+    /// The put's stamp, and the datacenters that are not known to store its record.
     pub(super) fn unstored(&self) -> (WallTime, Vec<DcIndex>) {
         let run = self.lock();
         (run.state.stamp, run.machine.lacking().into_iter().map(|(dc, _)| dc).collect())
     }
 
-    /// The replicas that have not acknowledged, each with its stamp.
+    /// The replicas that have not acknowledged, each with the put's stamp.
     pub(super) fn unacknowledged(&self) -> Vec<(NodeIndex, WallTime)> {
         let run = self.lock();
         run.machine.unacknowledged().map(|node| (node, run.state.stamp)).collect()

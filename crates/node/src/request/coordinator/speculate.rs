@@ -60,7 +60,7 @@ impl Coordinator {
             .filter(|read| self.is_silent(read.node, read.since));
         let replaced = match gone.count() {
             0 => 0,
-            // Two partners may replace one peer.
+            // Replacing one peer may take two reads: the old and the new owner of a moving partition.
             all if all == overdue.len() => reads.into(),
             some => u64::try_from(some).unwrap_or(0).min(reads.into()),
         };

@@ -8,7 +8,8 @@ use atoll_protocol::time::MonoTime;
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The square root of the most keyspaces: 256 bytes of digests, and about 32 definitions in a bucket.
+/// The number of buckets: the square root of the keyspace limit. This gives 256 bytes of digests, and about 32 definitions per
+/// bucket.
 const BUCKETS: u8 = 32;
 
 /// Exchanges within [`PERIOD`] with peers that have the same definitions. One is enough unless it fails.
@@ -37,7 +38,7 @@ impl BucketDigests {
         Self(digests)
     }
 
-    /// `None` for the empty payload of an older node.
+    /// Decodes the digests; `None` for the empty payload of an older node.
     pub(super) fn decode(payload: &[u8]) -> Option<Self> {
         let (digests, rest) = payload.as_chunks();
         (digests.len() == usize::from(BUCKETS) && rest.is_empty())
@@ -48,7 +49,7 @@ impl BucketDigests {
         self.0.iter().flat_map(|digest| digest.to_le_bytes()).collect()
     }
 
-    /// Those of `keyspaces`, which have these digests, that a node with `theirs` may lack.
+    /// The keyspaces in the buckets whose digests differ from `theirs`. `self` must be the digests of `keyspaces`.
     pub(super) fn differing(&self, keyspaces: &KeyspaceMap, theirs: &Self) -> KeyspaceMap {
         if self == theirs {
             return KeyspaceMap::default();

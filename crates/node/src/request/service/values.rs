@@ -17,7 +17,7 @@ use crate::store::replica::StoredKey;
 pub(super) enum ValueForm {
     /// The bytes of strings. Flags are left out.
     Bytes,
-    /// The same for a backup, which must not lose flags.
+    /// Like `Bytes`, but for a backup, which must not lose flags.
     Plain,
     /// Tagged values.
     Tagged,
@@ -61,7 +61,7 @@ pub(super) fn values(
     }
 }
 
-/// The same as their descriptions, and their concatenated bytes.
+/// The metadata of a record's visible values, and their concatenated bytes.
 pub(super) fn visible_cells(
     key: &StoredKey,
     record: &Record,

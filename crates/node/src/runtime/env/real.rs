@@ -15,7 +15,8 @@ const EXIT_INTERNAL: i32 = 1;
 
 /// The environment of a real process. Must be used inside a tokio runtime.
 pub struct RealEnv {
-    /// By a clock that counts suspensions. To deadlines, ages and the cluster's time, a suspension is then an ordinary pause.
+    /// The start time, on a clock that keeps running while the machine is suspended. Deadlines, ages and the cluster's time
+    /// therefore see a suspension as an ordinary pause.
     start: Duration,
     runtime: tokio::runtime::Handle,
     background: BackgroundThreads,
@@ -104,7 +105,7 @@ impl EnvBackend for RealEnv {
         // tokio's clock omits suspensions, so the offset between the two clocks is not constant.
         let mono = self.mono();
         let now = Instant::now();
-        // A time in the past stays there, or the timer would wait for tokio's next tick.
+        // Keep a past deadline in the past, or the timer would wait for tokio's next tick.
         let instant = now.checked_sub(mono.since(at)).unwrap_or(now) + at.since(mono);
         Box::pin(tokio::time::sleep_until(instant.into()))
     }

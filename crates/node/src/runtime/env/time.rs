@@ -21,9 +21,9 @@ const OWN_CLOCK: i64 = i64::MIN;
 pub(crate) enum PeerClocks {
     /// No peer has answered since the start.
     Unknown,
-    /// Most agree with it, or none contradicts it.
+    /// Most peers agree with this node's time, or none contradicts it.
     Agreeing,
-    /// No majority supports it.
+    /// No majority agrees with this node's time.
     Spread(RangeInclusive<i64>),
 }
 
@@ -86,7 +86,7 @@ impl Env {
         !agree(machine, anchor) && !agree(machine, checked)
     }
 
-    /// The earliest and the latest that the time can be, for decisions that destroy data. `None` if they must wait.
+    /// Lower and upper bounds on the current time, for decisions that destroy data. `None` if those decisions must wait.
     pub(crate) fn wall_bounds(&self) -> Option<RangeInclusive<WallTime>> {
         if self.is_clock_in_doubt() {
             return None;

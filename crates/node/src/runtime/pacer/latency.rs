@@ -32,7 +32,7 @@ pub(super) struct Latency {
     last_samples: u32,
     /// The number of windows, from this one on, that background work affects.
     background_windows: u8,
-    /// In microseconds.
+    /// The baseline p99, in microseconds.
     baseline: Option<u64>,
     lowest_p99: u64,
     pressure: usize,
@@ -84,7 +84,7 @@ impl Latency {
         self.last_samples
     }
 
-    /// From 0 to [`PRESSURE_MAX`], or `None` if the last window had too few samples.
+    /// The current pressure, from 0 to [`PRESSURE_MAX`], or `None` if the last window had too few samples.
     pub(super) fn pressure(&self) -> Option<usize> {
         (self.last_samples >= SAMPLES_MIN).then_some(self.pressure)
     }

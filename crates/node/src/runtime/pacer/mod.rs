@@ -30,10 +30,10 @@ const PAUSE_MIN: Duration = Duration::from_millis(1);
 /// What one client request adds to a leaky bucket that drains in real time. It fills above 50 requests per second.
 const REQUEST_WEIGHT: Duration = Duration::from_millis(20);
 
-/// The content of that bucket from which the node counts as busy.
+/// The level of the request bucket at which the node counts as busy.
 const BUCKET_BUSY: Duration = Duration::from_millis(60);
 
-/// The capacity of that bucket.
+/// The capacity of the request bucket.
 const BUCKET_MAX: Duration = Duration::from_millis(240);
 
 /// The size of a step at the lowest pressure. Requests wait about 0.4 ms while it is encrypted and sent.
@@ -58,7 +58,7 @@ pub enum WorkClass {
 }
 
 impl WorkClass {
-    /// Its percentage of the time at `pressure`, which is `None` if too few requests are timed.
+    /// The class's percentage of the time at `pressure`, which is `None` if too few requests are timed.
     fn share(self, pressure: Option<usize>) -> u32 {
         let shares: [u32; PRESSURE_MAX + 1] = match self {
             Self::Transfer if !seeded_bug(Mutant::ReliefStarves) => [80, 70, 60, 50, 40],
@@ -167,7 +167,7 @@ impl Pacer {
         }
     }
 
-    /// The percentage of the time that `class` gets on a busy node. Asking counts as background work.
+    /// The percentage of the time that `class` gets on a busy node. Calling this counts as background work.
     pub(crate) fn share(&self, class: WorkClass, now: MonoTime) -> u32 {
         let mut state = self.state.lock();
         state.latency.at(now).note_background();

@@ -219,7 +219,7 @@ impl RawStorage {
         self.check_within(Memory::of_process().limit, problems)
     }
 
-    /// The same for a process that may use `memory_limit` bytes.
+    /// Like `check`, for a process that may use `memory_limit` bytes.
     pub(super) fn check_within(
         &self,
         memory_limit: Option<u64>,

@@ -83,7 +83,7 @@ impl TelemetrySection {
         Self { otlp, otlp_headers_file, interval, slow_request, log_level, log_keys }
     }
 
-    /// The released keys, and the headers file.
+    /// Splits the section into the keys of `RawTelemetry` and the path of the headers file.
     pub(super) fn split(self) -> (RawTelemetry, Option<PathBuf>) {
         let Self { otlp, otlp_headers_file, interval, slow_request, log_level, log_keys } = self;
         (RawTelemetry { otlp, interval, slow_request, log_level, log_keys }, otlp_headers_file)

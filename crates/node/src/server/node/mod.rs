@@ -147,7 +147,7 @@ impl Node {
         !topology.has_known_voters() || named == Some(own)
     }
 
-    /// Whether it knows that it was removed from the cluster.
+    /// Whether the node knows that it was removed from the cluster.
     pub fn is_removed(&self) -> bool {
         self.deps.cluster.is_removed()
     }
@@ -157,7 +157,7 @@ impl Node {
         self.directory.own().generation
     }
 
-    /// Whether it declines writes with a TTL because it does not know the time.
+    /// Whether the node declines writes with a TTL because it cannot trust its clock.
     pub fn is_clock_disputed(&self) -> bool {
         self.deps.cluster.health.has(Impairment::ClockDisputed) || self.deps.env.is_clock_in_doubt()
     }
@@ -274,7 +274,7 @@ impl Node {
         }
     }
 
-    /// Resolves once it knows which cluster it belongs to: at once, unless it is a founder with a new data directory.
+    /// Resolves once the node knows which cluster it belongs to: at once, unless it is a founder with a new data directory.
     async fn founded(&self) {
         if self.directory.is_on_hold() {
             tracing::info!(wait = %humantime::format_duration(FOUNDING_WAIT), "the data directory is new: waiting for calls from an existing cluster");
@@ -282,7 +282,7 @@ impl Node {
             tokio::select! {
                 biased;
                 () = replica.decided(env.mono().after(FOUNDING_WAIT + DRAIN_MAX)) => {}
-                // Members cannot send their topology to such a node.
+                // Members cannot send their topology to a node whose certificate is revoked.
                 () = self.transport.reported_revoked() => {
                     cluster.note_foreign(atoll_protocol::ids::Epoch(2));
                     conditions.raise(ConditionKind::Removed, "", REVOKED_FOUNDER);

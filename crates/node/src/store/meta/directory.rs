@@ -50,12 +50,12 @@ pub struct KnownNode {
 }
 
 impl OwnDirectory {
-    /// Whether it was created empty and has never been refilled.
+    /// Whether the directory was created empty and has never been refilled.
     pub(crate) fn is_original(&self) -> bool {
         self.generation == 0 && self.memory == Memory::Complete
     }
 
-    /// Whether it has never served as a replica, so that it holds no record that the cluster may have deleted since.
+    /// Whether the directory has never served as a replica, so that it holds no record that the cluster may have deleted since.
     pub(crate) fn is_unused(&self) -> bool {
         self.is_original() && self.standing == ServingState::Unconfirmed
     }

@@ -45,7 +45,7 @@ impl Meta {
         self.read(FIRST_START)
     }
 
-    /// Stores it durably.
+    /// Durably stores how the directory was created.
     ///
     /// # Errors
     /// [`MetaError`].

@@ -29,7 +29,7 @@ pub struct Frontiers {
     stored: RwLock<BTreeMap<(KeyspaceId, Partition), Arc<PurgeFrontier>>>,
     /// Open cuts by partition, oldest first. Every mint updates those of its partition.
     cuts: Sharded<BTreeMap<Partition, VecDeque<OpenCut>>>,
-    /// For each partition, the timestamp up to which the terms of serial keys have ended.
+    /// For each partition, the timestamp up to which the Paxos terms of serial keys have ended.
     ended: RwLock<BTreeMap<Partition, Timestamp>>,
 }
 

@@ -26,7 +26,7 @@ pub(crate) struct Span {
     pub(crate) first: Partition,
     /// Inclusive.
     pub(crate) last: Partition,
-    /// The list of the reply that gets their keys.
+    /// The index of the list in the reply that receives these partitions' keys.
     pub(crate) list: u16,
     pub(crate) told: Told,
 }

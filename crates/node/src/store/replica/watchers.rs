@@ -29,7 +29,7 @@ const TIMEOUT_SLACK: Duration = Duration::from_secs(1);
 /// Shorter polls keep their exact timeouts.
 const SHARED_WAIT_MIN: Duration = Duration::from_secs(10);
 
-/// The most polls with one timeout. Their passes delay other requests by a few milliseconds.
+/// The most polls that share one timeout. Their feed passes delay other requests by a few milliseconds.
 const POLLS_PER_TIMEOUT: usize = 32;
 
 #[derive(Default)]

@@ -77,7 +77,7 @@ impl Action {
         self
     }
 
-    /// Only its name and object, so that similar refusals are counted together.
+    /// Keeps only the action's name and object, so that similar refusals are counted together.
     pub(crate) fn without_details(self) -> Self {
         Self { details: BTreeMap::new(), ..self }
     }

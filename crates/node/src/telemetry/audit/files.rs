@@ -126,7 +126,7 @@ impl Segment {
         Ok(Self { file: disk.open(&path, OpenHow::Create)?, path, length: 0 })
     }
 
-    /// Whether it has room, and an operator has not moved or truncated it.
+    /// Whether the segment has room, and an operator has not moved or truncated it.
     fn is_usable(&self, disk: &dyn Disk) -> bool {
         let length: io::Result<u64> =
             disk.open(&self.path, OpenHow::Read).and_then(|file| file.len());

@@ -92,7 +92,7 @@ struct State {
 }
 
 impl AuditLog {
-    /// It touches the disk only when there is something to write.
+    /// Creates the log. It touches the disk only when there is something to write.
     pub(crate) fn new(
         env: Env,
         tasks: Tasks,

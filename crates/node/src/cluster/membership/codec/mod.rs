@@ -20,7 +20,8 @@ use super::member::Member;
 /// The size of an encoded member.
 const MEMBER_BYTES: usize = 16;
 
-/// The members in the reply to an announcement. A node announces itself to every peer, so it learns of each one this often.
+/// The most members listed in the reply to an announcement. A node announces itself to every peer, so each member appears in
+/// about this many replies.
 const FEED_MEMBERS_MAX: usize = 8;
 
 /// Reads and writes packets.

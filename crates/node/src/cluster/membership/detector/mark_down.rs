@@ -48,7 +48,8 @@ impl Detector {
         });
     }
 
-    /// Two observers are always found while a large cluster connects, so they do not outweigh many peers that hear the node.
+    /// Whether enough observers report `node` as silent, and not many peers hear it. While a large cluster connects, two
+    /// observers can always be found, so they alone are not enough.
     fn may_mark_down(&self, node: NodeIndex) -> bool {
         self.silence.observers(node).len() >= observers_needed(self.subjects.len() + 1)
             && self.heard_by(node) != Some(HeardBy::Many)

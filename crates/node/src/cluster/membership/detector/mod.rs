@@ -102,7 +102,7 @@ pub(super) struct Detector {
     held: BTreeMap<(Pool, NodeIndex), Timer<Member>>,
     published: Arc<Suspicions>,
     published_at: MonoTime,
-    /// When the changes since then are published; `None` without any.
+    /// When the pending changes will be published; `None` if there are none.
     publish_at: Option<MonoTime>,
 }
 
@@ -119,9 +119,9 @@ enum Timeout {
 struct Subject {
     /// The pool that decides the peer's state.
     judge: Pool,
-    /// When it became a member. Its silence counts from then.
+    /// When the peer became a member. Its silence counts from then.
     added: MonoTime,
-    /// How many peers hear it. Current only while it is silent or suspect.
+    /// How many peers hear this peer. Current only while it is silent or suspect.
     heard_by: HeardBy,
     /// When the peer first sent on its current link; `None` without a link.
     greeted: Option<MonoTime>,

@@ -34,7 +34,7 @@ impl Detector {
         self.publish_at.get_or_insert(earliest.max(now));
     }
 
-    /// If it is due, decides the held suspicions, recomputes all states, and emits an effect for each change.
+    /// If a publication is due, decides the deferred suspicions, recomputes all states, and emits an effect for each change.
     pub(super) fn publish(&mut self, now: MonoTime, effects: &mut Vec<Effect>) {
         if self.publish_at.is_none_or(|due| now < due) {
             return;

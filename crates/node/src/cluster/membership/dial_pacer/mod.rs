@@ -35,7 +35,7 @@ const SLOT_TIME_MIN: Duration = Duration::from_millis(25);
 /// The slot time on the busiest machine.
 const SLOT_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// The wake-ups that a handshake needs on both sides. Each is as late as a timer.
+/// The task wake-ups in one handshake, on both sides. Each is assumed to be delayed as much as a timer.
 const HANDSHAKE_WAKEUPS: u32 = 8;
 
 /// How long a slow handshake determines the slot time.
@@ -43,7 +43,7 @@ const REMEMBERED_FOR: Duration = Duration::from_secs(2);
 
 /// The backoff grows by a second for this many unreachable peers, up to [`BACKOFF_SECONDS_MAX`].
 const PEERS_PER_BACKOFF_SECOND: usize = 8;
-/// Reached with 64 unreachable peers.
+/// The longest backoff, which is reached with 64 unreachable peers.
 const BACKOFF_SECONDS_MAX: usize = 8;
 
 /// Whether the previous attempt to reach a peer has failed.
@@ -66,7 +66,7 @@ pub(super) struct DialPacer {
     pub(super) recovered: Notify,
 }
 
-/// Counts a peer as unreachable until it is dropped.
+/// Counts a peer as unreachable until this guard is dropped.
 pub(super) struct Unreachable<'a>(&'a DialPacer);
 
 impl DialPacer {

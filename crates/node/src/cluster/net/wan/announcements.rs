@@ -26,7 +26,7 @@ pub(crate) enum HeardBy {
     /// All peers report it as silent.
     None,
     Few,
-    /// More than a small cluster has, counting those whose report is unknown.
+    /// More peers than a small cluster has, including those whose silence report is unknown.
     Many,
 }
 
@@ -41,7 +41,7 @@ struct Received {
     peers: BTreeMap<NodeIndex, Announced>,
     /// The silence reports, by digest.
     reports: BTreeMap<NonZeroU64, SharedReport>,
-    /// By target and holder.
+    /// The announced hint backlogs, keyed by target and by the node that holds the hints.
     backlogs: BTreeMap<(NodeIndex, NodeIndex), OutageBacklog>,
 }
 
@@ -71,7 +71,7 @@ impl Announcements {
         let announced =
             Announced { digest, wan: extensions.wan.map(|wan| *wan).unwrap_or_default() };
         let mut received = self.received.lock();
-        // Taken out, so that the list survives if `peer` is its only sender.
+        // Take the report out first, so that its list survives if `peer` is its only sender.
         let mut report = received.reports.remove(&digest).unwrap_or_default();
         if received.peers.get(&peer) != Some(&announced) {
             received.remove(peer);
@@ -99,7 +99,7 @@ impl Announcements {
         own.extend(state.map(|state| (target, state)));
     }
 
-    /// This node's announcement, without demands.
+    /// This node's announcement, without bandwidth demands.
     pub(crate) fn own(&self) -> WanGossip {
         let mut gossip = WanGossip::default();
         for (target, state) in &*self.own.lock() {
@@ -130,7 +130,7 @@ impl Announcements {
         report.and_then(|report| report.hears(node)) == Some(true)
     }
 
-    /// Whether a peer that `counts` is known to hear `node`. The function must take no lock of a peer.
+    /// Whether a peer selected by `counts` is known to hear `node`. The function must take no lock of a peer.
     pub(crate) fn is_heard(&self, node: NodeIndex, counts: impl Fn(NodeIndex) -> bool) -> bool {
         self.received.lock().senders(node, Some(true)).any(counts)
     }

@@ -27,7 +27,7 @@ pub(super) struct Compressor {
 }
 
 impl Compressor {
-    /// Compresses the body of `bundle` if its scope allows that and it pays.
+    /// Compresses the body of `bundle` if its scope allows that and enough bytes are saved.
     pub(super) fn compress(&mut self, scope: Scope, bundle: &mut Bundle) {
         let length = bundle.body.len();
         if scope == Scope::Mixed || length < BODY_BYTES_MIN {

@@ -13,10 +13,10 @@ use atoll_protocol::wan::Path;
 /// An idle connection gets a heartbeat after this time, instead of unchanged gossip. It is shorter than QUIC's keep-alive interval.
 const INTERVAL: Duration = Duration::from_millis(980);
 
-/// The interval after an answer. It is longer, so that the heartbeats of the two sides do not cross.
+/// The interval after a heartbeat that answered the peer's. It is longer, so that the heartbeats of the two sides do not cross.
 const INTERVAL_AFTER_ANSWER: Duration = Duration::from_millis(1_030);
 
-/// When the peer is heard at least this long after the last packet to it, it is answered with a heartbeat.
+/// A packet from the peer is answered with a heartbeat if nothing was sent to the peer for this long.
 const ANSWER_AFTER: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
@@ -33,7 +33,7 @@ struct Timer {
 }
 
 impl Heartbeats {
-    /// Gives a connection heartbeats, unless it has them.
+    /// Starts the heartbeat timer of a connection, unless it is already running.
     pub(super) fn start(&mut self, id: u64) {
         self.queue.insert((self.timers.entry(id).or_default().due, id));
     }

@@ -42,7 +42,7 @@ struct State {
     heartbeats: Heartbeats,
     is_uncompressed: bool,
     saved_bytes: u64,
-    /// The demand that the neighbours know.
+    /// The bandwidth demand last announced to the other nodes of this datacenter.
     announced: u64,
 }
 
@@ -146,7 +146,7 @@ impl WanPath {
         Ok(())
     }
 
-    /// Counts a datagram of the failure detector. It replaces a heartbeat, unless that must be reliable.
+    /// Counts a datagram of the failure detector. It replaces a heartbeat, unless the heartbeat must be reliable.
     pub(in crate::cluster::net) fn on_datagram_sent(&self, id: LinkId, bytes: usize) {
         let mut state = self.state.lock();
         let now = self.env.mono();
@@ -184,7 +184,7 @@ impl WanPath {
         Ok(frames)
     }
 
-    /// When the oldest frame of `class` was queued that `peer` has not received.
+    /// The time at which the oldest undelivered frame of `class` was queued for `peer`.
     pub(in crate::cluster::net) fn undelivered_since(
         &self,
         peer: NodeIndex,

@@ -231,7 +231,8 @@ impl Moves {
         progress
     }
 
-    /// Starts rejecting requests planned before `keyspace` became joint in epoch `since`. Returns whether the seal is in place.
+    /// Starts rejecting requests planned before `keyspace` entered its joint phase in epoch `since`. Returns whether the seal is
+    /// in place.
     pub(super) fn seal_keyspace(&self, keyspace: KeyspaceId, since: Epoch) -> bool {
         let Deps { cluster, replica, .. } = &self.inner.deps;
         let view = cluster.view();
@@ -297,7 +298,8 @@ impl Moves {
         has_copied
     }
 
-    /// Whether this node or the neighbour `node` is still joining. Copying without it would send its share over the WAN twice.
+    /// Whether this node or `node`, in the same datacenter, is still joining. Copying without `node` would send its partitions
+    /// over the WAN twice.
     fn is_about_to_meet(&self, node: NodeIndex) -> bool {
         let cluster = &self.inner.deps.cluster;
         let (topology, own) = (&cluster.view().topology, cluster.own());

@@ -150,7 +150,7 @@ impl Proposals {
         self.0.push((proposed.epoch(), proposed.digest()));
     }
 
-    /// [`was_decided`] for any of them. Forgets those that have lost.
+    /// Applies [`was_decided`] to each proposal, to find whether one led to `topology`. Forgets the proposals for past epochs.
     fn led_to(&mut self, topology: &Topology) -> Option<bool> {
         let mut outcomes = self.0.iter().map(|next| was_decided(*next, topology));
         let outcome = outcomes.find(|outcome| *outcome != Some(false));
@@ -316,7 +316,7 @@ impl Epochs {
             if is_same && !always_needs_vote(&edits) {
                 return Ok(topology);
             }
-            // Planning can take all the time, so the first ballot must not lose against this voter's own promise.
+            // Planning can take until the deadline, so the first ballot must not lose against this voter's own promise.
             if source == Source::Accepted {
                 round = self.last_vote().await.map_or(round, |vote| round.max(vote.promised.round));
             }

@@ -39,7 +39,8 @@ const FORGOTTEN: Duration = Duration::from_secs(10);
 /// If more nodes than this have unrecorded data directories, one of them records all, instead of each taking an epoch.
 const SINGLE_DIRECTORIES_MAX: usize = 4;
 
-/// How long after its start a new node leaves its directory to a shared proposal. Autoscaling waits at least five minutes for it.
+/// How long after its start a new node waits for another node to record its data directory in a shared proposal. Autoscaling
+/// waits at least five minutes for that record.
 const SHARED_PROPOSAL_WAIT: Duration = Duration::from_secs(60);
 
 /// Follows the newest topology.
@@ -149,7 +150,7 @@ impl Follower {
             return self.epochs.name_newcomers(&topology, &newcomers, deadline).await;
         }
         let unnamed = || Some(vec![Edit::Directories(self.epochs.unnamed_directories(&topology)?)]);
-        // Every proposal renews the voters.
+        // An empty proposal is enough, because every proposal updates the set of voters.
         let renewal = || self.epochs.lacks_voters(&topology).then(Vec::new);
         let Some(edits) = unnamed().or_else(renewal) else { return Ok(()) };
         self.epochs.change(edits, deadline).await.map(drop)

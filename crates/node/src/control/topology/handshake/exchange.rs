@@ -19,7 +19,7 @@ const TOPOLOGY_ID: u64 = u64::MAX - 1;
 /// The timeout of each step: two round trips of 300 ms, and the time to send some megabytes.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The most that is kept of other frames: a round trip of 250 ms at 1 Gbit/s.
+/// The buffer limit for frames that arrive during the handshake: a round trip of 250 ms at 1 Gbit/s.
 const KEPT_BYTES_MAX: usize = 32 << 20;
 
 /// A link during its handshake. Errors are reasons for closing it.
@@ -63,7 +63,7 @@ impl<'a> Exchange<'a> {
         self.read_until(|frame| is_reply(frame, TOPOLOGY_ID).then(|| frame.payload.clone())).await
     }
 
-    /// Lets the peer fetch the topology. It has finished when it closes the link, or sends anything else.
+    /// Lets the peer fetch the topology. The peer has finished when it closes the link, or sends anything else.
     pub(super) async fn offer_topology(&mut self) {
         if self.kept.is_empty() {
             let _ = self.peer_epoch().await;

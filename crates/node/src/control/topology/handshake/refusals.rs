@@ -64,7 +64,7 @@ impl Epochs {
         self.end_refusals(|refused, _| refused == name);
     }
 
-    /// Decodes a peer's topology of `epoch`. One that is intact but not readable takes this node out of service.
+    /// Decodes a peer's topology of `epoch`. An intact topology that this release cannot read takes this node out of service.
     pub(in crate::control::topology) fn read_topology(
         &self,
         document: &[u8],

@@ -36,13 +36,13 @@ pub(super) const TRANSFERS_MAX: usize = 4;
 /// The largest piece: 40 MB/s from one peer at a round trip of 100 ms.
 const PIECE_BYTES_MAX: u32 = 4 << 20;
 
-/// The first piece, which a slow link can deliver in time.
+/// The size of the first piece, small enough for a slow link to deliver in time.
 const PIECE_BYTES_FIRST: u32 = 256 << 10;
 
 /// The smallest piece. Requests wait while it is encrypted and sent, for about 0.1 ms.
 const PIECE_BYTES_MIN: u32 = 32 << 10;
 
-/// The rate that the round trip should allow beside requests: 25 MB/s.
+/// The target rate while the node serves requests: 25 MB/s. Multiplied by the round-trip time, it gives the piece size.
 const BUSY_BYTES_PER_MICRO: u32 = 25;
 
 /// Pieces grow while they take less than this, far below the timeout of a call.
@@ -238,7 +238,7 @@ impl Initiator {
             for (key, record) in std::mem::take(&mut piece.records) {
                 let key =
                     StoredKey::parse(key).filter(|key| piece.covers(key)).ok_or_else(unexpected)?;
-                // The peer may not know of the erasure yet.
+                // The peer may not know yet that the keyspace was erased.
                 if !StoredKey::keyspace_in(key.as_bytes()).is_some_and(|id| topology.is_erased(id))
                 {
                     match &piece.unpacker {

@@ -17,7 +17,7 @@ use crate::healing::repair::rounds::STEP_PARTITIONS;
 use crate::healing::repair::state::{Initiator, LocalReplica};
 use crate::healing::repair::{OwnedTree, Transfer};
 
-/// Attempts, each with the next owner. The comparison fetches what is still missing afterwards.
+/// The number of bulk copy attempts, each from the next owner. The comparison fetches what is still missing afterwards.
 const ATTEMPTS: usize = 3;
 
 /// How long after its start a node without data holds off anti-entropy while it finds out whether it must refill.

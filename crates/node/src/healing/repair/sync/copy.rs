@@ -97,7 +97,8 @@ impl Pass<'_> {
         trees
     }
 
-    /// Repairs `partitions` with `node`, unless it is this one. Returns those that it confirms, and records why any other failed.
+    /// Repairs `partitions` with `node`, unless that is the local node. Returns the partitions that `node` confirms, and records
+    /// why the others failed.
     async fn repair_with(
         &self,
         node: NodeIndex,

@@ -12,7 +12,7 @@ use super::plan::{Obstacles, PlacedTree, Plan, Runs};
 use super::{OTHER_TOPOLOGY, Syncs};
 use crate::deps::Deps;
 
-/// The call, which only nodes can make. All that accept it compute the same leaders.
+/// A peer-only call that asks a target node to sync the trees that it leads. All nodes that accept it compute the same leaders.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Lead {
     pub(super) id: u64,

@@ -37,7 +37,7 @@ use jobs::Jobs;
 use lead::Lead;
 use probe::Probe;
 
-/// Why a node's answer does not count while a change spreads.
+/// The reason reported for a node whose answer is ignored because a topology change is still propagating.
 const OTHER_TOPOLOGY: &str = "its topology or keyspaces differ; a change is still spreading";
 
 /// This node's part in all syncs.

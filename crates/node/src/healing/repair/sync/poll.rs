@@ -13,7 +13,7 @@ use super::probe::Probe;
 use super::{OTHER_TOPOLOGY, Syncs};
 use crate::cluster::state::View;
 
-/// Why a ready node is awaited.
+/// The reason reported for a node that is ready but still blocks the sync.
 const FACTORS_CHANGE: &str = "it is completing a change of replication factors";
 
 /// The results of probing all nodes.

@@ -12,7 +12,7 @@ use super::Syncs;
 use crate::deps::Deps;
 use crate::store::replica::Replica;
 
-/// The call, which only nodes can make.
+/// A peer-only call that checks whether a node is ready.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Probe {
     pub(super) planned: Epoch,

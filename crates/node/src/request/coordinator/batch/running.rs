@@ -34,11 +34,11 @@ use crate::telemetry::counters::Counter;
 
 pub(super) struct Batch {
     coordinator: Coordinator,
-    /// The plan of its most urgent get.
+    /// The plan of the batch's most urgent get.
     plan: GetPlan,
     began: MonoTime,
     keys: usize,
-    /// The number of replaced data directories when it began.
+    /// The number of replaced data directories when the batch began.
     replacements: u64,
     /// The partition of the first key, which selects the timer queue.
     partition: Partition,
@@ -47,11 +47,11 @@ pub(super) struct Batch {
 
 #[derive(Default)]
 struct State {
-    /// Empty once they are answered or detached.
+    /// The gets of the batch; empty once they are answered or detached.
     members: Group,
     /// Gets that wait for an overdue replica, with their positions in the batch.
     detached: Vec<(usize, Arc<RunningGet>)>,
-    /// The first one supplies the records.
+    /// The replicas being read. The first supplies the records.
     sources: Vec<Source>,
     deadlines: Deadlines,
 }
@@ -59,9 +59,9 @@ struct State {
 /// A replica that is read.
 struct Source {
     node: NodeIndex,
-    /// Passed on to detached gets.
+    /// The read in flight, which detached gets inherit.
     call: Option<Arc<SharedCall>>,
-    /// `None` until it has replied, and empty if it has failed.
+    /// `None` until the replica has replied, and empty if it has failed.
     answers: Option<Vec<Held>>,
 }
 
@@ -166,7 +166,7 @@ impl Batch {
         let answered = u16::try_from(state.sources.len()).unwrap_or(u16::MAX);
         let mut wall = None;
         for (position, member) in std::mem::take(&mut state.members).into_iter().enumerate() {
-            // A machine keeps the timeline for the slow request log.
+            // Slow gets are detached, because only a state machine keeps the timeline for the slow request log.
             let is_slow = slow_after.is_some_and(|slow| now.since(member.get.arrival.at) >= slow);
             let is_final = |record: &Record| {
                 !member.get.is_linearizable()

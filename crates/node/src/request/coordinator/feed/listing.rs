@@ -118,7 +118,7 @@ impl Feeds<'_> {
                 _ => None,
             }
         };
-        // The page's patience allows for one round trip, so a known restart is checked concurrently.
+        // The page's wait for slow nodes allows for one round trip, so a known restart is checked concurrently.
         let peers = &self.deps.peers;
         let expected = if node == self.deps.cluster.own() { None } else { peers.boot(node) };
         let (listed, checked) = join(ask(query), OptionFuture::from(expected.map(check))).await;
@@ -131,7 +131,7 @@ impl Feeds<'_> {
         Some((list, continuity))
     }
 
-    /// Checks that no delivered state can be lost. `setbacks` has the nodes that are not intact.
+    /// Checks that no delivered state can be lost. `setbacks` has the nodes that may have lost writes.
     fn check_history(
         &self,
         plan: &Plan<'_>,

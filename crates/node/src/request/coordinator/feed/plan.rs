@@ -25,7 +25,7 @@ pub(in crate::request::coordinator) struct QuorumChecks(
     Mutex<VecDeque<(Check, Option<Shortfall>)>>,
 );
 
-/// Everything that such a result depends on.
+/// The inputs that determine a cached quorum check.
 #[derive(PartialEq)]
 struct Check {
     placement: (Epoch, u64),
@@ -53,7 +53,7 @@ impl QuorumChecks {
     }
 }
 
-/// Selects nodes.
+/// A predicate that selects the nodes to count.
 pub(super) type Counts<'a> = &'a dyn Fn(NodeIndex) -> bool;
 
 /// A feed in one topology.
@@ -120,7 +120,7 @@ impl<'a> Plan<'a> {
         self.shortfall_at(checks, self.feed.level, self.feed.local, counts)
     }
 
-    /// The datacenters whose `LOCAL_QUORUM` writes a page covers, if it has all that the selected nodes listed.
+    /// The datacenters whose `LOCAL_QUORUM` writes a page covers, if the page includes every key that the selected nodes listed.
     pub(super) fn covered(&self, checks: &QuorumChecks, counts: Counts<'_>) -> BTreeSet<DcIndex> {
         // The other levels include a majority in each datacenter that they query.
         let is_covered = |dc: &DcIndex| {

@@ -30,7 +30,7 @@ use crate::telemetry::Arrival;
 /// The shortest pause for a proposer to complete its write: about one sync.
 const PROPOSER_PAUSE: Duration = Duration::from_millis(2);
 
-/// The number of such pauses. Each is twice as long as the previous one.
+/// The number of pauses for a proposer. Each is twice as long as the previous one.
 const PROPOSER_PAUSES: u32 = 4;
 
 /// Whether a record that a quorum holds can be delivered. The consumer applies its expiry.
@@ -39,7 +39,7 @@ pub(super) fn is_decided(record: &Record) -> bool {
 }
 
 impl Feeds<'_> {
-    /// The state of a key, and the listers that it does not cover, with their sequence numbers.
+    /// Returns the state of a key, and the nodes whose listed records that state does not cover, with their sequence numbers.
     pub(super) async fn reconcile(
         &self,
         plan: &Plan<'_>,

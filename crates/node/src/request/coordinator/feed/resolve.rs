@@ -157,7 +157,7 @@ impl Feeds<'_> {
         }
     }
 
-    /// The records of the first items, as far as the replies reach.
+    /// Fetches the records of the first items, as many as fit in the replies.
     async fn fetch(&self, plan: &Plan<'_>, lists: &Lists, items: &[Item]) -> Vec<Fetched> {
         let bytes_max = plan.feed.keyspace.record_bytes_max as usize;
         // Differing records are fetched only to learn their sizes, where the limit alone would reduce the concurrency.

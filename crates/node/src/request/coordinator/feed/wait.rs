@@ -20,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const LIFETIME_DIVISOR: u32 = 4;
 
 impl Feeds<'_> {
-    /// Waits until the next pass may have a state, but not beyond `until`.
+    /// Waits until the next pass may return a change, but not beyond `until`.
     pub(crate) async fn wait(&self, feed: &Feed, cursor: &mut Cursor, until: MonoTime) {
         let env = &self.deps.env;
         let now = env.mono();
@@ -54,7 +54,7 @@ impl Feeds<'_> {
         }
     }
 
-    /// Ends the abandoned wait `id` on the other nodes. One that misses this keeps it until its deadline.
+    /// Ends the abandoned wait `id` on the other nodes. A node that misses the message keeps the wait until its deadline.
     pub(crate) async fn end_wait(&self, feed: &Feed, id: u64) {
         let Ok(plan) = Plan::new(feed, self.deps.cluster.view(), feed.deadline) else { return };
         let deadline = self.patience(&plan);

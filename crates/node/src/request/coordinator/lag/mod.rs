@@ -153,7 +153,7 @@ impl Coordinator {
             let is_new = |dc: &DcIndex| keyspace.replicas_in(&view.topology, *dc) == 0;
             let next = keyspace.next_pairs(&view.topology).filter(|(_, factor)| *factor > 0);
             state.filling.extend(next.map(|(dc, _)| dc).filter(is_new));
-            // Including the partitions of other nodes: this one may still have hints for a partition that it has handed over.
+            // Include the partitions of other nodes: this node may still have hints for a partition that it has handed over.
             for partition in view.topology.partitions().iter() {
                 let mut by_dc = BTreeMap::<DcIndex, Vec<NodeIndex>>::new();
                 let replicas = view.replicas(keyspace, partition);

@@ -87,7 +87,7 @@ impl Coordinator {
                 }
                 false
             };
-            // The rest of the time is for another coordinator.
+            // Leave the client time to try another coordinator.
             env.until(now.after(CONNECTION_WAIT_MAX.min(left / 2)), connected).await == Some(true)
         };
         if !has_caught_up {
@@ -125,15 +125,15 @@ impl Coordinator {
         }
         let dc_of = |node| basis.view.dc_name(basis.view.topology.node(node)?.dc);
         basis.down.iter().any(|&node| {
-            // In this order, so that a connection between the two checks is not missed.
+            // Check liveness last, so that a connection between the two checks is not missed.
             (short.is_none() || short.as_ref() == dc_of(node))
                 && (self.is_expected(basis, node)
                     || self.inner.peers.liveness(node) == Liveness::Alive)
         })
     }
 
-    /// Whether the first attempt to dial `node` is pending, or another node hears it while this one has never been connected to it or
-    /// still has it marked down. A new node that has no peer yet expects all.
+    /// Whether `node` is likely to connect soon: the first dial is pending, or a peer hears it while this node has never been
+    /// connected to it or still has it marked down. A new node without any peer expects all nodes to connect.
     fn is_expected(&self, basis: &PlanBasis, node: NodeIndex) -> bool {
         let Inner { peers, cluster, replica, .. } = &*self.inner;
         let topology = &basis.view.topology;

@@ -36,7 +36,7 @@ pub(super) struct Listers {
     asked: BTreeMap<NodeIndex, Told>,
     lists: BTreeMap<NodeIndex, ReplicaList>,
     failed: BTreeSet<NodeIndex>,
-    /// Those that had not answered when a timer expired.
+    /// The replicas that had not answered when a timer expired.
     overdue: Vec<ReplicaSlot>,
 }
 

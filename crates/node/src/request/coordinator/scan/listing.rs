@@ -32,7 +32,7 @@ use crate::store::replica::{Span, SpanLists};
 /// The extra time for a listing compared with a get: a replica may yield to other requests for up to 200 ms.
 const LIST_ALLOWANCE: Duration = Duration::from_millis(200);
 
-/// Partitions or parts between two yields to other requests: less than a millisecond.
+/// The number of partitions or parts processed before yielding to other requests: less than a millisecond of work.
 const STEPS_PER_YIELD: usize = 256;
 
 /// The result of a round.

@@ -77,7 +77,7 @@ const WINDOW_KEYS: usize = 8_192;
 /// The maximum number of partitions in a round if they are large, or if each needs its own requests.
 const PARTITIONS_AT_ONCE: usize = 16;
 
-/// The same if the lists cross datacenters. Their requests take a sixteenth of a peer's outbox.
+/// Replaces `PARTITIONS_AT_ONCE` if the lists cross datacenters. Their requests take a sixteenth of a peer's outbox.
 const PARTITIONS_AT_ONCE_FAR: usize = 256;
 
 /// Round trip from which a replica counts as far: a page of [`WORK_MAX`] would have ten rounds at most.
@@ -300,7 +300,7 @@ impl Coordinator {
         Ok(filling.page.items)
     }
 
-    /// The reads of single keys may have asked former owners.
+    /// Replaces `Unavailable` with `NotServing` if this node's topology is stale: single-key reads may have asked former owners.
     pub(super) fn blame_stale_topology(&self, failure: Failure) -> Failure {
         self.blame_basis(&self.plan_basis(&self.inner.cluster.view(), []), failure)
     }
@@ -342,7 +342,8 @@ impl Coordinator {
             let is_sparse = is_whole && filling.page.examined <= filling.partitions as u64;
             let until =
                 if is_batched && is_sparse && rounds < GROWING_ROUNDS { latest } else { soon };
-            // A first round that ends among foreign keys is followed by another, so that cursors do not converge on such a key.
+            // A first round that ends among keys of other keyspaces is followed by another, so that cursors do not converge on
+            // such a key.
             let is_late =
                 env.mono() >= until && (is_whole || rounds > 1 || !filling.page.items.is_empty());
             if is_enough || filling.room().is_used_up() || is_late {

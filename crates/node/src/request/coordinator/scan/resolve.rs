@@ -28,7 +28,7 @@ pub(super) const READS_AT_ONCE: usize = 64;
 /// The number of such gets after which a round ends.
 const READS_MAX: usize = 256;
 
-/// Both limits apply to each partition of a round, up to this many.
+/// The two read limits above are multiplied by the number of partitions in a round, up to this many.
 const READING_PARTITIONS_MAX: usize = 4;
 
 impl Coordinator {

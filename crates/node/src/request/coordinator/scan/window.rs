@@ -8,9 +8,9 @@ use crate::store::replica::StoredKey;
 
 /// The leading partitions of a range.
 pub(super) struct Window {
-    /// Their stored keys within that range.
+    /// The range of stored keys that the window covers.
     pub(super) range: Range<Vec<u8>>,
-    /// Their numbers; never empty.
+    /// The partition numbers; never empty.
     pub(super) numbers: Range<u32>,
     /// Whether a request may name several partitions. Older nodes list only one.
     pub(super) is_batched: bool,

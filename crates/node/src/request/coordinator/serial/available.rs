@@ -21,7 +21,7 @@ impl Coordinator {
         let requests = Vec::from_iter(batch.iter().map(|pending| &pending.request));
         match self.run_round(&requests).await {
             Ok(all) => {
-                // Only the replies reach the client.
+                // The acknowledgement is a placeholder: only the Redis replies reach the client.
                 let acknowledged =
                     Acknowledged { context: Default::default(), siblings: 0, acked: 0, held: 0 };
                 let reply = SerialReply { outcome: Outcome::Applied(Version(0)), acknowledged };

@@ -164,7 +164,7 @@ impl Coordinator {
         }
     }
 
-    /// `first` in the latest topology, if this node still replicates it.
+    /// Locates the key of `first` in the latest topology, if this node still replicates it.
     pub(super) fn retarget(&self, first: &Target) -> Result<Target, Failure> {
         let view = self.inner.cluster.view();
         if view.topology.is_dropped_since(first.keyspace.id, first.planned()) {

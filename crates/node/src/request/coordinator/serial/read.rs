@@ -12,7 +12,8 @@ use super::{Decided, SerialChange};
 use crate::request::coordinator::{Answer, Coordinator, Get, GetAnswer};
 
 impl Get {
-    /// Whether its answer is decided, including whether the value has expired. A session needs nothing more.
+    /// Whether the get must return a result decided by consensus, including whether the value has expired. Such a result also
+    /// satisfies session guarantees.
     pub fn is_linearizable(&self) -> bool {
         self.target.keyspace.id.is_serial()
             && (read_level(self.level) == write_level(self.level)

@@ -39,7 +39,8 @@ impl Coordinator {
         self.forward(pending, proposers.into_vec(), failure);
     }
 
-    /// Forwards a client's change that this node could not propose, if another replica may do better. It has had no effect.
+    /// Forwards a client's change that this node could not propose, if another replica may do better. The change has had no
+    /// effect.
     pub(super) fn pass_on(&self, pending: Pending, failure: Failure) {
         if pending.request.hops > 0 || !is_of_one_node(&failure) {
             return (pending.answer)(Err(failure));

@@ -25,7 +25,7 @@ use crate::request::service::reports::Report;
 use crate::telemetry::audit::Action;
 
 impl AdminRequest {
-    /// Its description; `None` if it is not recorded.
+    /// The request's description for the audit log; `None` if the request is not audited.
     pub(in crate::request::service) fn action(&self, view: &View) -> Option<Action> {
         Some(match self {
             Self::Call(call) if call.effect() != Effect::Report => of_call(call.encode()),
@@ -38,7 +38,7 @@ impl AdminRequest {
             Self::Fault(FaultCommand::Set { nodes, fault }) => {
                 Action::new("fault.set").on(joined(nodes)).with("fault", describe_fault(*fault))
             }
-            // It changes nothing, but it reveals the password hashes.
+            // This request changes nothing, but it reveals the password hashes.
             Self::Catalog { keyspace: None, .. } => Action::new("backup.catalog"),
             Self::Call(_)
             | Self::Fault(FaultCommand::Show)
@@ -53,7 +53,8 @@ impl AdminRequest {
         })
     }
 
-    /// Whether it repeats a removal that is in progress or complete. The command line does so until it sees that the nodes have left.
+    /// Whether the request repeats a removal that is in progress or complete. The command line does so until it sees that the
+    /// nodes have left.
     pub(super) fn is_poll(&self, view: &View) -> bool {
         let Self::Change { change, .. } = self else { return false };
         matches!(change, Change::Remove { .. } | Change::Replace { .. } | Change::RemoveDc { .. })

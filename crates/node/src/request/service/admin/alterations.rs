@@ -38,14 +38,14 @@ const SPREAD_MAX: Duration = Duration::from_secs(1);
 pub(super) struct Alteration<'a> {
     pub(super) edits: &'a [KeyspaceEdit],
     pub(super) factors: &'a [(Name, u8)],
-    /// Only its extended settings are used; the others are among `edits`.
+    /// Only the extended settings are read from here. The TTL and the size limit are in `edits`.
     pub(super) settings: Option<&'a KeyspaceSettings>,
-    /// The epoch that it was planned for.
+    /// The epoch that the change was planned for.
     pub(super) expected: Option<Epoch>,
 }
 
 impl AdminService {
-    /// Checks that the extended ones among `settings` are valid, and that all nodes support them.
+    /// Checks that the extended settings in `settings` are valid, and that all nodes support them.
     pub(super) fn check_settings(&self, settings: &KeyspaceSettings) -> Result<(), Failure> {
         settings
             .check_extended()
@@ -183,7 +183,7 @@ fn inherited_grants(view: &View, name: &Name) -> Vec<KeyspaceEdit> {
     else {
         return Vec::new();
     };
-    // Closes it even if no grant is left.
+    // A grant and its revocation close the keyspace, even if there are no grants to inherit.
     let close =
         [KeyspaceEdit::Grant(name.clone(), Right::Read), KeyspaceEdit::Revoke(name.clone())];
     close
@@ -204,7 +204,7 @@ fn keyspace_to_change(
     let administers = |id| right_to(&view.topology, id, client) == Some(Right::Administer);
     let in_use = view.keyspace(name).map(|keyspace| keyspace.id);
     let dropped = view.dropped_keyspace(name).filter(|id| administers(*id));
-    // Replicas belong to the keyspace in use, as settings do.
+    // A change of replication factors applies to the active keyspace, like a change of settings.
     let keyspace = match edit.unwrap_or(&KeyspaceEdit::Open) {
         KeyspaceEdit::Name(_) | KeyspaceEdit::Erase if dropped.is_none() => {
             return Err(invalid(format!(

@@ -32,7 +32,7 @@ impl Handler for GetPolicy {
 
 impl Handler for SetDefaultAccess {
     async fn handle(&self, context: &Context) -> Result<ClientPolicy, ChangeError> {
-        // A keyspace that this node does not know would count as new.
+        // Synchronize the definitions first: a keyspace unknown to this node would get the new default access.
         context.admin.synchronize(Level::Quorum, context.deadline).await?;
         let edit = |view: &View| SectionEdit::DefaultAccess {
             access: self.access,

@@ -45,7 +45,7 @@ fn answer(
     let form = routing_form(topology, parts.deps.cluster.own());
     let document = || documents.for_client(topology, form, known, &hidden_from(client));
     let Some(known) = known else {
-        // The released reply has the holders anyway.
+        // The reply message already lists the nodes that hold data, so that form needs no payload.
         let payload = if form == DocumentForm::Holders { Bytes::new() } else { document()? };
         let view = ClusterView { topology: topology.holders_only(), keyspaces, answered_by };
         return Ok((Reply::Cluster(view), payload));
@@ -55,10 +55,11 @@ fn answer(
     Ok((Reply::Topology, codec::encode_payload(&update)?))
 }
 
-/// The holders determine key ownership only until data has moved, or nodes or datacenters were added.
+/// Chooses the form of the topology that clients route by. The list of nodes with data determines key ownership only until data
+/// has moved, or nodes or datacenters were added.
 fn routing_form(topology: &Topology, own: NodeIndex) -> DocumentForm {
     let is_as_founded = !topology.has_moved()
-        // The gateways of a node without data must find it.
+        // A node without data must still appear in the topology that its own gateways get.
         && topology.holders().any(|node| node == own)
         && topology.holders().all(|node| topology.member(node).added.is_none())
         && topology.dc_indices().all(|dc| topology.holders_in(dc).next().is_some());

@@ -67,7 +67,7 @@ impl AdminService {
             cluster.change_keyspaces(|keyspaces| {
                 let topology = cluster.view().topology.clone();
                 keyspaces.check(&wanted, &topology).map_err(|error| error.to_string())?;
-                // Under the lock, so that this node cannot have confirmed that a table is unused.
+                // Check under the lock, so that this node cannot have confirmed that a table is unused.
                 if !epochs.tables_to_open(&wanted, &topology).is_empty() {
                     return Err(
                         "the topology has changed, and nothing was created; repeat the command"

@@ -19,7 +19,7 @@ use crate::deps::Deps;
 use crate::request::service::grants::hidden_from;
 use crate::request::service::reply::ReplyTo;
 
-/// How often a waiting drop checks whether the time is known.
+/// How often a pending keyspace drop checks whether the cluster's time is known.
 const CLOCK_POLL: Duration = Duration::from_millis(50);
 
 impl AdminService {
@@ -82,7 +82,7 @@ impl AdminService {
         });
     }
 
-    /// Until when a keyspace that is dropped now is kept. A slow clock must not shorten `keep`.
+    /// The end of the retention period of a keyspace that is dropped now. A slow clock must not shorten `keep`.
     async fn retention_end(&self, keep: Duration, deadline: MonoTime) -> Result<WallTime, Failure> {
         let env = &self.parts.deps.env;
         if keep.is_zero() {

@@ -28,7 +28,7 @@ use super::parts::ServiceParts;
 use sessions::Sessions;
 pub use sessions::{ConsoleCredential, ConsoleLogin};
 
-/// Several round trips between continents.
+/// The timeout of a lookup on another node: several round trips between continents.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Sessions that are looked up on other nodes at once. Callers are not authenticated yet, so further lookups fail instead of waiting.
@@ -167,7 +167,7 @@ impl ConsoleLogins {
         self.ask(node, request).await
     }
 
-    /// `node` may come from an unchecked token.
+    /// Whether `node` is connected and supports token lookups. The index may come from an unverified token.
     fn can_ask(&self, node: NodeIndex) -> bool {
         let ServiceParts { deps, directory, .. } = &*self.parts;
         deps.cluster.view().topology.node(node).is_some()

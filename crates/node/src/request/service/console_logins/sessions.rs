@@ -35,7 +35,7 @@ struct Session {
 pub struct ConsoleLogin {
     /// The authenticated caller.
     pub role: Role,
-    /// Revoking it ends the session.
+    /// The credential used to log in. Revoking it ends the session.
     pub credential: ConsoleCredential,
     /// Its remaining lifetime.
     pub expires_in: Duration,

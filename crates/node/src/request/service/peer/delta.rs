@@ -15,7 +15,7 @@ use crate::store::replica::{DELTA_BASE_BYTES_MIN, ReadSource};
 impl PeerService {
     /// Applies a write whose payload is a delta, or asks its coordinator for the whole record.
     pub(super) fn on_delta(self: &Arc<Self>, incoming: Incoming) {
-        // Without a task where possible, so that consecutive deltas of a key stay in order.
+        // Apply inline where possible, so that consecutive deltas of a key stay in order.
         if let Some(record) =
             self.rebuild(incoming.keyspace, &incoming.key, &incoming.record, ReadSource::Memory)
         {

@@ -1,4 +1,4 @@
-//! Sends this node's interest to its peers.
+//! Sends this node's *interest* (its subscriber counts by topic) to its peers.
 //!
 //! Invariant: a group or connected peer that lacks a change has exactly one task that sends updates to it.
 
@@ -109,7 +109,7 @@ impl PubSub {
         }
     }
 
-    /// `None` ends the task. The next introduction of a disconnected peer starts another.
+    /// Takes the next interest update. `None` ends the task. The next introduction of a disconnected peer starts another.
     fn next_update(&self, to: Destination) -> Option<Announcement> {
         let State { audience, registry, announcing, .. } = &mut *self.state.lock();
         let take = || audience.next(to, self.boot, registry.version, registry.topics());

@@ -26,9 +26,9 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 /// What the publisher's node does with a batch that is not confirmed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum OnLoss {
-    /// It sends it again, so recipients never skip it.
+    /// The node resends the batch, so recipients never skip it.
     Resend,
-    /// It may be an older release, which gives it up.
+    /// The node may run an older release, which drops the batch.
     Skip,
 }
 
@@ -42,7 +42,8 @@ impl PubSub {
         on_loss: OnLoss,
     ) -> Outcome {
         let Some(peer) = self.reachable(&self.state.lock(), to) else { return Outcome::Failed };
-        // A new process would deliver again what its predecessor has not confirmed. Its introduction discards that.
+        // A restarted peer could redeliver batches that its previous process did not confirm. They are discarded when its
+        // introduction arrives.
         if self.deps.peers.boot(to).is_some_and(|boot| boot != peer.boot) {
             return Outcome::NotSent;
         }

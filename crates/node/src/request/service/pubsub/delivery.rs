@@ -37,7 +37,8 @@ impl PubSub {
         if let Ok(_memory) = self.receiving.try_acquire_many(bytes) {
             return self.distribute(batch, payload, on_loss).await;
         }
-        // The batches that fill the memory may be waiting for this one.
+        // The memory limit is reached. Still deliver the batch locally if it is next in order: the buffered batches may be
+        // waiting for it.
         let mut missed = BTreeSet::from_iter(batch.nodes());
         if let Some(own) = batch.recipients.iter().find(|it| it.node == self.deps.cluster.own())
             && self.is_due(batch, *own)

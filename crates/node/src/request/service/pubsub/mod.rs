@@ -218,7 +218,7 @@ impl PubSub {
         }
     }
 
-    /// `None` if the peer has replied with an error.
+    /// Calls a peer. The result is `None` if the peer has replied with an error.
     async fn call<M: Method>(
         &self,
         to: NodeIndex,

@@ -21,7 +21,7 @@ const NODE_QUEUE_BYTES_MAX: usize = 4 * SUBSCRIBER_QUEUE_BYTES_MAX;
 /// The charged bytes of all subscriptions, about 100,000 with short names. Their snapshot fits one frame.
 const NODE_TOPIC_BYTES_MAX: usize = PAYLOAD_BYTES_MAX;
 
-/// The share of one subscriber.
+/// The limit on the subscription bytes of one subscriber.
 const SUBSCRIBER_TOPIC_BYTES_MAX: usize = NODE_TOPIC_BYTES_MAX / 4;
 
 /// The capacity that an empty queue keeps.
@@ -224,7 +224,7 @@ impl Registry {
         Some(Message { channel, pattern, payload })
     }
 
-    /// While it is pending, a new message also wakes the task.
+    /// Polls whether the subscriber was closed. A new message also wakes the polling task.
     pub(super) fn poll_closed(&mut self, id: SubscriberId, context: &Context<'_>) -> Poll<Closed> {
         let entry = self.entry(id);
         entry.waker = Some(context.waker().clone());

@@ -26,7 +26,7 @@ const BYTES_PER_SECOND_MIN: u64 = 32 << 10;
 pub(super) const LOCAL_SPEEDUP: u32 = 32;
 
 impl PubSub {
-    /// Has one recipient relay `call`. Returns those that have not confirmed it, or `None` if the relay has failed.
+    /// Asks one recipient to relay `call`. Returns the recipients that have not confirmed it, or `None` if the relay has failed.
     pub(super) async fn send_to_relay(
         &self,
         call: &RelayedInterest,
@@ -35,7 +35,7 @@ impl PubSub {
     ) -> Option<BTreeSet<NodeIndex>> {
         let peers = &self.deps.peers;
         let now = self.deps.env.mono();
-        // Each origin prefers another relay.
+        // Each origin prefers a different relay.
         let start = usize::from(call.origin.0).checked_rem(call.recipients.len())?;
         let (before, after) = call.recipients.split_at(start);
         let relay = after

@@ -93,7 +93,7 @@ impl PubSub {
         }
     }
 
-    /// `None` ends the task that flushes `route`.
+    /// Takes the next batch to send. `None` ends the task that flushes `route`.
     fn next_transmission(&self, route: Route) -> Option<Transmission> {
         let (dc, _) = route;
         let now = self.deps.env.mono();

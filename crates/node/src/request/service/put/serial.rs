@@ -38,7 +38,7 @@ impl PutRouter {
             }
             params.check_keyspace(&target.keyspace)?;
             if let Action::Redis(_) = change.action {
-                // The node that made it has taken its rules from the topology.
+                // Accept a Redis action only from a peer, which has taken the database's rules from the topology.
                 let detail = || "Redis operations need a Redis request".to_owned();
                 return forwarded.map(|_| target).ok_or_else(|| Invalid::Message { detail: detail() });
             }
@@ -103,7 +103,7 @@ impl PutRouter {
         );
     }
 
-    /// A client's change, with a deadline that no purge can precede.
+    /// Builds a client's change, with its deadline capped so that it ends before a purge can affect it.
     fn bounded(
         &self,
         target: Target,

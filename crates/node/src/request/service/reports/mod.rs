@@ -115,7 +115,7 @@ impl Reports {
         self.everyone_short(request, None, deadline, own, read).await
     }
 
-    /// The same, but the peers that support it are sent `short` instead.
+    /// Like `everyone`, but sends the request `short` to the peers that support it.
     async fn everyone_short<T>(
         &self,
         request: &PeerRequest,

@@ -11,7 +11,8 @@ use futures_util::future::join_all;
 use crate::request::service::Service;
 
 impl Service {
-    /// The reports that arrive in time. Nodes that are marked down are not asked, and none is with a single datacenter.
+    /// The reports that arrive in time. Nodes that are marked down are not asked, and no node is asked if there is only one
+    /// datacenter.
     pub(crate) async fn replication(
         &self,
         deadline: MonoTime,

@@ -34,10 +34,10 @@ const OBSERVERS_SHOWN_MAX: usize = 8;
 /// The encoded size of a disconnected peer, without its name.
 const PEER_BYTES: usize = 22;
 
-/// Half of what a connection adds to that, because the nodes that are up may not all be connected.
+/// Half of the additional encoded size of a connected peer. It is halved because the live nodes may not all be connected.
 const CONNECTION_BYTES: usize = 28;
 
-/// How the coordinator gets short statuses.
+/// The parameters for requesting statuses with truncated peer lists.
 struct Shortening {
     request: PeerRequest,
     coordinator: Name,

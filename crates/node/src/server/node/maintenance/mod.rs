@@ -207,7 +207,7 @@ impl Maintenance {
         let Some(what) = self.env.background(move || engine.plan_reclaim()).await else {
             return Ok(());
         };
-        // Not at low priority: it takes the lock that writers wait for.
+        // Use normal priority: this call takes the lock that writers wait for.
         let engine = self.engine.clone();
         self.env.blocking(move || engine.begin_reclaim(what)).await?;
         tracing::debug!(

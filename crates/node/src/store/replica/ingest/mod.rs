@@ -66,7 +66,7 @@ impl RecordIngest {
         self.files.write_back().map_err(|error| self.inner.ingest_failed(&error))
     }
 
-    /// Whether it should be committed.
+    /// Whether the ingestion is large enough to be committed.
     pub(crate) fn is_full(&self) -> bool {
         self.files.is_full()
     }

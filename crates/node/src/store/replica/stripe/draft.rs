@@ -93,7 +93,7 @@ impl Job {
             | Self::Offer { key, .. }
             | Self::Vote { key, .. } => key.partition(partitions),
             Self::Cut { partition, .. } => *partition,
-            // They go to every stripe.
+            // These jobs go to every stripe.
             Self::Pause { .. } | Self::Retry { .. } => Partition(0),
         }
     }
@@ -108,7 +108,7 @@ pub(super) struct Draft {
     pub(super) minted: BTreeSet<StoredKey>,
     /// The total size of the records added so far: an upper bound on the batch size.
     pub(super) bytes: usize,
-    /// The lowest purpose of its jobs.
+    /// The lowest-priority `Purpose` among the jobs. It decides how much free disk space the batch needs.
     pub(super) purpose: Option<Purpose>,
     /// Keys that are deleted or purged.
     pub(super) deleted: Vec<StoredKey>,
@@ -193,7 +193,7 @@ fn dead_from((key, write): (&StoredKey, &Write)) -> Option<(Token, WallTime)> {
 pub(in crate::store::replica) enum Admission {
     /// The purge frontier.
     Frontier,
-    /// The purge frontier, and the clock: it is refused from this time on.
+    /// The purge frontier, and a deadline: the record is refused from this time on.
     Before(WallTime),
     /// No checks. Used only on an operator's command.
     Unchecked,

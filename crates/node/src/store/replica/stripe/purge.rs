@@ -13,7 +13,7 @@ use super::super::{ReplicaError, StoredKey};
 use super::{Applied, Draft, Forget, Image, Stripe, Waiter, Write};
 
 impl Stripe {
-    /// Registers a cut, which is answered once this batch is written.
+    /// Registers a cut (a request for the partition's last minted counter), which is answered once this batch is written.
     pub(super) fn cut(
         &mut self,
         draft: &mut Draft,

@@ -42,7 +42,7 @@ pub(in crate::store::replica) enum Sender {
 }
 
 impl Stripe {
-    /// As [`begin`](Self::begin).
+    /// Adds an offer to the batch, or returns the job if it needs a disk read.
     pub(super) fn begin_offer(
         &self,
         draft: &mut Draft,
@@ -60,7 +60,7 @@ impl Stripe {
         None
     }
 
-    /// As [`begin`](Self::begin).
+    /// Adds a vote to the batch, or returns the job if it needs a disk read.
     pub(super) fn begin_vote(
         &self,
         draft: &mut Draft,

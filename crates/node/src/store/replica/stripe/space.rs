@@ -23,8 +23,8 @@ impl Stripe {
         !self.inner.refusal.is_refusing() || self.inner.engine.has_space_for(purpose)
     }
 
-    /// Writes the records that the engine has refused. They block cuts, and so every purge: they may use the space that is
-    /// kept for deletions.
+    /// Retries the records that the engine has refused. They block every purge, so they may use the disk space reserved for
+    /// deletions.
     pub(super) fn write_again(&self, draft: &mut Draft, done: oneshot::Sender<()>) {
         for (key, refused) in &self.unwritten {
             if draft.bytes > BATCH_BYTES_MAX {

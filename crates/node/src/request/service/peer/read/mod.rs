@@ -55,7 +55,7 @@ impl PeerService {
         self.check_admitted(request).ok().map(|()| held.unwrap_or(Held::Absent))
     }
 
-    /// Whether the record of a key has `digest`. Errors are left to the read that follows otherwise.
+    /// Whether the record of a key has `digest`. An error counts as a mismatch, and the full read that follows reports it.
     pub(super) async fn has_digest(
         &self,
         keyspace: KeyspaceId,
