@@ -90,7 +90,7 @@ pub enum BallotReply {
         /// The last proposal that it accepted.
         accepted: Option<Accepted>,
     },
-    /// It has accepted the edits.
+    /// The voter has accepted the edits.
     Accepted,
     /// The voter has promised a higher ballot.
     Outbid {
@@ -99,7 +99,7 @@ pub enum BallotReply {
     },
     /// The voter's topology differs from the proposer's, or it cannot vote at present.
     NoVote {
-        /// The epoch that it has.
+        /// The voter's current epoch.
         epoch: Epoch,
     },
 }

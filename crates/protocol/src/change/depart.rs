@@ -122,7 +122,7 @@ pub(super) fn remove_dc(
         plan.departing.iter().all(|node| topology.has(*node)),
         "removed nodes do not leave again"
     );
-    // Otherwise the link settings are deleted with the last node.
+    // If nodes are still departing, the link settings are deleted with the last of them instead.
     if plan.departing.is_empty() {
         plan.edits.extend(topology.link_resets(dc));
     }
@@ -284,7 +284,7 @@ fn declare_lost(
         .copied()
         .filter(|node| !topology.is_lost(*node) && !is_on_its_way(*node))
         .collect();
-    // The check below counts the present replicas, so a proposal in flight must not settle on the next ones afterwards.
+    // The check below counts the present replicas, so a pending change must not switch to its new replicas afterwards.
     if !plan.lost.is_empty() && !seeded_bug(Mutant::SettledOnLostReplicas) {
         let joint = topology.factor_changes().filter_map(|(id, next)| Some((id, next.joint?)));
         plan.edits.extend(joint.map(|(keyspace, since)| Edit::TakeBackKeyspace(keyspace, since)));

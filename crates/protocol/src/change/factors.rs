@@ -43,8 +43,8 @@ pub(super) fn change(
     Ok(())
 }
 
-/// Plans lower factors for every keyspace that has more replicas in a datacenter than `topology` has nodes with a share there. One
-/// that would have no replica left gets those of the `default` keyspace, or else a single one.
+/// Plans lower factors for every keyspace that has more replicas in a datacenter than `topology` has nodes with a share there. A
+/// keyspace that would have no replica left gets the factors of the `default` keyspace, or else a single one.
 pub(super) fn fit_all(topology: &Topology, keyspaces: &KeyspaceMap, plan: &mut Plan) {
     let nodes = |dc: DcIndex| u8::try_from(topology.candidates(dc).len()).unwrap_or(u8::MAX);
     let fitted = |keyspace: &Keyspace| {

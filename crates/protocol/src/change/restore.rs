@@ -76,7 +76,7 @@ impl RestoreMarker {
         })
     }
 
-    /// The client name that stands for it.
+    /// The client name that represents this marker in grants.
     ///
     /// # Panics
     /// Never: the name is short and has only legal characters.
@@ -194,7 +194,8 @@ fn add_passwords(passwords: &[StoredPassword], topology: &Topology, plan: &mut P
     }
 }
 
-/// It can be retried, because this node may not know the previous step yet.
+/// The rejection for a keyspace that changed during the restore. It is retryable, because this node may not have seen the
+/// previous step yet.
 fn changed(name: &Name) -> Rejection {
     let detail = format!(
         "the keyspace for `{name}` was dropped or opened during the restore; repeat the command"

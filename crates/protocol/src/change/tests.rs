@@ -67,7 +67,7 @@ impl Cluster {
         self
     }
 
-    /// Carries `change` out; the codes of its actions.
+    /// Applies `change`, and returns the codes of its actions.
     fn make(&mut self, change: &Change) -> Result<Vec<String>, Rejection> {
         let plan = plan(change, &self.topology, &self.keyspaces)?;
         self.decide(&plan.edits);

@@ -2,12 +2,12 @@
 //!
 //! A node uses its machine's clock only while that is close to the anchor, so a step has no effect until other nodes confirm it.
 //!
-//! The anchor also decides whom to ask ([`ClockAnchor::take_due`]). A request carries the sender's time, so the questions of a node
-//! whose clock has stepped tell every peer to read that clock again.
+//! The anchor also decides which peers' clocks to query ([`ClockAnchor::take_due`]). A query carries the sender's time, so the
+//! queries of a node whose clock has stepped prompt every peer to read that clock again.
 //!
 //! Invariants
 //! - I40: once the anchor is confirmed, it takes two clocks to move it.
-//! - One stepped clock costs every other node one question.
+//! - One stepped clock costs every other node one query.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -24,7 +24,7 @@ const FRESH_FOR: Duration = Duration::from_secs(2);
 /// How long a silent peer counts towards the majority: three rounds of 30 s.
 const COUNTED_FOR: Duration = Duration::from_secs(95);
 
-/// Slower readings are ignored once the anchor is confirmed.
+/// Readings with a longer round trip are ignored once the anchor is confirmed.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
 /// How long a step stays in doubt if no peer answers. A node without peers must not refuse writes indefinitely.
@@ -46,8 +46,8 @@ pub struct ClockAnchor {
     readings: BTreeMap<NodeIndex, Reading>,
     /// The peers whose reading may be outdated.
     due: BTreeSet<NodeIndex>,
-    /// The peers whose request has caused a question without a precise reply. On a slow link, questions would otherwise
-    /// trigger each other.
+    /// The peers whose request has triggered a clock query that has had no precise reply yet. On a slow link, queries would
+    /// otherwise keep triggering each other.
     questioned: BTreeSet<NodeIndex>,
     /// The peers whose clock has jumped ahead of the anchor while they were running.
     jumped: BTreeSet<NodeIndex>,
@@ -114,7 +114,7 @@ impl ClockAnchor {
         }
     }
 
-    /// The time, as a base.
+    /// The cluster's time, as a base (an offset from the monotonic clock).
     pub fn base(&self) -> i64 {
         self.base
     }
@@ -135,7 +135,8 @@ impl ClockAnchor {
             && reachable.all(|peer| self.jumped.contains(&peer))
     }
 
-    /// The latest message of `peer` is from the process `boot`. A new process has no anchor from before its clock jumped.
+    /// Records that the latest message of `peer` is from the process `boot`. A new process has no anchor from before its clock
+    /// jumped.
     pub fn on_boot(&mut self, peer: NodeIndex, boot: u64) {
         if self.boots.insert(peer, boot) != Some(boot) {
             self.jumped.remove(&peer);
@@ -167,7 +168,7 @@ impl ClockAnchor {
         precise.map(|(peer, reading)| (*peer, reading.earliest))
     }
 
-    /// The clock of `peer` showed `wall` at some time between `asked` and `now`.
+    /// Records that the clock of `peer` showed `wall` at some time between `asked` and `now`.
     pub fn on_reading(&mut self, peer: NodeIndex, wall: WallTime, asked: MonoTime, now: MonoTime) {
         assert!(asked <= now, "the clock is monotonic");
         let reading = Reading { earliest: base(wall, now), latest: base(wall, asked), asked };
@@ -194,7 +195,7 @@ impl ClockAnchor {
         }
     }
 
-    /// A request of `peer` carries the time `wall`. Its delay is unknown, so it can only be a reason to ask.
+    /// Handles the time `wall` in a request from `peer`. The request's delay is unknown, so it can only trigger a clock query.
     pub fn on_request(&mut self, peer: NodeIndex, wall: WallTime, now: MonoTime) {
         if self.readings.get(&peer).is_some_and(|reading| !reading.allows(base(wall, now)))
             && !seeded_bug(Mutant::PeerClockStepIgnored)
@@ -204,7 +205,8 @@ impl ClockAnchor {
         }
     }
 
-    /// `peer` is heard again after a silence. If its machine was frozen, only a question tells it that time has passed.
+    /// Schedules a query to `peer`, which is heard again after a silence. If its machine was frozen, only a query tells it that
+    /// time has passed.
     pub fn on_return(&mut self, peer: NodeIndex, now: MonoTime) {
         if self.readings.get(&peer).is_some_and(|reading| now.since(reading.asked) > FRESH_FOR) {
             self.due.insert(peer);
@@ -323,7 +325,7 @@ impl ClockAnchor {
     fn vote(&self, reading: &Reading, machine: i64, now: MonoTime) -> i64 {
         debug_assert!(reading.earliest <= reading.latest, "a later moment gives an earlier base");
         let is_confirmed = self.status == Status::Confirmed;
-        // The peer's clock may have been corrected since.
+        // The peer's clock may have been corrected since the reading.
         let is_stale = reading.asked < self.stepped_at || now.since(reading.asked) > FRESH_FOR;
         if is_confirmed && is_stale {
             return self.base;
@@ -401,7 +403,7 @@ mod tests {
         MonoTime::ZERO.after(Duration::from_secs(second))
     }
 
-    /// The number of questions at `second`, with four peers.
+    /// The number of clock queries at `second`, with four peers.
     fn questions(anchor: &mut ClockAnchor, second: u64) -> usize {
         anchor.take_due((1..=4).map(NodeIndex), Duration::from_secs(90), at(second)).len()
     }

@@ -91,13 +91,13 @@ impl ServingState {
 /// A peer's verdict on a node's data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Verdict {
-    /// It is the node's directory, and has lost no data.
+    /// The directory is the expected one, and has lost no data.
     Confirmed,
     /// The other node remembers no directory of that node.
     Unknown,
-    /// It is not the recorded directory, or it has lost data.
+    /// The directory differs from the recorded one, or has lost data.
     Outdated {
-        /// It will be confirmed from this generation on, once it has caught up.
+        /// The generation from which the directory will be confirmed, once it has caught up.
         generation: u64,
     },
     /// Another process is connected as the same node.
@@ -148,7 +148,7 @@ impl Remembered {
         (Verdict::Outdated { generation: remembered.generation + 1 }, vacant)
     }
 
-    /// Whether both are about the same process on the same directory.
+    /// Whether both records describe the same process on the same directory.
     pub fn is_of_process_of(&self, other: &Self) -> bool {
         let process = |of: &Self| of.progress.map(|of| (of.directory, of.starts, of.boot));
         self.generation == other.generation && process(self) == process(other)

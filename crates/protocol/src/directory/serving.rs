@@ -16,7 +16,7 @@ use crate::mutants::{Mutant, seeded_bug};
 pub enum Opinion {
     /// The verdict is still pending.
     Expected,
-    /// It could not be reached.
+    /// The peer could not be reached.
     Unreachable,
     /// The peer does not track directories.
     None,
@@ -50,7 +50,7 @@ pub fn standing(now: ServingState, stored: ServingState, opinions: &[Opinion]) -
 pub struct Source {
     /// Its datacenter.
     pub dc: DcIndex,
-    /// Whether it answers reads itself.
+    /// Whether this owner serves reads.
     pub standing: ServingState,
     /// Whether the node has caught up with it.
     pub is_repaired: bool,
@@ -63,7 +63,7 @@ pub enum CaughtUp {
     No,
     /// Repaired from all other owners, but too few of them are complete. Writes held only by lost directories are gone.
     AsFarAsPossible,
-    /// It holds every write that a quorum has acknowledged.
+    /// The node holds every write that a quorum has acknowledged.
     Fully,
 }
 

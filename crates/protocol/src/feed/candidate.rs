@@ -18,14 +18,14 @@ pub struct Candidate {
     pub listers: SmallVec<[(NodeIndex, Revision); 3]>,
     /// The other nodes that have the record of the first lister.
     agreeing: SmallVec<[NodeIndex; 3]>,
-    /// Those of them that had it at their positions.
+    /// The agreeing nodes that already had the record at their cursor positions.
     unchanged: SmallVec<[NodeIndex; 3]>,
 }
 
 /// How a candidate is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// A quorum had the listed record at its positions, so the listers have only received a copy.
+    /// A quorum already had the record at the cursor's positions, so the nodes that listed it have only received a late copy.
     Skip,
     /// A quorum has the record with this digest, and any holder can return it.
     Fetch(u64),
@@ -44,7 +44,7 @@ pub fn merge(
         for (key, revision) in
             list.entries.iter().take_while(|(key, _)| end.is_none_or(|end| key < end))
         {
-            // A write during the pass hides the number of an earlier one, so it cannot be left to the next pass.
+            // A write during the pass hides the sequence number of an earlier write, so the key cannot be left to the next pass.
             let is_later = revision.sequence > list.position.progress.sequence;
             if !(is_later && seeded_bug(Mutant::ListHasUpperBound)) {
                 listed.entry(key).or_default().push((*node, *revision));

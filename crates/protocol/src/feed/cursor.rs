@@ -52,7 +52,7 @@ pub struct Cursor {
     pass: Option<Pass>,
     /// The ID of the last wait, which some nodes may still have.
     pub wait: u64,
-    /// How far each node was in its last list, unless another position says so. Empty before cluster version 3.
+    /// Each node's position in its last list, unless the cursor already stores it elsewhere. Empty before cluster version 3.
     #[serde(skip)]
     latest: BTreeMap<NodeIndex, Position>,
 }
@@ -75,7 +75,7 @@ struct Pass {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CursorError {
-    /// It was altered, or is not a feed cursor.
+    /// The cursor was altered, or is not a feed cursor.
     #[error(
         "it is damaged, or is not a feed cursor of this release; pass it exactly as it was returned"
     )]
@@ -88,12 +88,12 @@ pub enum CursorError {
     /// The request's options differ.
     #[error("it belongs to another feed; use the same keys, segment and level as before")]
     OtherFeed,
-    /// Its level is local to another datacenter.
+    /// The cursor's level is local to another datacenter.
     #[error(
         "it was read at LOCAL_QUORUM in another datacenter; continue there, or start a new feed. A feed at QUORUM can continue anywhere"
     )]
     OtherDatacenter,
-    /// None of its data directories exists.
+    /// None of the cursor's data directories exists.
     #[error(
         "it belongs to another cluster, or all its nodes were replaced; discard your copy, and read from the start"
     )]
@@ -105,7 +105,7 @@ pub enum CursorError {
         .retention.as_secs(), .age.as_secs().saturating_add(1)
     )]
     Expired {
-        /// The age of its stamp.
+        /// The age of the cursor.
         age: Duration,
         /// The shortest retention since then.
         retention: Duration,
@@ -166,7 +166,7 @@ impl Cursor {
         }
     }
 
-    /// Its bytes.
+    /// Encodes the cursor.
     ///
     /// # Errors
     /// [`CodecError::TooLarge`] if it has far more positions than a cluster has nodes.
@@ -181,7 +181,7 @@ impl Cursor {
         Ok(bytes.into())
     }
 
-    /// The time from which its age counts.
+    /// The time from which the cursor's age counts.
     pub fn stamp(&self) -> Option<&Stamp> {
         self.stamp.as_ref()
     }
@@ -196,7 +196,7 @@ impl Cursor {
         self.positions.get(&node).copied()
     }
 
-    /// The furthest that `node` is known to have been. The consumer may have its writes up to there.
+    /// The highest known position of `node`. The consumer may have received that node's writes up to this position.
     pub fn latest(&self, node: NodeIndex) -> Option<Position> {
         let next = || self.pass.as_ref()?.next.get(&node);
         self.latest.get(&node).or_else(next).copied().or_else(|| self.position(node))
@@ -218,7 +218,7 @@ impl Cursor {
         self.latest.retain(|node, _| exists(*node));
     }
 
-    /// Checks its `age` against the shortest `retention` since its stamp.
+    /// Checks the cursor's `age` against the shortest `retention` since its stamp.
     ///
     /// # Errors
     /// [`CursorError::Expired`].

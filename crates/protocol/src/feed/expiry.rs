@@ -1,7 +1,7 @@
 //! When a cursor expires.
 //!
-//! A deletion is purged no sooner than the *retention* after all its owners had it. One that they had before a pass began is
-//! delivered by that pass. So a cursor is valid while its last complete pass began less than the retention ago.
+//! A deletion is purged no sooner than the *retention* after all its owners had it. A deletion that they had before a pass began
+//! is delivered by that pass. So a cursor is valid while its last complete pass began less than the retention ago.
 //!
 //! The age is measured on the monotonic clocks of the processes that took part. Wall clocks are used only if none of them is left.
 
@@ -22,7 +22,7 @@ const DRIFT_DIVISOR: u32 = 100;
 /// A reading of one process's monotonic clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Clock {
-    /// The random number of the process.
+    /// The random boot ID of the process.
     pub boot: u64,
     /// The reading, in nanoseconds. It is negative for a time before the process started.
     pub nanos: i64,
@@ -67,7 +67,7 @@ impl Stamp {
         }
     }
 
-    /// An upper bound for its age when `clocks` were read; `None` if it knows none of them.
+    /// An upper bound on the stamp's age when `clocks` were read; `None` if the stamp has no reading of any of these clocks.
     pub fn monotonic_age(&self, clocks: &[Clock]) -> Option<Duration> {
         let age = |then: &Clock| {
             let now = clocks.iter().find(|now| now.boot == then.boot)?;
@@ -76,7 +76,7 @@ impl Stamp {
         self.clocks.iter().filter_map(age).max().map(|age| age + age / DRIFT_DIVISOR)
     }
 
-    /// An upper bound for its age at `now`, if the clocks of the cluster have not been set.
+    /// An upper bound for the stamp's age at `now`, if the clocks of the cluster have not been set.
     pub fn wall_age(&self, now: WallTime) -> Duration {
         let apart = now.as_micros().abs_diff(self.wall.as_micros());
         Duration::from_micros(apart.saturating_add(2 * APART_MAX_MICROS))

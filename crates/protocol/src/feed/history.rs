@@ -26,9 +26,9 @@ pub struct StartHistory {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum SyncMode {
-    /// Before they can be read, so that its positions survive a crash.
+    /// Writes are synced before they can be read, so the process's positions survive a crash.
     Always,
-    /// Later.
+    /// Writes are synced periodically, after they become readable.
     Periodic,
 }
 
@@ -36,11 +36,11 @@ pub enum SyncMode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Continuity {
-    /// Nothing indicates that its directory went back.
+    /// Nothing indicates that the node's data directory was rolled back.
     Intact,
-    /// It may have lost some, in a way that other replicas make up for. A quorum of such nodes expires a cursor.
+    /// The node may have lost writes, in a way that other replicas make up for. A quorum of such nodes expires a cursor.
     Doubtful,
-    /// It runs on an older copy, which its peers have accepted. This expires a cursor.
+    /// The node runs on an older copy of its data directory, which its peers have accepted. This expires a cursor.
     RolledBack,
 }
 

@@ -15,7 +15,7 @@ pub struct Position {
 }
 
 impl Position {
-    /// What this position means to a node whose process began at `start`: later writes have higher sequence numbers.
+    /// Converts this position to a sequence number on a node whose process began at `start`. Later writes have higher numbers.
     ///
     /// A crash may lose unsynced writes, whose numbers are then reused. `start` shows that only for the process before it, so an
     /// older position counts as 0.

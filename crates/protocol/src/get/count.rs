@@ -33,8 +33,8 @@ impl GetMachine {
         tally
     }
 
-    /// Whether `replica` adds to the tally. A pair of partners counts once, under the higher node index, and only if both satisfy
-    /// `counts`.
+    /// Whether `replica` adds to the tally. A pair of partners (the old and the new owner in a move) counts once, under the
+    /// higher node index, and only if both satisfy `counts`.
     pub(super) fn completes_pair(
         &self,
         replica: &Replica,

@@ -10,7 +10,7 @@ use crate::ids::DcIndex;
 pub enum Contact {
     /// The peer responds.
     Direct,
-    /// It does not respond, but a peer that does reports hearing it.
+    /// The peer does not respond, but another, responsive peer reports hearing it.
     Indirect,
     /// No sign of isolation.
     None,

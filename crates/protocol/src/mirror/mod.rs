@@ -30,7 +30,7 @@ const WAIT_MIN: Duration = Duration::from_millis(50);
 /// The time to replace a dead coordinator: up to 5 s until its request fails, and 3 s for a pass without it.
 const FAILOVER_TIME: Duration = Duration::from_secs(8);
 
-/// Leaving that time never shortens a wait below this.
+/// Reserving `FAILOVER_TIME` never shortens a long poll below this duration.
 const FAILOVER_WAIT_MIN: Duration = Duration::from_secs(1);
 
 /// How often expired keys are freed while there is enough space.
@@ -46,7 +46,7 @@ pub struct Mirror {
     start: FeedStart,
     /// When the first request of the current pass was sent.
     pass_sent: Option<MonoTime>,
-    /// The same for the last complete pass.
+    /// When the first request of the last complete pass was sent.
     complete_as_of: Option<MonoTime>,
     /// The cluster's time in the last page, and when that page arrived.
     clock: (WallTime, MonoTime),

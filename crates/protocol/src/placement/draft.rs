@@ -186,7 +186,7 @@ impl Draft {
         })
     }
 
-    /// Every remaining owner of `partitions`, after the position of its partition.
+    /// The remaining previous owners of `partitions`, as pairs of (index in `partitions`, owner).
     fn owners(&self, partitions: &[Partition]) -> impl Iterator<Item = (usize, Member)> {
         partitions.iter().enumerate().flat_map(|(row, &partition)| {
             self.previous_row(partition).iter().flatten().map(move |&member| (row, member))
@@ -255,7 +255,8 @@ impl Draft {
         Some(last_listed)
     }
 
-    /// A limit for each node's hash. In any partition, about `count` nodes are within theirs, and they rank before all others.
+    /// A limit for each node's hash. In any partition, about `count` nodes hash below their limit, and they rank before all
+    /// others.
     fn hash_limits(&self, count: usize) -> Vec<u64> {
         let weights = || self.weighted.iter().map(|node| node.weight);
         let quotient = (u64::MAX / weights().sum::<u64>()).saturating_mul(count as u64);

@@ -30,9 +30,9 @@ pub enum Destination {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Announcement {
-    /// Its versions.
+    /// The base and resulting versions of the update.
     pub update: InterestUpdate,
-    /// Its payload.
+    /// The subscriber counts to send.
     pub counts: Counts,
     /// The peers that must apply the update. Never empty.
     pub recipients: Vec<NodeIndex>,
@@ -52,7 +52,7 @@ pub struct RelayedInterest {
     pub recipients: Vec<NodeIndex>,
 }
 
-/// What the peers have yet to learn of this node's interest.
+/// Tracks the changes of this node's interest (subscriber counts) that each peer still lacks.
 #[derive(Debug, Default)]
 pub struct Audience {
     /// The datacenters of the peers that support [`RelayedInterest`].

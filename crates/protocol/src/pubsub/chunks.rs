@@ -13,9 +13,9 @@ use crate::codec;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Finished {
-    /// All of them.
+    /// The total number of finished messages.
     pub messages: u64,
-    /// Those for which a recipient was given up.
+    /// The messages that were abandoned for at least one recipient.
     pub unconfirmed: u64,
 }
 
@@ -71,13 +71,13 @@ impl Chunks {
         }
     }
 
-    /// The same for a recipient that may not have it.
+    /// Like `release`, for a recipient that may not have received the chunk.
     pub(super) fn give_up(&mut self, number: u64) {
         self.chunks.entry(number).and_modify(|chunk| chunk.is_given_up = true);
         self.release(number);
     }
 
-    /// The charged bytes of all chunks.
+    /// The bytes that all chunks count against memory limits.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }

@@ -1,4 +1,4 @@
-//! The interest of all peers, indexed by topic, so that a publish looks only at the nodes with subscribers.
+//! The interest (subscriber counts) of all peers, indexed by topic, so that a publish looks only at the nodes with subscribers.
 //!
 //! Invariant: the index has exactly the counts of the copies.
 

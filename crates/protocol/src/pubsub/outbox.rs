@@ -181,7 +181,7 @@ impl Outbox {
         debug_assert_eq!(self.bytes == 0, self.queue.is_empty() && self.in_flight.is_empty());
     }
 
-    /// The charged bytes of its messages.
+    /// The bytes that the outbox's messages count against memory limits.
     pub fn bytes(&self) -> usize {
         self.bytes
     }

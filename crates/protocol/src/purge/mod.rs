@@ -65,7 +65,7 @@ impl PurgeFrontier {
         debug_assert!(self.includes(other), "a join forgets nothing");
     }
 
-    /// Whether it covers whatever `other` covers.
+    /// Whether this frontier covers whatever `other` covers.
     pub fn includes(&self, other: &Self) -> bool {
         let covers =
             |(&incarnation, &counter): (&Incarnation, &u64)| self.counter(incarnation) >= counter;
@@ -77,7 +77,7 @@ impl PurgeFrontier {
         16 * (self.counters.len() + 2)
     }
 
-    /// Whether it covers a write.
+    /// Whether this frontier covers a write.
     pub fn covers(&self, dot: Dot) -> bool {
         dot.counter <= self.counter(dot.incarnation)
     }
@@ -223,12 +223,12 @@ pub enum Trimmed {
 /// Whether a record has visible values. Used to count the records awaiting purge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dead {
-    /// It has a visible value.
+    /// The record has a visible value.
     No {
         /// When the first of its values expires, if one does.
         expires_at: Option<WallTime>,
     },
-    /// It has had only tombstones and expired values since this time.
+    /// The record has had only tombstones and expired values since this time.
     Since(WallTime),
 }
 

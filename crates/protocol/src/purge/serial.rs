@@ -13,7 +13,7 @@ impl PurgeFrontier {
         term.time <= self.timestamp
     }
 
-    /// Forgets a cell of an ended term that `is_due`, and an ended promise that is left alone.
+    /// Purges the cell if its term has ended and `is_due` selects it. Also purges a promise of an ended term if no cell remains.
     pub(super) fn forget_serial(
         &self,
         record: &mut Record,

@@ -121,9 +121,9 @@ pub enum PutEffect {
 /// Why a replica lacks a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Miss {
-    /// It was not reached, or did not answer in time.
+    /// The replica was not reached, or did not answer in time.
     Unheard,
-    /// It refused. Sending it again at once would not help a node that is overloaded.
+    /// The replica refused the record. Sending it again at once would not help a node that is overloaded.
     Refused,
 }
 

@@ -18,13 +18,13 @@ use crate::quorum::Tally;
 use crate::time::MonoTime;
 use crate::wan::{Class, PROBE_INTERVAL, PeerProgress};
 
-/// How often copies are checked that no client waits for.
+/// The check interval for copies that no client waits for.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long after a copy has arrived a waiting client expects the acknowledgements.
 const FORWARD_TIMEOUT: Duration = Duration::from_millis(50);
 
-/// How long after that a replica gets a hint.
+/// How long a replica has to acknowledge a copy that has arrived, before a hint is stored for it.
 const ACK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A copy that was sent to another datacenter.

@@ -32,7 +32,7 @@ impl Record {
         let mut latest = floor;
         for (dot, cell) in self.cells() {
             let is_harmless = if !cell.is_visible(WallTime::from_micros(purged.0)) {
-                // The replicas that were read may have purged it.
+                // The replicas that were read may have purged this cell.
                 cell.timestamp <= floor
             } else if has_siblings {
                 let is_retry = cell.body.typed_value() == body.typed_value()

@@ -47,7 +47,7 @@ pub(crate) struct FieldOrigins {
     pub(crate) hidden: Vec<(Bytes, Bytes, u32)>,
 }
 
-/// What distinguishes expiry from writes and removals.
+/// Metadata that lets a merge distinguish a change of expiry from a write or a removal.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct ExpiryHistory {
     /// Present if the cell changed only the expiry: the write whose value it copies.

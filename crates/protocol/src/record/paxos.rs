@@ -28,7 +28,7 @@ const ROUND_BYTES: usize = 3 * 8;
 /// A Paxos ballot: the right of one incarnation to write one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Term {
-    /// Never zero.
+    /// The timestamp that orders terms; never zero.
     pub time: Timestamp,
     /// The proposer.
     pub incarnation: Incarnation,
@@ -73,7 +73,7 @@ impl Record {
         record
     }
 
-    /// Whether it holds state of a serial key.
+    /// Whether the record holds the Paxos state of a serial key.
     pub fn is_serial(&self) -> bool {
         self.paxos.is_some()
     }
@@ -85,7 +85,7 @@ impl Record {
         Some(RoundId { term: Term { time, incarnation }, counter })
     }
 
-    /// A term above that of the cell.
+    /// The promised term, if it is above the cell's term.
     pub fn promise(&self) -> Option<Term> {
         self.paxos.as_ref()?.promise
     }

@@ -144,12 +144,12 @@ impl CellBody {
         self.typed_value().map(|(_, data)| data)
     }
 
-    /// Whether it has no value.
+    /// Whether this body is a deletion.
     pub fn is_deletion(&self) -> bool {
         self.typed_value().is_none()
     }
 
-    /// Whether it repeats the value of an earlier write, to give it another expiry.
+    /// Whether this body repeats the value of an earlier write, to give it another expiry.
     pub fn is_expiry_change(&self) -> bool {
         self.lineage().history.copy_of.is_some()
     }
@@ -162,7 +162,7 @@ impl CellBody {
         }
     }
 
-    /// The same body with `lineage`, unless it has more than a context.
+    /// Attaches `lineage`, unless the body already has one. The bare context of a native deletion is replaced.
     pub(crate) fn or_lineage(self, lineage: &Lineage) -> Self {
         if matches!(&self, Self::Typed(typed) if !typed.lineage.is_empty() && !typed.is_native_deletion())
         {
@@ -210,15 +210,15 @@ impl TypedBody {
 }
 
 impl Record {
-    /// Whether it has a typed cell other than a [native deletion](CellBody::deletion_of). Then its deleted and expired siblings
-    /// still decide what the others show.
+    /// Whether the record has a typed cell other than a [native deletion](CellBody::deletion_of). Then its deleted and expired
+    /// siblings still decide what the others show.
     pub fn is_typed(&self) -> bool {
         self.cells().any(
             |(_, cell)| matches!(&cell.body, CellBody::Typed(typed) if !typed.is_native_deletion()),
         )
     }
 
-    /// Whether it is encoded in version 2.
+    /// Whether the record is encoded in version 2.
     pub(super) fn has_typed_body(&self) -> bool {
         self.cells().any(|(_, cell)| matches!(cell.body, CellBody::Typed(_)))
     }

@@ -38,7 +38,7 @@ pub(super) struct Collection {
 
 /// Adjacent entries.
 pub(super) enum Run<'a> {
-    /// Unchanged ones, by their stored positions.
+    /// Unchanged entries, by their stored positions.
     Stored(Range<usize>),
     Added(&'a Entry),
 }
@@ -69,7 +69,7 @@ impl Collection {
                 rest = split_element(rest)?.1;
             }
         }
-        // With room for a few insertions.
+        // Reserve room for a few insertions.
         let mut order = Vec::with_capacity(offsets.len() + 8);
         order.extend(0..narrow(offsets.len()));
         offsets.push(u32::try_from(stored.len()).ok()?);
@@ -176,7 +176,7 @@ impl Collection {
             insertions.is_sorted_by_key(|(position, _)| *position),
             "the entries are sorted"
         );
-        // From the back, so that each number moves once.
+        // Insert from the back, so that each number moves once.
         let mut end = self.order.len();
         self.order.resize(end + insertions.len(), 0);
         for (before, &(position, number)) in insertions.iter().enumerate().rev() {

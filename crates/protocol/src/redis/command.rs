@@ -6,7 +6,8 @@ use super::reply::Outcome;
 use super::{COMMANDS, Key, Kind, Reply, Requirement, Rules, number, strings};
 use crate::topology::Right;
 
-/// Gets the arguments after the first key, or all arguments if they begin with the number of keys.
+/// A command's implementation. It receives the arguments after the first key, or all arguments if they begin with the number of
+/// keys.
 pub(super) type Function = fn(&mut Key, &[Bytes]) -> Outcome;
 
 /// One command.

@@ -24,11 +24,11 @@ pub(super) struct MergedFields {
     /// The encoded collection. Empty if no field survives.
     pub(super) data: Bytes,
     pub(super) origins: FieldOrigins,
-    /// The write that `origins` calls the cell itself.
+    /// The write meant when an index in `origins` refers to the cell itself.
     pub(super) own: Option<Origin>,
     /// The latest expiry of any sibling.
     pub(super) expires_at: Option<WallTime>,
-    /// Fields that expired before these were written, latest first.
+    /// Fields that expired before the current fields were written, latest first.
     pub(super) expired: Vec<ExpiredFields>,
 }
 
@@ -145,7 +145,7 @@ impl Layer {
         })
     }
 
-    /// When its oldest field was written.
+    /// When the layer's oldest field was written.
     fn begin(&self) -> WallTime {
         WallTime::from_micros(
             self.versions().map(|version| version.origin.0).min().unwrap_or_default().0,

@@ -47,12 +47,12 @@ pub(super) fn pfadd(key: &mut Key, elements: &[Bytes]) -> Outcome {
     Ok(Reply::Integer(has_changed.into()))
 }
 
-/// Unlike Redis, it does not store the count, so it is a plain read.
+/// `PFCOUNT`. Unlike in Redis, the count is not cached in the value, so this is a plain read.
 pub(super) fn pfcount(key: &mut Key, _: &[Bytes]) -> Outcome {
     Ok(Reply::Integer(Sketch::of(key)?.estimate()))
 }
 
-/// With only a destination, it creates the key if necessary.
+/// `PFMERGE` with only a destination, which creates the key if necessary.
 pub(super) fn pfmerge(key: &mut Key, _: &[Bytes]) -> Outcome {
     key.replace_bytes(Sketch::of(key)?.encode()).map(|()| Reply::OK)
 }

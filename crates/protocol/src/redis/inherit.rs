@@ -17,7 +17,8 @@ const CARRY_TIME_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 /// The size of the fields that are carried from the latest expiry, with their origins. The cell must fit a piece of a record.
 const LATEST_BYTES_MAX: usize = 2 * RECORD_BYTES_MAX_CEILING;
 
-/// The same for all earlier expiries together. It bounds the cost of a key that expires and is created again all the time.
+/// The size limit for the fields of all earlier expiries together. It bounds the cost of a key that expires and is created again
+/// all the time.
 const EARLIER_BYTES_MAX: usize = 64 << 10;
 
 /// The index that means the new cell.

@@ -80,7 +80,7 @@ impl Key {
         }
     }
 
-    /// The cell that stores it.
+    /// The cell that stores this key's state.
     pub fn to_cell(&self) -> Cell {
         assert!(self.value.is_some() || self.expires_at.is_none(), "a deletion never expires");
         let body = match &self.value {
@@ -120,7 +120,7 @@ impl Key {
         self.expires_at.map(millis)
     }
 
-    /// The same for conditions, to which a default TTL is invisible.
+    /// The expiry in milliseconds, ignoring a default TTL. Conditions on the expiry use this.
     pub(super) fn explicit_expiry(&self) -> Option<i64> {
         self.expires_at.filter(|at| !default_ttl::is_default(*at)).map(millis)
     }
@@ -272,7 +272,7 @@ impl Key {
         }
     }
 
-    /// Sets an expiry that was read from another key. A default one stays a default one.
+    /// Sets an expiry that was read from another key. An expiry from the default TTL stays marked as such.
     pub(super) fn restore_expiry(&mut self, expires_at: Option<WallTime>) {
         self.touch(expires_at.map(millis));
         self.expires_at = self.expires_at.and(expires_at);

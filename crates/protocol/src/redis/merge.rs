@@ -133,7 +133,8 @@ impl<'a> Merged<'a> {
         let is_lww = self.record.conflict() == Conflict::Lww;
         let before = self.cell.expires_at.unwrap_or(WallTime::MAX);
         let after = expires_at.unwrap_or(WallTime::MAX);
-        // A touch is lost to any write that replaces the cell, so a copy is better where siblings can tell it from a write.
+        // A touch is lost to any write that replaces the cell. So write a copy of the value instead, if the format lets a merge
+        // distinguish that copy from a new value.
         let touches = is_lww || version == LineageVersion::V1;
         // Even a value that has expired here is deleted: another region may have renewed it.
         let is_deleted =

@@ -69,7 +69,7 @@ impl Operation {
         }
     }
 
-    /// The grant that it needs. With [`Right::Read`] it runs on the result of a get.
+    /// The grant that the operation needs. With [`Right::Read`] it runs on the result of a get.
     pub fn right(&self) -> Right {
         match self {
             Self::Transaction(Some(_), _) => Right::Write,
@@ -82,7 +82,7 @@ impl Operation {
         self.steps().iter().any(|step| matches!(step, Step::Script(_)))
     }
 
-    /// Whether it adds no data, so that a full disk still takes it.
+    /// Whether the operation adds no data, so that it is accepted on a full disk.
     pub fn needs_no_space(&self) -> bool {
         self.steps().iter().all(|step| match step {
             Step::Cache(cache) if cache.action == CacheAction::Delete => true,
@@ -95,12 +95,12 @@ impl Operation {
         })
     }
 
-    /// Whether it only deletes, so that it leaves a missing key unchanged.
+    /// Whether the operation only deletes, so that it leaves a missing key unchanged.
     pub fn is_deletion(&self) -> bool {
         matches!(self, Self::Single(step) if step.right() == Right::Write) && self.needs_no_space()
     }
 
-    /// Checks that a node without `Feature::RedisExpiry` can run it.
+    /// Checks that a node without `Feature::RedisExpiry` can run the operation.
     ///
     /// # Errors
     /// An error reply with the cause and the fix.
@@ -126,7 +126,7 @@ impl Operation {
 }
 
 impl Step {
-    /// Checks that a database can run it.
+    /// Checks that a database can run the operation.
     ///
     /// # Errors
     /// An error reply with the cause and the fix.

@@ -150,7 +150,7 @@ pub static COMMANDS: &[Command] = &[
 ];
 
 impl Command {
-    /// Whether every node with Redis databases can run it.
+    /// Whether every node with Redis databases can run this command.
     pub(super) fn is_of_first_release(&self) -> bool {
         COMMANDS.iter().take(FIRST_RELEASE).any(|command| command.name == self.name)
     }

@@ -14,11 +14,11 @@ use crate::version::Timestamp;
 pub enum Vote {
     /// The replica has merged the offer, and knows no later term.
     Granted,
-    /// It has joined the offer, but knows a later term, of this time.
+    /// The replica has merged the offer, but knows a later term with this timestamp.
     Outvoted(Timestamp),
-    /// It has not joined the offer, because a purge has ended all terms up to this time.
+    /// The replica has not merged the offer, because a purge has ended all terms up to this time.
     Ended(Timestamp),
-    /// It has not joined the offer, because it may have forgotten an earlier vote.
+    /// The replica has not merged the offer, because it may have forgotten an earlier vote.
     Abstained,
 }
 
@@ -34,7 +34,7 @@ pub struct Acceptor<'a> {
 }
 
 impl Acceptor<'_> {
-    /// Its vote on a proposer's `offer`.
+    /// The replica's vote on a proposer's `offer`.
     pub fn vote(self, offer: &Record) -> Vote {
         match offer.top_term() {
             Some(term) if term.time <= self.floor && !seeded_bug(Mutant::LateAcceptAfterCut) => {
@@ -44,8 +44,8 @@ impl Acceptor<'_> {
         }
     }
 
-    /// Its vote on a `copy` that a get writes back, after the purge frontier has stripped it. Another replica has stored it, so
-    /// its term may have ended.
+    /// The replica's vote on a `copy` that a get writes back, after purged cells were stripped from it. Another replica has
+    /// already stored the copy, so its term is allowed to have ended.
     pub fn confirm(self, copy: &Record) -> Vote {
         match self.compare(copy) {
             Vote::Outvoted(_) if seeded_bug(Mutant::WriteBackAlwaysCounts) => Vote::Granted,

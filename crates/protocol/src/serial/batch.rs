@@ -48,7 +48,7 @@ pub struct Run {
 }
 
 impl Computation {
-    /// Whether it needs an engine.
+    /// Whether the computation needs a script engine.
     pub fn has_script(&self) -> bool {
         self.batch.operations().any(Operation::has_script)
     }

@@ -86,7 +86,7 @@ pub struct Change {
 /// The result of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// It was applied; the key has this version.
+    /// The change was applied; the key has this version.
     Applied(Version),
     /// The addition was applied, with this sum.
     Sum(Version, i64),
@@ -104,7 +104,7 @@ impl Change {
         Self { condition: Precondition::Always, action }
     }
 
-    /// Applies it to `cell`, which has not expired.
+    /// Applies the change to `cell`, which has not expired.
     pub(super) fn apply(self, value: &Bytes, cell: &mut Cell, now: WallTime) -> Outcome {
         let current = (!cell.body.is_deletion()).then_some(Version(cell.timestamp.0));
         if !self.condition.holds(current) {
@@ -175,7 +175,7 @@ impl Action {
         matches!(self, Self::Read | Self::Touch(_))
     }
 
-    /// The same with the keyspace's `default` TTL where it names none.
+    /// Returns a copy that uses the keyspace's `default` TTL if no TTL is specified.
     #[must_use]
     pub fn or_ttl(self, default: Option<Duration>) -> Self {
         match self {

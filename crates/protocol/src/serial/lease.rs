@@ -46,7 +46,7 @@ pub enum LeaseRequest {
 pub struct Tenure {
     /// The fencing number.
     pub fence: Version,
-    /// When it ends without a renewal. An ended tenure is never extended.
+    /// When the tenure ends without a renewal. An ended tenure is never extended.
     pub until: MonoTime,
 }
 
@@ -79,7 +79,7 @@ pub struct LeaseMachine {
     failures: u32,
 }
 
-/// Whether the key has this machine's value. It can without a tenure, if a reply was lost or late.
+/// Whether the key has this machine's value. That is possible without a tenure, if a reply was lost or late.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Ownership {
     No,
@@ -149,7 +149,7 @@ impl LeaseMachine {
         Some(Change { condition: Precondition::Version(version), action: Action::Delete })
     }
 
-    /// The write that was `sent` then has been applied.
+    /// Records that the write sent at `sent` was applied.
     pub fn on_written(&mut self, sent: MonoTime, now: MonoTime, version: Version) {
         assert!(sent <= now, "the clock is monotonic");
         self.ownership = Ownership::At(version);
@@ -183,7 +183,7 @@ impl LeaseMachine {
         self.read_later(now);
     }
 
-    /// The key has this version and value, or none.
+    /// Handles the result of a read: the key's version and value, if any.
     pub fn on_read(&mut self, now: MonoTime, found: Option<(Version, &[u8])>) -> Occupant {
         self.read_later(now);
         let is_own = found.is_some_and(|(_, value)| value == self.value);

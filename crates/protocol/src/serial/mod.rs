@@ -37,7 +37,7 @@ pub fn write_level(level: Level) -> Level {
     if matches!(level, Level::All | Level::EachQuorum) { level } else { Level::Quorum }
 }
 
-/// The same for reads, which stay at `ONE` and `LOCAL_ONE`. Those may return an old or undecided value.
+/// Like `write_level`, but keeps `ONE` and `LOCAL_ONE`. Reads at these levels may return an old or undecided value.
 pub fn read_level(level: Level) -> Level {
     if matches!(level, Level::One | Level::LocalOne) { level } else { write_level(level) }
 }

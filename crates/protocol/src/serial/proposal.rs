@@ -44,7 +44,7 @@ pub struct Proposer<'a> {
 pub struct Decision {
     /// The change's outcome.
     pub outcome: Outcome,
-    /// The cell after it.
+    /// The cell after the change.
     pub cell: Cell,
     /// The round that applied it.
     pub round: RoundId,
@@ -57,9 +57,9 @@ pub struct Decision {
 pub enum Next {
     /// Make the next offer.
     Offer,
-    /// Make it after a pause: too few replicas have voted.
+    /// Make the next offer after a pause: too few replicas have voted.
     Retry,
-    /// Make it after a round trip, in which another proposer can finish.
+    /// Make the next offer after a round trip, in which another proposer can finish.
     Yield,
     /// Stop.
     GiveUp,
@@ -82,7 +82,7 @@ enum Stage {
 /// One run of all changes.
 #[derive(Debug)]
 struct Attempt {
-    /// `None` if it changed nothing.
+    /// The attempt's round; `None` if the attempt changed nothing.
     round: Option<RoundId>,
     decisions: Vec<Decision>,
 }
@@ -128,12 +128,12 @@ impl Proposal {
         Self { version_floor: floor, ..self }
     }
 
-    /// Whether it adds no data, so that a full disk still takes it.
+    /// Whether the proposal adds no data, so that it is accepted on a full disk.
     pub fn needs_no_space(&self) -> bool {
         self.changes.needs_no_space()
     }
 
-    /// The record to join into the own one and to send to all replicas; `None` if [`advance`](Self::advance) is due instead.
+    /// The record to join into the local record and to send to all replicas; `None` if [`advance`](Self::advance) is due instead.
     pub fn offer(&mut self, own: Proposer<'_>) -> Option<Record> {
         if self.stage == Stage::Abandoned {
             return None;

@@ -33,7 +33,7 @@ pub enum IfAbsent {
     /// Refused.
     #[default]
     Refuse,
-    /// Yes; only the caller's datacenter is checked, so two callers can both win.
+    /// Allowed; only the caller's datacenter is checked, so two callers can both win.
     Local,
 }
 
@@ -86,7 +86,7 @@ impl IfAbsent {
 }
 
 impl Edit {
-    /// Whether it needs [`Feature::Redis`](crate::wire::Feature::Redis).
+    /// Whether the edit needs [`Feature::Redis`](crate::wire::Feature::Redis).
     pub fn changes_databases(&self) -> bool {
         matches!(self, Self::Internal(InternalEdit::Database(_)))
     }
@@ -97,7 +97,7 @@ impl Databases {
         self.0.is_empty()
     }
 
-    /// Adds them to a digest. A topology without any keeps the digest that earlier releases compute.
+    /// Adds the databases to a digest. A topology without any keeps the digest that earlier releases compute.
     pub(super) fn describe(&self, canonical: &mut Canonical) {
         if !self.is_empty() {
             canonical.bytes(&codec::encode_payload(self).unwrap_or_default());

@@ -85,7 +85,7 @@ impl Intents {
         *self == Self::default()
     }
 
-    /// Adds them to a digest. A topology without any keeps the digest that earlier releases compute.
+    /// Adds the intents to a digest. A topology without any keeps the digest that earlier releases compute.
     pub(super) fn describe(&self, canonical: &mut Canonical) {
         if !self.is_empty() {
             canonical.bytes(&codec::encode_payload(self).unwrap_or_default());

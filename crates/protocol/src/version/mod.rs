@@ -122,7 +122,7 @@ impl Context {
         Self { timestamp: after, is_backfill: true, ..self.clone() }
     }
 
-    /// Whether it was made by [`backfill`](Self::backfill).
+    /// Whether this context was made by [`backfill`](Self::backfill).
     #[doc(hidden)]
     pub fn is_backfill(&self) -> bool {
         self.is_backfill

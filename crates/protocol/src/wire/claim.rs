@@ -17,7 +17,7 @@ use crate::topology::{Ancestry, ClusterId, Topology};
 pub struct ClusterClaim {
     /// Identifies its topology.
     pub ancestry: Ancestry,
-    /// The features of its release. The reply itself carries them.
+    /// The features of its release. They are sent in the reply message, not in this payload.
     #[serde(skip)]
     pub features: Features,
     /// The features that a node needs to read its topology.
@@ -34,15 +34,15 @@ pub struct ClusterClaim {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClusterMismatch {
-    /// It belongs to another cluster.
+    /// The node belongs to another cluster.
     #[error(
         "it belongs to another cluster with the same name; if the cluster was rebuilt, start all its nodes or restart this client"
     )]
     OtherCluster,
-    /// It may be about to found another cluster.
+    /// The node may be about to found another cluster.
     #[error("its data directory is new, and it has not joined the cluster that this client uses")]
     NotJoined,
-    /// It cannot know the cluster's grants and owners.
+    /// The node's release is too old to read the cluster's grants and owners.
     #[error("its release is too old for the cluster; upgrade it")]
     TooOld,
 }

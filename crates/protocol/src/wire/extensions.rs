@@ -163,7 +163,7 @@ impl Extensions {
         }
     }
 
-    /// Whether ignoring them would change the meaning of the message.
+    /// Whether ignoring these extensions would change the meaning of the message.
     pub const fn has_critical(&self) -> bool {
         self.expected_epoch.is_some() || self.is_delta
     }
@@ -315,7 +315,7 @@ impl<M: Message> Extended<M> {
     /// Checks that no critical extension is left.
     ///
     /// # Errors
-    /// One is, so the message must not be executed.
+    /// A critical extension is left, so the message must not be executed.
     #[inline]
     pub fn refuse_critical(self) -> Result<Self, CodecError> {
         if self.extensions.has_critical() {

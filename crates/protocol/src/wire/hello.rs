@@ -22,7 +22,7 @@ pub struct Hello {
     pub required: Features,
     /// Its index in its topology. A name gets a new index when it is removed and added again.
     pub index: Option<NodeIndex>,
-    /// Whether it is founding a cluster, on a data directory that no older release has used.
+    /// Whether the sender is founding a cluster, on a data directory that no older release has used.
     pub is_founding: bool,
     /// Decides which of two clusters with one name stops serving.
     pub growth: Growth,
@@ -33,7 +33,7 @@ pub struct Hello {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Growth {
-    /// It has only founders.
+    /// The cluster has only the nodes of its topology file.
     None,
     /// Nodes were added to the cluster. The sender may be its only surviving node.
     Grown,
@@ -65,7 +65,7 @@ impl Hello {
         Self { ancestry, features, required, index: None, is_founding: false, growth }
     }
 
-    /// Stands for the message of a release that sends none.
+    /// A substitute hello for a peer whose release sends none.
     pub fn of_older_release(epoch: Epoch, features: Features) -> Self {
         let ancestry = Ancestry { epoch, id: None };
         Self {
@@ -78,7 +78,7 @@ impl Hello {
         }
     }
 
-    /// The request that carries it.
+    /// The request that carries this hello.
     pub fn to_request(&self) -> PeerRequest {
         PeerRequest::Call(Call { method: Self::METHOD.to_owned(), params: to_json(self) })
     }

@@ -44,9 +44,9 @@ pub enum Form {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Held {
-    /// It cannot answer immediately. A single read returns the record or the error.
+    /// The replica cannot answer immediately. A single read returns the record or the error.
     Unknown,
-    /// It has no record.
+    /// The replica has no record.
     Absent,
     /// The [`digest`] of its record.
     Digest(u64),
@@ -67,7 +67,7 @@ impl Held {
         }
     }
 
-    /// Appends it to a reply.
+    /// Appends this answer to a reply.
     pub fn encode(&self, reply: &mut Vec<u8>) {
         match self {
             Self::Unknown => reply.put_u8(0),

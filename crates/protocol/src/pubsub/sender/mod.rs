@@ -68,7 +68,7 @@ pub struct Transmission {
 pub enum Outcome {
     /// All recipients have delivered the batch, except perhaps these.
     Answered(BTreeSet<NodeIndex>),
-    /// The connection did not take it.
+    /// The connection did not accept the frame.
     NotSent,
     /// There is no answer.
     Failed,
@@ -78,15 +78,15 @@ pub enum Outcome {
 enum Stage {
     Due,
     Sent,
-    /// Its connection is full. Later batches wait, so that they do not overtake it.
+    /// The connection's outbox is full. Later batches wait, so that they do not overtake this batch.
     Blocked,
 }
 
-/// What one recipient lacks.
+/// The unconfirmed batches and the backlog of one recipient.
 #[derive(Debug, Default)]
 struct Lane {
     unconfirmed: BTreeMap<u64, Unconfirmed>,
-    /// The chunks that follow, and are in no batch for it yet.
+    /// The later chunks, which are not yet in a batch for this recipient.
     backlog: VecDeque<u64>,
     direct_until: MonoTime,
 }
@@ -202,7 +202,7 @@ impl Sender {
         }
     }
 
-    /// The charged bytes of its messages. At 0 the sender can be dropped.
+    /// The bytes that the sender's messages count against memory limits. At 0 the sender can be dropped.
     pub fn bytes(&self) -> usize {
         self.queued_bytes + self.chunks.bytes()
     }
@@ -301,7 +301,7 @@ impl Sender {
         }
     }
 
-    /// `None` if nothing depends on the call any more.
+    /// The stage of a call; `None` if nothing depends on the call any more.
     fn stage_of(&mut self, sent: &Transmission) -> Option<&mut Stage> {
         let number = sent.batch.sequence;
         if sent.is_relayed {

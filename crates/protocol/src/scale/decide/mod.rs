@@ -303,7 +303,8 @@ fn decide_scale_in(rules: &Rules, group: &Group, moment: &Moment<'_>) -> Decisio
         return stay("racks have as few as the rules allow");
     }
     let kept = kept.and_then(|name| group.racks.get(name)).map_or(&[][..], Vec::as_slice);
-    // Each rack gets the same traffic. At half the size of the kept one, the others are 60% busy when a scale-out begins.
+    // Each rack gets the same traffic. At half the size of the rack that keeps its servers, the other racks are 60% busy when a
+    // scale-out begins.
     let lowest =
         most.saturating_sub((size / SCALE_IN_DIVISOR).max(1)).max(elastic(kept).count() / 2);
     let mut refusal = Why::Unrest(

@@ -24,7 +24,7 @@ const DIFFERENCE: u8 = 0xff;
 /// The window holds two documents of the largest size. zstd reduces it for smaller ones.
 const WINDOW_LOG: u32 = PAYLOAD_BYTES_MAX.ilog2() + 1;
 
-/// What the sender of a request already has.
+/// Identifies the topology document and keyspaces that the sender of a request already has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct KnownTopology {
@@ -57,7 +57,7 @@ pub fn encode(base: &[u8], target: &Bytes) -> Bytes {
         .map_or_else(|| target.clone(), |frame| [&[DIFFERENCE], frame.as_slice()].concat().into())
 }
 
-/// The document that `update` makes of `base`.
+/// Applies `update` to `base`, and returns the resulting document.
 ///
 /// # Errors
 /// [`DocumentError::Damaged`].

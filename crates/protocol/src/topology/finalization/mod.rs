@@ -122,7 +122,7 @@ impl Topology {
         self.finalization.as_ref().map(|section| section.id)
     }
 
-    /// Its place in the history of its cluster.
+    /// The epoch and cluster ID, which show whether two topologies belong to the same cluster.
     #[doc(hidden)]
     pub fn ancestry(&self) -> Ancestry {
         let id = self.finalization.as_ref().map(|section| (section.id, section.id_since));

@@ -343,7 +343,7 @@ impl Changed {
                 Stage::InUse => {
                     return Err(Refusal::new("the keyspace is in use", "drop it first"));
                 }
-                // Its grants must not count against the limit for ever.
+                // An erased keyspace's grants must not count against the limit for ever.
                 Stage::Dropped { .. } | Stage::Erased => {
                     *self = Self { stage: Stage::Erased, ..Self::default() };
                 }

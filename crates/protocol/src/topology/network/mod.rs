@@ -48,7 +48,8 @@ impl Network {
         }
     }
 
-    /// Adds only what a topology file can set, so that founding nodes notice when their files differ.
+    /// Adds the local addresses to a digest. It covers only what a topology file can set, so that founding nodes notice when
+    /// their files differ.
     pub(super) fn describe_local_addresses(&self, canonical: &mut Canonical) {
         for (node, address) in &self.local_addresses {
             canonical.number(u64::from(node.0)).text(address);

@@ -89,14 +89,14 @@ impl PasswordHash {
 }
 
 impl Edit {
-    /// Whether it changes passwords, which needs [`Feature::Passwords`](crate::wire::Feature::Passwords) on all nodes.
+    /// Whether the edit changes passwords, which needs [`Feature::Passwords`](crate::wire::Feature::Passwords) on all nodes.
     pub fn changes_passwords(&self) -> bool {
         matches!(self, Self::Internal(InternalEdit::Password(_)))
     }
 }
 
 impl Passwords {
-    /// Adds them to a digest. A topology without any keeps the digest that earlier releases compute.
+    /// Adds the passwords to a digest. A topology without any keeps the digest that earlier releases compute.
     pub(super) fn describe(&self, canonical: &mut Canonical) {
         for (hash, (name, created)) in &self.0 {
             canonical.bytes(&hash.0).text(name.as_str()).number(created.as_micros());

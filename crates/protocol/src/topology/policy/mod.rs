@@ -63,7 +63,8 @@ impl Policy {
         }
     }
 
-    /// Adds only what a topology file can set, so that founding nodes notice when their files differ.
+    /// Adds the default access to a digest. It covers only what a topology file can set, so that founding nodes notice when their
+    /// files differ.
     pub(super) fn describe_default_access(&self, canonical: &mut Canonical) {
         if self.default_access != DefaultAccess::default() {
             canonical.text(self.default_access.name());

@@ -40,7 +40,8 @@ impl Topology {
         self.membership.members.iter().any(Member::is_placeholder)
     }
 
-    /// Turns long-retired nodes into placeholders. This starts only where clients no longer get removed nodes.
+    /// Turns long-retired nodes into placeholders. This starts only above `NODES_MAX` node indices, when clients are no longer
+    /// sent removed nodes.
     pub(super) fn forget_retired(&mut self) {
         if self.cluster_version() < ClusterVersion::V3 || self.nodes.len() <= NODES_MAX {
             return;

@@ -51,7 +51,7 @@ impl StoredSettings {
 }
 
 impl Edit {
-    /// The edit for the extended ones among `settings`, if there are any.
+    /// The edit for the extended settings in `settings`, if there are any.
     #[doc(hidden)]
     pub fn for_extended_settings(
         keyspace: KeyspaceId,

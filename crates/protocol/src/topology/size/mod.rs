@@ -18,7 +18,7 @@ const RELEASED_BYTES_MAX: usize = META_BYTES_MAX - 8;
 /// The longest document: a payload, less the keyspaces that accompany it to a client.
 const DOCUMENT_BYTES_MAX: usize = PAYLOAD_BYTES_MAX - META_BYTES_MAX;
 
-/// What placement may grow to. The rest of a document is for nodes, grants, passwords and settings.
+/// The size limit of the encoded placement. The rest of a document is for nodes, grants, passwords and settings.
 const PLACEMENT_BYTES_MAX: usize = 12 << 20;
 
 /// Space that a change of nodes must leave for small changes, such as new passwords.
@@ -135,7 +135,7 @@ impl Topology {
         (settled + moving) * self.partitions.count() as usize
     }
 
-    /// Clients get a stand-in node for each empty datacenter.
+    /// The number of nodes in a client's topology, including a placeholder for each empty datacenter.
     fn client_entries(&self) -> usize {
         self.membership.present.len() + self.dcs.len() - self.populated_dcs().count()
     }

@@ -28,7 +28,7 @@ pub use merge::{merge_audit, merge_replication, merge_traffic};
 /// The most nodes whose reports are never summarized. With the longest names, their lists of peers take half of a message.
 const SMALL_NODES_MAX: usize = 64;
 
-/// The result of the call reply that stands for a reply in the payload. It is not JSON, so no method has it.
+/// The call result that marks a reply as sent in the payload. It is not JSON, so no method can return it.
 const IN_PAYLOAD: &str = "payload";
 
 /// The size of the only extension that follows a report: an empty field for an impaired node.
@@ -153,7 +153,8 @@ fn truncate_status(report: &mut NodeReport, items: usize) {
     }
 }
 
-/// Every code that degrades the node is kept, if only without its detail: `atoll status --check` may ignore the others.
+/// Truncates `conditions`, but keeps every code that degrades the node, if necessary without its detail: `atoll status --check`
+/// may ignore the other codes.
 fn truncate_conditions(conditions: &mut Vec<Condition>, items: usize) {
     conditions.sort_by_key(|condition| Reverse(condition.severity));
     for rest in conditions.split_off(items.min(conditions.len())) {

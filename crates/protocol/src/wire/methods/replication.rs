@@ -18,7 +18,7 @@ pub struct GetReplication {}
 pub struct ReplicationLink {
     /// The remote datacenter.
     pub peer_dc: Name,
-    /// The age of the oldest write that it may lack.
+    /// The age of the oldest write that the remote datacenter may lack.
     pub lag: Duration,
     /// Whether the true lag is unknown until replicas are compared, as after a crash or dropped hints. `lag` can then be far too high.
     pub is_upper_bound: bool,
@@ -28,7 +28,7 @@ pub struct ReplicationLink {
     pub queued_bytes: u64,
     /// Bytes sent since the node started, after compression.
     pub sent_bytes: u64,
-    /// The same before compression.
+    /// Bytes sent since the node started, before compression.
     pub uncompressed_bytes: u64,
     /// The recent sending rate.
     pub bytes_per_second: u64,
@@ -40,7 +40,7 @@ pub struct ReplicationLink {
     pub detour: Option<Name>,
     /// The nodes of `peer_dc` that this node cannot reach.
     pub unreachable: Vec<Name>,
-    /// Those of them that some live peer still hears.
+    /// The unreachable nodes that some live peer still hears.
     pub reachable_elsewhere: Vec<Name>,
     /// The number of nodes of `peer_dc` that it reaches. Present in a large cluster, where the two lists are truncated.
     #[serde(default, skip_serializing_if = "Option::is_none")]

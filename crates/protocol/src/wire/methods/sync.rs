@@ -38,7 +38,7 @@ pub struct PollSync {
 pub struct SyncProgress {
     /// The partitions to synchronize.
     pub partitions: u64,
-    /// Those that are synchronized. The number can decrease when nodes restart or partitions move.
+    /// The partitions that are synchronized. The number can decrease when nodes restart or partitions move.
     pub synchronized: u64,
     /// The nodes that block the sync, with the reasons.
     pub blocked_by: BTreeMap<Name, String>,

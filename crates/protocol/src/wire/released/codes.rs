@@ -21,7 +21,7 @@ impl ExpectedKeyspace {
     /// Checks the keyspace that has the requested name now.
     ///
     /// # Errors
-    /// It is another one. As a failure, the error has [`ErrorCode::KeyspaceChanged`].
+    /// The name belongs to another keyspace. As a failure, the error has [`ErrorCode::KeyspaceChanged`].
     pub fn check(self, found: &Keyspace) -> Result<(), Invalid> {
         if self == Self::of(found) {
             return Ok(());
