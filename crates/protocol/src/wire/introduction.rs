@@ -75,6 +75,8 @@ pub enum Feature {
     FeedHistory = 33,
     /// Published messages that are sent again until each recipient confirms them.
     PubSubResend = 34,
+    /// Cluster version 4, keyspace sizes and storage quotas.
+    Quotas = 37,
 }
 
 /// A set of [features](Feature).
@@ -122,7 +124,10 @@ impl Feature {
             SectionEdit::Link(_) | SectionEdit::LocalAddress { .. } => Self::Wan,
             SectionEdit::DefaultAccess { .. } | SectionEdit::RateLimit { .. } => Self::Policy,
             SectionEdit::Finalize { version: ClusterVersion::V2 } => Self::Finalization,
-            SectionEdit::Finalize { .. } | SectionEdit::Tables(_) => Self::LargeClusters,
+            SectionEdit::Finalize { version: ClusterVersion::V3 } | SectionEdit::Tables(_) => {
+                Self::LargeClusters
+            }
+            SectionEdit::Finalize { .. } => Self::Quotas,
         }
     }
 }
@@ -166,6 +171,7 @@ impl Features {
         .with(Feature::FeedHistory)
         .with(Feature::ReadBatches)
         .with(Feature::Finalization)
+        .with(Feature::Quotas)
         .with(Feature::LargeClusters);
 
     /// Returns the set with `feature` added.
@@ -192,7 +198,9 @@ impl Features {
 
     /// The newest cluster version that a node with these features supports.
     pub const fn cluster_version(self) -> ClusterVersion {
-        if self.has(Feature::LargeClusters) {
+        if self.has(Feature::Quotas) {
+            ClusterVersion::V4
+        } else if self.has(Feature::LargeClusters) {
             ClusterVersion::V3
         } else if self.has(Feature::Finalization) {
             ClusterVersion::V2
@@ -206,7 +214,13 @@ impl Features {
         let of_version = match topology.cluster_version() {
             ClusterVersion::V1 => Self::NONE,
             ClusterVersion::V2 => Self::NONE.with(Feature::Finalization),
-            _ => Self::NONE.with(Feature::Finalization).with(Feature::LargeClusters),
+            ClusterVersion::V3 => {
+                Self::NONE.with(Feature::Finalization).with(Feature::LargeClusters)
+            }
+            _ => Self::NONE
+                .with(Feature::Finalization)
+                .with(Feature::LargeClusters)
+                .with(Feature::Quotas),
         };
         topology.parts().fold(of_version, |all, part| match part {
             Part::Owners => all.with(Feature::Moves),
@@ -228,7 +242,7 @@ mod tests {
 
     #[test]
     fn a_set_has_what_was_put_in() {
-        assert_eq!(Features::OWN, Features(0x6_3dff_ffff));
+        assert_eq!(Features::OWN, Features(0x26_3dff_ffff));
         assert!(Features::OWN.has(Feature::Introductions));
         assert!(!Features::NONE.has(Feature::Introductions));
         assert!(!Features(0b1).has(Feature::Traces), "a node that only knows introductions");

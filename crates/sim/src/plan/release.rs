@@ -33,6 +33,9 @@ pub enum Release {
     /// `297eb6ba`: the handshake, and cluster version 2.
     #[serde(rename = "297eb6ba")]
     Seventh,
+    /// `c1c2ad13`: cluster version 3.
+    #[serde(rename = "c1c2ad13")]
+    Eighth,
     /// This build.
     #[serde(rename = "current")]
     Current,
@@ -65,6 +68,7 @@ impl Release {
             Self::Fifth => Features(0x7_ffff),
             Self::Sixth => Features(0xdff_ffff),
             Self::Seventh => Features(0x1dff_ffff),
+            Self::Eighth => Features(0x6_3dff_ffff),
             Self::Current => Features::OWN,
         }
     }
@@ -108,6 +112,7 @@ impl Display for Release {
             Self::Fifth => "ade2e992",
             Self::Sixth => "40105c18",
             Self::Seventh => "297eb6ba",
+            Self::Eighth => "c1c2ad13",
             Self::Current => "the current release",
         })
     }

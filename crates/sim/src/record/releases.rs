@@ -41,7 +41,7 @@ impl Recorder {
             // The first release has a fixed topology. Hide later epochs, which the current code would fetch.
             frame.epoch = Epoch(1);
         }
-        if release < Release::Current && has_ignored_payload(frame) {
+        if release < Release::Eighth && has_ignored_payload(frame) {
             frame.payload.clear();
         }
         let is_erased = frame.meta.is_empty();

@@ -137,8 +137,9 @@ pub(super) fn warm_up(world: &mut World) -> Option<Vec<KeyId>> {
     let founding = if world.plan().shape.nodes() == 1 { FOUNDING_WAIT } else { Duration::ZERO };
     let settled = world.exec.now().after(Duration::from_secs(2) + founding);
     world.run_until(settled, |_| false);
-    // Before its first decision, a cluster of `297eb6ba` cannot be told from a new one, so upgrades begin after it.
-    if world.plan().knobs.founding_version() == ClusterVersion::V2 {
+    // Before its first decision, a cluster of `297eb6ba` or later cannot be told from a new one, so upgrades begin after it.
+    if (ClusterVersion::V2..ClusterVersion::LATEST).contains(&world.plan().knobs.founding_version())
+    {
         let is_founded =
             |world: &World| world.topologies().iter().all(|of| of.cluster_id().is_some());
         world.run_until(settled.after(WARM_UP), is_founded).then_some(())?;

@@ -8,9 +8,14 @@ use crate::trouble::kill;
 #[test]
 #[ignore = "slow"]
 fn a_rolling_upgrade_from_each_release_loses_no_write() {
-    for release in
-        [Release::First, Release::Second, Release::Third, Release::Sixth, Release::Seventh]
-    {
+    for release in [
+        Release::First,
+        Release::Second,
+        Release::Third,
+        Release::Sixth,
+        Release::Seventh,
+        Release::Eighth,
+    ] {
         Scenario::nodes(3)
             .old_node(0, release, Some(500))
             .old_node(1, release, Some(2_500))

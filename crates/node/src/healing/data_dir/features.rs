@@ -107,6 +107,7 @@ impl Directory {
                 | Feature::Pipelines
                 | Feature::Feeds
                 | Feature::LargeClusters
+                | Feature::Quotas
                 | Feature::Wan => !member.never_came(),
                 _ => member.added.is_none(),
             };

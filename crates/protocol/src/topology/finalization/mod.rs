@@ -58,8 +58,10 @@ impl ClusterVersion {
     pub const V2: Self = Self(2);
     /// The topology is compact: it has placement only for agreed replication factors, and placeholders for retired nodes.
     pub const V3: Self = Self(3);
+    /// Storage quotas, and the formats and rules for reclaiming space.
+    pub const V4: Self = Self(4);
     /// The newest version that this build supports.
-    pub const LATEST: Self = Self::V3;
+    pub const LATEST: Self = Self::V4;
 }
 
 impl fmt::Display for ClusterVersion {

@@ -30,7 +30,7 @@ pub(crate) const SDK_REQUEST_IDS: u64 = 1 << 48;
 /// The number of variants of an enum in each of [`RELEASES`].
 type Variants = [u32; 4];
 
-/// The releases that index a `Variants` table. [`Release::Seventh`] has the same variants as the last entry.
+/// The releases that index a `Variants` table. Later ones have the same variants as the last entry.
 const RELEASES: [Release; 4] = [Release::First, Release::Second, Release::Third, Release::Sixth];
 const PEER_REQUESTS: Variants = [12, 28, 33, 34];
 const PEER_REPLIES: Variants = [16, 27, 31, 32];
@@ -79,6 +79,15 @@ const SIXTH_METHODS: &[&str] = &[
 const SEVENTH_METHODS: &[&str] =
     &["node.certificates", "node.hello", "upgrade.finalize", "upgrade.status"];
 
+/// The methods that [`Release::Eighth`] added.
+const EIGHTH_METHODS: &[&str] = &[
+    "feed.cancel",
+    "node.short_report",
+    "pubsub.deliver",
+    "pubsub.relay_interest",
+    "topology.tables",
+];
+
 /// The bit of an extension's tag that forbids a receiver to skip it.
 const CRITICAL: u16 = 1 << 15;
 
@@ -92,8 +101,12 @@ const SILENCE_DIGEST: u16 = 17;
 /// The last critical section of a topology document in [`Release::Sixth`].
 const POLICY_SECTION: u16 = 12 | CRITICAL;
 
-/// The section that [`Release::Seventh`] added. It starts with the cluster version, which must be 2 there.
+/// The section that [`Release::Seventh`] added. It starts with the cluster version.
 const FINALIZATION_SECTION: u16 = 13 | CRITICAL;
+
+/// The first and last of the sections that [`Release::Eighth`] added.
+const TABLES_SECTION: u16 = 14 | CRITICAL;
+const SHARES_SECTION: u16 = 16 | CRITICAL;
 
 /// The size of a topology document's version and checksum.
 const DOCUMENT_HEADER_BYTES: usize = 9;
@@ -134,7 +147,7 @@ pub(crate) fn is_after_fifth(frame: &Frame) -> bool {
     })
 }
 
-/// Whether `frame` is a request whose payload all releases ignore. The sender must notice that from the reply.
+/// Whether `frame` is a request whose payload releases before [`Release::Eighth`] ignore. The sender must notice that from the reply.
 pub(crate) fn has_ignored_payload(frame: &Frame) -> bool {
     Kind::from_byte(frame.kind) == Some(Kind::PeerRequest)
         && matches!(wire::from_frame(frame), Ok(PeerRequest::Range(_) | PeerRequest::Keyspaces(_)))
@@ -197,12 +210,12 @@ fn of_frame<M: DeserializeOwned>(
     let (message, used) = codec::decode_prefix(&frame.meta).ok()?;
     let mut extensions = frame.meta.get(used..)?;
     let mut payload: &[u8] = &frame.payload;
-    let oldest = if extensions.is_empty() { Release::First } else { Release::Sixth };
+    let mut oldest = if extensions.is_empty() { Release::First } else { Release::Sixth };
     while !extensions.is_empty() {
         match take_field(&mut extensions)?.0 {
             // The payload is not a record.
             DELTA => payload = &[],
-            SILENCE_DIGEST => return None,
+            SILENCE_DIGEST => oldest = Release::Eighth,
             0..CRITICAL | EXPECTED_EPOCH => {}
             _ => return None,
         }
@@ -234,6 +247,7 @@ fn of_request(request: &PeerRequest, payload: &[u8]) -> Release {
             variant(&request.body, PUT_BODIES)
         }
         PeerRequest::Call(call) if SEVENTH_METHODS.contains(&&*call.method) => Release::Seventh,
+        PeerRequest::Call(call) if EIGHTH_METHODS.contains(&&*call.method) => Release::Eighth,
         PeerRequest::Call(call) if !SIXTH_METHODS.contains(&&*call.method) => Release::Current,
         PeerRequest::Keyspaces(keyspaces) => of_keyspaces(keyspaces),
         PeerRequest::Tree(request) => variant(request, REPAIR_REQUESTS),
@@ -277,6 +291,9 @@ fn of_section_edit(json: &str) -> Release {
             Release::Sixth
         }
         Ok(SectionEdit::Finalize { version: ClusterVersion::V2 }) => Release::Seventh,
+        Ok(SectionEdit::Finalize { version: ClusterVersion::V3 } | SectionEdit::Tables(_)) => {
+            Release::Eighth
+        }
         _ => Release::Current,
     }
 }
@@ -302,6 +319,9 @@ fn of_document(document: &[u8]) -> Release {
     let required = sections.map(|section| match section {
         (0..=POLICY_SECTION, _) => Release::Sixth,
         (FINALIZATION_SECTION, [2, 0, 0, 0, ..]) => Release::Seventh,
+        (FINALIZATION_SECTION, [3, 0, 0, 0, ..]) | (TABLES_SECTION..=SHARES_SECTION, _) => {
+            Release::Eighth
+        }
         _ => Release::Current,
     });
     match document.first() {

@@ -72,9 +72,11 @@ fn the_sixth_release_decodes_bundles_but_no_later_method_or_critical_extension()
 fn the_hello_is_a_probe_but_each_cluster_version_needs_its_release() {
     let hello = Hello::of_older_release(Epoch(1), Release::Current.features());
     assert!(is_probe(&frame(&hello.to_request(), &[])));
-    for (version, release) in
-        [(ClusterVersion::V2, Release::Seventh), (ClusterVersion::V3, Release::Current)]
-    {
+    for (version, release) in [
+        (ClusterVersion::V2, Release::Seventh),
+        (ClusterVersion::V3, Release::Eighth),
+        (ClusterVersion::V4, Release::Current),
+    ] {
         let edit = SectionEdit::Finalize { version }.to_edit();
         assert_eq!((finalized_by(&edit), release.cluster_version()), (Some(version), version));
         assert_eq!(of_edits(&[edit]), release);
@@ -82,8 +84,10 @@ fn the_hello_is_a_probe_but_each_cluster_version_needs_its_release() {
     for (section, version, release) in [
         (12, 0, Release::Sixth),
         (13, 2, Release::Seventh),
-        (13, 3, Release::Current),
-        (14, 2, Release::Current),
+        (13, 3, Release::Eighth),
+        (13, 4, Release::Current),
+        (14, 2, Release::Eighth),
+        (17, 2, Release::Current),
     ] {
         let field = [section, 0x80, 4, 0, 0, 0, version, 0, 0, 0];
         let document = [&[8; DOCUMENT_HEADER_BYTES][..], &field].concat();
