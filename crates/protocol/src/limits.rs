@@ -20,7 +20,7 @@ pub const SIBLINGS_WARN: usize = 8;
 pub const SIBLINGS_MAX: usize = 64;
 
 /// Incarnations in one record or context: every unclean stop of a replica that coordinates the key afterwards adds
-/// one, and nothing retires them yet. 9 replicas × 3 640 unclean stops; 16 bytes each keep a context within 512 KiB.
+/// one, and nothing retires them (decision 0081). 9 replicas × 3 640 unclean stops; 16 bytes each keep a context within 512 KiB.
 pub const VERSION_ENTRIES_MAX: usize = 32_768;
 
 /// Maximum keys per session. At about 100 bytes per key, a session token stays within a megabyte.

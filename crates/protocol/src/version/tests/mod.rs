@@ -1,5 +1,7 @@
 //! Contexts: algebraic laws, encoding and corruption.
 
+mod retirement;
+
 use proptest::prelude::*;
 use xxhash_rust::xxh3::xxh3_64;
 
