@@ -1,28 +1,27 @@
 //! Tombstone counting: finds the deleted and expired records of a partition.
 //!
-//! A Merkle leaf is scanned after a deletion in it, or when its earliest TTL expires. The scan reads all records of the leaf, and
-//! covers adjacent leaves in one pass. Apart from the recount after a sweep, a partition is counted at most twice per
-//! `purge_after`, so that constant writes do not cause constant scans.
+//! A Merkle leaf is counted after a deletion in it, or when its earliest TTL expires. The replica's purge index selects the records to
+//! read. Apart from the recount after a sweep, a partition is counted at most twice per `purge_after`, so that constant writes do not
+//! cause constant reads.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
+use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::merkle::Leaf;
 use atoll_protocol::purge::{Dead, PurgeFrontier, Trimmed};
 use atoll_protocol::record::Record;
 use atoll_protocol::time::WallTime;
+use atoll_protocol::token::Partition;
 use bytes::Bytes;
 
 use super::ledger::DeadCount;
 use super::{Family, Purge};
 use crate::cluster::state::View;
-use crate::healing::repair::{MerkleTreeId, runs_of, tokens_of};
-use crate::runtime::pacer::WorkClass;
+use crate::healing::repair::{MerkleTreeId, runs_of};
 use crate::store::replica::{ReplicaError, StoredKey};
-
-/// Bytes of records read at once.
-const PAGE_BYTES: usize = 256 * 1_024;
 
 /// The keys of records with purgeable cells.
 #[derive(Default)]
@@ -72,29 +71,30 @@ impl Purge {
         let mut counts: BTreeMap<Leaf, DeadCount> =
             leaves.map(|leaf| (leaf, DeadCount::default())).collect();
         let mut expiries = BTreeMap::<Leaf, WallTime>::new();
-        self.walk(family, tree, run, |key, record| {
+        let visit = |key: Bytes, record: &Record| {
+            let Some(keyspace) = StoredKey::keyspace_in(&key) else { return };
             let Some(token) = StoredKey::head(&key) else { return };
             let leaf = Leaf::of(token, partitions);
             match Dead::of(record, now) {
-                Dead::Since(at) => counts.entry(leaf).or_default().add(record, at),
+                Dead::Since(at) => counts.entry(leaf).or_default().add(keyspace, record, at),
                 Dead::No { expires_at: Some(at) } => {
                     let first = expiries.entry(leaf).or_insert(at);
                     *first = at.min(*first);
                 }
                 Dead::No { expires_at: None } => {}
             }
-        })
-        .await?;
+        };
+        replica.visit_dead(tree.partition, run, &family.keyspaces, now, visit).await?;
         for (leaf, at) in expiries {
             replica.deletions().note_leaf(tree.partition, leaf, at);
         }
         Ok(counts)
     }
 
-    /// Finds the keys in a run of leaves that have cells to purge under `frontier`.
+    /// Finds the keys of `keyspaces` in a run of leaves that have cells to purge under `frontier`.
     pub(super) async fn purgeable(
         &self,
-        family: &Family,
+        keyspaces: &Arc<BTreeSet<KeyspaceId>>,
         (tree, run): (MerkleTreeId, RangeInclusive<Leaf>),
         frontier: &PurgeFrontier,
     ) -> Result<Purgeable, ReplicaError> {
@@ -102,7 +102,7 @@ impl Purge {
         let databases = BTreeSet::from_iter(
             self.deps().cluster.view().topology.databases().map(|database| database.keyspace),
         );
-        self.walk(family, tree, run, |key, record| {
+        let visit = |key: Bytes, record: &Record| {
             if frontier.trim(&mut record.clone(), None) != Trimmed::Nothing {
                 let is_in_database =
                     StoredKey::keyspace_in(&key).is_some_and(|id| databases.contains(&id));
@@ -110,39 +110,21 @@ impl Purge {
                     && record.conflict() == Conflict::Siblings;
                 found.keys.push(key);
             }
-        })
-        .await?;
+        };
+        let cutoff = WallTime::from_micros(frontier.timestamp().0);
+        self.deps().replica.visit_dead(tree.partition, run, keyspaces, cutoff, visit).await?;
         Ok(found)
     }
 
-    /// Reads every record of a run of leaves.
-    async fn walk(
+    /// The keyspaces that have dead records in `partitions`. Only they need a frontier.
+    pub(super) fn dead_keyspaces(
         &self,
         family: &Family,
-        tree: MerkleTreeId,
-        run: RangeInclusive<Leaf>,
-        mut visit: impl FnMut(Bytes, &Record),
-    ) -> Result<(), ReplicaError> {
-        let (env, replica) = (&self.deps().env, &self.deps().replica);
-        let range = tokens_of(replica.partitions(), tree.partition, run);
-        let Some(range) = range else { return Ok(()) };
-        let mut after: Option<Bytes> = None;
-        loop {
-            let began = env.mono();
-            let (reader, from) = (replica.clone(), after.clone());
-            let page = env.background(move || reader.records(range, from.as_deref(), PAGE_BYTES));
-            let (records, more) = page.await?;
-            after = records.last().map(|(key, _)| key.clone());
-            for (key, record) in records {
-                let keyspace = StoredKey::keyspace_in(&key);
-                if keyspace.is_some_and(|keyspace| family.keyspaces.contains(&keyspace)) {
-                    visit(key, &record);
-                }
-            }
-            replica.pace(WorkClass::Cleanup, began).await;
-            if !more {
-                return Ok(());
-            }
-        }
+        partitions: &[Partition],
+    ) -> Arc<BTreeSet<KeyspaceId>> {
+        let trees = partitions.iter().filter_map(|partition| family.tree(*partition));
+        let counted = trees.flat_map(|tree| self.ledger(family).dead(&tree).keyspaces);
+        // A round does not repair a keyspace that has left the family since the count.
+        Arc::new(counted.filter(|id| family.keyspaces.contains(id)).collect())
     }
 }

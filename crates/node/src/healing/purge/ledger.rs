@@ -1,9 +1,10 @@
 //! Purge state of each partition that this node leads: counts of dead records, the agreed frontier, and what blocks progress.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_protocol::ids::{Incarnation, Name};
+use atoll_protocol::ids::{Incarnation, KeyspaceId, Name};
 use atoll_protocol::merkle::Leaf;
 use atoll_protocol::purge::PurgeFrontier;
 use atoll_protocol::record::Record;
@@ -22,18 +23,22 @@ pub(super) struct DeadCount {
     pub(super) oldest: Option<WallTime>,
     /// The highest counter of each incarnation in the dead records.
     pub(super) actors: BTreeMap<Incarnation, u64>,
+    /// The keyspaces of the dead records.
+    pub(super) keyspaces: BTreeSet<KeyspaceId>,
 }
 
 impl DeadCount {
     /// Adds a record that is dead since `at`.
-    pub(super) fn add(&mut self, record: &Record, at: WallTime) {
+    pub(super) fn add(&mut self, keyspace: KeyspaceId, record: &Record, at: WallTime) {
         let (keys, bytes) = (1, record.encoded_len() as u64);
-        self.join(&Self { keys, bytes, oldest: Some(at), actors: record.counters().collect() });
+        let (actors, keyspaces) = (record.counters().collect(), BTreeSet::from([keyspace]));
+        self.join(&Self { keys, bytes, oldest: Some(at), actors, keyspaces });
     }
 
     fn join(&mut self, other: &Self) {
         self.keys += other.keys;
         self.bytes += other.bytes;
+        self.keyspaces.extend(&other.keyspaces);
         self.oldest = self.oldest.into_iter().chain(other.oldest).min();
         for (incarnation, counter) in &other.actors {
             let named = self.actors.entry(*incarnation).or_default();
@@ -53,6 +58,8 @@ pub(super) struct Obstacle {
 #[derive(Clone, Debug)]
 pub(super) struct Agreed {
     pub(super) frontier: PurgeFrontier,
+    /// The keyspaces for which they have stored it.
+    pub(super) keyspaces: Arc<BTreeSet<KeyspaceId>>,
     /// When the sweep may begin.
     pub(super) due: MonoTime,
 }
@@ -105,6 +112,11 @@ impl Ledger {
             return BTreeSet::new();
         }
         std::mem::take(&mut tree_state.pending)
+    }
+
+    /// Forgets the trees that this node does not lead.
+    pub(super) fn retain(&mut self, is_led: impl Fn(MerkleTreeId) -> bool) {
+        self.states.retain(|tree, _| is_led(*tree));
     }
 
     /// The trees with something to count, agree on or sweep.

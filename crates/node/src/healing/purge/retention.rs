@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
+use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::ids::{KeyspaceId, NodeIndex};
@@ -96,9 +97,9 @@ impl Purge {
         let mut waits = Vec::new();
         for family in families.iter().filter(|family| !family.keep_deletions.is_zero()) {
             waits.extend(family.led.iter().filter_map(|&partition| {
-                let Agreed { frontier, due } =
+                let Agreed { frontier, keyspaces, due } =
                     self.ledger(family).agreed(&family.tree(partition)?)?;
-                let keyspaces = family.keyspaces.clone();
+                let keyspaces = keyspaces.iter().copied().collect();
                 Some(PurgeWait {
                     keyspaces,
                     keep_deletions: family.keep_deletions,
@@ -128,13 +129,16 @@ impl Purge {
         self.inner.retention.lock().has_stored = !waits.is_empty();
         for PurgeWait { keyspaces, keep_deletions, partition, frontier, remaining } in waits {
             let family = families.iter().find(|family| {
-                family.keep_deletions == keep_deletions && family.keyspaces == keyspaces
+                family.keep_deletions == keep_deletions
+                    && !keyspaces.is_empty()
+                    && keyspaces.iter().all(|id| family.keyspaces.contains(id))
             });
             if let Some(family) = family
                 && let Some(tree) = family.tree(partition)
             {
                 let due = self.deps().env.mono().after(remaining);
-                self.ledger(family).set_agreed(tree, Some(Agreed { frontier, due }));
+                let keyspaces = Arc::new(keyspaces.into_iter().collect());
+                self.ledger(family).set_agreed(tree, Some(Agreed { frontier, keyspaces, due }));
             }
         }
     }

@@ -3,6 +3,8 @@
 //! A write of a Redis hash or set copies the fields that it has read. One that read before a deletion can be minted after the round,
 //! until `purge_after` has passed. The leader fetches such writes before it sweeps typed records, so that their deletions stay.
 
+use std::sync::Arc;
+
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::purge::PurgeFrontier;
 use atoll_protocol::wire::{PurgeReply, PurgeRequest, RECORDS_MAX};
@@ -34,7 +36,7 @@ impl Purge {
     pub(super) async fn sweep_if_due(&self, view: &View, family: &Family, tree: MerkleTreeId) {
         let env = &self.deps().env;
         let agreed = self.ledger(family).agreed(&tree);
-        let Some(Agreed { frontier, due }) = agreed else { return };
+        let Some(Agreed { frontier, keyspaces, due }) = agreed else { return };
         if env.mono() < due {
             if family.keep_deletions > self.inner.pacing.after {
                 self.note_obstacle(view, family, tree, self.deps().cluster.own(), KEPT.to_owned());
@@ -55,15 +57,17 @@ impl Purge {
         }
         let leaves = self.ledger(family).dead_leaves(&tree);
         let owners = owners_of(view, family, tree.partition);
+        // A keyspace that has left the family may have other owners.
+        let keyspaces = Arc::new(&*keyspaces & &*family.keyspaces);
         let mut has_fetched = false;
         for run in runs_of(&leaves) {
-            let mut found = self.purgeable(family, (tree, run.clone()), &frontier).await;
+            let mut found = self.purgeable(&keyspaces, (tree, run.clone()), &frontier).await;
             if !has_fetched && found.as_ref().is_ok_and(|found| found.has_typed) {
                 if !self.fetch_writes(view, family, tree.partition).await {
                     return;
                 }
                 has_fetched = true;
-                found = self.purgeable(family, (tree, run), &frontier).await;
+                found = self.purgeable(&keyspaces, (tree, run), &frontier).await;
             }
             let keys = match found {
                 Ok(found) => found.keys,

@@ -92,6 +92,30 @@ async fn a_round_agrees_only_if_no_owner_is_away() {
 }
 
 #[tokio::test]
+async fn only_keyspaces_of_the_family_with_dead_records_get_a_frontier() {
+    let owners = [Owner::new(), Owner::new(), Owner::new()];
+    let stored = |owner: &Owner| owner.purge.deps().replica.frontiers().in_partitions(|_| true);
+    run_round(&owners).await.unwrap();
+    assert!(owners.iter().all(|owner| stored(owner).is_empty()));
+
+    let owners = [Owner::new(), Owner::new(), Owner::new()];
+    let leader: &Purge = &owners[0].purge;
+    let families = Family::all(&leader.deps().cluster.view(), NodeIndex(0));
+    let tree = families[0].tree(Partition(0)).unwrap();
+    let keyspaces = BTreeSet::from([DEFAULT_KEYSPACE_ID, KeyspaceId(77)]);
+    let dead = ledger::DeadCount { keys: 2, keyspaces, ..Default::default() };
+    let counts = BTreeMap::from([(atoll_protocol::merkle::Leaf(0), dead)]);
+    leader.ledger(&families[0]).note_counts(tree, counts, leader.deps().env.mono());
+    run_round(&owners).await.unwrap();
+    assert!(owners.iter().all(|owner| stored(owner) == [(DEFAULT_KEYSPACE_ID, Partition(0))]));
+
+    leader.follow_leadership(&families, &families);
+    assert_eq!(leader.status().waiting, 2);
+    leader.follow_leadership(&families, &[]);
+    assert_eq!(leader.status().waiting, 0, "the next leader reports them");
+}
+
+#[tokio::test]
 async fn a_round_agrees_only_after_repairing_every_owner() {
     let refusing =
         Owner { refuses: |request| matches!(request, PeerRequest::Tree(_)), ..Owner::new() };
@@ -197,9 +221,10 @@ async fn a_wait_for_feeds_survives_a_restart_and_ends_when_the_setting_is_lowere
     first.note_announced(NodeIndex(1), (7 * 3_600_000).try_into().unwrap());
     assert_eq!(first.delay(family, [NodeIndex(1)].iter()), HOUR * 7, "the slowest owner decides");
     let due = deps.env.mono().after(HOUR * 3);
+    let keyspaces = family.keyspaces.clone();
     first
         .ledger(family)
-        .set_agreed(tree, Some(ledger::Agreed { frontier: Default::default(), due }));
+        .set_agreed(tree, Some(ledger::Agreed { frontier: Default::default(), keyspaces, due }));
     first.store_waits(&families).await;
 
     let restarted = start();

@@ -200,8 +200,8 @@ impl LocalReplica {
         group: PlacementGroup,
         partitions: &[Partition],
     ) -> Vec<KnownFrontier> {
-        let keyspaces = self.cluster.view().keyspaces_of(group);
         let stored = self.replica.frontiers();
+        let keyspaces = stored.purged_among(&self.cluster.view().keyspaces_of(group));
         let mut frontiers = Vec::new();
         let mut bytes = 0;
         for &partition in partitions {

@@ -1,7 +1,7 @@
 //! Tracks the earliest time at which each Merkle leaf may contain a dead cell: a tombstone or an expired value.
 //!
-//! The stripes update the time on every write, and `healing/purge` scans the leaves that are due. A leaf is a range of a few
-//! adjacent keys.
+//! The stripes update the time on every write, and `healing/purge` counts the dead records of the leaves that are due. A leaf is
+//! a range of a few adjacent keys; `purge_index` knows which of them to read.
 //!
 //! Invariants
 //! - A leaf is due no later than its first cell is dead. At startup all leaves are due, because none has been scanned.
@@ -51,6 +51,13 @@ impl DeletionMarks {
         if let Some(due) = leaves.get_mut(usize::from(leaf.0)) {
             *due = at.as_micros().min(*due);
             *earliest = at.as_micros().min(*earliest);
+        }
+    }
+
+    /// Makes every leaf of `partition` due.
+    pub(crate) fn note_partition(&self, partition: Partition) {
+        if let Some(marks) = self.due.get(partition.0 as usize) {
+            *marks.lock() = PartitionMarks::default();
         }
     }
 

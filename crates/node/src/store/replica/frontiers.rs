@@ -67,12 +67,22 @@ impl Frontiers {
         frontiers.map(|(_, frontier)| frontier.timestamp()).max().unwrap_or_default()
     }
 
+    /// Those of `keyspaces` that have a frontier in some partition, in the same order.
+    pub(crate) fn purged_among(&self, keyspaces: &[KeyspaceId]) -> Vec<KeyspaceId> {
+        let stored = self.stored.read();
+        let has_any = |id: &KeyspaceId| {
+            stored.range((*id, Partition(0))..).next().is_some_and(|((of, _), _)| of == id)
+        };
+        keyspaces.iter().copied().filter(has_any).collect()
+    }
+
     /// A hash of the frontiers of `keyspaces` in `partitions`, for comparing replicas; 0 if there are none.
     pub fn digest(&self, keyspaces: &[KeyspaceId], partitions: &[Partition]) -> u64 {
+        let keyspaces: Vec<KeyspaceId> = self.purged_among(keyspaces);
         let stored = self.stored.read();
         let (mut hasher, mut is_any) = (Xxh3::new(), false);
         for partition in partitions {
-            for keyspace in keyspaces {
+            for keyspace in &keyspaces {
                 let Some(frontier) = stored.get(&(*keyspace, *partition)) else { continue };
                 is_any = true;
                 hasher.update(&partition.0.to_le_bytes());

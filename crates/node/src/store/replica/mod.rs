@@ -28,6 +28,7 @@
 mod changes;
 mod watchers;
 mod commit;
+mod purge_index;
 mod deletions;
 mod frontiers;
 mod incarnation;
@@ -81,6 +82,7 @@ use backlog::{DiskReads, RoundTime};
 use commit::Committer;
 use incarnation::CurrentIncarnation;
 use key_index::KeyIndex;
+use purge_index::PurgeIndex;
 use refusal::Refusal;
 use stripe::Worker;
 
@@ -141,6 +143,7 @@ struct Inner {
     writes: Arc<WriteSignal>,
     marks: DirtyLeaves,
     deletions: DeletionMarks,
+    purge_index: PurgeIndex,
     frontiers: Frontiers,
     pacer: Arc<Pacer>,
     refusal: Refusal,
@@ -235,6 +238,7 @@ impl Replica {
         let initial =
             RwLock::new(CurrentIncarnation::new(state.incarnation, state.minted, partitions));
         let count = env.parallelism().clamp(1, STRIPES_MAX);
+        let purge_index = PurgeIndex::new(partitions, engine.options().memtable_bytes_max);
         let inner = Arc::new(Inner {
             env,
             engine,
@@ -246,6 +250,7 @@ impl Replica {
             writes: Arc::default(),
             marks: DirtyLeaves::new(partitions),
             deletions: DeletionMarks::new(partitions),
+            purge_index,
             frontiers: Frontiers::new(state.frontiers),
             pacer: Arc::default(),
             refusal: Refusal::default(),

@@ -35,6 +35,8 @@ struct Contents {
     places: BTreeSet<(KeyspaceId, Partition)>,
     /// For each leaf: one of its tokens, and when its first record is dead.
     leaves: BTreeMap<(Partition, Leaf), (Token, WallTime)>,
+    /// The leaves in which a keyspace has tombstones or TTLs.
+    purgeable: BTreeSet<(KeyspaceId, Partition, Leaf)>,
 }
 
 impl RecordIngest {
@@ -57,7 +59,11 @@ impl RecordIngest {
         contents.places.extend(StoredKey::keyspace_in(key.as_bytes()).map(|id| (id, partition)));
         let (_, dead_from) =
             contents.leaves.entry((partition, leaf)).or_insert((key.token(), WallTime::MAX));
-        *dead_from = deletions::dead_from(&record).unwrap_or(WallTime::MAX).min(*dead_from);
+        if let Some(at) = deletions::dead_from(&record) {
+            *dead_from = at.min(*dead_from);
+            let keyspace: Option<KeyspaceId> = StoredKey::keyspace_in(key.as_bytes());
+            contents.purgeable.extend(keyspace.map(|id| (id, partition, leaf)));
+        }
         Ok(())
     }
 
@@ -143,6 +149,9 @@ impl Inner {
             return Err(ReplicaError::Storage(
                 "too many writes arrived during the ingestion".to_owned(),
             ));
+        }
+        for &(keyspace, partition, leaf) in &contents.purgeable {
+            self.purge_index.unlist(keyspace, partition, leaf);
         }
         for &(token, dead_from) in
             contents.leaves.values().filter(|_| !seeded_bug(Mutant::IngestLeavesNoMarks))

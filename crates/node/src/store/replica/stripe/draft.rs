@@ -6,7 +6,7 @@ use std::sync::Arc;
 use atoll_protocol::purge::{PurgeFrontier, Trimmed};
 use atoll_protocol::record::Record;
 use atoll_protocol::time::{MonoTime, WallTime};
-use atoll_protocol::token::{Partition, Partitions, Token};
+use atoll_protocol::token::{Partition, Partitions};
 use atoll_protocol::version::Dot;
 use atoll_storage::Purpose;
 use bytes::Bytes;
@@ -172,17 +172,17 @@ impl Draft {
         }
     }
 
-    /// The token and earliest purge time of each write that has a tombstone or a TTL.
-    pub(super) fn dead_from(&self) -> Vec<(Token, WallTime)> {
+    /// The key and earliest purge time of each write that has a tombstone or a TTL.
+    pub(super) fn dead_from(&self) -> Vec<(StoredKey, WallTime)> {
         self.writes.iter().filter_map(dead_from).collect()
     }
 }
 
-/// The token and earliest purge time of a write, if it has one.
-fn dead_from((key, write): (&StoredKey, &Write)) -> Option<(Token, WallTime)> {
+/// The key and earliest purge time of a write, if it has one.
+fn dead_from((key, write): (&StoredKey, &Write)) -> Option<(StoredKey, WallTime)> {
     match write {
         Write::Whole(image) | Write::Operand(image) => {
-            Some((key.token(), deletions::dead_from(image.record())?))
+            deletions::dead_from(image.record()).map(|at| (key.clone(), at))
         }
         Write::Purge => None,
     }

@@ -52,7 +52,7 @@ impl Stripe {
             tokens = draft.minted.iter().map(StoredKey::token).collect();
         }
         tokens.into_iter().for_each(|token| self.inner.marks.mark(token));
-        dead_from.into_iter().for_each(|(token, at)| self.inner.deletions.note(token, at));
+        dead_from.into_iter().for_each(|(key, at)| self.inner.note_dead_from(&key, at));
         if !self.inner.refusal.note(&result)
             && let Err(error) = &result
         {

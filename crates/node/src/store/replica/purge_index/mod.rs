@@ -1,0 +1,216 @@
+//! An in-memory index of the keys that have a tombstone or a TTL. `deletions.rs` says when a leaf is due, and this index says what to
+//! read in it.
+//!
+//! | state of a keyspace in a leaf | cause | a purge reads |
+//! |---|---|---|
+//! | unknown | the leaf was not read since the start, or a read failed | all records of the keyspaces that it purges |
+//! | unlisted | the index was full, files were ingested, or another node led the purge | all records of that keyspace |
+//! | listed | it was read since then | only the keys that are due |
+//!
+//! Invariants
+//! - In a listed leaf, every record with a tombstone or a TTL has an entry that is due no later than its first cell is dead.
+//! - A key is noted after its write is readable. A reader removes entries before it reads, and then notes what it has found.
+//! - There is one reader at a time.
+
+mod read;
+mod leaf_set;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use atoll_protocol::ids::KeyspaceId;
+use atoll_protocol::merkle::Leaf;
+use atoll_protocol::time::WallTime;
+use atoll_protocol::token::{Partition, Partitions};
+use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
+
+use super::{Inner, StoredKey};
+use leaf_set::LeafSet;
+
+/// The memory overhead of an entry, excluding its key: 48 bytes in a B-tree that is two thirds full, and an allocation.
+const ENTRY_BYTES: usize = 96;
+
+/// The last quarter of the memory is reserved for keyspaces with fewer entries than this in a partition. Otherwise a session store
+/// would fill the index, and each deletion in another keyspace would need a scan.
+const FEW_KEYS: usize = 64;
+
+pub(crate) struct PurgeIndex {
+    partitions: Partitions,
+    parts: Box<[Mutex<PartitionIndex>]>,
+    bytes: AtomicUsize,
+    bytes_max: usize,
+}
+
+#[derive(Default)]
+struct PartitionIndex {
+    known: LeafSet,
+    /// A keyspace that is absent has no tombstone or TTL in the known leaves.
+    keyspaces: BTreeMap<KeyspaceId, Listing>,
+}
+
+#[derive(Default)]
+struct Listing {
+    unlisted: LeafSet,
+    /// The due time of each stored key.
+    keys: BTreeMap<(Leaf, Bytes), WallTime>,
+}
+
+/// What must be read to find the dead cells in some leaves.
+#[derive(Default)]
+struct Candidates {
+    unknown: LeafSet,
+    unlisted: BTreeMap<KeyspaceId, LeafSet>,
+    /// The due keys of listed leaves.
+    keys: Vec<Bytes>,
+    /// When the next of the other keys is due.
+    later: BTreeMap<Leaf, WallTime>,
+}
+
+impl Inner {
+    /// Records a write with a tombstone or a TTL. The mark comes last, so that a count that it triggers finds the key.
+    pub(super) fn note_dead_from(&self, key: &StoredKey, at: WallTime) {
+        self.purge_index.note(key.as_bytes(), at);
+        self.deletions.note(key.token(), at);
+    }
+}
+
+impl PurgeIndex {
+    pub(super) fn new(partitions: Partitions, bytes_max: u64) -> Self {
+        Self {
+            partitions,
+            parts: partitions.iter().map(|_| Mutex::default()).collect(),
+            bytes: AtomicUsize::new(0),
+            bytes_max: usize::try_from(bytes_max).unwrap_or(usize::MAX),
+        }
+    }
+
+    /// Records that the stored `key` may have a dead cell from time `at`.
+    pub(super) fn note(&self, key: &[u8], at: WallTime) {
+        let Some((keyspace, partition, leaf)) = self.locate(key) else { return };
+        let Some(mut part) = self.part(partition).filter(|part| part.known.contains(leaf)) else {
+            return;
+        };
+        let listing: &mut Listing = part.keyspaces.entry(keyspace).or_default();
+        if listing.unlisted.contains(leaf) {
+            return;
+        }
+        // The copy does not keep the buffer of a message alive.
+        let entry: (Leaf, Bytes) = (leaf, Bytes::copy_from_slice(key));
+        let reserve: usize = if listing.keys.len() < FEW_KEYS { 0 } else { self.bytes_max / 4 };
+        if let Some(due) = listing.keys.get_mut(&entry) {
+            *due = at.min(*due);
+        } else if self.bytes.load(Ordering::Relaxed) + weight(key) > self.bytes_max - reserve {
+            listing.unlisted.insert(leaf);
+        } else {
+            self.bytes.fetch_add(weight(key), Ordering::Relaxed);
+            listing.keys.insert(entry, at);
+        }
+    }
+
+    /// Records that any key of `keyspace` in `leaf` may have a tombstone or a TTL.
+    pub(super) fn unlist(&self, keyspace: KeyspaceId, partition: Partition, leaf: Leaf) {
+        if let Some(mut part) = self.part(partition) {
+            part.keyspaces.entry(keyspace).or_default().unlisted.insert(leaf);
+        }
+    }
+
+    /// Frees the entries in `partition` of the keyspaces whose purge this node does not lead, and stops listing their keys.
+    pub(crate) fn retain(&self, partition: Partition, is_led: impl Fn(KeyspaceId) -> bool) {
+        let Some(mut part) = self.part(partition) else { return };
+        for (_, listing) in part.keyspaces.iter_mut().filter(|(id, _)| !is_led(**id)) {
+            let freed: usize = listing.keys.keys().map(|(_, key)| weight(key)).sum();
+            self.bytes.fetch_sub(freed, Ordering::Relaxed);
+            *listing = Listing { unlisted: LeafSet::ALL, keys: BTreeMap::new() };
+        }
+    }
+
+    /// Whether a selected keyspace may have a tombstone or a TTL in `partition`.
+    pub(crate) fn may_have(
+        &self,
+        partition: Partition,
+        is_selected: impl Fn(KeyspaceId) -> bool,
+    ) -> bool {
+        self.part(partition).is_some_and(|part| {
+            part.known != LeafSet::ALL || part.keyspaces.keys().any(|id| is_selected(*id))
+        })
+    }
+
+    /// Removes and returns what is due at `now`. The caller must note the records that it finds, or else [forget](Self::forget) `run`.
+    fn take(
+        &self,
+        partition: Partition,
+        run: &RangeInclusive<Leaf>,
+        keyspaces: &BTreeSet<KeyspaceId>,
+        now: WallTime,
+    ) -> Candidates {
+        let mut taken = Candidates::default();
+        let Some(mut part) = self.part(partition) else { return taken };
+        for leaf in leaves_of(run) {
+            if !part.known.contains(leaf) {
+                part.known.insert(leaf);
+                taken.unknown.insert(leaf);
+            }
+        }
+        for (id, listing) in part.keyspaces.iter_mut().filter(|(id, _)| keyspaces.contains(*id)) {
+            for leaf in leaves_of(run) {
+                if listing.unlisted.contains(leaf) {
+                    listing.unlisted.remove(leaf);
+                    taken.unlisted.entry(*id).or_default().insert(leaf);
+                }
+            }
+            let mut removed: Vec<(Leaf, Bytes)> = Vec::new();
+            let entries = listing.keys.range((*run.start(), Bytes::new())..);
+            for ((leaf, key), due) in entries.take_while(|((leaf, _), _)| run.contains(leaf)) {
+                if taken.needs_scan(*id, *leaf) {
+                    removed.push((*leaf, key.clone()));
+                } else if *due <= now {
+                    removed.push((*leaf, key.clone()));
+                    taken.keys.push(key.clone());
+                } else {
+                    let next: &mut WallTime = taken.later.entry(*leaf).or_insert(*due);
+                    *next = (*due).min(*next);
+                }
+            }
+            for entry in removed {
+                listing.keys.remove(&entry);
+                self.bytes.fetch_sub(weight(&entry.1), Ordering::Relaxed);
+            }
+        }
+        taken
+    }
+
+    /// Makes the leaves of `run` unknown.
+    fn forget(&self, partition: Partition, run: &RangeInclusive<Leaf>) {
+        if let Some(mut part) = self.part(partition) {
+            leaves_of(run).for_each(|leaf| part.known.remove(leaf));
+        }
+    }
+
+    fn locate(&self, key: &[u8]) -> Option<(KeyspaceId, Partition, Leaf)> {
+        let (token, keyspace) = (StoredKey::head(key)?, StoredKey::keyspace_in(key)?);
+        Some((keyspace, self.partitions.partition_of(token), Leaf::of(token, self.partitions)))
+    }
+
+    fn part(&self, partition: Partition) -> Option<MutexGuard<'_, PartitionIndex>> {
+        self.parts.get(partition.0 as usize).map(Mutex::lock)
+    }
+}
+
+impl Candidates {
+    fn needs_scan(&self, keyspace: KeyspaceId, leaf: Leaf) -> bool {
+        self.unknown.contains(leaf)
+            || self.unlisted.get(&keyspace).is_some_and(|leaves| leaves.contains(leaf))
+    }
+}
+
+fn weight(key: &[u8]) -> usize {
+    ENTRY_BYTES + key.len()
+}
+
+fn leaves_of(run: &RangeInclusive<Leaf>) -> impl Iterator<Item = Leaf> {
+    (run.start().0..=run.end().0).map(Leaf)
+}
