@@ -1,6 +1,7 @@
 //! Deletions are not purged while an owner is away or a partition moves (I8).
 
 use atoll_sim::plan::Incident;
+use atoll_sim::run::Drill;
 
 use crate::builder::Scenario;
 use crate::trouble::cut;
@@ -34,4 +35,14 @@ fn a_new_owner_brings_no_purged_value_back() {
         .seeds(1..=4)
         .run()
         .all_had(&["key moved to other owners", "deletion purged"]);
+}
+
+/// With the mutant `new-leader-skips-count`, this test violates I59.
+#[test]
+#[ignore = "slow"]
+fn a_new_leader_purges_what_expired_under_its_predecessor() {
+    Scenario::nodes(3)
+        .adjusted(|plan| plan.knobs.purge_after_ms = Some(20_000))
+        .seeds(1..=2)
+        .drill(Drill::NewPurgeLeaders);
 }

@@ -1,0 +1,50 @@
+//! I59: dead records are purged although their partitions get other leaders, without a restart or a later write.
+
+use std::time::Duration;
+
+use atoll_node::store::replica::StoredKey;
+use atoll_protocol::keyspace::{DEFAULT_KEYSPACE_ID, DEFAULT_KEYSPACE_NAME};
+use atoll_protocol::quorum::Level;
+use atoll_protocol::wire::{PutBody, PutRequest, QuorumKind, Request};
+
+use super::steps::{FOUNDER, command, grow, name, pause, require};
+use crate::world::World;
+
+const PURGED: &str = "I59 dead records are purged after a change of leader";
+
+/// About two for each of 16 partitions.
+const KEYS: usize = 32;
+
+/// The time allowed for a count, a round and a sweep, and for former owners to drop their copies.
+const PATIENCE: Duration = Duration::from_secs(180);
+
+pub(super) fn change_before_sweep(world: &mut World) -> Option<()> {
+    let key = |number| StoredKey::new(DEFAULT_KEYSPACE_ID, format!("session-{number}").as_bytes());
+    let keys: Vec<StoredKey> = (0..KEYS).map(key).collect();
+    keys.iter().try_for_each(|key| command(world, FOUNDER, expiring_put(key)))?;
+    let stored =
+        |world: &World| keys.iter().filter_map(|key| world.recorder.any_holder(key)).count();
+    // The values expire, and every owner takes its deletion marks.
+    pause(world);
+    require(world, PURGED, "they were purged before the change", |world| stored(world) == KEYS)?;
+    grow(world, "fourth", "dc0")?;
+    let end = world.exec.now().after(PATIENCE);
+    while stored(world) > 0 && world.exec.now() < end {
+        pause(world);
+    }
+    let left: usize = stored(world);
+    require(world, PURGED, &format!("{left} of {KEYS} expired keys are left"), |_| left == 0)
+}
+
+fn expiring_put(key: &StoredKey) -> Request {
+    Request::Put(PutRequest {
+        keyspace: name(DEFAULT_KEYSPACE_NAME),
+        key: key.user_key(),
+        level: Level::All,
+        context: None,
+        body: PutBody::Value,
+        ttl: Some(Duration::from_secs(1)),
+        quorum: QuorumKind::Strict,
+        at_least: None,
+    })
+}
