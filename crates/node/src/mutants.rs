@@ -357,6 +357,16 @@ atoll_seeded_bug::mutants! {
     PurgeWhileAway = "purge-while-away", "B4 CASSANDRA-6117", "P6", Tests("scenarios", "purges::an_isolated_owner"),
         "deletions are purged while an owner is unreachable";
 
+    /// A node that becomes the purge leader of a partition does not count its dead records (`healing/purge/leadership`).
+    /// Circumstance: the owners change between a deletion and its purge.
+    NewLeaderSkipsCount = "new-leader-skips-count", "Atoll 2026-12", "P6", Tests("scenarios", "purges::a_new_leader"),
+        "tombstones are not purged after their partition gets another leader";
+
+    /// A round continues without a fallback of its partition (`healing/purge/round`).
+    /// Circumstance: a fallback is down with an `lww` value of a retired incarnation, which is deleted meanwhile.
+    PurgeSkipsFallback = "purge-skips-fallback", "B5 CASSANDRA-4905", "P6", Tests("scenarios", "dead_node::a_returning_fallback"),
+        "a fallback that returns resurrects a value that was deleted and purged";
+
     /// A round does not ask whether a node keeps hints (`healing/purge`).
     /// Circumstance: hints that wait while every node is up.
     HintsForgottenInPurge = "hints-forgotten-in-purge", "B5 CASSANDRA-4905", "P6", Cluster,

@@ -19,13 +19,15 @@
 //!
 //! Invariants
 //! - Elapsed time alone never causes a purge: every owner must agree.
-//! - A round needs every node that holds data: one that is down may hold a hinted record for an owner.
+//! - A round needs every node that may hold a hinted record for an owner (`clearance.rs`).
 //! - An owner purges only under a frontier that it has stored itself.
 //! - A moving partition is not purged. Its new owner copies it early and serves gets before the final comparison, so it would
 //!   resurrect keys that were deleted and purged in between.
 
+mod leadership;
 mod retention;
 mod round;
+mod clearance;
 mod sweep;
 mod serve;
 mod census;
@@ -95,6 +97,7 @@ struct Inner {
     /// One ledger for each value of `keep_deletions`.
     ledgers: Mutex<BTreeMap<Duration, Ledger>>,
     retention: Mutex<retention::Retention>,
+    clearances: Mutex<clearance::Clearances>,
     /// The keyspace families of the last step, and the view that they were computed from.
     families: Mutex<Option<(Arc<View>, Families)>>,
 }
@@ -105,7 +108,7 @@ type Families = Arc<[Family]>;
 struct Family {
     group: PlacementGroup,
     keep_deletions: Duration,
-    keyspaces: Vec<KeyspaceId>,
+    keyspaces: Arc<BTreeSet<KeyspaceId>>,
     /// The partitions that this node leads.
     led: BTreeSet<Partition>,
 }
@@ -120,6 +123,7 @@ impl Purge {
             pacing,
             ledgers: Mutex::default(),
             retention: Mutex::default(),
+            clearances: Mutex::default(),
             families: Mutex::default(),
         };
         let purge = Self { inner: Arc::new(inner) };
@@ -161,7 +165,9 @@ impl Purge {
 
     /// The families of `view`. Leaders are computed again only if replicas or retention have changed.
     async fn families(&self, view: &Arc<View>) -> Families {
-        let last = self.inner.families.lock().take().filter(|(last, _)| {
+        let last = self.inner.families.lock().take();
+        let before: Option<Families> = last.as_ref().map(|(_, families)| families.clone());
+        let last = last.filter(|(last, _)| {
             let is_same = |id| last.topology.keep_deletions(id) == view.topology.keep_deletions(id);
             last.placement_version() == view.placement_version()
                 && view.keyspaces.iter().all(|of| is_same(of.id))
@@ -171,21 +177,19 @@ impl Purge {
             None => {
                 let (view, own) = (view.clone(), self.deps().cluster.own());
                 let count = view.topology.partitions().count();
-                self.deps().env.walk(count, move || Families::from(Family::all(&view, own))).await
+                let purge: Self = self.clone();
+                let compute = move || {
+                    let after = Families::from(Family::all(&view, own));
+                    if let Some(before) = before {
+                        purge.follow_leadership(&before, &after);
+                    }
+                    after
+                };
+                self.deps().env.walk(count, compute).await
             }
         };
         *self.inner.families.lock() = Some((view.clone(), families.clone()));
         families
-    }
-
-    /// Queues the due leaves of the trees that this node leads. Other trees are tracked by their own leaders.
-    fn take_due(&self, families: &[Family]) {
-        let (now, deletions) = (self.deps().env.wall(), self.deps().replica.deletions());
-        for partition in deletions.due_partitions(now) {
-            let leaves = deletions.take(partition, now);
-            let led = families.iter().filter_map(|family| Some((family, family.tree(partition)?)));
-            led.for_each(|(family, tree)| self.ledger(family).add_pending(tree, &leaves));
-        }
     }
 
     /// Runs the due sweeps, counts and rounds for the partitions of `family` that this node leads. Returns how many needed a
@@ -236,6 +240,7 @@ impl Worker for Purge {
 
     async fn step(&mut self, report: &Report) -> Next {
         let view = self.deps().cluster.view();
+        self.clear_nodes(&view).await;
         let families = self.families(&view).await;
         self.follow_settings(&view, &families).await;
         let (purge, all) = (self.clone(), families.clone());
@@ -257,6 +262,7 @@ impl Family {
     /// The families of `view`, with the partitions that `own` leads. Leaders are assigned round-robin among the owners.
     fn all(view: &View, own: NodeIndex) -> Vec<Self> {
         let family = |((group, keep_deletions), keyspaces)| {
+            let keyspaces: Arc<BTreeSet<KeyspaceId>> = Arc::new(keyspaces);
             let mut family = Self { group, keep_deletions, keyspaces, led: BTreeSet::new() };
             let leads = |partition: &Partition| {
                 let mut owners = owners_of(view, &family, *partition);
@@ -267,10 +273,10 @@ impl Family {
             family.led = view.topology.partitions().iter().filter(leads).collect();
             family
         };
-        let mut grouped = BTreeMap::<_, Vec<_>>::new();
+        let mut grouped = BTreeMap::<_, BTreeSet<_>>::new();
         for keyspace in view.keyspaces.iter() {
             let kind = (view.replica_sets(keyspace), view.topology.keep_deletions(keyspace.id));
-            grouped.entry(kind).or_default().push(keyspace.id);
+            grouped.entry(kind).or_default().insert(keyspace.id);
         }
         grouped.into_iter().map(family).collect()
     }

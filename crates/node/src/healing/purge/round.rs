@@ -1,6 +1,6 @@
 //! Purge round: the leader gets the owners of a batch of partitions to agree on a purge frontier for each.
 //!
-//! 1. Every node that holds data must be up.
+//! 1. The owners and fallbacks must be up, and every other node with data that is not cleared (`clearance.rs`).
 //! 2. Each owner reports a *cut*: its last minted counter and its clock. Its later writes have higher counters and later
 //!    timestamps.
 //! 3. Every node delivers the hints and queued writes that it has for an owner; later ones do not count.
@@ -14,15 +14,15 @@
 //!    incarnation by now, no owner ever acknowledged it.
 //! 6. No owner may know a newer topology. Otherwise it may have handed the partition over, and lack writes that its successor
 //!    has.
-//! 7. Every owner stores the frontier.
+//! 7. Every owner stores the frontier, for the keyspaces that have dead records.
 //!
 //! Invariant: an owner that restarts or loses records during the round no longer has its cut, and refuses step 7.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::ids::{KeyspaceId, NodeIndex};
 use atoll_protocol::purge::PurgeFrontier;
-use atoll_protocol::put::Liveness;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::Topology;
@@ -36,6 +36,10 @@ use crate::cluster::state::View;
 use crate::healing::repair::MerkleTreeId;
 use crate::mutants::{Mutant, seeded_bug};
 
+/// The extra delay of a sweep after a round that skipped a node. Its connections may hold read repairs and relayed copies until
+/// they time out. Sending on a connection restarts its idle timer once.
+const SKIP_DELAY: Duration = atoll_quic::IDLE_TIMEOUT.saturating_mul(2);
+
 /// The state of a round. `left` holds the partitions that are not blocked so far.
 struct Round<'a> {
     view: &'a View,
@@ -44,6 +48,10 @@ struct Round<'a> {
     /// The owners of each partition.
     owners: BTreeMap<Partition, BTreeSet<NodeIndex>>,
     cuts: BTreeMap<NodeIndex, (Vec<Partition>, Cut)>,
+    /// The fallbacks of each partition, computed only if a node is missing.
+    fallbacks: BTreeMap<Partition, Vec<NodeIndex>>,
+    /// The cleared nodes that are down or did not answer.
+    skipped: BTreeSet<NodeIndex>,
 }
 
 impl<'a> Round<'a> {
@@ -57,7 +65,27 @@ impl<'a> Round<'a> {
             left: partitions.to_vec(),
             owners: owners.collect(),
             cuts: BTreeMap::new(),
+            fallbacks: BTreeMap::new(),
+            skipped: BTreeSet::new(),
         }
+    }
+
+    /// The remaining partitions of which `node` is an owner or a fallback.
+    fn affected_by(&mut self, node: NodeIndex) -> BTreeSet<Partition> {
+        let topology = &self.view.topology;
+        let mut affected = BTreeSet::new();
+        for &partition in &self.left {
+            let owners = Vec::from_iter(self.owners.get(&partition).into_iter().flatten().copied());
+            let fallbacks = self.fallbacks.entry(partition).or_insert_with(|| {
+                let of_dc = |dc| topology.eligible_fallbacks(dc, partition, &owners);
+                topology.dc_indices().flat_map(of_dc).collect()
+            });
+            let is_fallback = fallbacks.contains(&node) && !seeded_bug(Mutant::PurgeSkipsFallback);
+            if is_fallback || owners.contains(&node) {
+                affected.insert(partition);
+            }
+        }
+        affected
     }
 
     /// The remaining partitions, grouped by owner.
@@ -88,12 +116,15 @@ impl Purge {
         let left =
             round.left.iter().map(|partition| (*partition, self.frontier(&round, *partition)));
         let mut frontiers: BTreeMap<Partition, PurgeFrontier> = left.collect();
-        self.adopt_all(&mut round, &frontiers).await;
+        let keyspaces = self.dead_keyspaces(family, &round.left);
+        self.adopt_all(&mut round, &keyspaces, &frontiers).await;
         let due = self.deps().env.mono().after(self.delay(family, round.cuts.keys()));
+        let due = if round.skipped.is_empty() { due } else { due.after(SKIP_DELAY) };
         frontiers.retain(|partition, _| round.left.contains(partition));
         for (partition, frontier) in frontiers {
             let tree = MerkleTreeId { sets: family.group, partition };
-            self.ledger(family).set_agreed(tree, Some(Agreed { frontier, due }));
+            let agreed = Agreed { frontier, keyspaces: keyspaces.clone(), due };
+            self.ledger(family).set_agreed(tree, Some(agreed));
         }
     }
 
@@ -133,19 +164,29 @@ impl Purge {
         });
     }
 
-    /// Blocks moving partitions, and all partitions if repair is paused or a node with data is down. Nodes without data are not
-    /// needed: they receive no new hints, and their gets end in time.
+    /// Blocks the partitions for which the unreachable `node` may have records.
+    fn block_affected(&self, round: &mut Round<'_>, node: NodeIndex, reason: &str) {
+        if !self.is_cleared(round.view, node) {
+            return self.block(round, node, |_| true, reason);
+        }
+        let affected = round.affected_by(node);
+        self.block(round, node, |partition| affected.contains(&partition), reason);
+        round.skipped.insert(node);
+    }
+
+    /// Blocks all partitions if repair is paused, and otherwise those that move or need a node that is down. Nodes without data
+    /// are not needed: they receive no new hints, and their gets end in time.
     fn check_preconditions(&self, round: &mut Round<'_>) {
-        let (peers, own) = (&self.deps().peers, self.deps().cluster.own());
+        let own = self.deps().cluster.own();
         if self.inner.repair.is_paused() {
             self.block(round, own, |_| true, "its repair is paused");
         }
         let view = round.view;
         self.block(round, own, |partition| is_moving(view, partition), MOVING);
-        let mut nodes = round.view.topology.holders();
-        let away = nodes.find(|node| *node != own && peers.liveness(*node) != Liveness::Alive);
-        if let Some(away) = away.filter(|_| !seeded_bug(Mutant::PurgeWhileAway)) {
-            self.block(round, away, |_| true, "it is away");
+        for node in view.topology.holders() {
+            if !self.deps().lives(node) && !seeded_bug(Mutant::PurgeWhileAway) {
+                self.block_affected(round, node, "it is away");
+            }
         }
     }
 
@@ -197,14 +238,16 @@ impl Purge {
             return;
         }
         let holders = hint_holders(&round.view.topology, |node| self.deps().lives(node));
+        let holders = Vec::from_iter(holders.filter(|node| !round.skipped.contains(node)));
         let asked = holders
+            .into_iter()
             .map(async |holder| (holder, self.inner.handoff.barrier(holder, CALL_DEADLINE).await));
         for (holder, waiting) in join_all(asked).await {
             let waiting = match waiting {
                 Ok(waiting) => waiting,
                 Err(_) if seeded_bug(Mutant::PurgeWhileAway) => continue,
                 Err(reason) => {
-                    self.block(round, holder, |_| true, &reason);
+                    self.block_affected(round, holder, &reason);
                     continue;
                 }
             };
@@ -247,17 +290,18 @@ impl Purge {
     async fn adopt_all(
         &self,
         round: &mut Round<'_>,
+        keyspaces: &BTreeSet<KeyspaceId>,
         frontiers: &BTreeMap<Partition, PurgeFrontier>,
     ) {
         let ids = round.cuts.iter().map(|(owner, (_, cut))| (*owner, cut.id));
-        let (cuts, family) = (&ids.collect::<BTreeMap<_, _>>(), round.family);
+        let cuts = &ids.collect::<BTreeMap<_, _>>();
         let ask = |owner, partitions: Vec<Partition>| async move {
             let cut = *cuts.get(&owner).ok_or("it is away")?;
             let frontiers =
                 partitions.iter().filter_map(|of| Some((*of, frontiers.get(of)?.clone())));
             let request = PurgeRequest::Adopt {
                 cut,
-                keyspaces: family.keyspaces.clone(),
+                keyspaces: keyspaces.iter().copied().collect(),
                 frontiers: frontiers.collect(),
             };
             match self.ask(owner, request).await? {

@@ -19,6 +19,7 @@ const WITNESSES: &[(&str, &str)] = &[
     ("purged-while-moving", "I8/P6 every owner has seen what is purged"),
     ("purge-while-away", "I8/P6 every owner has seen what is purged"),
     ("hints-forgotten-in-purge", "I8/P6 no hint is outstanding at a purge"),
+    ("purge-skips-fallback", "I60/P6 a returning fallback resurrects nothing"),
     ("one-observer-marks-down", "I9 several observers mark a node down"),
     ("pause-unguarded", "I9 who stood still judges no node"),
     ("operation-ids-restart", "I10/P1 an operation id names one put"),
@@ -75,6 +76,7 @@ const WITNESSES: &[(&str, &str)] = &[
     ("queueing-delay-ignored", "I57 an overloaded cluster works at its capacity"),
     ("light-clients-shed", "I57 an overload spares a light client"),
     ("full-link-unnoticed", "I58 an overloaded cluster can be operated"),
+    ("new-leader-skips-count", "I59 dead records are purged after a change of leader"),
 ];
 
 /// The invariant that `mutant` must violate; `None` if any failure counts.

@@ -3,8 +3,10 @@
 //! A function that returns `None` has recorded a finding, and ends the drill.
 
 mod clocks;
+mod dead_node;
 mod founders;
 mod newcomers;
+mod purge_leaders;
 mod releases;
 mod steps;
 mod tables;
@@ -41,6 +43,12 @@ pub enum Drill {
     ClusterRollback,
     /// Three nodes restart while a dropped keyspace is kept. The first one up has a clock that is past the retention.
     RestartWithFastClock,
+    /// One of 48 nodes is down, while a key is deleted in every partition.
+    PurgeBesideDeadNode,
+    /// One of eight nodes dies as a fallback, and returns after the value that it holds was deleted.
+    ReturningFallback,
+    /// Three nodes get a fourth while expired keys wait for their purge. `purge_after` must be about 20 s.
+    NewPurgeLeaders,
 }
 
 impl Drill {
@@ -60,6 +68,9 @@ impl Drill {
             Self::KeyspaceWithoutVoters => tables::create_without_voters,
             Self::KeyspaceDuringFinalization => tables::create_during_finalization,
             Self::RestartWithFastClock => clocks::restart_with_fast_clock,
+            Self::PurgeBesideDeadNode => dead_node::purge_other_partitions,
+            Self::ReturningFallback => dead_node::return_with_deleted_value,
+            Self::NewPurgeLeaders => purge_leaders::change_before_sweep,
             Self::ClusterRollback => roll_back,
             Self::SlowNewcomers => newcomers::start_slowly,
             Self::ManyNewcomers => newcomers::start_together,
