@@ -40,6 +40,7 @@ mod document;
 mod edit;
 pub(crate) mod digest;
 mod factors;
+mod fallbacks;
 mod file;
 mod finalization;
 mod intents;

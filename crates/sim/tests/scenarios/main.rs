@@ -14,6 +14,7 @@
 mod barrier;
 mod clocks;
 mod clusters;
+mod dead_node;
 mod detection;
 mod feeds;
 mod incidents;

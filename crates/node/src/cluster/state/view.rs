@@ -36,6 +36,7 @@ pub struct View {
     regroupings: u64,
     /// The first epoch in which this node had the current placement.
     placed_in: Epoch,
+    stable_since: Epoch,
     /// The current tables of each keyspace. Omits IDs that different definitions share.
     tables: BTreeMap<KeyspaceId, Vec<TableId>>,
     tables_in_use: BTreeSet<TableId>,
@@ -99,6 +100,9 @@ impl View {
             regroupings: before
                 .map_or(0, |view| view.regroupings + u64::from(view.groups != groups)),
             placed_in: placed.map_or(topology.epoch(), |view| view.placed_in),
+            stable_since: placed
+                .filter(|view| topology.epoch().0 <= view.topology.epoch().0.saturating_add(1))
+                .map_or(topology.epoch(), |view| view.stable_since),
             tables: tables_by_id(&keyspaces, &topology),
             loads: Arc::default(),
             tables_served: tables_in_use.iter().copied().filter(is_served).collect(),
@@ -201,6 +205,11 @@ impl View {
     /// Equal for two views that place all keyspaces on the same nodes.
     pub(crate) fn placement_version(&self) -> (Epoch, u64) {
         (self.placed_in, self.sets_digest)
+    }
+
+    /// The epoch since which this node has seen every topology, and all had the current placement.
+    pub(crate) fn stable_since(&self) -> Epoch {
+        self.stable_since
     }
 
     /// Grows whenever a keyspace changes its placement group. Unlike [`Self::sets_digest`], it never returns to an earlier value.

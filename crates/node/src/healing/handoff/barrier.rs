@@ -111,6 +111,7 @@ impl Handoff {
     }
 
     fn undelivered(&self, until: Option<WallTime>) -> Undelivered {
+        drop(self.inner.admitting.write());
         let until = until.unwrap_or_else(|| self.stamp());
         let view = self.inner.cluster.view();
         // Check puts before hints: a put that completes in between has already recorded its hints.

@@ -23,6 +23,7 @@
 //!   scheduled first.
 //! - A hint that was added again while it was being delivered stays.
 //! - Hints for one target are bounded in bytes and age.
+//! - In a large datacenter, only the owners and fallbacks of a key accept its record, because purges may skip the other nodes.
 //!
 //! Source: DeCandia et al., "Dynamo", SOSP 2007, §4.6; hints without values follow from every coordinator being a replica
 //! (docs/internals/decisions/0010).
@@ -55,6 +56,7 @@ use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{HintsCommand, HintsStatus, HintsWaiting};
 use bytes::Bytes;
+use parking_lot::RwLock;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::cluster::net::Peers;
@@ -122,6 +124,8 @@ struct Inner {
     /// A random number that identifies this process.
     process: u64,
     puts: OnceLock<PutsInFlight>,
+    /// Read-locked from the check of a record until it is queued, so that a barrier sees all that an earlier topology admitted.
+    admitting: RwLock<()>,
 }
 
 type PutsInFlight = Box<dyn Fn() -> Vec<(NodeIndex, WallTime)> + Send + Sync>;
@@ -152,6 +156,7 @@ impl Handoff {
             pages: Semaphore::new(PAGES_MAX),
             first_stamp: OnceLock::new(),
             puts: OnceLock::new(),
+            admitting: RwLock::new(()),
         };
         let handoff = Self { inner: Arc::new(inner) };
         deps.workers.start(
@@ -203,29 +208,58 @@ impl Handoff {
         key: &StoredKey,
         record: Bytes,
     ) -> Result<(), String> {
-        self.hold_at(target, key, record, self.stamp()).await
+        let durable = {
+            let _admitting = self.inner.admitting.read();
+            if self.delegates_hints(key) && !self.is_fallback(key) {
+                return Err("this node is not a fallback of its key".to_owned());
+            }
+            self.hold_at(target, key, record, self.stamp())
+        };
+        durable.await
     }
 
-    async fn hold_at(
+    /// Whether this node must leave the hints of its own requests for `key` to an owner, because purges may skip it.
+    pub(crate) fn delegates_hints(&self, key: &StoredKey) -> bool {
+        let (cluster, view) = (&self.inner.cluster, self.inner.cluster.view());
+        view.topology.holds_data(cluster.own())
+            && !self.replicates(cluster.own(), key)
+            && view.topology.limits_fallbacks(cluster.own_dc())
+    }
+
+    fn is_fallback(&self, key: &StoredKey) -> bool {
+        let (cluster, view) = (&self.inner.cluster, self.inner.cluster.view());
+        let (partition, owners) = (self.partition(key), self.owners(key));
+        view.topology
+            .eligible_fallbacks(cluster.own_dc(), partition, &owners)
+            .contains(&cluster.own())
+    }
+
+    /// Queues the hint immediately. The future resolves once it is durable.
+    fn hold_at(
         &self,
         target: NodeIndex,
         key: &StoredKey,
         record: Bytes,
         since: WallTime,
-    ) -> Result<(), String> {
-        Record::decode(record.clone()).map_err(|error| error.to_string())?;
-        if !self.replicates(target, key) {
-            return Err("it is not for a replica of its key".to_owned());
-        }
+    ) -> impl Future<Output = Result<(), String>> + use<> {
         let (held, durable) = oneshot::channel();
-        let is_queued = self.enqueue(target, Hint { since, key: key.clone() }, record, Some(held));
-        if seeded_bug(Mutant::HeldBeforeWritten) {
-            return Ok(());
+        let queued = match Record::decode(record.clone()) {
+            Err(error) => Err(error.to_string()),
+            Ok(_) if !self.replicates(target, key) => {
+                Err("it is not for a replica of its key".to_owned())
+            }
+            Ok(_) => Ok(self.enqueue(target, Hint { since, key: key.clone() }, record, Some(held))),
+        };
+        async move {
+            let is_queued = queued?;
+            if seeded_bug(Mutant::HeldBeforeWritten) {
+                return Ok(());
+            }
+            if !is_queued {
+                return Err("too many wait to be kept".to_owned());
+            }
+            durable.await.map_err(|_| "there is no room, or the disk refuses".to_owned())
         }
-        if !is_queued {
-            return Err("too many wait to be kept".to_owned());
-        }
-        durable.await.map_err(|_| "there is no room, or the disk refuses".to_owned())
     }
 
     /// Schedules a repair of the key's partition with `target`, instead of a hint. Does nothing on a fallback, because only

@@ -15,7 +15,7 @@ use super::{Answer, Coordinator, Target, quorum_spec};
 use crate::store::replica::{CLOCK_AHEAD_MAX, MintRequest};
 use crate::telemetry::counters::Counter;
 
-/// A sloppy put has one live fallback for each replica, and this many more in each datacenter to replace those that fail.
+/// A sloppy put has one live fallback for each replica, and up to this many more in each datacenter to replace those that fail.
 const SPARE_FALLBACKS: usize = 16;
 
 impl Coordinator {
@@ -134,7 +134,8 @@ impl Coordinator {
             }
             let order = self.inner.lookups.fallback_order(&view.topology, dc, *partition);
             let others = order.iter().filter(|node| !replicas.nodes.contains(&(**node, dc)));
-            let slots = others.map(|node| self.slot(*node, dc));
+            let limit = view.topology.fallbacks_max(order.len(), count).unwrap_or(usize::MAX);
+            let slots = others.take(limit).map(|node| self.slot(*node, dc));
             let live = slots.filter(|slot| slot.liveness == Liveness::Alive);
             fallbacks.extend(live.take(count + SPARE_FALLBACKS));
         }

@@ -66,7 +66,7 @@ impl Target {
         let topology = &self.view.topology;
         let primaries: Vec<NodeIndex> = self.replicas.nodes.iter().map(|(node, _)| *node).collect();
         topology.dc_indices().flat_map(move |dc| {
-            let nodes = topology.fallbacks(dc, self.partition, &primaries);
+            let nodes = topology.eligible_fallbacks(dc, self.partition, &primaries);
             nodes.into_iter().map(move |node| (node, dc))
         })
     }

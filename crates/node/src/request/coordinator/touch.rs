@@ -6,8 +6,8 @@ use atoll_protocol::get::{GetInput, GetMachine};
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::record::PIECE_BYTES_MAX;
 use atoll_protocol::time::WallTime;
-use atoll_protocol::wan::{Class, Traffic};
-use atoll_protocol::wire::{ErrorCode, Extended, Feature, PeerReply, PeerRequest};
+use atoll_protocol::wan::{Class, Scope, Traffic};
+use atoll_protocol::wire::{ErrorCode, Extended, Feature, PeerNotice, PeerReply, PeerRequest};
 use bytes::Bytes;
 
 use super::driver::Run;
@@ -99,6 +99,9 @@ impl RunningGet {
     pub(super) fn hint_missed_extension(&self, machine: &GetMachine) {
         let (inner, target) = (&self.coordinator.inner, &self.operation.target);
         let (own, missed) = (inner.cluster.own(), machine.missed_extension());
+        if !missed.is_empty() && inner.handoff.delegates_hints(&target.stored) {
+            return self.delegate_hints(&missed, &machine.joined().piece(None).encode());
+        }
         for &owner in missed.iter().filter(|owner| **owner != own) {
             if target.replicas.is_complete(own) && !missed.contains(&own) {
                 inner.handoff.miss(owner, &target.stored);
@@ -110,6 +113,31 @@ impl RunningGet {
             inner
                 .tasks
                 .spawn("touch-hint", async move { _ = handoff.hold(owner, &stored, record).await });
+        }
+    }
+
+    /// Asks a replica that has the extended `record` to store the hints. If that fails, anti-entropy delivers the record.
+    fn delegate_hints(&self, missed: &[NodeIndex], record: &Bytes) {
+        let (inner, target) = (&self.coordinator.inner, &self.operation.target);
+        let (coordinator, keyspace) = (inner.cluster.own(), target.keyspace.id);
+        let replicas = target.replicas.nodes.iter().copied();
+        let extended = replicas.filter(|(node, _)| *node != coordinator && !missed.contains(node));
+        let nearest = extended.min_by_key(|(_, dc)| *dc != inner.cluster.own_dc());
+        let Some((holder, _)) = nearest else { return };
+        for &owner in missed.iter().filter(|owner| **owner != coordinator) {
+            let (operation, key) = (inner.operations.next_id(), target.key.clone());
+            let notice = PeerNotice::Hold { operation, coordinator, owner, keyspace, key };
+            let traffic = Traffic::new(Class::Request, Scope::Keyspace(keyspace));
+            let sent = inner.peers.notify_extended(
+                holder,
+                target.planned(),
+                (&notice).into(),
+                record.clone(),
+                traffic,
+            );
+            if let Err(error) = sent {
+                tracing::debug!(%holder, %error, "hint for a touch not sent");
+            }
         }
     }
 }
