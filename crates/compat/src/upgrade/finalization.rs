@@ -14,7 +14,7 @@ const EXIT_USAGE: i32 = 2;
 const EXIT_DEGRADED: i32 = 8;
 
 /// The cluster version of the new build.
-const NEW_VERSION: u32 = 3;
+const NEW_VERSION: u32 = 4;
 
 /// A release that has `atoll upgrade` has finalized its new cluster at its own version. An older one cannot be finalized.
 pub(super) async fn check_all_old(cluster: &Cluster) -> Result<()> {
