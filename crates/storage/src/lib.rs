@@ -89,9 +89,9 @@ pub use batch::{Batch, Purpose};
 pub use cache::{CacheStatistics, CacheUsage};
 pub use disk::{Disk, DiskFile, Lock, LockError, OpenHow, RealDisk, SyncError};
 pub use engine::{
-    Budget, ChangePage, Debt, DigestPage, Engine, INGEST_SEQUENCE_GAP, Ingest, LevelShape, Pending,
-    PreparedIngest, Progress, Reclaim, Revision, Salvaged, ScanLimit, ScanPage, ScrubPosition,
-    ScrubStep, Snapshot, Statistics, Status, Survey, ValueSizes, Work,
+    Budget, ChangePage, Debt, DigestPage, Engine, INGEST_SEQUENCE_GAP, Ingest, LengthPage,
+    LevelShape, Pending, PreparedIngest, Progress, Reclaim, Revision, Salvaged, ScanLimit,
+    ScanPage, ScrubPosition, ScrubStep, Snapshot, Statistics, Status, Survey, ValueSizes, Work,
 };
 pub use error::{Error, Limit, exhausted};
 pub use finding::{Damage, Field, Item, KeyRange, Note};

@@ -31,6 +31,8 @@ mod reclaim;
 
 mod changes;
 
+mod lengths;
+
 mod read;
 
 mod debt;
@@ -92,6 +94,7 @@ pub use compactor::Salvaged;
 pub use debt::Debt;
 pub use health::Status;
 pub use ingest::{INGEST_SEQUENCE_GAP, Ingest, PreparedIngest};
+pub use lengths::LengthPage;
 pub use progress::{Budget, Pending, Progress, Work};
 pub use reclaim::Reclaim;
 pub(crate) use recovery::{live_segments, refuse_headless_store};

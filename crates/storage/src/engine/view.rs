@@ -163,7 +163,7 @@ impl View<'_> {
 
     /// Iterates over `range`. For each key that `takes` accepts, the last argument computes the size and result to put in the
     /// page.
-    fn walk<T>(
+    pub(super) fn walk<T>(
         &self,
         range: Range<&[u8]>,
         limit: ScanLimit,
