@@ -708,4 +708,9 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: its release is too old.
     UnreadableTopologyIgnored = "unreadable-topology-ignored", "Atoll design", "P11", Tests("scenarios", "lifecycle::a_node_that_cannot"),
         "a node serves with outdated grants";
+
+    /// A storage quota also refuses deletes (`request/service/put`).
+    /// Circumstance: a keyspace is full.
+    QuotaRefusesDeletes = "quota-refuses-deletes", "Atoll design", "P11", Tests("scenarios", "quotas::a_flood"),
+        "a full keyspace cannot be reopened";
 }

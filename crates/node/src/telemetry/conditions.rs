@@ -63,6 +63,8 @@ pub enum ConditionKind {
     OverloadedLink,
     /// Requests are shed because they wait for other nodes.
     OverloadedReplicas,
+    /// Some keyspace is near or at its storage quota.
+    QuotaNearlyFull,
 }
 
 /// The conditions of one node. Cheap to clone.
@@ -94,6 +96,7 @@ impl ConditionKind {
             Self::OverloadedDisk => "overloaded-disk",
             Self::OverloadedLink => "overloaded-link",
             Self::OverloadedReplicas => "overloaded-replicas",
+            Self::QuotaNearlyFull => "quota-nearly-full",
             Self::Filling => "filling",
             Self::DataMayBeLost => "data-may-be-lost",
             Self::DataLost => "data-lost",
@@ -115,6 +118,7 @@ impl ConditionKind {
         match self {
             Self::KeyspaceDefinedTwice
             | Self::AdminPortTaken
+            | Self::QuotaNearlyFull
             | Self::CertificateEnds
             | Self::CertificatesRefused => Severity::Notice,
             Self::DiskFull

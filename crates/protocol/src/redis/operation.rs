@@ -14,6 +14,34 @@ use crate::record::ValueType;
 use crate::time::WallTime;
 use crate::topology::Right;
 
+/// The write commands that only remove data or change its expiry.
+const NEVER_GROWING: &[&str] = &[
+    "del",
+    "expire",
+    "expireat",
+    "getdel",
+    "getex",
+    "hdel",
+    "lmpop",
+    "lpop",
+    "lrem",
+    "ltrim",
+    "persist",
+    "pexpire",
+    "pexpireat",
+    "rpop",
+    "spop",
+    "srem",
+    "unlink",
+    "zmpop",
+    "zpopmax",
+    "zpopmin",
+    "zrem",
+    "zremrangebylex",
+    "zremrangebyrank",
+    "zremrangebyscore",
+];
+
 /// The size of all replies in one round. Most of it is shared with the value.
 const REPLY_BYTES_MAX: usize = 128 * RECORD_BYTES_MAX_CEILING;
 
@@ -92,6 +120,19 @@ impl Operation {
                         .command()
                         .is_some_and(|command| matches!(command.name, "del" | "unlink" | "getdel"))
             }
+        })
+    }
+
+    /// Whether the operation may add a key or lengthen a value, so that a keyspace at its quota refuses it.
+    pub fn may_grow(&self) -> bool {
+        self.steps().iter().any(|step| match step {
+            Step::Command(_) => step.command().is_some_and(|command| {
+                command.right != Right::Read && !NEVER_GROWING.contains(&command.name)
+            }),
+            Step::Cache(cache) => !matches!(cache.action, CacheAction::Get | CacheAction::Delete),
+            Step::Script(_) => step.needs_key(),
+            Step::Restore(..) => true,
+            Step::Watch | Step::Dump => false,
         })
     }
 

@@ -122,6 +122,8 @@ pub enum ErrorCode {
     CursorNotLocal = 10,
     /// The request was prepared for another keyspace of that name. Nothing was written.
     KeyspaceChanged = 11,
+    /// The keyspace has reached its storage quota. Deletes still succeed.
+    QuotaExceeded = 14,
 }
 
 /// A message with its extensions.
@@ -282,6 +284,7 @@ impl ErrorCode {
             Self::CursorInvalid,
             Self::CursorNotLocal,
             Self::KeyspaceChanged,
+            Self::QuotaExceeded,
         ]
         .into_iter()
         .find(|code| *code as u16 == number)

@@ -105,6 +105,7 @@ impl Feature {
             pipelines,
             version_floor,
             keep_deletions,
+            quota_bytes,
             keep_deletions_lowered: _,
             unknown: _,
         } = settings;
@@ -113,6 +114,7 @@ impl Feature {
             pipelines.is_some().then_some(Self::Pipelines),
             version_floor.is_some().then_some(Self::Recovery),
             keep_deletions.is_some().then_some(Self::Feeds),
+            quota_bytes.is_some().then_some(Self::Quotas),
         ]
         .into_iter()
         .flatten()

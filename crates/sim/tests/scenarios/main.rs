@@ -25,6 +25,7 @@ mod overload;
 mod processes;
 mod pubsub;
 mod purges;
+mod quotas;
 mod regressions;
 mod requests;
 mod scaling;

@@ -27,6 +27,7 @@ mod values;
 mod keyspace_sync;
 mod keyspace_digests;
 mod reports;
+mod sizes;
 mod pubsub;
 mod console_logins;
 mod console_links;
@@ -68,6 +69,7 @@ use pubsub::PubSub;
 use put::PutRouter;
 use reply::ReplyContext;
 use reports::Reports;
+use sizes::Sizes;
 
 pub use atoll_protocol::pubsub::Topic;
 pub use availability::{
@@ -116,10 +118,11 @@ impl Service {
             protocols: Protocols::default(),
             accounts: Accounts::default(),
             audit,
+            sizes: Sizes::start(&parts),
             console: ConsoleLogins::new(parts.clone()),
         });
         let keyspaces = Arc::new(KeyspaceSync::new(parts.clone()));
-        let puts = Arc::new(PutRouter { parts: parts.clone() });
+        let puts = Arc::new(PutRouter { parts: parts.clone(), sizes: reports.sizes.clone() });
         let replies = Arc::new(ReplyContext {
             parts: parts.clone(),
             reports: reports.clone(),

@@ -34,6 +34,7 @@ mod frontiers;
 mod incarnation;
 mod ingest;
 mod key_index;
+mod sizes;
 mod keys;
 mod dirty_leaves;
 mod merge;
@@ -157,6 +158,7 @@ struct Inner {
     /// Permits for lists of keys.
     lists: Arc<Semaphore>,
     key_index: KeyIndex,
+    sizes: sizes::Samples,
     watchers: watchers::Watchers,
     /// Held from the preparation of an ingestion to its commit.
     ingesting: tokio::sync::Mutex<()>,
@@ -239,6 +241,7 @@ impl Replica {
             RwLock::new(CurrentIncarnation::new(state.incarnation, state.minted, partitions));
         let count = env.parallelism().clamp(1, STRIPES_MAX);
         let purge_index = PurgeIndex::new(partitions, engine.options().memtable_bytes_max);
+        let sizes = sizes::Samples::new(env.machine_wall().as_micros());
         let inner = Arc::new(Inner {
             env,
             engine,
@@ -260,6 +263,7 @@ impl Replica {
             batch_times: (0..count).map(|_| Arc::default()).collect(),
             lists: Arc::new(Semaphore::new(range::LISTS_MAX)),
             key_index: KeyIndex::new(partitions),
+            sizes,
             watchers: watchers::Watchers::default(),
             ingesting: tokio::sync::Mutex::default(),
         });

@@ -8,6 +8,7 @@ use atoll_protocol::token::{Partition, Token};
 use atoll_storage::{Batch, Packer, Purpose, ScanLimit, ScanPage};
 use bytes::Bytes;
 
+use super::sizes::Stored;
 use super::{Replica, ReplicaError, StoredKey};
 
 impl Replica {
@@ -35,6 +36,9 @@ impl Replica {
         let ranges: Vec<_> =
             ranges.iter().map(|range| range.start.as_slice()..range.end.as_slice()).collect();
         let dropped = self.inner.engine.drop_ranges(&ranges);
+        if dropped.is_ok() {
+            self.inner.sizes.note_dropped(&ranges);
+        }
         dropped.map_err(|error| ReplicaError::Storage(error.to_string()))
     }
 
@@ -51,6 +55,7 @@ impl Replica {
         }
         let written = self.inner.engine.write(batch);
         written.map_err(|error| ReplicaError::Storage(error.to_string()))?;
+        self.inner.sizes.note(keys.iter().map(|key| (key.bytes().clone(), Stored::Nothing)));
         keys.iter().for_each(|key| self.marks().mark(key.token()));
         Ok(())
     }

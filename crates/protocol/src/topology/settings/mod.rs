@@ -52,6 +52,9 @@ pub struct KeyspaceSettings {
     /// How long deletions and expired values are kept for change feeds. By default it is zero, and `repair.purge_after` applies.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep_deletions: Option<Duration>,
+    /// The size of one copy in bytes, from which writes that add data are refused. By default it is zero, which means no quota.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quota_bytes: Option<u64>,
     /// Only in a topology: the last epoch that lowered `keep_deletions`, and the lowest value that it was ever lowered to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) keep_deletions_lowered: Option<(Epoch, Duration)>,
@@ -92,6 +95,7 @@ impl KeyspaceSettings {
             pipelines: Some(Pipelines::default()),
             version_floor: Some(0),
             keep_deletions: Some(Duration::ZERO),
+            quota_bytes: Some(0),
             keep_deletions_lowered: None,
             unknown: BTreeMap::new(),
         }

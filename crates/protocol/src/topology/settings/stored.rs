@@ -70,6 +70,18 @@ impl Topology {
         self.settings.0.get(&keyspace)
     }
 
+    /// The storage quota of a keyspace in bytes.
+    #[doc(hidden)]
+    pub fn quota(&self, keyspace: KeyspaceId) -> Option<u64> {
+        self.extended_settings(keyspace)?.quota_bytes
+    }
+
+    /// All storage quotas, including those of dropped keyspaces.
+    #[doc(hidden)]
+    pub fn quotas(&self) -> impl Iterator<Item = (KeyspaceId, u64)> {
+        self.settings.0.iter().filter_map(|(id, settings)| Some((*id, settings.quota_bytes?)))
+    }
+
     /// The current `keep_deletions` of a keyspace.
     #[doc(hidden)]
     pub fn keep_deletions(&self, keyspace: KeyspaceId) -> Duration {

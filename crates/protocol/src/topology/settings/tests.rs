@@ -107,3 +107,11 @@ fn settings_survive_a_drop_and_are_erased_with_the_keyspace() {
     assert_eq!(erased.extended_settings(CARTS), None);
     assert!(set(&erased, r#"{"comment":"c"}"#).is_err());
 }
+
+#[test]
+fn a_quota_keeps_its_stored_form() {
+    let json = r#"{"99":{"quota_bytes":4096}}"#;
+    let stored = StoredSettings::decode(json.as_bytes()).unwrap();
+    assert_eq!(stored.values().next().unwrap().quota_bytes, Some(4_096));
+    assert_eq!(stored.encode(), json);
+}

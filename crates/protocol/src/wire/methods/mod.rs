@@ -9,6 +9,7 @@ mod network;
 mod policy;
 mod traffic;
 mod replication;
+mod sizes;
 mod sync;
 mod tables;
 mod upgrade;
@@ -31,6 +32,7 @@ pub use certificates::{GatewayCertificate, GetCertificates, NodeCertificates};
 pub use network::{AddNode, GetNetwork, LimitRate, NetworkLink, NetworkSettings, SetLocalAddress};
 pub use policy::{ClientPolicy, GetPolicy, SetDefaultAccess, SetRateLimit};
 pub use replication::{GetReplication, ReplicationLink};
+pub use sizes::{GetKeyspaceSizes, KeyspaceSize};
 pub use sync::{PollSync, StartSync, SyncProgress};
 pub use tables::GetTablesInUse;
 pub use traffic::{GetTraffic, KeyTraffic, RequestCounts, Traffic};
@@ -251,6 +253,7 @@ impl Method for AlterKeyspace {
 
     fn rule(&self) -> Rule<'_> {
         match self.replication_factor.is_empty() {
+            true if self.settings.quota_bytes.is_some() => Rule::Admin("changing a storage quota"),
             true => Rule::Grant(&self.name, Right::Administer),
             false => Rule::Admin("changing replication factors"),
         }

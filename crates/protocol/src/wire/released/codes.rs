@@ -16,6 +16,7 @@ const CURSOR_EXPIRED: &str = "the feed cursor has expired: ";
 const CURSOR_INVALID: &str = "the feed cursor is invalid: ";
 const CURSOR_NOT_LOCAL: &str = "the feed cursor cannot be used here: ";
 const KEYSPACE_CHANGED: &str = "the keyspace was replaced: ";
+const QUOTA_EXCEEDED: &str = "storage quota exceeded: ";
 
 impl ExpectedKeyspace {
     /// Checks the keyspace that has the requested name now.
@@ -48,6 +49,9 @@ impl Failure {
             }
             Self::Invalid(Invalid::Keyspace { detail }) if detail.starts_with(KEYSPACE_CHANGED) => {
                 Some(ErrorCode::KeyspaceChanged)
+            }
+            Self::Invalid(Invalid::Keyspace { detail }) if detail.starts_with(QUOTA_EXCEEDED) => {
+                Some(ErrorCode::QuotaExceeded)
             }
             Self::Overloaded { what: Limit::ClientRate, .. } => Some(ErrorCode::RateLimited),
             Self::Overloaded { what: Limit::ClientShare, .. } => Some(ErrorCode::ShareExceeded),
@@ -95,6 +99,9 @@ impl Failure {
             ErrorCode::TypedValue => Invalid::Keyspace { detail: format!("{TYPED_VALUE}{self}") },
             ErrorCode::KeyspaceChanged => {
                 Invalid::Keyspace { detail: format!("{KEYSPACE_CHANGED}{self}") }
+            }
+            ErrorCode::QuotaExceeded => {
+                Invalid::Keyspace { detail: format!("{QUOTA_EXCEEDED}{self}") }
             }
             ErrorCode::Unsupported => message(UNSUPPORTED),
             ErrorCode::CursorExpired => message(CURSOR_EXPIRED),

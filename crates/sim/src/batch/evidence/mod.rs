@@ -76,6 +76,7 @@ const WITNESSES: &[(&str, &str)] = &[
     ("queueing-delay-ignored", "I57 an overloaded cluster works at its capacity"),
     ("light-clients-shed", "I57 an overload spares a light client"),
     ("full-link-unnoticed", "I58 an overloaded cluster can be operated"),
+    ("quota-refuses-deletes", "I63 a quota stops growth and nothing else"),
     ("new-leader-skips-count", "I59 dead records are purged after a change of leader"),
 ];
 

@@ -7,6 +7,7 @@ mod dead_node;
 mod founders;
 mod newcomers;
 mod purge_leaders;
+mod quotas;
 mod releases;
 mod steps;
 mod tables;
@@ -43,6 +44,8 @@ pub enum Drill {
     ClusterRollback,
     /// Three nodes restart while a dropped keyspace is kept. The first one up has a clock that is past the retention.
     RestartWithFastClock,
+    /// A client fills the quota of a keyspace on three nodes. They restart, grow and lose a node before it deletes its keys.
+    QuotaFlood,
     /// One of 48 nodes is down, while a key is deleted in every partition.
     PurgeBesideDeadNode,
     /// One of eight nodes dies as a fallback, and returns after the value that it holds was deleted.
@@ -71,6 +74,7 @@ impl Drill {
             Self::PurgeBesideDeadNode => dead_node::purge_other_partitions,
             Self::ReturningFallback => dead_node::return_with_deleted_value,
             Self::NewPurgeLeaders => purge_leaders::change_before_sweep,
+            Self::QuotaFlood => quotas::flood,
             Self::ClusterRollback => roll_back,
             Self::SlowNewcomers => newcomers::start_slowly,
             Self::ManyNewcomers => newcomers::start_together,

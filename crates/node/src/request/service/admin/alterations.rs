@@ -16,7 +16,9 @@ use atoll_protocol::keyspace::{Keyspace, KeyspaceExists};
 use atoll_protocol::put::Liveness;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Grouping;
-use atoll_protocol::topology::{Edit, KeyspaceEdit, KeyspaceSettings, Right, Topology};
+use atoll_protocol::topology::{
+    ClusterVersion, Edit, KeyspaceEdit, KeyspaceSettings, Right, Topology,
+};
 use atoll_protocol::wire::{
     ChangeReport, Failure, Feature, Invalid, KeyspaceReport, PeerRequest, Reply,
 };
@@ -50,6 +52,17 @@ impl AdminService {
         settings
             .check_extended()
             .map_err(|refusal| Invalid::Keyspace { detail: refusal.to_string() })?;
+        if settings.quota_bytes > Some(0) {
+            let view = self.parts.deps.cluster.view();
+            if view.topology.cluster_version() < ClusterVersion::V4
+                && self.parts.epochs.upgrade_status(&view.topology).is_founding
+            {
+                return Err(self.parts.not_serving("the new cluster has not finalized itself yet"));
+            }
+            view.topology
+                .require_version(ClusterVersion::V4, "a storage quota")
+                .map_err(|refusal| Invalid::Keyspace { detail: refusal.to_string() })?;
+        }
         Feature::required_by(settings).try_for_each(|feature| self.parts.check_versions(feature))
     }
 

@@ -2,7 +2,7 @@
 //!
 //! A call is decoded before admission, because its authorization rule may depend on its parameters.
 //!
-//! Invariant: a peer can call only a [`NodeMethod`] or a [`ShortReport`], and the call is not forwarded further.
+//! Invariant: a peer can call only a [`NodeMethod`], a [`ShortReport`] or [`PollSizes`], and the call is not forwarded further.
 
 use std::sync::Arc;
 
@@ -20,6 +20,7 @@ use super::{AdminService, late, unknown};
 use crate::control::topology::ChangeError;
 use crate::request::service::reply::ReplyTo;
 use crate::request::service::reports::{NodeAnswer, Reports, ShortReport};
+use crate::request::service::sizes::PollSizes;
 use crate::runtime::env::BoxFuture;
 
 /// The context passed to a handler.
@@ -126,6 +127,14 @@ pub(in crate::request::service) async fn serve_peer_call(
     if call.method == ShortReport::NAME {
         return match call_params(call) {
             Ok(report) => reports.own_short(report).await,
+            Err(failure) => PeerReply::Failed(failure),
+        };
+    }
+    if call.method == PollSizes::NAME {
+        return match call_params(call) {
+            Ok(poll) => {
+                PeerReply::Call(to_json(&Box::pin(reports.sizes.exchange.serve(poll)).await))
+            }
             Err(failure) => PeerReply::Failed(failure),
         };
     }

@@ -6,9 +6,10 @@ use atoll_protocol::wire::NodeReply;
 use atoll_protocol::wire::large::{merge_replication, shorten_links};
 use atoll_protocol::wire::methods::{
     AddNode, AlterKeyspace, Build, ClusterIdentity, CreateKeyspace, FinalizeUpgrade, GetAudit,
-    GetBuild, GetCertificates, GetClusterIdentity, GetEpochDigest, GetKeyspaceSettings, GetNetwork,
-    GetPolicy, GetReplication, GetTablesInUse, GetTraffic, GetUpgrade, KeyspaceCreated, LimitRate,
-    PollSync, SetDefaultAccess, SetLocalAddress, SetRateLimit, StartSync,
+    GetBuild, GetCertificates, GetClusterIdentity, GetEpochDigest, GetKeyspaceSettings,
+    GetKeyspaceSizes, GetNetwork, GetPolicy, GetReplication, GetTablesInUse, GetTraffic,
+    GetUpgrade, KeyspaceCreated, LimitRate, PollSync, SetDefaultAccess, SetLocalAddress,
+    SetRateLimit, StartSync,
 };
 
 use super::alterations::Alteration;
@@ -23,6 +24,7 @@ pub(super) const METHODS: &[Route] = &[
     Route::new::<AlterKeyspace>(),
     Route::new::<CreateKeyspace>(),
     Route::new::<GetKeyspaceSettings>(),
+    Route::new::<GetKeyspaceSizes>(),
     Route::new::<GetClusterIdentity>(),
     Route::new::<GetUpgrade>(),
     Route::new::<FinalizeUpgrade>(),
@@ -77,6 +79,18 @@ impl Handler for GetKeyspaceSettings {
             .iter()
             .filter(|keyspace| right_to(&view.topology, keyspace.id, &context.caller).is_some());
         Ok(visible.map(|keyspace| (keyspace.id, keyspace.settings(&view.topology))).collect())
+    }
+}
+
+impl Handler for GetKeyspaceSizes {
+    async fn handle(&self, context: &Context) -> Result<Self::Reply, ChangeError> {
+        let (deps, sizes) = (&context.admin.parts.deps, &context.admin.reports.sizes);
+        let now: MonoTime = deps.env.mono();
+        sizes.refresh(now.after(context.deadline.since(now) / 2)).await;
+        let view = deps.cluster.view();
+        let ids = view.in_use.iter().map(|keyspace| keyspace.id);
+        let visible = ids.filter(|id| right_to(&view.topology, *id, &context.caller).is_some());
+        Ok(visible.filter_map(|id| Some((id, sizes.get(&view.topology, id)?))).collect())
     }
 }
 

@@ -24,7 +24,7 @@ use super::ClientService;
 use super::admission::{NotAdmitted, Requirements, kind_of};
 use super::load::KeyRequest;
 use crate::cluster::state::View;
-use crate::request::coordinator::{Get, RedisCall, RedisScan, ScriptId, Scripts, Target};
+use crate::request::coordinator::{Answer, Get, RedisCall, RedisScan, ScriptId, Scripts, Target};
 use crate::request::service::accounts::Slot;
 use crate::request::service::check::check_key;
 use crate::request::service::grants::right_to;
@@ -348,10 +348,29 @@ impl ClientService {
         };
         match right {
             Right::Read => self.parts.coordinator.redis_read(call, answer),
-            Right::Write | Right::Administer => {
-                self.parts.coordinator.redis_write(call, Box::new(answer))
-            }
+            Right::Write | Right::Administer => match self.puts.sizes.check_quota(&call.target) {
+                Ok(()) => self.parts.coordinator.redis_write(call, Box::new(answer)),
+                Err(failure) => self.redis_at_quota(call, &failure, Box::new(answer)),
+            },
         }
+    }
+
+    /// Refuses the operations that may add data, and runs the others.
+    fn redis_at_quota(&self, mut call: RedisCall, failure: &Failure, answer: Answer<Vec<Reply>>) {
+        let refusal = Reply::Error(format!("OOM {failure}"));
+        let refusals: Vec<Option<Reply>> =
+            call.operations.iter().map(|of| of.may_grow().then(|| refusal.clone())).collect();
+        call.operations.retain(|operation| !operation.may_grow());
+        let with_refusals = move |replies: Vec<Reply>| -> Vec<Reply> {
+            let mut replies = replies.into_iter();
+            refusals.into_iter().filter_map(|refusal| refusal.or_else(|| replies.next())).collect()
+        };
+        if call.operations.is_empty() {
+            return answer(Ok(with_refusals(Vec::new())));
+        }
+        self.parts
+            .coordinator
+            .redis_write(call, Box::new(|replies| answer(replies.map(with_refusals))));
     }
 
     fn check_redis(

@@ -16,6 +16,8 @@ use bytes::Bytes;
 use super::ServiceParts;
 use super::check::{check_context, check_key, check_session, check_value};
 use super::params::RequestParams;
+use super::sizes::Sizes;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::{Answer, Put, Source, Target};
 use crate::store::replica::Expiry;
 
@@ -34,6 +36,7 @@ pub(super) enum Origin {
 /// Routes the puts of clients, and those that peers have forwarded.
 pub(super) struct PutRouter {
     pub(super) parts: Arc<ServiceParts>,
+    pub(super) sizes: Arc<Sizes>,
 }
 
 impl PutRouter {
@@ -46,7 +49,7 @@ impl PutRouter {
         origin: Origin,
         answer: Answer<Acknowledged>,
     ) {
-        let (target, context, at_least) = match self.check_put(&put, &value, &params) {
+        let (target, context, at_least) = match self.check_put(&put, &value, &params, origin) {
             Ok(checked) => checked,
             Err(failure) => return answer(Err(failure)),
         };
@@ -128,6 +131,7 @@ impl PutRouter {
         put: &PutRequest,
         value: &Bytes,
         params: &RequestParams,
+        origin: Origin,
     ) -> Result<(Target, Context, Option<Context>), Failure> {
         check_key(&put.key)?;
         let target = Target::locate(&self.parts.deps.cluster, &put.keyspace, put.key.clone())?;
@@ -141,6 +145,11 @@ impl PutRouter {
         check_value(&target, put.body, value)?;
         let context = check_context(&target, put.context.as_ref())?;
         let at_least = check_session(&target, put.at_least.as_ref())?;
+        let may_grow: bool =
+            !matches!(put.body, PutBody::Tombstone) || seeded_bug(Mutant::QuotaRefusesDeletes);
+        if may_grow && origin == Origin::Client {
+            self.sizes.check_quota(&target)?;
+        }
         Ok((target, context, at_least))
     }
 

@@ -2,6 +2,7 @@
 
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::quorum::Level;
+use atoll_protocol::quota;
 use atoll_protocol::record::ValueType;
 use atoll_protocol::serial::{Action, Change, Outcome, Precondition};
 use atoll_protocol::time::WallTime;
@@ -60,6 +61,12 @@ impl PutRouter {
         });
         match target {
             Ok(target) => {
+                if forwarded.is_none()
+                    && quota::refuses(&change, value.len())
+                    && let Err(failure) = self.sizes.check_quota(&target)
+                {
+                    return answer(Err(failure));
+                }
                 let hops = forwarded.map_or(0, |by| by.hops);
                 self.parts.coordinator.change(
                     SerialChange { hops, ..self.bounded(target, level, change, value, params) },

@@ -27,6 +27,7 @@ use futures_util::future::{join, join_all};
 use super::ServiceParts;
 use super::accounts::Accounts;
 use super::console_logins::ConsoleLogins;
+use super::sizes::Sizes;
 use crate::cluster::net::CallError;
 use crate::telemetry::audit::AuditLog;
 use crate::telemetry::protocols::Protocols;
@@ -43,6 +44,7 @@ pub(super) struct Reports {
     pub(super) protocols: Protocols,
     pub(super) accounts: Accounts,
     pub(super) audit: AuditLog,
+    pub(super) sizes: Arc<Sizes>,
     pub(super) console: ConsoleLogins,
 }
 

@@ -18,6 +18,7 @@ use atoll_protocol::token::{Partition, Token};
 use atoll_storage::{Ingest, PreparedIngest, Unpacked};
 use tokio::sync::oneshot;
 
+use super::sizes::RecordSize;
 use super::stripe::{Job, Resume};
 use super::{Inner, Replica, ReplicaError, StoredKey, deletions};
 use crate::mutants::{Mutant, seeded_bug};
@@ -32,6 +33,7 @@ pub(crate) struct RecordIngest {
 #[derive(Default)]
 struct Contents {
     records: u64,
+    sizes: Vec<RecordSize>,
     places: BTreeSet<(KeyspaceId, Partition)>,
     /// For each leaf: one of its tokens, and when its first record is dead.
     leaves: BTreeMap<(Partition, Leaf), (Token, WallTime)>,
@@ -56,6 +58,9 @@ impl RecordIngest {
         let (partitions, contents) = (self.inner.partitions, &mut self.contents);
         let (partition, leaf) = (key.partition(partitions), Leaf::of(key.token(), partitions));
         contents.records += 1;
+        contents
+            .sizes
+            .extend(self.inner.sizes.describe(key.as_bytes(), unpacked.value().len() as u64));
         contents.places.extend(StoredKey::keyspace_in(key.as_bytes()).map(|id| (id, partition)));
         let (_, dead_from) =
             contents.leaves.entry((partition, leaf)).or_insert((key.token(), WallTime::MAX));
@@ -113,6 +118,9 @@ impl Replica {
         let commit = move || {
             let committed = inner.commit_ingest(prepared, &contents);
             drop(paused);
+            if committed.is_ok() {
+                contents.sizes.iter().for_each(|size| inner.sizes.note_ingested(*size));
+            }
             committed
         };
         self.inner.env.blocking(commit).await

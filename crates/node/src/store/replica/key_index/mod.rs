@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
 
 use atoll_protocol::ids::KeyspaceId;
-use atoll_protocol::token::{Partition, Partitions, Token};
+use atoll_protocol::token::{Partition, Partitions};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
@@ -48,7 +48,7 @@ struct PartitionKeys {
     bytes: usize,
 }
 
-/// The startup pass.
+/// The startup pass. It also samples the sizes of the records (`sizes.rs`).
 pub(crate) struct KeyIndexer {
     replica: Replica,
     /// The first partition that is not finished, and the last key that was read.
@@ -188,9 +188,9 @@ impl Replica {
         let index = &self.inner.key_index;
         let end = Partition(index.partitions.count());
         let Some((start, _)) = index.partitions.token_range(first) else { return Ok((end, None)) };
-        let (mut page, has_more) = self.holdings((start, Token(u64::MAX)), after, PAGE_BYTES)?;
-        page.iter().for_each(|holding| index.note(&holding.key));
-        let last = page.pop().filter(|_| has_more).map(|holding| holding.key);
+        let (mut page, has_more) = self.sample_page(start, after, PAGE_BYTES)?;
+        page.iter().for_each(|key| index.note(key));
+        let last = page.pop().filter(|_| has_more);
         let reached = last
             .as_deref()
             .and_then(StoredKey::head)
@@ -207,14 +207,16 @@ impl Worker for KeyIndexer {
         let (replica, (first, after), env) =
             (self.replica.clone(), self.position.clone(), &self.replica.inner.env);
         let began = env.mono();
+        // Not at low priority, because writes wait for the lock of the samples.
         // A damaged partition stays without an index, and the scrub reports it.
         self.position = env
-            .background(move || replica.index_page(first, after.as_deref()))
+            .blocking(move || replica.index_page(first, after.as_deref()))
             .await
             .unwrap_or((Partition(first.0 + 1), None));
         let left = self.replica.partitions().count() - self.position.0.0;
         report.pending(left.into());
         if left == 0 {
+            self.replica.inner.sizes.complete();
             Next::End
         } else {
             Next::Rest(self.replica.pause(WorkClass::Cleanup, began))

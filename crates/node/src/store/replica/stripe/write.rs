@@ -9,8 +9,10 @@ use std::time::Duration;
 use atoll_protocol::record::Record;
 use atoll_protocol::token::Token;
 use atoll_storage::Batch;
+use bytes::Bytes;
 use tokio::sync::oneshot;
 
+use super::super::sizes::Stored;
 use super::super::{ReplicaError, StoredKey, WriteOutcome};
 use super::{Draft, Overlap, Stripe, Waiter, Write};
 use crate::mutants::{Mutant, seeded_bug};
@@ -29,6 +31,7 @@ impl Stripe {
         let mut tokens: Vec<Token> = draft.writes.keys().map(StoredKey::token).collect();
         let watched = self.inner.watchers.collect(draft.writes.keys());
         let dead_from = draft.dead_from();
+        let sizes = stored_sizes(&draft.writes);
         let (mut batch, minted) = self.encode(draft.writes, &draft.minted);
         batch.set_purpose(draft.purpose.unwrap_or_default());
         draft.deleted.iter().for_each(|key| batch.note_deleted(key.bytes().clone()));
@@ -46,6 +49,9 @@ impl Stripe {
             Err(error) => Err(error),
         };
         self.inner.writes.add(bytes);
+        if result.is_ok() {
+            self.inner.sizes.note(sizes);
+        }
         self.inner.watchers.wake(watched);
         self.pause += self.inner.engine.write_pause(bytes);
         if seeded_bug(Mutant::LeafMarkLost) {
@@ -53,15 +59,7 @@ impl Stripe {
         }
         tokens.into_iter().for_each(|token| self.inner.marks.mark(token));
         dead_from.into_iter().for_each(|(key, at)| self.inner.note_dead_from(&key, at));
-        if !self.inner.refusal.note(&result)
-            && let Err(error) = &result
-        {
-            tracing::error!(%error, "write failed");
-            if error.may_have_applied() {
-                // The engine is poisoned: what reached the disk is unknown until it is opened again.
-                self.inner.env.exit(&format!("storage failed: {error}"));
-            }
-        }
+        self.report_failure(&result);
         self.settle_mints(minted, &result);
         let (now, mut pauses) = (self.inner.env.mono(), Vec::new());
         for waiter in draft.waiters {
@@ -97,6 +95,19 @@ impl Stripe {
     pub(super) async fn slow_down(&mut self) {
         if self.pause >= PAUSE_MIN {
             self.inner.env.sleep(std::mem::take(&mut self.pause).min(PAUSE_MAX)).await;
+        }
+    }
+
+    /// Tracks whether the disk refuses writes, and logs any other failure.
+    fn report_failure(&self, result: &Result<(), atoll_storage::Error>) {
+        if !self.inner.refusal.note(result)
+            && let Err(error) = result
+        {
+            tracing::error!(%error, "write failed");
+            if error.may_have_applied() {
+                // The engine is poisoned: what reached the disk is unknown until it is opened again.
+                self.inner.env.exit(&format!("storage failed: {error}"));
+            }
         }
     }
 
@@ -158,4 +169,13 @@ impl Stripe {
         counter.fetch_add(self.unwritten.len(), Ordering::Relaxed);
         counter.fetch_sub(before, Ordering::Relaxed);
     }
+}
+
+fn stored_sizes(writes: &BTreeMap<StoredKey, Write>) -> Vec<(Bytes, Stored)> {
+    let stored = |write: &Write| match write {
+        Write::Whole(_) => Stored::Record(write.encoded_len()),
+        Write::Operand(_) => Stored::Operand(write.encoded_len()),
+        Write::Purge => Stored::Nothing,
+    };
+    writes.iter().map(|(key, write)| (key.bytes().clone(), stored(write))).collect()
 }

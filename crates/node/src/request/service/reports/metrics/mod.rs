@@ -14,6 +14,7 @@
 mod clients;
 mod pubsub;
 mod replication;
+mod sizes;
 mod catalogue;
 
 use std::time::Duration;
@@ -79,6 +80,7 @@ impl Service {
         families.extend(self.parts.deps.env.blocking(slow).await);
         families.extend(self.of_pubsub(&view));
         families.extend(self.of_clients());
+        families.extend(self.of_sizes(&view).await);
         families.extend(of_storage(&storage));
         let values = self.parts.deps.replica.value_sizes();
         families.push(UNSORTED_BYTES.is(values.unsorted_bytes as f64));

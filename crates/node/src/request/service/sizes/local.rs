@@ -1,0 +1,71 @@
+//! Measures this node's share of each keyspace: its records in the partitions of which it is a complete replica.
+
+use std::collections::BTreeMap;
+
+use atoll_protocol::directory::ServingState;
+use atoll_protocol::ids::{Epoch, KeyspaceId};
+use atoll_protocol::quota::{Share, SizeCursor, SizeTable, SizeUpdate};
+use atoll_protocol::token::{Partitions, Token};
+
+use crate::deps::Deps;
+
+/// The presumed sizes that one measurement looks up, shared by the changed keyspaces: a few milliseconds.
+const LOOKUPS: usize = 256;
+
+pub(super) struct LocalSizes {
+    table: SizeTable,
+    /// The epoch and the keyspaces that `owned` was computed for.
+    basis: Option<(Epoch, u64)>,
+    /// By placement group: whether this node owns each partition, and how many it owns.
+    owned: BTreeMap<u64, (Vec<bool>, u64)>,
+    /// The revisions of the samples before the last measurement.
+    revisions: BTreeMap<KeyspaceId, u64>,
+}
+
+impl LocalSizes {
+    pub(super) fn new(boot: u64) -> Self {
+        Self {
+            table: SizeTable::new(boot),
+            basis: None,
+            owned: BTreeMap::new(),
+            revisions: BTreeMap::new(),
+        }
+    }
+
+    /// The changes after `known`; `None` while the replica is starting or being refilled. Blocks on disk.
+    pub(super) fn measure(&mut self, deps: &Deps, known: SizeCursor) -> Option<SizeUpdate> {
+        let (replica, view, own) = (&deps.replica, deps.cluster.view(), deps.cluster.own());
+        if replica.standing() != ServingState::Serving {
+            return None;
+        }
+        let revisions: BTreeMap<KeyspaceId, u64> = replica.size_revisions()?;
+        let basis = (view.topology.epoch(), view.sets_digest());
+        let changed: Vec<KeyspaceId> = if self.basis.replace(basis) == Some(basis) {
+            let changed =
+                revisions.iter().filter(|(id, now)| self.revisions.get(*id) != Some(*now));
+            changed.map(|(id, _)| *id).collect()
+        } else {
+            self.owned.clear();
+            view.in_use.iter().map(|keyspace| keyspace.id).collect()
+        };
+        self.revisions = revisions;
+        let partitions: Partitions = replica.partitions();
+        for keyspace in changed.iter().filter_map(|id| view.in_use.by_id(*id)) {
+            let (owned, count) =
+                self.owned.entry(view.replica_sets(keyspace).0).or_insert_with(|| {
+                    let owned: Vec<bool> = partitions
+                        .iter()
+                        .map(|of| view.replicas(keyspace, of).is_complete(own))
+                        .collect();
+                    let count: u64 = owned.iter().copied().map(u64::from).sum();
+                    (owned, count)
+                });
+            let is_owned =
+                |token: Token| owned.get(partitions.partition_of(token).0 as usize) == Some(&true);
+            let (bytes, keys) =
+                replica.estimate_size(keyspace.id, LOOKUPS.div_ceil(changed.len()), is_owned);
+            self.table.set(keyspace.id, Share::new(bytes, keys, *count));
+        }
+        Some(self.table.since(known))
+    }
+}

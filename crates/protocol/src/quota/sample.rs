@@ -1,0 +1,149 @@
+//! A bounded sample of one keyspace's records on one node, from which its size is estimated.
+//!
+//! At level `n`, a record is in the sample with probability `size / 2^n`, and counts with the inverse of that. Its hash decides, so
+//! a write finds the entry that it replaces without reading the old record. Each entry keeps its own level, so the level of new
+//! writes can fall without a scan.
+//!
+//! Invariant: until the sample first overflows, it holds every record, and the estimate is exact.
+
+use std::collections::BTreeMap;
+
+use crate::token::Token;
+
+/// Added to the size for the probability, so that small records are sampled often enough to be counted.
+const BIAS_BYTES: u64 = 256;
+
+/// One entry for 64 GiB.
+const LEVEL_MAX: u8 = 36;
+
+/// The fixed-point unit of weights.
+const UNIT: u64 = 1_024;
+
+/// A record's token, and a hash of its whole key that clients cannot predict.
+pub type SampleKey = (Token, u64);
+
+/// The sample.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Sample {
+    entries: BTreeMap<SampleKey, Entry>,
+    level: u8,
+    /// Counts the changes of `entries`.
+    revision: u64,
+}
+
+#[derive(Debug)]
+struct Entry {
+    bytes: u32,
+    level: u8,
+    revision: u64,
+    /// The stored key, while `bytes` is only presumed.
+    unverified: Option<Box<[u8]>>,
+}
+
+impl Sample {
+    /// A number that changes whenever the estimate may have changed.
+    pub fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    /// Whether `key` has an entry.
+    pub fn contains(&self, key: SampleKey) -> bool {
+        self.entries.contains_key(&key)
+    }
+
+    /// Notes that `key` has `bytes` now. If that is only presumed, `unverified` is the stored key to look up.
+    pub fn set(&mut self, key: SampleKey, bytes: u32, unverified: Option<&[u8]>, capacity: usize) {
+        if self.entries.len() < capacity / 4 {
+            self.level = 0;
+        }
+        let mut entry =
+            Entry { bytes, level: self.level, revision: self.revision + 1, unverified: None };
+        let is_kept: bool = entry.is_selected(key) || (unverified.is_some() && self.contains(key));
+        if !is_kept {
+            return self.remove(key);
+        }
+        entry.unverified = unverified.map(Box::from);
+        self.revision = entry.revision;
+        self.entries.insert(key, entry);
+        if self.entries.len() > capacity {
+            self.thin(capacity * 3 / 4);
+        }
+    }
+
+    /// Notes that `key` is no longer stored.
+    pub fn remove(&mut self, key: SampleKey) {
+        self.revision += u64::from(self.entries.remove(&key).is_some());
+    }
+
+    /// Notes that the records with a token that `is_dropped` are no longer stored.
+    pub fn remove_tokens(&mut self, is_dropped: impl Fn(Token) -> bool) {
+        self.entries.retain(|(token, _), _| !is_dropped(*token));
+        self.revision += 1;
+    }
+
+    /// The `count` entries that have waited longest for [`verify`](Self::verify), with their revisions and stored keys.
+    pub fn unverified(&self, count: usize) -> Vec<(u64, SampleKey, Vec<u8>)> {
+        let mut all: Vec<(u64, SampleKey, &[u8])> = self
+            .entries
+            .iter()
+            .filter_map(|(key, entry)| Some((entry.revision, *key, entry.unverified.as_deref()?)))
+            .collect();
+        if all.len() > count {
+            all.select_nth_unstable_by_key(count, |(revision, ..)| *revision);
+        }
+        all.into_iter()
+            .take(count)
+            .map(|(revision, key, stored)| (revision, key, stored.to_vec()))
+            .collect()
+    }
+
+    /// Sets the size that a lookup has found, unless `key` was written after `revision`.
+    pub fn verify(&mut self, key: SampleKey, revision: u64, bytes: Option<u32>) {
+        let Some(entry) = self.entries.get_mut(&key).filter(|of| of.revision == revision) else {
+            return;
+        };
+        entry.bytes = bytes.unwrap_or(0);
+        entry.unverified = None;
+        if bytes.is_none() || !entry.is_selected(key) {
+            self.entries.remove(&key);
+        }
+        self.revision += 1;
+    }
+
+    /// The bytes and the number of the records with a token that `counts`.
+    pub fn estimate(&self, counts: impl Fn(Token) -> bool) -> (u64, u64) {
+        let (mut bytes, mut keys): (u64, u64) = (0, 0);
+        for (key, entry) in &self.entries {
+            if entry.is_selected(*key) && counts(key.0) {
+                let weight: u64 = UNIT.max((UNIT << entry.level) / entry.biased_bytes());
+                bytes = bytes.saturating_add(weight * u64::from(entry.bytes));
+                keys += weight;
+            }
+        }
+        (bytes / UNIT, keys / UNIT)
+    }
+
+    /// Raises the level until at most `count` entries are left.
+    fn thin(&mut self, count: usize) {
+        while self.entries.len() > count && self.level < LEVEL_MAX {
+            self.level += 1;
+            let level: u8 = self.level;
+            self.entries.retain(|key, entry| {
+                entry.level = entry.level.max(level);
+                entry.is_selected(*key)
+            });
+        }
+    }
+}
+
+impl Entry {
+    fn biased_bytes(&self) -> u64 {
+        u64::from(self.bytes) + BIAS_BYTES
+    }
+
+    /// An entry that is selected at one level is also selected at all lower ones.
+    fn is_selected(&self, (_, hash): SampleKey) -> bool {
+        hash % (1_u64 << self.level) < self.biased_bytes()
+    }
+}

@@ -1,0 +1,157 @@
+//! Exchanges the sizes of keyspaces as differences, and combines those of all nodes.
+//!
+//! A datacenter's size is the sum of its nodes' figures, divided by the number of copies that these nodes own. That needs no
+//! special case for silent nodes, moves or factor changes. The largest datacenter counts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::ids::{DcIndex, KeyspaceId, NodeIndex};
+use crate::token::Partitions;
+
+/// What some partitions hold of a keyspace.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Share {
+    /// The bytes of keys and records.
+    pub bytes: u64,
+    /// The number of records.
+    pub keys: u64,
+    /// The number of partitions.
+    pub partitions: u64,
+}
+
+/// Identifies a state of a [`SizeTable`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SizeCursor {
+    boot: u64,
+    revision: u64,
+}
+
+/// The rows of a [`SizeTable`] that have changed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SizeUpdate {
+    /// The cursor for the next request.
+    pub cursor: SizeCursor,
+    /// The rows.
+    pub rows: Vec<(KeyspaceId, Share)>,
+}
+
+/// Shares by keyspace, each with the revision that last changed it.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct SizeTable {
+    cursor: SizeCursor,
+    rows: BTreeMap<KeyspaceId, (u64, Share)>,
+}
+
+/// The figures of all nodes, and their totals.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Collector {
+    nodes: BTreeMap<NodeIndex, Reported>,
+    totals: SizeTable,
+}
+
+#[derive(Debug)]
+struct Reported {
+    dc: DcIndex,
+    cursor: SizeCursor,
+    rows: BTreeMap<KeyspaceId, Share>,
+}
+
+impl Share {
+    /// `keys` records with `bytes` in `partitions`.
+    pub fn new(bytes: u64, keys: u64, partitions: u64) -> Self {
+        Self { bytes, keys, partitions }
+    }
+}
+
+impl SizeTable {
+    /// An empty table of the process with the random ID `boot`.
+    pub fn new(boot: u64) -> Self {
+        Self { cursor: SizeCursor { boot, revision: 0 }, rows: BTreeMap::new() }
+    }
+
+    /// Sets a row.
+    pub fn set(&mut self, keyspace: KeyspaceId, share: Share) {
+        if self.rows.get(&keyspace).is_none_or(|(_, known)| *known != share) {
+            self.cursor.revision += 1;
+            self.rows.insert(keyspace, (self.cursor.revision, share));
+        }
+    }
+
+    /// The changes after `known`, or all rows if that is a cursor of another table.
+    pub fn since(&self, known: SizeCursor) -> SizeUpdate {
+        let since: u64 = if known.boot == self.cursor.boot { known.revision } else { 0 };
+        let changed = self.rows.iter().filter(|(_, (revision, _))| *revision > since);
+        SizeUpdate {
+            cursor: self.cursor,
+            rows: changed.map(|(id, (_, share))| (*id, *share)).collect(),
+        }
+    }
+}
+
+impl Collector {
+    /// A collector in the process with the random ID `boot`.
+    pub fn new(boot: u64) -> Self {
+        Self { nodes: BTreeMap::new(), totals: SizeTable::new(boot) }
+    }
+
+    /// The cursor to send to `node`.
+    pub fn cursor(&self, node: NodeIndex) -> SizeCursor {
+        self.nodes.get(&node).map(|of| of.cursor).unwrap_or_default()
+    }
+
+    /// The size of one copy of each keyspace.
+    pub fn totals(&self) -> &SizeTable {
+        &self.totals
+    }
+
+    /// Applies the answers of one round, and forgets all other nodes. A keyspace without an answering owner keeps its total.
+    pub fn apply(
+        &mut self,
+        answers: Vec<(NodeIndex, DcIndex, SizeUpdate)>,
+        partitions: Partitions,
+    ) {
+        let mut silent = std::mem::take(&mut self.nodes);
+        let mut changed: BTreeSet<KeyspaceId> = BTreeSet::new();
+        for (node, dc, update) in answers {
+            let mut rows = silent.remove(&node).map(|of| of.rows).unwrap_or_default();
+            changed.extend(update.rows.iter().map(|(id, _)| *id));
+            rows.extend(update.rows);
+            self.nodes.insert(node, Reported { dc, cursor: update.cursor, rows });
+        }
+        changed.extend(silent.into_values().flat_map(|of| of.rows.into_keys()));
+        for keyspace in changed {
+            if let Some(total) = self.total(keyspace, partitions.count().into()) {
+                self.totals.set(keyspace, total);
+            }
+        }
+    }
+
+    fn total(&self, keyspace: KeyspaceId, partitions: u64) -> Option<Share> {
+        let mut sums: BTreeMap<DcIndex, Share> = BTreeMap::new();
+        for node in self.nodes.values() {
+            if let Some(share) = node.rows.get(&keyspace).filter(|of| of.partitions > 0) {
+                let sum: &mut Share = sums.entry(node.dc).or_default();
+                sum.bytes = sum.bytes.saturating_add(share.bytes);
+                sum.keys = sum.keys.saturating_add(share.keys);
+                sum.partitions = sum.partitions.saturating_add(share.partitions);
+            }
+        }
+        let one_copy = |sum: Share| {
+            // Less than one copy is not extrapolated: one large key group would be multiplied.
+            let owned = u128::from(sum.partitions.max(partitions));
+            let scale = |value: u64| {
+                let scaled: u128 = (u128::from(value) * u128::from(partitions)).div_ceil(owned);
+                u64::try_from(scaled).unwrap_or(value)
+            };
+            Share::new(scale(sum.bytes), scale(sum.keys), partitions)
+        };
+        sums.into_values().map(one_copy).max_by_key(|total| total.bytes)
+    }
+}
