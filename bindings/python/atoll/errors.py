@@ -96,6 +96,10 @@ class CursorExpiredError(InvalidError):
     """A feed may have missed deletions. Discard your copy, and read from the start."""
 
 
+class QuotaExceededError(InvalidError):
+    """The keyspace has reached its storage quota. Delete data, or raise the quota."""
+
+
 class StaleError(AtollError):
     """A mirror may be older than the read allows."""
 

@@ -81,6 +81,10 @@ impl Outcome {
             Self::Failed(error) if error.code() == Some(ErrorCode::CursorExpired) => {
                 py.import("atoll.errors")?.call_method1("CursorExpiredError", (error.to_string(),))
             }
+            Self::Failed(error) if error.code() == Some(ErrorCode::QuotaExceeded) => {
+                let arguments = (error.to_string(), error.may_have_applied());
+                py.import("atoll.errors")?.call_method1("QuotaExceededError", arguments)
+            }
             Self::Sum(sum) => sum.into_bound_py_any(py),
             Self::Lease(lease) => lease.into_bound_py_any(py),
             Self::Failed(error) if error.is_typed_value() => {

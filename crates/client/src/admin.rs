@@ -17,7 +17,7 @@ pub use atoll_protocol::topology::{
     KeyspaceEdit, KeyspaceSettings, PasswordEdit, PasswordHash, PasswordId, PasswordReport,
     Pipelines, Right, Topology,
 };
-pub use atoll_protocol::wire::methods::{AlterKeyspace, Build, CreateKeyspace};
+pub use atoll_protocol::wire::methods::{AlterKeyspace, Build, CreateKeyspace, KeyspaceSize};
 pub use atoll_protocol::wire::{
     Activity, ActivityReport, ChangeReport, ClusterView, Condition, ConditionsReport,
     CounterStatus, DatabaseReport, Explanation, FaultCommand, HintsCommand, HintsReport,

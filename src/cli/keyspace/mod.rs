@@ -49,7 +49,7 @@ pub(super) struct KeyspaceArgs {
 enum KeyspaceCommand {
     /// Create a keyspace; needs the profile's admin certificate
     Create(CreateArgs),
-    /// List all keyspaces
+    /// List all keyspaces with their sizes
     List(ListArgs),
     /// Show one keyspace
     Show(ShowArgs),
@@ -172,8 +172,20 @@ pub(super) async fn keyspace(args: KeyspaceArgs, console: &mut Console) -> Resul
                 Err(_) => Vec::new(),
             };
             let settings = client.keyspace_settings().await.map_err(Error::read)?;
+            let sizes = client.keyspace_sizes().await.unwrap_or_else(|error| {
+                console.talk(format!("the sizes are missing below: {error}"));
+                Default::default()
+            });
             client.close().await;
-            list(&reports, policy.as_ref(), &settings, &pending, args.output.output, console)
+            list(
+                &reports,
+                policy.as_ref(),
+                &settings,
+                &sizes,
+                &pending,
+                args.output.output,
+                console,
+            )
         }
         KeyspaceCommand::Show(args) => show(&args.name, &args.output, &args.connect, console).await,
         KeyspaceCommand::Usage(args) => usage::usage(args, console).await,

@@ -9,14 +9,15 @@ use atoll_admin::operator::PendingFactors;
 use atoll_client::{KeyspaceDefinition, KeyspaceId, KeyspaceReport, KeyspaceSettings};
 use atoll_protocol::ids::Name;
 use atoll_protocol::token::Grouping;
-use atoll_protocol::wire::methods::ClientPolicy;
+use atoll_protocol::wire::methods::{ClientPolicy, KeyspaceSize};
 use serde::Serialize;
 
 use super::access::Access;
 use crate::cli::exit::Error;
-use crate::cli::output::{Align, Columns, Console, NOTHING, ReportFormat, wall_moment};
+use crate::cli::output::{Align, Columns, Console, NOTHING, ReportFormat, size, wall_moment};
 
 type SettingsById = BTreeMap<KeyspaceId, KeyspaceSettings>;
+type SizesById = BTreeMap<KeyspaceId, KeyspaceSize>;
 
 /// A definition as JSON.
 #[derive(Serialize)]
@@ -74,12 +75,15 @@ struct ListedJson<'a> {
     /// The replicas that it has once a change in progress is complete.
     #[serde(skip_serializing_if = "Option::is_none")]
     next_replication_factor: Option<&'a BTreeMap<Name, u8>>,
+    /// Null until it has been measured.
+    size: Option<KeyspaceSize>,
 }
 
 pub(super) fn list<'a>(
     reports: &'a [KeyspaceReport],
     policy: Option<&ClientPolicy>,
     settings: &SettingsById,
+    sizes: &SizesById,
     pending: &[PendingFactors],
     format: ReportFormat,
     console: &mut Console,
@@ -99,6 +103,7 @@ pub(super) fn list<'a>(
             keyspace: KeyspaceJson { extended: extended(keyspace, settings), ..json(keyspace) },
             other_definition_of,
             access: access(keyspace),
+            size: sizes.get(&keyspace.id).copied(),
             next_replication_factor: pending
                 .iter()
                 .find(|of| of.keyspace == keyspace.name.as_str())
@@ -115,7 +120,10 @@ pub(super) fn list<'a>(
         }
     }
     pending.iter().for_each(|pending| console.talk(pending.line()));
-    console.data(with_access(&table(&listed), listed.iter().copied().map(access)))
+    console.data(with_access(
+        &table_with_sizes(&listed, settings, sizes),
+        listed.iter().copied().map(access),
+    ))
 }
 
 /// Whether a keyspace is listed under the name that this one was made of.
@@ -198,6 +206,35 @@ fn with_access<'a>(table: &Columns, access: impl IntoIterator<Item = Access<'a>>
         Columns::new(&[(&lines.next().unwrap_or_default(), Align::Left), ("ACCESS", Align::Left)]);
     lines.zip(access).for_each(|(line, access)| wider.row([line, access.summary()]));
     wider.render(0)
+}
+
+fn table_with_sizes(
+    keyspaces: &[&KeyspaceDefinition],
+    settings: &SettingsById,
+    sizes: &SizesById,
+) -> Columns {
+    let table: Columns = table(keyspaces);
+    let mut lines = table.lines(0);
+    let titles: String = lines.next().unwrap_or_default();
+    let mut wider = Columns::new(&[
+        (titles.as_str(), Align::Left),
+        ("KEYS", Align::Right),
+        ("SIZE", Align::Right),
+        ("QUOTA", Align::Right),
+    ]);
+    for (line, keyspace) in lines.zip(keyspaces) {
+        let measured: Option<&KeyspaceSize> = sizes.get(&keyspace.id);
+        let quota: Option<u64> = settings.get(&keyspace.id).and_then(|of| of.quota_bytes);
+        let state: &str = if measured.is_some_and(|of| of.is_full) { " (full)" } else { "" };
+        let cells: [Option<String>; 4] = [
+            Some(line),
+            measured.map(|of| of.keys.to_string()),
+            measured.map(|of| size(of.bytes)),
+            quota.map(|quota| format!("{}{state}", size(quota))),
+        ];
+        wider.row(cells.map(|cell| cell.unwrap_or_else(|| NOTHING.to_owned())));
+    }
+    wider
 }
 
 pub(super) fn table(keyspaces: &[&KeyspaceDefinition]) -> Columns {

@@ -28,6 +28,9 @@ pub(super) struct SettingsArgs {
     /// Keep deletions this long, such as 6h, so that change feeds can resume; `none` for the nodes' repair.purge_after
     #[arg(long, value_name = "DURATION", value_parser = parse_retention)]
     keep_deletions: Option<Duration>,
+    /// Refuse writes that add data once one copy has this size, such as 50GiB; `none` for no quota
+    #[arg(long, value_name = "BYTES", value_parser = parse_quota)]
+    quota: Option<u64>,
 }
 
 impl From<SettingsArgs> for KeyspaceSettings {
@@ -39,6 +42,7 @@ impl From<SettingsArgs> for KeyspaceSettings {
         settings.pipelines = args.pipelines;
         settings.version_floor = args.version_floor;
         settings.keep_deletions = args.keep_deletions;
+        settings.quota_bytes = args.quota;
         settings
     }
 }
@@ -64,6 +68,16 @@ fn parse_ttl(text: &str) -> Result<Ttl, String> {
 
 fn parse_retention(text: &str) -> Result<Duration, String> {
     parse_ttl(text).map(|Ttl(span)| span.unwrap_or_default())
+}
+
+fn parse_quota(text: &str) -> Result<u64, String> {
+    if text == "none" {
+        return Ok(0);
+    }
+    match parse_size(text).map_err(|error| error.to_string())? {
+        0 => Err("a quota must be positive; `none` removes it".to_owned()),
+        bytes => Ok(bytes),
+    }
 }
 
 /// Reads a size that the definition can hold; whether it is allowed is for the node to say.

@@ -8,6 +8,7 @@ mod fairness;
 mod limits;
 mod logins;
 mod proxy;
+mod quotas;
 mod sessions;
 mod types;
 

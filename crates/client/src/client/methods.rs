@@ -6,7 +6,8 @@ use atoll_protocol::feed::{FeedPage, ReadFeed};
 use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::topology::KeyspaceSettings;
 use atoll_protocol::wire::methods::{
-    AlterKeyspace, Build, CreateKeyspace, GetBuild, GetKeyspaceSettings,
+    AlterKeyspace, Build, CreateKeyspace, GetBuild, GetKeyspaceSettings, GetKeyspaceSizes,
+    KeyspaceSize,
 };
 use atoll_protocol::wire::{Call, ChangeReport, Effect, Method, Request};
 
@@ -84,6 +85,18 @@ impl Client {
         match params.to_released() {
             Some(change) => Ok(self.change(change).await?.0),
             None => self.call(params).await,
+        }
+    }
+
+    /// Returns the estimated sizes of the keyspaces that this client may use, by keyspace ID. A keyspace is missing until it has
+    /// been measured, and older nodes report none.
+    ///
+    /// # Errors
+    /// Those of any read.
+    pub async fn keyspace_sizes(&self) -> Result<BTreeMap<KeyspaceId, KeyspaceSize>, Error> {
+        match self.call(&GetKeyspaceSizes::default()).await {
+            Err(error) if error.is_not_understood() => Ok(BTreeMap::new()),
+            sizes => sizes,
         }
     }
 

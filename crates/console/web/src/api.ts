@@ -342,6 +342,8 @@ export interface Keyspace {
   record_bytes_max: number;
   grouping: string | null;
   writable: boolean;
+  quota_bytes: number | null;
+  size: { bytes: number; keys: number; is_full: boolean } | null;
 }
 
 export interface Ring {

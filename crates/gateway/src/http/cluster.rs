@@ -37,6 +37,20 @@ pub(super) struct Keyspace {
     grouping: Option<String>,
     /// Whether the caller has the right to write.
     writable: bool,
+    /// The storage quota; null if there is none.
+    quota_bytes: Option<u64>,
+    /// Null until the keyspace has been measured.
+    size: Option<KeyspaceSize>,
+}
+
+/// The estimated size of one copy, including deletions and expired values that await purging.
+#[derive(Serialize, JsonSchema)]
+struct KeyspaceSize {
+    /// Keys, values and version metadata, before compression.
+    bytes: u64,
+    keys: u64,
+    /// Whether the quota refuses writes that add data.
+    is_full: bool,
 }
 
 /// The cluster as the answering node sees it.
@@ -147,6 +161,9 @@ async fn visible_keyspaces(
     client: &Client,
     role: &Role,
 ) -> Result<Vec<Keyspace>, Error> {
+    // The definitions are useful without sizes.
+    let sizes = client.keyspace_sizes().await.unwrap_or_default();
+    let (topology, _) = host.topology();
     let describe = |of: KeyspaceDefinition| Keyspace {
         name: of.name.to_string(),
         conflict: of.conflict_name(),
@@ -164,6 +181,12 @@ async fn visible_keyspaces(
             .filter(|rule| *rule != Grouping::WholeKey)
             .map(|rule| rule.to_string()),
         writable: host.may_write(role, of.id),
+        quota_bytes: topology.quota(of.id),
+        size: sizes.get(&of.id).map(|size| KeyspaceSize {
+            bytes: size.bytes,
+            keys: size.keys,
+            is_full: size.is_full,
+        }),
     };
     let in_use =
         client.keyspace_reports().await?.into_iter().filter(|of| of.dropped_until.is_none());

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU64;
 
-use atoll_client::{Error, ErrorKind, Failure, Invalid};
+use atoll_client::{Error, ErrorCode, ErrorKind, Failure, Invalid};
 use atoll_protocol::limits::Limit;
 use hyper::StatusCode;
 use schemars::JsonSchema;
@@ -76,6 +76,7 @@ codes! {
     SessionBehind = "session-behind", SERVICE_UNAVAILABLE;
     Timeout = "timeout", GATEWAY_TIMEOUT;
     OutcomeUnknown = "outcome-unknown", GATEWAY_TIMEOUT;
+    QuotaExceeded = "quota-exceeded", INSUFFICIENT_STORAGE;
 }
 
 /// An error, as problem details (RFC 9457).
@@ -214,6 +215,7 @@ fn code_of(error: &Error) -> Code {
             Invalid::Level { .. } => Code::LevelImpossible,
             Invalid::Context { .. } => Code::TokenMismatch,
             Invalid::TooManySiblings { .. } => Code::TooManySiblings,
+            _ if error.code() == Some(ErrorCode::QuotaExceeded) => Code::QuotaExceeded,
             _ => Code::Invalid,
         };
     }

@@ -10,6 +10,7 @@ use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::task::{self, Poll};
 
+use atoll_protocol::quota;
 use atoll_protocol::redis::Reply;
 use atoll_protocol::time::MonoTime;
 use bytes::{Buf, BytesMut};
@@ -398,7 +399,7 @@ fn result_of(reply: &Reply) -> &'static str {
     match text.split(' ').next() {
         Some("UNKNOWN") => "unknown",
         Some("TRYAGAIN" | "LOADING") => "unavailable",
-        Some("OOM" | "BUSY") => "overloaded",
+        Some("OOM" | "BUSY") if !text.starts_with(quota::REDIS_ERROR) => "overloaded",
         Some("NOAUTH" | "WRONGPASS" | "NOPERM") => "denied",
         _ => "invalid",
     }

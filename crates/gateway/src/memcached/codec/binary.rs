@@ -4,6 +4,7 @@
 //! magic 1, opcode 1, key length 2, extras length 1, data type 1, status 2, body length 4, opaque 4, CAS 8; extras, key, value
 //! ```
 
+use atoll_protocol::quota;
 use atoll_protocol::redis::cache::{CacheAction, CacheCommand, StoreMode};
 use atoll_protocol::redis::{Item, ItemStatus, Reply, number};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -32,6 +33,7 @@ const UNKNOWN_COMMAND: Status = (0x81, "Unknown command");
 /// Statuses that come with Atoll's own message.
 const NOT_SUPPORTED: u16 = 0x83;
 const INTERNAL_ERROR: u16 = 0x84;
+const OUT_OF_MEMORY: u16 = 0x82;
 const TEMPORARY_FAILURE: u16 = 0x86;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -213,6 +215,7 @@ impl Format {
             (Reply::Error(text), _) => {
                 let status = match text.split(' ').next() {
                     Some("NOAUTH" | "NOPERM" | "WRONGPASS") => AUTH_FAILED.0,
+                    _ if text.starts_with(quota::REDIS_ERROR) => OUT_OF_MEMORY,
                     Some("TRYAGAIN" | "LOADING") => TEMPORARY_FAILURE,
                     Some("ERR" | "WRONGTYPE") => NOT_SUPPORTED,
                     _ => INTERNAL_ERROR,

@@ -4,20 +4,10 @@ import { bytes, plural, seconds } from "../../format";
 import { useResource } from "../../hooks/useResource";
 import { href } from "../../hooks/useRoute";
 import { Card } from "../../ui/Card";
-import { Button } from "../../ui/controls";
 import { Table } from "../../ui/Table";
 import { AccessBadge } from "../access/grants";
 
 const POLICIES: Record<string, string> = { siblings: "kept as siblings", lww: "last write wins", serial: "serialized" };
-
-/** Each count is a scan, so they run one at a time. */
-let counting: Promise<unknown> = Promise.resolve();
-
-function countUsage(keyspace: string) {
-  const usage = counting.then(() => call("GET /v1/admin/keyspaces/{keyspace}/usage", { keyspace }));
-  counting = usage.catch(() => {});
-  return usage;
-}
 
 export function Keyspaces({ all, chosen, admin }: { all: Keyspace[]; chosen: string; admin: boolean }) {
   const access = useResource(async () => (admin ? call("GET /v1/admin/access") : null), { everyMs: 10_000 });
@@ -47,7 +37,8 @@ export function Keyspaces({ all, chosen, admin }: { all: Keyspace[]; chosen: str
             ),
           },
           { title: "Access", cell: describeAccess },
-          { title: "Usage", cell: ({ name }) => <Usage keyspace={name} /> },
+          { title: "Stored", cell: describeSize },
+          { title: "Quota", cell: describeQuota },
           {
             title: "Replicas",
             cell: (row) =>
@@ -64,22 +55,10 @@ export function Keyspaces({ all, chosen, admin }: { all: Keyspace[]; chosen: str
   );
 }
 
-function Usage({ keyspace }: { keyspace: string }) {
-  const { data, error, reload } = useResource(() => countUsage(keyspace));
-  if (error)
-    return (
-      <span title={error}>
-        Unknown.{" "}
-        <Button kind="link" onClick={reload}>
-          Count again
-        </Button>
-      </span>
-    );
-  if (!data) return <span aria-busy="true">Counting…</span>;
-  return (
-    <span>
-      {data.counted < 1 && "about "}
-      {plural(data.keys, "key")}, {bytes(data.bytes)}
-    </span>
-  );
+function describeSize({ size }: Keyspace) {
+  return size ? `${plural(size.keys, "key")}, ${bytes(size.bytes)}` : "–";
+}
+
+function describeQuota({ quota_bytes, size }: Keyspace) {
+  return quota_bytes ? `${bytes(quota_bytes)}${size?.is_full ? " (full)" : ""}` : "none";
 }

@@ -1,0 +1,51 @@
+//! A storage quota through the command line, HTTP, Redis, memcached and the metrics.
+
+use tokio::net::TcpStream;
+
+use super::{Gateway, atoll, command, listener};
+use crate::grants::run;
+use crate::harness::{Cli, Cluster, admin_port, http, until};
+
+const LISTENERS: &str = "redis = '127.0.0.1:0'\nredis_client = 'app'\nmemcached = '127.0.0.1:0'\nmemcached_client = 'app'\n";
+
+async fn wait_for_state(cli: &Cli, is_full: bool) {
+    until("the quota has taken effect", async || {
+        let listed = atoll(cli, "keyspace list -o json").await.json();
+        if listed[0]["size"]["is_full"] == is_full { Ok(()) } else { Err(listed.to_string()) }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_full_keyspace_refuses_growth_in_each_protocol_until_data_is_deleted() {
+    let mut cluster = Cluster::single().await;
+    atoll(&cluster.cli(), "redis create 0 carts").await;
+    atoll(&cluster.cli(), &format!("set large {} -k carts", "v".repeat(5_000))).await;
+    let gateway = Gateway::enable(&mut cluster, LISTENERS).await;
+    let cli = cluster.cli();
+    run(&cli, "keyspace alter carts --quota 0").await.expect_code(2).expect_words(&["none"]);
+    atoll(&cli, "keyspace alter carts --quota 4KiB").await;
+    wait_for_state(&cli, true).await;
+
+    for line in ["set k v -k carts", "add k 1 -k carts"] {
+        run(&cli, line).await.expect_code(2).expect_words(&["quota exceeded", "--quota"]);
+    }
+    gateway.send("PUT /v1/keyspaces/carts/keys/k", "v").await.refused(507, "quota-exceeded");
+    let mut memcached = TcpStream::connect(listener(&cluster, "memcached").await).await.unwrap();
+    let refused = command(&mut memcached, "set k 0 0 1\r\nv").await;
+    assert!(refused.starts_with("SERVER_ERROR OOM storage quota exceeded"), "{refused}");
+    let mut redis = TcpStream::connect(listener(&cluster, "redis").await).await.unwrap();
+    let refused = command(&mut redis, "SET k v").await;
+    assert!(refused.starts_with("-OOM storage quota exceeded"), "{refused}");
+    atoll(&cli, "set k v -k default").await;
+
+    let shown = gateway.get("/v1/keyspaces/carts").await.json();
+    assert!(shown["quota_bytes"] == 4_096 && shown["size"]["keys"] == 1, "{shown}");
+    let (_, metrics) = http(&admin_port(&cli, 0).await, "GET /metrics").await;
+    assert!(metrics.contains("atoll_keyspace_size_bytes{"), "{metrics}");
+
+    assert_eq!(command(&mut redis, "DEL large").await, ":1");
+    wait_for_state(&cli, false).await;
+    assert_eq!(command(&mut redis, "SET k v").await, "+OK");
+}
