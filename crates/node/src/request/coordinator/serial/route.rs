@@ -88,7 +88,7 @@ impl Coordinator {
                 this.next_candidate(&mut candidates, pending.request.deadline).await
             {
                 if node == this.inner.cluster.own() {
-                    return this.propose(pending);
+                    return this.propose_or_forward(pending, candidates);
                 }
                 match this.propose_at(node, &pending.request).await {
                     None => {}
@@ -98,6 +98,30 @@ impl Coordinator {
             }
             (pending.answer)(Err(failure));
         });
+    }
+
+    /// Proposes a change that `forward` has routed to this node. If local storage fails, the remaining `candidates` are tried.
+    fn propose_or_forward(&self, mut pending: Pending, candidates: Vec<NodeIndex>) {
+        let request = SerialChange {
+            target: pending.request.target.clone(),
+            value: pending.request.value.clone(),
+            // `forward` counts this hop again.
+            hops: pending.request.hops - 1,
+            ..pending.request
+        };
+        let (this, answer) = (self.clone(), pending.answer);
+        pending.answer = Box::new(move |result: Result<Decided, Failure>| match result {
+            Err(failure @ Failure::Storage { .. }) if !candidates.is_empty() => {
+                match this.enter() {
+                    Ok(slot) => {
+                        this.forward(Pending { request, answer, _slot: slot }, candidates, failure);
+                    }
+                    Err(_) => answer(Err(failure)),
+                }
+            }
+            result => answer(result),
+        });
+        self.propose(pending);
     }
 
     /// The answer of `node`; `None` if the change was not sent.

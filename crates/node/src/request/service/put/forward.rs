@@ -1,4 +1,4 @@
-//! Puts that arrive at a node which does not replicate their key.
+//! Puts that arrive at a node which does not replicate their key, or cannot coordinate them.
 //!
 //! 1. Candidates are the key's replicas, nearest first; for a local level only those of the local datacenter.
 //! 2. A candidate is skipped if the request cannot be sent to it or its outbox is full. Once the request has left this node, the
@@ -7,6 +7,7 @@
 //!    are probed: it may have died, and not be marked down yet.
 //! 4. A forwarded put occupies an operation slot, like one that is coordinated here.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::ids::{DcIndex, NodeIndex};
@@ -26,12 +27,39 @@ use crate::request::service::params::RequestParams;
 use crate::telemetry::{Span, SpanKind};
 
 impl PutRouter {
+    /// Wraps `answer`, so that another replica coordinates the put if local storage fails, for example on a damaged record.
+    /// [`Failure::Storage`] means that nothing was minted.
+    pub(super) fn forward_on_storage_failure(
+        self: &Arc<Self>,
+        target: &Target,
+        put: PutRequest,
+        value: Bytes,
+        params: RequestParams,
+        answer: Answer<Acknowledged>,
+    ) -> Answer<Acknowledged> {
+        if target.replicas.nodes.len() == 1 {
+            return answer;
+        }
+        let (router, target) = (self.clone(), target.clone());
+        Box::new(move |result: Result<Acknowledged, Failure>| match result {
+            Err(failure @ Failure::Storage { .. }) => {
+                let parts = router.parts.clone();
+                parts.deps.tasks.spawn("forward-put", async move {
+                    router.forward(target, put, value, params, Some(failure), answer).await;
+                });
+            }
+            result => answer(result),
+        })
+    }
+
+    /// Tries the other replicas in turn. `refused` is this node's own failure, if it has tried the put.
     pub(super) async fn forward(
         &self,
         target: Target,
         put: PutRequest,
         value: Bytes,
         RequestParams { local, deadline, arrival, expected }: RequestParams,
+        mut refused: Option<Failure>,
         answer: Answer<Acknowledged>,
     ) {
         let _place = match self.parts.coordinator.enter() {
@@ -39,7 +67,6 @@ impl PutRouter {
             Err(failure) => return answer(Err(failure)),
         };
         let level = put.level;
-        let mut refused = None;
         let Deps { tracer, peers, .. } = &self.parts.deps;
         let span = arrival.trace.map(|trace| tracer.open(trace, arrival.at));
         let trace = span.map(|span| span.context());

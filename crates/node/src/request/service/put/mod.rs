@@ -77,7 +77,7 @@ impl PutRouter {
                 true => {
                     let service = self.clone();
                     self.parts.deps.tasks.spawn("forward-put", async move {
-                        service.forward(target, put, value, params, answer).await;
+                        service.forward(target, put, value, params, None, answer).await;
                     });
                 }
                 false => answer(Err(Failure::Internal {
@@ -94,7 +94,11 @@ impl PutRouter {
             return answer(Err(failure));
         }
         let default_ttl = target.keyspace.ttl.filter(|_| !context.is_backfill());
-        let (body, expiry) = cell_of(&put, value, default_ttl);
+        let (body, expiry) = cell_of(&put, value.clone(), default_ttl);
+        let answer: Answer<Acknowledged> = match origin {
+            Origin::Client => self.forward_on_storage_failure(&target, put, value, params, answer),
+            Origin::Peer { .. } => answer,
+        };
         let put = Put {
             target,
             level,
