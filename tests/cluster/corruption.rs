@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use atoll_client::{Client, Level, ReplicaState};
 use serde_json::Value;
 
+use crate::gateway::Gateway;
 use crate::harness::{Cluster, Seats, replicas_equal, until};
 
 const KEYS: usize = 240;
@@ -43,8 +44,13 @@ async fn check_values(client: &Client, level: Level) {
 
 /// Flips a bit in a data block of every table of a stopped node, and in a large value in its log; returns how many files.
 fn damage(cluster: &Cluster, index: usize, extensions: &[&str]) -> usize {
+    damage_with_value(cluster, index, extensions, 120)
+}
+
+/// Like [`damage`], for the large value of the key `number`.
+fn damage_with_value(cluster: &Cluster, index: usize, extensions: &[&str], number: usize) -> usize {
     let store = cluster.path(&format!("eu-{index}")).join("storage");
-    let large = &value(120)[..100];
+    let large = &value(number)[..100];
     let mut damaged = 0;
     let paths: Vec<PathBuf> =
         fs::read_dir(store).unwrap().map(|entry| entry.unwrap().path()).collect();
@@ -72,6 +78,10 @@ async fn scrub_of(cluster: &Cluster, index: usize) -> Value {
     let nodes = document["nodes"].as_array().unwrap();
     let node = nodes.iter().find(|node| node["node"] == id.as_str()).unwrap();
     node["scrub"].clone()
+}
+
+async fn status_of(cluster: &Cluster) -> String {
+    cluster.cli().run(&["status", "-o", "json"]).await.text().to_owned()
 }
 
 async fn repaired(cluster: &Cluster, files: usize) {
@@ -167,6 +177,11 @@ async fn what_a_read_finds_damaged_waits_for_every_replica() {
     repaired(&cluster, files).await;
     equal(&client, 3).await;
     check_values(&client, Level::All).await;
+    until("the condition has ended", async || {
+        let status: String = status_of(&cluster).await;
+        if status.contains("files-damaged") { Err(status) } else { Ok(()) }
+    })
+    .await;
     sound(cluster).await;
 }
 
@@ -197,4 +212,37 @@ async fn damage_without_another_replica_stays_an_error() {
     }
     assert!(failed > 0 && failed < KEYS, "{failed}");
     assert_eq!(scrub_of(&cluster, 0).await["mended"], 0);
+}
+
+/// Two replicas have lost the same value, so neither can finish its repair.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_value_that_cannot_be_repaired_blocks_neither_writes_nor_other_repairs() {
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
+    let password: Option<String> = Gateway::enable(&mut cluster, "").await.password;
+    let client = cluster.client().await;
+    write(&client, Level::All).await;
+    client.close().await;
+    for index in [0, 1] {
+        assert!(cluster.stop(index).await.success());
+    }
+    for (index, number) in [(0, 120), (0, 124), (1, 120)] {
+        assert!(damage_with_value(&cluster, index, &["wal", "vlog"], number) >= 1);
+    }
+    for index in [0, 1] {
+        cluster.restart(index).await;
+    }
+    cluster.connected().await;
+    replicas_equal(&cluster.client().await, &key(124), 3).await;
+    until("status reports the damage", async || {
+        let status: String = status_of(&cluster).await;
+        let is_named = status.contains("files-damaged") && status.contains("did not return 1 key");
+        if is_named { Ok(()) } else { Err(status) }
+    })
+    .await;
+    let gateway = Gateway::of(&cluster.cli(), 0).await.with_password(password.as_deref());
+    gateway.answers(200).await;
+    let request = "PUT /v1/keyspaces/default/keys/key-120\nAtoll-Context: none";
+    let response = gateway.send(request, "new").await;
+    assert!((200..300).contains(&response.status), "{response:?}");
 }

@@ -65,6 +65,8 @@ pub enum ConditionKind {
     OverloadedReplicas,
     /// Some keyspace is near or at its storage quota.
     QuotaNearlyFull,
+    /// Damaged files are not repaired yet.
+    FilesDamaged,
 }
 
 /// The conditions of one node. Cheap to clone.
@@ -97,6 +99,7 @@ impl ConditionKind {
             Self::OverloadedLink => "overloaded-link",
             Self::OverloadedReplicas => "overloaded-replicas",
             Self::QuotaNearlyFull => "quota-nearly-full",
+            Self::FilesDamaged => "files-damaged",
             Self::Filling => "filling",
             Self::DataMayBeLost => "data-may-be-lost",
             Self::DataLost => "data-lost",
@@ -130,6 +133,7 @@ impl ConditionKind {
             | Self::OverloadedDisk
             | Self::OverloadedLink
             | Self::OverloadedReplicas
+            | Self::FilesDamaged
             | Self::Filling
             | Self::DataMayBeLost
             | Self::DataLost

@@ -339,6 +339,12 @@ impl Engine {
         self.compactor.salvage(file, repaired)
     }
 
+    /// The number of tables that point into the value file `file`. As many calls of [`salvage`](Engine::salvage) rewrite each of
+    /// them once, even if some return [`Salvaged::Again`].
+    pub fn count_referrers(&self, file: &str) -> usize {
+        self.compactor.count_referrers(file)
+    }
+
     /// The options that it was opened with.
     pub fn options(&self) -> &Options {
         &self.store.options

@@ -225,3 +225,38 @@ fn a_crash_leaves_the_table_damaged_or_salvaged() {
     }
     assert!(outcomes.iter().all(|count| *count > 0), "{outcomes:?}");
 }
+
+/// A value that was not repaired stays an error, and does not keep the repaired one from being discarded.
+#[test]
+fn a_partial_salvage_discards_only_repaired_values() {
+    for (kept, repaired) in [(1, 3), (3, 1)] {
+        let disk = MemDisk::default();
+        let engine = open(&disk);
+        for index in [1, 3] {
+            put(&engine, &key(index), &value(index)).unwrap();
+        }
+        engine.close().unwrap();
+        drop(engine);
+        let [file, other] = [1, 3].map(|index| damage_value(&disk, index));
+        assert_eq!(file, other);
+        let engine = open(&disk);
+        let mut ranges: Vec<KeyRange> = lost(&engine, &file);
+        ranges.retain(|range| range.first == key(repaired).as_bytes());
+        for _ in 0..engine.count_referrers(&file) {
+            assert_ne!(engine.salvage(&file, &ranges).unwrap(), Salvaged::Done);
+        }
+        assert_eq!(get(&engine, &key(repaired)), None);
+        assert!(matches!(engine.get(key(kept).as_bytes()), Err(Error::Corrupt { .. })));
+    }
+}
+
+/// Flips a bit in a separated value, and returns its file.
+fn damage_value(disk: &MemDisk, index: usize) -> String {
+    let value: String = value(index);
+    let place = |file: &String| {
+        disk.bytes(file).windows(value.len()).position(|bytes| bytes == value.as_bytes())
+    };
+    let file: String = disk.names().into_iter().find(|file| place(file).is_some()).unwrap();
+    disk.flip(&file, place(&file).unwrap());
+    file
+}

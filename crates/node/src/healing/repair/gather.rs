@@ -8,8 +8,9 @@
 //!    needs no local read.
 //!
 //! Invariants
-//! - Recovery is complete only if every other replica of every key has replied in full. A replica that cannot read its own leaf
+//! - A key is recovered only if every other replica of it has replied in full. A replica that cannot read the key or its leaf
 //!   counts as missing.
+//! - Single keys are recovered independently. Longer ranges come from a table, which needs all of them.
 //! - Keys without another replica are never discarded.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +22,7 @@ use atoll_protocol::token::{Partition, Partitions};
 use atoll_storage::KeyRange;
 use bytes::Bytes;
 
+use super::bisect::Bisection;
 use super::error::RepairError;
 use super::owned::MerkleTreeId;
 use super::purged::Repaired;
@@ -42,6 +44,17 @@ pub enum Gathered {
     Missing(String),
 }
 
+/// The result of a recovery that may be partial.
+#[derive(Debug, Default)]
+pub(crate) struct Recovery {
+    /// The ranges for which every other replica has replied, in the order of the request.
+    pub(crate) ranges: Vec<KeyRange>,
+    /// The number of records joined.
+    pub(crate) records: usize,
+    /// Why other ranges were not recovered. Never [`Gathered::Complete`].
+    pub(crate) obstacle: Option<Gathered>,
+}
+
 /// The keys and leaves to fetch from each peer.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Plan {
@@ -51,47 +64,101 @@ struct Plan {
 }
 
 impl Initiator {
-    /// Fetches the records in `ranges` from all other replicas, and joins them locally.
-    pub(super) async fn gather(&self, ranges: &[KeyRange]) -> Gathered {
+    /// Fetches the records in `lost` from all other replicas, and joins them locally.
+    pub(super) async fn recover(&self, lost: &[KeyRange]) -> Recovery {
         let (view, own) = (self.cluster.view(), self.cluster.own());
-        let plan = Plan::of(&view, own, ranges);
-        if plan.is_alone {
-            return Gathered::Alone;
-        }
-        let mut peers = plan.keys.keys().chain(plan.leaves.keys().map(|(peer, _)| peer));
-        if let Some(away) = peers.find(|peer| self.peers.liveness(**peer) != Liveness::Alive) {
-            let name = view.topology.node(*away).map_or("?", |node| node.name.as_str());
-            return Gathered::Missing(format!("node {name} is not connected"));
-        }
-        let partitions = view.topology.partitions();
-        let touched: BTreeSet<Partition> =
-            ranges.iter().flat_map(|range| partitions_of(partitions, range)).collect();
-        if let Err(reason) =
-            self.local.forget_frontiers(|partition| touched.contains(&partition)).await
-        {
-            return Gathered::Missing(reason);
-        }
-        match self.gather_planned(plan, ranges).await {
-            Ok(records) => Gathered::Complete(records),
-            Err(RepairError::Busy) => Gathered::Busy,
-            Err(RepairError::Gone) => Gathered::Missing("a connection was lost".to_owned()),
-            Err(RepairError::Failed(detail) | RepairError::Refused(detail)) => {
-                Gathered::Missing(detail)
+        let mut recovery = Recovery::default();
+        let are_keys: bool = lost.iter().all(|range| range.first == range.last);
+        for unit in lost.chunks(if are_keys { 1 } else { lost.len() }) {
+            match self.obstacle_to(&view, &Plan::of(&view, own, unit)) {
+                None => recovery.ranges.extend_from_slice(unit),
+                Some(obstacle) => recovery.note(obstacle),
             }
         }
+        if !recovery.ranges.is_empty()
+            && let Err(error) = self.fetch_ranges(&view, &mut recovery).await
+        {
+            recovery.ranges.clear();
+            recovery.note(obstacle_of(error));
+        }
+        recovery
     }
 
-    async fn gather_planned(&self, plan: Plan, ranges: &[KeyRange]) -> Result<usize, RepairError> {
+    /// Why `plan` cannot succeed now.
+    fn obstacle_to(&self, view: &View, plan: &Plan) -> Option<Gathered> {
+        if plan.is_alone {
+            return Some(Gathered::Alone);
+        }
+        let mut peers = plan.keys.keys().chain(plan.leaves.keys().map(|(peer, _)| peer));
+        let away = peers.find(|peer| self.peers.liveness(**peer) != Liveness::Alive)?;
+        let name = view.topology.node(*away).map_or("?", |node| node.name.as_str());
+        Some(Gathered::Missing(format!("node {name} is not connected")))
+    }
+
+    /// Fetches `recovery.ranges`, and removes the single keys that some replica did not return.
+    async fn fetch_ranges(&self, view: &View, recovery: &mut Recovery) -> Result<(), RepairError> {
+        let plan = Plan::of(view, self.cluster.own(), &recovery.ranges);
+        let partitions = view.topology.partitions();
+        let touched: BTreeSet<Partition> =
+            recovery.ranges.iter().flat_map(|range| partitions_of(partitions, range)).collect();
+        let forgotten = self.local.forget_frontiers(|partition| touched.contains(&partition)).await;
+        forgotten.map_err(RepairError::Failed)?;
         let mut repaired = Repaired::default();
-        for (peer, keys) in plan.keys {
-            self.fetch(peer, keys, &mut repaired).await?;
+        let mut unfetched: BTreeSet<Bytes> = BTreeSet::new();
+        for (peer, mut keys) in plan.keys {
+            keys.retain(|key| !unfetched.contains(key));
+            let (failed, reason) = self.fetch_readable(peer, &keys, &mut repaired).await?;
+            if !failed.is_empty() {
+                let name = view.topology.node(peer).map_or("?", |node| node.name.as_str());
+                let reason =
+                    format!("node {name} did not return {} key(s): {reason}", failed.len());
+                recovery.note(Gathered::Missing(reason));
+                unfetched.extend(failed);
+            }
         }
         for ((peer, tree), leaves) in plan.leaves {
-            let leaves = leaves.into_iter().collect();
-            let fetching = self.fetch_everything((peer, tree), leaves, Some(ranges), &mut repaired);
+            let (leaves, wanted) = (leaves.into_iter().collect(), recovery.ranges.as_slice());
+            let fetching = self.fetch_everything((peer, tree), leaves, Some(wanted), &mut repaired);
             self.claimed(peer, tree.partition, fetching).await?;
         }
-        Ok(repaired.fetched)
+        recovery.ranges.retain(|range| !unfetched.contains(&range.first));
+        recovery.records = repaired.fetched;
+        Ok(())
+    }
+
+    /// Fetches the `keys` that `peer` can read. Returns the others, and the last error.
+    async fn fetch_readable(
+        &self,
+        peer: NodeIndex,
+        keys: &[Bytes],
+        repaired: &mut Repaired,
+    ) -> Result<(Vec<Bytes>, String), RepairError> {
+        let (mut bisection, mut reason) = (Bisection::new(keys), String::new());
+        while let Some(batch) = bisection.next_batch() {
+            let began = self.env.mono();
+            match self.fetch(peer, batch.to_vec(), repaired).await {
+                // Smaller batches do not help if the local disk is full.
+                Err(RepairError::Failed(detail)) if !self.local.replica.is_refusing() => {
+                    bisection.on_failure(
+                        batch,
+                        self.env.mono().since(began),
+                        self.env.random_u64(),
+                    );
+                    reason = detail;
+                }
+                result => result?,
+            }
+        }
+        Ok((bisection.into_unfetched(), reason))
+    }
+}
+
+impl Recovery {
+    /// Keeps the first obstacle, unless a later one means that keys are lost.
+    fn note(&mut self, obstacle: Gathered) {
+        if self.obstacle.is_none() || obstacle == Gathered::Alone {
+            self.obstacle = Some(obstacle);
+        }
     }
 }
 
@@ -141,6 +208,13 @@ impl Plan {
             return Vec::new();
         }
         nodes.into_iter().filter(|node| *node != own).collect()
+    }
+}
+
+fn obstacle_of(error: RepairError) -> Gathered {
+    match error {
+        RepairError::Busy => Gathered::Busy,
+        error => Gathered::Missing(error.to_string()),
     }
 }
 

@@ -31,6 +31,7 @@ mod catch_up;
 mod bulk;
 mod exchange;
 mod gather;
+mod bisect;
 mod rounds;
 mod reconcile;
 mod divergence;
@@ -88,6 +89,7 @@ use trees::Trees;
 pub(crate) use bulk::Transfer;
 pub use catch_up::OwnedTree;
 pub use gather::Gathered;
+pub(crate) use gather::Recovery;
 pub use owned::MerkleTreeId;
 pub use pace::Urgency;
 pub use ranges::{runs_of, tokens_of};
@@ -278,7 +280,13 @@ impl Repair {
 
     /// Fetches the records in `ranges` from all other replicas, and joins them locally.
     pub async fn gather(&self, ranges: &[KeyRange]) -> Gathered {
-        self.initiator.gather(ranges).await
+        let Recovery { records, obstacle, .. } = self.recover(ranges).await;
+        obstacle.unwrap_or(Gathered::Complete(records))
+    }
+
+    /// Like [`gather`](Self::gather), but also tells which ranges were recovered if others were not.
+    pub(crate) async fn recover(&self, ranges: &[KeyRange]) -> Recovery {
+        self.initiator.recover(ranges).await
     }
 
     /// Marks all partitions that overlap `ranges` for rehashing.

@@ -10,7 +10,8 @@
 //! 2. Files that a read or tree hashing found damaged (`replica::Suspects`) are examined immediately.
 //! 3. A damaged file is repaired (`repair.rs`): its lost keys are fetched from all other replicas in every datacenter, and the
 //!    engine then rewrites the affected tables without it.
-//! 4. A failed repair is retried. Meanwhile reads of the damaged data keep failing, so coordinators use other replicas.
+//! 4. A failed repair is retried. Meanwhile reads of the damaged data keep failing, so coordinators use other replicas,
+//!    and the node reports the condition `files-damaged`.
 //!
 //! Invariants
 //! - No data is discarded until every other replica has replied and its records are durable locally.
@@ -34,6 +35,7 @@ use crate::deps::Deps;
 use crate::healing::repair::Repair;
 use crate::runtime::throttle::RateLimit;
 use crate::runtime::workers::{Next, Report, Worker};
+use crate::telemetry::conditions::ConditionKind;
 
 /// The minimum duration of a cycle, so that a small store is not read constantly.
 const CYCLE_MIN: Duration = Duration::from_secs(10 * 60);
@@ -76,6 +78,8 @@ struct DamagedFile {
     attempts: u32,
     /// Whether some of its keys have no other replica.
     is_alone: bool,
+    /// The latest reason why its repair had to wait.
+    obstacle: Option<String>,
 }
 
 /// The evidence that a file is damaged, weakest first.
@@ -149,11 +153,29 @@ impl Scrub {
         if !state.damaged.contains_key(file) && state.damaged.len() >= DAMAGED_FILES_MAX {
             return;
         }
-        let new = DamagedFile { evidence: Evidence::Read, due, attempts: 0, is_alone: false };
+        let new = DamagedFile {
+            evidence: Evidence::Read,
+            due,
+            attempts: 0,
+            is_alone: false,
+            obstacle: None,
+        };
         let damaged = state.damaged.entry(file.to_owned()).or_insert(new);
         if evidence > damaged.evidence {
             damaged.evidence = evidence;
             state.status.found += 1;
+        }
+        drop(state);
+        self.update_condition();
+    }
+
+    /// Raises or clears `files-damaged`.
+    fn update_condition(&self) {
+        let conditions = &self.inner.deps.conditions;
+        let detail: Option<String> = self.state.lock().describe_damage();
+        match detail {
+            Some(detail) => conditions.raise(ConditionKind::FilesDamaged, "", detail),
+            None => conditions.clear(ConditionKind::FilesDamaged, ""),
         }
     }
 
@@ -163,6 +185,24 @@ impl Scrub {
         let due = state.damaged.iter().filter(|(_, file)| file.due <= now);
         let (name, file) = due.min_by_key(|(_, file)| file.due)?;
         Some((name.clone(), file.evidence))
+    }
+}
+
+impl State {
+    /// The number of files with confirmed damage, and the state of the worst one.
+    fn describe_damage(&self) -> Option<String> {
+        let certain = self.damaged.iter().filter(|(_, file)| file.evidence == Evidence::Checked);
+        let count: usize = certain.clone().count();
+        let (name, file) =
+            certain.max_by_key(|(_, file)| (file.is_alone, file.obstacle.is_some()))?;
+        let progress: String = match &file.obstacle {
+            _ if file.is_alone => {
+                "has keys without another replica; restore them from a backup".to_owned()
+            }
+            Some(reason) => format!("cannot be repaired yet: {reason}"),
+            None => "is being repaired from other replicas".to_owned(),
+        };
+        Some(format!("{count} damaged file(s); {name} {progress}"))
     }
 }
 
@@ -182,6 +222,7 @@ impl Worker for Scrubber {
         report.pending(scrub.state.lock().damaged.len() as u64);
         if let Some((file, evidence)) = scrub.next_due() {
             scrub.repair(&file, evidence, report).await;
+            scrub.update_condition();
             return Next::Step;
         }
         if scrub.inner.limit.bytes_per_second_max == 0 {

@@ -5,16 +5,18 @@
 //! 2. Gather: durably join every other replica's records for these keys. Reads keep failing meanwhile.
 //! 3. Begin a new incarnation. A cell minted here for a lost key may still be in transit or in a hint, and a later counter of the
 //!    same incarnation would claim to have seen it.
-//! 4. Salvage the tables one at a time, and rehash the affected partitions.
+//! 4. Salvage the tables one at a time, and rehash the affected partitions. If only some keys of a value file were
+//!    gathered, these become readable, and the file stays in use for the others.
 //!
 //! Invariant: a key is discarded only after it was gathered. The engine refuses to discard any other key.
 
+use std::path::Path;
 use std::time::Duration;
 
 use atoll_storage::{Error, KeyRange, Salvaged, Survey};
 
 use super::{Evidence, Scrub};
-use crate::healing::repair::Gathered;
+use crate::healing::repair::{Gathered, Recovery};
 use crate::runtime::pacer::WorkClass;
 use crate::runtime::workers::Report;
 
@@ -50,6 +52,9 @@ impl Scrub {
         damaged.due = now.after(pause_after(damaged.attempts));
         let was_alone = std::mem::replace(&mut damaged.is_alone, outcome == Outcome::Alone);
         let is_certain = damaged.evidence == Evidence::Checked;
+        if let Outcome::Later(reason) = &outcome {
+            damaged.obstacle = Some(reason.clone());
+        }
         match outcome {
             Outcome::Gone => {
                 if is_certain {
@@ -92,26 +97,36 @@ impl Scrub {
         }
         self.note(file, Evidence::Checked, self.inner.deps.env.mono());
         self.inner.deps.env.sleep(self.inner.limit.pause(bytes, Duration::ZERO)).await;
-        if !lost.is_empty() {
-            match self.inner.repair.gather(&lost).await {
-                Gathered::Complete(records) => {
-                    tracing::info!(file, records, "gathered what a damaged file has lost");
-                    self.state.lock().status.gathered += records as u64;
-                }
-                Gathered::Alone => return Outcome::Alone,
-                Gathered::Busy => return Outcome::Again,
-                Gathered::Missing(reason) => return Outcome::Later(reason),
-            }
-            if let Err(reason) = self.inner.deps.renew_incarnation().await {
-                return Outcome::Later(reason);
-            }
+        if lost.is_empty() {
+            return self.salvage(file, lost).await;
         }
-        self.salvage(file, lost).await
+        let Recovery { ranges, records, obstacle } = self.inner.repair.recover(&lost).await;
+        let unfinished: Outcome = match obstacle {
+            Some(Gathered::Alone) => Outcome::Alone,
+            Some(Gathered::Missing(reason)) => Outcome::Later(reason),
+            Some(Gathered::Busy | Gathered::Complete(_)) | None => Outcome::Again,
+        };
+        // A rewritten table cannot keep an unreadable block.
+        let is_table: bool = Path::new(file).extension().is_some_and(|suffix| suffix == "sst");
+        if ranges.is_empty() || (is_table && ranges.len() < lost.len()) {
+            return unfinished;
+        }
+        tracing::info!(file, records, "gathered what a damaged file has lost");
+        self.state.lock().status.gathered += records as u64;
+        if let Err(reason) = self.inner.deps.renew_incarnation().await {
+            return Outcome::Later(reason);
+        }
+        match self.salvage(file, ranges).await {
+            Outcome::Again => unfinished,
+            outcome => outcome,
+        }
     }
 
     /// Rewrites every table that depends on `file`.
     async fn salvage(&self, file: &str, lost: Vec<KeyRange>) -> Outcome {
+        let mut tables_left: usize = self.inner.engine.count_referrers(file);
         loop {
+            tables_left = tables_left.saturating_sub(1);
             let (engine, name, given_up) =
                 (self.inner.engine.clone(), file.to_owned(), lost.clone());
             let salvage = move || engine.salvage(&name, &given_up);
@@ -120,10 +135,10 @@ impl Scrub {
             self.inner.repair.rehash(&lost);
             match salvaged {
                 Ok(Salvaged::Done) => return Outcome::Gone,
-                Ok(Salvaged::More) => {
+                Ok(Salvaged::Again) if tables_left == 0 => return Outcome::Again,
+                Ok(Salvaged::More | Salvaged::Again) => {
                     self.inner.deps.replica.pace(WorkClass::Transfer, began).await;
                 }
-                Ok(Salvaged::Again) => return Outcome::Again,
                 Err(error) => return self.failed(file, &error),
             }
         }

@@ -32,6 +32,15 @@ pub enum Salvaged {
 }
 
 impl Compactor {
+    /// The number of tables that point into the value file `file`.
+    pub(crate) fn count_referrers(&self, file: &str) -> usize {
+        let Some((FileKind::Segment | FileKind::Values, file_id)) = FileKind::parse(file) else {
+            return 0;
+        };
+        let version = self.store.tree.version();
+        version.tables().filter(|(_, live)| live.points_into(|id| id == file_id)).count()
+    }
+
     /// Rewrites one table that depends on the damaged `file`, discarding unreadable entries within `repaired`.
     pub(crate) fn salvage(&self, file: &str, repaired: &[KeyRange]) -> Result<Salvaged, Error> {
         let store = &*self.store;
@@ -77,7 +86,8 @@ impl Compactor {
     }
 }
 
-/// The first table that points into value file `file_id`.
+/// The oldest table that points into value file `file_id`. A rewritten table that still does so is therefore chosen last.
 fn find_referrer(version: &Version, file_id: u64) -> Option<TableAt> {
-    version.find_table(|live| live.points_into(|id| id == file_id)).map(TableAt::of)
+    let referrers = version.tables().filter(|(_, live)| live.points_into(|id| id == file_id));
+    referrers.map(TableAt::of).min_by_key(|table| table.file_id)
 }
