@@ -61,8 +61,7 @@ impl PutRouter {
         if target.keyspace.id.is_serial() {
             return self.put_serial(target, &put, &context, value, params, answer);
         }
-        let own = self.parts.deps.cluster.own();
-        let is_replica = target.replicas.is_complete(own);
+        let is_replica = target.replicas.is_complete(self.parts.deps.cluster.own());
         let is_passed_on = match (self.check_coordinator(&target, &put, origin), origin) {
             (Err(failure), Origin::Peer { .. }) => return answer(Err(failure)),
             (Ok(()), Origin::Peer { .. }) => false,
@@ -73,18 +72,14 @@ impl PutRouter {
                 Origin::Client => true,
                 Origin::Peer { planned } => target.planned() > planned,
             };
-            return match may_forward {
-                true => {
-                    let service = self.clone();
-                    self.parts.deps.tasks.spawn("forward-put", async move {
-                        service.forward(target, put, value, params, None, answer).await;
-                    });
-                }
-                false => answer(Err(Failure::Internal {
-                    detail: "a put was forwarded to a node that does not replicate its key"
-                        .to_owned(),
-                })),
-            };
+            if !may_forward {
+                let detail = "a put was forwarded to a node that does not replicate its key";
+                return answer(Err(Failure::Internal { detail: detail.to_owned() }));
+            }
+            let service = self.clone();
+            return self.parts.deps.tasks.spawn("forward-put", async move {
+                service.forward(target, put, value, params, None, answer).await;
+            });
         }
         let RequestParams { local, deadline, arrival, .. } = params;
         let (level, quorum) = (put.level, put.quorum);
