@@ -36,6 +36,7 @@ mod pass_on;
 mod page;
 mod relay;
 mod take;
+mod late;
 mod ship;
 mod route;
 mod writer;

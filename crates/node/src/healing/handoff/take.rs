@@ -98,7 +98,7 @@ impl Handoff {
         &self,
         from: NodeIndex,
         request: HandoffRequest,
-        payload: Bytes,
+        mut payload: Bytes,
     ) -> Result<(HandoffReply, Vec<Keyed>), Failure> {
         match request {
             HandoffRequest::Offer { keys, digests } => {
@@ -109,9 +109,16 @@ impl Handoff {
                 let handoff = self.clone();
                 self.inner.env.blocking(move || handoff.choose(from, &keys, &digests)).await
             }
-            HandoffRequest::Deliver { keys, lengths } => {
+            HandoffRequest::Deliver { keys, mut lengths } => {
+                let holds_data: bool = self.inner.cluster.view().topology.holds_data(from);
+                if !holds_data && let Some(records) = split(&keys, &lengths, payload.clone()) {
+                    let batch = self.without_superseded(records).await?;
+                    (lengths, payload) = (batch.lengths, batch.payload.into());
+                }
                 let reply = self.take(&keys, &lengths, payload.clone()).await?;
-                Ok((reply, split(&keys, &lengths, payload).unwrap_or_default()))
+                let mut taken: Vec<Keyed> = split(&keys, &lengths, payload).unwrap_or_default();
+                taken.retain(|(_, record)| !record.is_empty());
+                Ok((reply, taken))
             }
         }
     }
@@ -142,6 +149,11 @@ impl Handoff {
                     held.filter(|record| record.len() < PIECE_BYTES_MIN)
                         .map(|record| (key.bytes().clone(), record)),
                 );
+                continue;
+            }
+            if inner.replica.is_refusing() {
+                // The holder will withhold most records, so a lease would only keep other holders polling.
+                lacks.push(place);
                 continue;
             }
             match inner.awaited.ask(from, &key, began) {

@@ -3,6 +3,7 @@ use std::time::Duration;
 use atoll_protocol::ids::{Incarnation, KeyspaceId};
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::merkle::record_digest;
+use atoll_protocol::purge::PurgeFrontier;
 use atoll_protocol::record::{Cell, CellBody, Record};
 use atoll_protocol::topology::Edit;
 use atoll_protocol::version::{Context, Dot, Timestamp};
@@ -390,5 +391,48 @@ async fn checkpoint_format_1_is_read_and_its_marker_counts_once() {
             "stamps increase although the clock is behind"
         );
     }
+    lab.close().await;
+}
+
+/// P6: the frontier does not cover the incarnation of these records.
+#[tokio::test]
+async fn a_node_without_data_resurrects_no_purged_lww_value() {
+    let lab = Lab::new();
+    let Inner { cluster, replica, .. } = &*lab.handoff.inner;
+    let founded = cluster.view().topology.clone();
+    let add = Edit::Add {
+        node: "gateway".parse().unwrap(),
+        dc: founded.dcs()[0].name.clone(),
+        rack: founded.nodes()[0].rack.clone(),
+        address: "gateway.example:7400".to_owned(),
+        capacity: 0,
+    };
+    cluster.change_topology(founded.after(&[add]).unwrap()).unwrap();
+    let frontier = PurgeFrontier::at(WallTime::from_micros(10));
+    let partitions = replica.partitions();
+    replica.frontiers().adopt(partitions.iter().map(|of| ((KeyspaceId(1), of), frontier.clone())));
+    let is_taken = async |from: u16, number: usize, written: u64, expiry: u64| {
+        let mut record = Record::empty(Conflict::Lww);
+        let expires_at = Some(WallTime::from_micros(expiry));
+        let body = CellBody::Value(Bytes::new());
+        let cell = Cell { timestamp: Timestamp(written), expires_at, body };
+        let dot = Dot { incarnation: Incarnation(7), counter: written };
+        record.apply_put(dot, cell, &Context::new(0));
+        let record: Bytes = record.encode();
+        let request = HandoffRequest::Deliver {
+            keys: vec![key(number).bytes().clone()],
+            lengths: vec![u32::try_from(record.len()).unwrap()],
+        };
+        let (reply, relayed) =
+            lab.handoff.accept(NodeIndex(from), request, record.clone()).await.unwrap();
+        assert!(matches!(reply, HandoffReply::Held { .. }), "{reply:?}");
+        let stored = replica.read_encoded(&key(number), ReadSource::Disk).unwrap();
+        assert_eq!(relayed.is_empty(), stored.is_none());
+        stored == Some(record)
+    };
+    assert!(!is_taken(3, 1, 10, 100).await, "it was deleted and purged");
+    assert!(is_taken(3, 1, 11, 100).await, "a later write");
+    assert!(is_taken(1, 2, 5, 100).await, "purges wait for an owner's hints");
+    assert!(is_taken(3, 2, 5, 200).await, "a touch of a stored value");
     lab.close().await;
 }

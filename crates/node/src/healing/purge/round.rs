@@ -175,7 +175,7 @@ impl Purge {
     }
 
     /// Blocks all partitions if repair is paused, and otherwise those that move or need a node that is down. Nodes without data
-    /// are not needed: they receive no new hints, and their gets end in time.
+    /// are not needed: owners check their hints (`handoff/late.rs`), and their gets end in time.
     fn check_preconditions(&self, round: &mut Round<'_>) {
         let own = self.deps().cluster.own();
         if self.inner.repair.is_paused() {
