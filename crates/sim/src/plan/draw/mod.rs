@@ -95,6 +95,9 @@ pub const LOST_MACHINES: &str = "lost_machines";
 /// Three datacenters of three nodes: a quorum needs another datacenter, and survives the loss of one.
 pub const THREE_REGIONS: &str = "three_regions";
 
+/// One datacenter of nine nodes: partitions have four fallbacks, and purges continue beside a dead node.
+const LARGE_DC: &str = "large_dc";
+
 /// Deletions are purged.
 pub const PURGES: &str = "purges";
 
@@ -159,6 +162,7 @@ impl Plan {
                 MANY_PARTITIONS,
                 RETIRED_NODES,
                 THREE_REGIONS,
+                LARGE_DC,
                 LOST_NODE,
                 LOST_DC,
                 REGROUPING,
@@ -174,6 +178,8 @@ impl Plan {
             shape.dcs = vec![DcShape { nodes: 3, racks: 3, replication_factor: 3 }; 3];
         } else if share(EMPTIED_FOUNDER) == Share::All {
             shape.dcs = vec![DcShape { nodes: 1, racks: 1, replication_factor: 1 }];
+        } else if share(LARGE_DC) == Share::All {
+            shape.dcs = vec![DcShape { nodes: 9, racks: 3, replication_factor: 3 }];
         }
         let knobs = knobs::draw(&mut Prng::stream(seed, "plan/knobs"), shape.nodes());
         let safety_ms = Prng::stream(seed, "plan/safety").between(4_000, 20_000);
