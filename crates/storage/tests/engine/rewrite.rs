@@ -145,6 +145,19 @@ fn an_idle_store_flushes_and_compresses_its_memtable() {
 }
 
 #[test]
+fn a_full_disk_is_compressed_and_accepts_writes_again() {
+    let rows = json(0..600);
+    let mut disk = unsorted(&rows);
+    disk.capacity = disk.used() + 240_000;
+    let engine = open_with(&disk, Options { free_bytes_min: 280_000, ..options() }).unwrap();
+    assert!(!engine.has_space_for(atoll_storage::Purpose::Store));
+    settle(&engine);
+    assert_eq!(engine.value_sizes().unsorted_bytes, 0);
+    assert_holds(&engine, &rows);
+    write(&engine, &json(600..601));
+}
+
+#[test]
 fn a_file_that_is_mostly_dictionary_is_not_garbage() {
     let disk =
         unsorted(&json(0..1).into_iter().map(|(key, _)| (key, vec![7; 900].into())).collect());

@@ -95,8 +95,9 @@ pub(super) fn choose_unit(
     version: &Version,
     situation: Situation,
 ) -> Option<Unit> {
-    if situation.is_short() || reclaiming.is_some() {
+    if situation.is_short() && emptying.rewrite.pass.len() > 1 || reclaiming.is_some() {
         // Cancel the rewrite pass: garbage collection skips its files, which may hold the garbage to free.
+        // A pass over one file continues, because that is how a full disk is compressed.
         emptying.rewrite.pass.clear();
     }
     let unit = choose_next(options, emptying, reclaiming, version, situation)
@@ -184,7 +185,7 @@ fn choose_rewrite(
     }
     let room = situation.rewrite_room();
     rewrite.pass = short_runs(options, version, damaged, room).unwrap_or_default();
-    match rewrite.plan(options, version, situation.rewriting, room) {
+    match rewrite.plan(options, version, situation.rewriting, room, situation.free_bytes) {
         _ if !rewrite.pass.is_empty() => {}
         Plan::Nothing => return None,
         Plan::Sample(file_id) => return Some(Unit::Sample(file_id)),

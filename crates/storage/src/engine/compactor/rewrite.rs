@@ -4,6 +4,7 @@
 //! 2. Files with many values that are about to expire are skipped.
 //! 3. Each pass adds one sorted run. Runs become shorter per table as their keys move down the tree, and are merged when a table
 //!    points into too many short ones.
+//! 4. When free space runs low, files do not wait. If no ordinary pass fits, they are compressed one at a time.
 //!
 //! Invariant: this state is not persisted. After a restart, the remaining work is derived from the tables' references.
 
@@ -11,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::engine::demand::Rewriting;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::options::Options;
+use crate::options::{Compression, Options};
 use crate::version::{LiveTable, LiveValues, Version};
 
 /// Files in one pass. Staging takes about 100 KiB of memory for each.
@@ -30,6 +31,9 @@ const BACKLOG_FRACTION: u64 = 8;
 
 /// A file is skipped if more than this fraction of its live values is about to expire.
 pub(super) const EXPIRING_FRACTION: u64 = 4;
+
+/// A pass over a single file leaves this fraction of the free space for tables, even if its values do not compress.
+const SPARE_FRACTION: u64 = 4;
 
 /// Short runs that one table may point into. A scan reads ahead in each.
 const SHORT_RUNS_MAX: usize = 32;
@@ -89,14 +93,19 @@ impl Rewrite {
         (waiting - inherited) * 100 / limit.max(self.total_bytes / BACKLOG_FRACTION)
     }
 
-    /// Plans a pass over unsorted files of at most `room` bytes.
+    /// Plans a pass over unsorted files of at most `room` bytes, or else over one file whose copy fits into `free_bytes`.
     pub(super) fn plan(
         &self,
         options: &Options,
         version: &Version,
         rewriting: Rewriting,
         room: u64,
+        free_bytes: u64,
     ) -> Plan {
+        let is_urgent: bool = options.compression_bottom != Compression::None
+            && rewriting != Rewriting::Paused
+            && self.waiting.keys().map(|id| file_bytes(version, *id)).sum::<u64>() > room;
+        let rewriting: Rewriting = if is_urgent { Rewriting::Everything } else { rewriting };
         let batch = options.memtable_bytes_max.saturating_mul(BATCH_MEMTABLES);
         let threshold = match rewriting {
             Rewriting::Paused => return Plan::Nothing,
@@ -114,10 +123,14 @@ impl Rewrite {
         }
         let mut bytes = 0;
         let fitting = candidates.map(|(id, _)| *id).take(PASS_FILES_MAX).take_while(|id| {
-            bytes += version.values().get(id).map_or(0, |live| live.file.bytes());
+            bytes += file_bytes(version, *id);
             bytes <= room || seeded_bug(Mutant::RewriteIgnoresSpace)
         });
-        let pass: BTreeSet<u64> = fitting.collect();
+        let mut pass: BTreeSet<u64> = fitting.collect();
+        if is_urgent && pass.is_empty() {
+            let limit: u64 = free_bytes - free_bytes / SPARE_FRACTION;
+            pass.extend(self.waiting.iter().find(|(_, live)| **live <= limit).map(|(id, _)| *id));
+        }
         match pass.iter().find(|id| !self.lasting_bytes.contains_key(id)) {
             Some(id) => Plan::Sample(*id),
             None if pass.is_empty() => Plan::Nothing,
@@ -158,6 +171,10 @@ pub(super) fn short_runs(
         is_due.then(|| short.map(|file| file.file_id()).collect())
     };
     version.tables().filter(|(level, _)| *level > 0).find_map(|(_, live)| of_table(live))
+}
+
+fn file_bytes(version: &Version, file_id: u64) -> u64 {
+    version.values().get(&file_id).map_or(0, |live| live.file.bytes())
 }
 
 fn level_0_files(version: &Version) -> BTreeSet<u64> {
