@@ -57,6 +57,8 @@ mod recent;
 
 mod sample;
 
+mod shrinks;
+
 mod snapshot;
 
 mod view;

@@ -17,6 +17,7 @@ use crate::fold::Stack;
 use crate::run::{MergedRuns, Run};
 use crate::sstable::KeyHash;
 
+use super::shrinks::WrittenKeys;
 use super::tree::Tree;
 
 /// Keys in a sample. At least half as many are kept, which puts the error near 10 % for values of varying size.
@@ -66,7 +67,9 @@ impl Deletions {
     }
 
     /// Notes the entries of the memtables and upper levels that may be deletions from before the store was opened.
-    pub(super) fn rebuild(&self, tree: &Tree) {
+    /// Returns a sample of all their keys.
+    pub(super) fn rebuild(&self, tree: &Tree) -> WrittenKeys {
+        let mut written = WrittenKeys::default();
         let version = &tree.version;
         let (deepest, mut bytes) = (version.level_deepest(), 0);
         let upper = version.tables().take_while(|(level, live)| {
@@ -82,8 +85,10 @@ impl Deletions {
                 if stack.payload_sizes().next().is_some_and(|bytes| bytes <= TOMBSTONE_BYTES_MAX) {
                     self.window.lock().push(keys.key());
                 }
+                written.note(keys.key());
             }
         }
+        written
     }
 }
 
@@ -151,6 +156,11 @@ impl Sample {
 
 /// Bytes of all entries of `key` but the newest.
 fn garbage_of(tree: &Tree, key: &[u8]) -> u64 {
+    entry_sizes(tree, key).iter().skip(1).map(|bytes| key.len() as u64 + bytes).sum()
+}
+
+/// The payload bytes of each entry of `key`, newest first.
+pub(super) fn entry_sizes(tree: &Tree, key: &[u8]) -> Vec<u64> {
     let mut sizes: Vec<u64> =
         tree.memtables().flat_map(|memtable| memtable.payload_sizes(key)).collect();
     let (hash, mut stack) = (KeyHash::of(key), Stack::default());
@@ -160,5 +170,5 @@ fn garbage_of(tree: &Tree, key: &[u8]) -> u64 {
             sizes.extend(stack.payload_sizes());
         }
     }
-    sizes.iter().skip(1).map(|bytes| key.len() as u64 + bytes).sum()
+    sizes
 }

@@ -3,7 +3,8 @@
 //! Flush and compaction are driven by sizes, and a deletion is small whatever it hides. So the caller asks at regular intervals:
 //!
 //! 1. [`Engine::plan_reclaim`] estimates the bytes that deletions hide from a sample of their keys (`engine/sample.rs`), and decides
-//!    whether freeing them is worth a pass (`policy.rs`).
+//!    whether freeing them is worth a pass (`policy.rs`). Values that were replaced by much shorter ones count as deleted
+//!    (`engine/shrinks.rs`).
 //! 2. [`Engine::begin_reclaim`] seals the memtable and starts the pass.
 //! 3. [`Engine::maintain`] does the pass in ordinary units: it merges everything written so far into the deepest level, then
 //!    empties the value files that hold garbage (`compactor/choose.rs`).
@@ -26,7 +27,8 @@ use crate::error::Error;
 use crate::version::Version;
 
 use super::Engine;
-use super::sample::Estimate;
+use super::sample::{Estimate, entry_sizes};
+use super::shrinks::{Shrinks, WrittenKeys};
 use super::store::Store;
 
 use policy::Evidence;
@@ -57,6 +59,7 @@ pub(super) struct Reclaimer {
 struct State {
     /// `None` until the tree has been sampled once.
     estimate: Option<Estimate>,
+    shrinks: Shrinks,
     /// Bytes hidden by the deletions of the last intervals.
     recent_bytes: u64,
     /// Recently deleted bytes that compaction has already turned into garbage in value files.
@@ -73,18 +76,23 @@ impl Engine {
     /// Whether deleted data takes enough disk space to reclaim it now. To be called every few seconds: the bytes written
     /// between two calls are the measure of load.
     ///
-    /// Cost: a few hundred lookups that read no values, if keys were deleted. The first call reads the tables above the deepest
-    /// level, up to 256 MiB of them.
+    /// Cost: a few hundred lookups that read no values, if keys were deleted, and a few dozen if keys were written. The first
+    /// call reads the tables above the deepest level, up to 256 MiB of them.
     pub fn plan_reclaim(&self) -> Option<Reclaim> {
         let store = &*self.store;
         let mut state = self.reclaimer.state.lock();
+        let mut written_keys: WrittenKeys = std::mem::take(&mut *store.written_keys.lock());
         let tree = store.tree.load_full();
+        let sizes = |key: &[u8]| entry_sizes(&tree, key);
         let estimate = state.estimate.get_or_insert_with(|| {
-            store.deletions.rebuild(&tree);
+            written_keys = store.deletions.rebuild(&tree);
             Estimate::default()
         });
         let (keys, hidden) = estimate.add(&store.deletions, &tree);
-        let garbage_bytes = estimate.bytes();
+        let deleted_bytes: u64 = estimate.bytes();
+        // A tombstone is in both samples, so the estimates are not added up.
+        let hidden: u64 = hidden.max(state.shrinks.add(written_keys, sizes));
+        let garbage_bytes: u64 = deleted_bytes.max(state.shrinks.bytes());
         state.recent_bytes = decayed(state.recent_bytes).saturating_add(hidden);
         let is_dropping = !tree.version.dropped().is_empty();
         let counts_all = self.reclaimer.counts_all.swap(is_dropping, Ordering::Relaxed);
@@ -106,8 +114,10 @@ impl Engine {
             return None;
         }
         // Ordinary compaction may have removed the garbage since it was sampled.
-        let estimate = state.estimate.as_mut().filter(|_| evidence.is_due());
-        let garbage_bytes = estimate.map_or(0, |estimate| estimate.refresh(&tree));
+        let State { estimate, shrinks, .. } = &mut *state;
+        let estimate = estimate.as_mut().filter(|_| evidence.is_due());
+        let garbage_bytes =
+            estimate.map_or(0, |estimate| estimate.refresh(&tree).max(shrinks.refresh(sizes)));
         if (Evidence { garbage_bytes, ..evidence }).is_due() {
             return Some(Reclaim::Everything);
         }
@@ -128,6 +138,7 @@ impl Engine {
         if what == Reclaim::Everything {
             sequence = self.with_reserve(|| self.writer.seal_active())?;
             state.estimate = state.estimate.as_ref().map(|_| Estimate::default());
+            state.shrinks = Shrinks::default();
         }
         state.exposed_bytes = 0;
         state.intervals_left = INTERVALS_BETWEEN_PASSES;

@@ -248,6 +248,26 @@ fn a_steady_load_with_deletions_starts_no_pass() {
     }
 }
 
+#[test]
+fn shrunk_values_free_their_space_also_after_a_restart() {
+    for restarts in [false, true] {
+        let mut rig = Rig::new(u64::MAX, 30_000);
+        (0..20).for_each(|_| rig.store().unwrap());
+        (0..10).for_each(|_| rig.interval());
+        let before: u64 = rig.used();
+        (rig.written, rig.value) = (0, vec![8; 300]);
+        (0..20).for_each(|_| rig.store().unwrap());
+        if restarts {
+            rig.engine.close().unwrap();
+            rig.engine = open(&rig.disk);
+        }
+        rig.interval();
+        assert!(rig.used() < before / 4, "{} of {before}", rig.used());
+        assert_eq!(rig.passes, 1);
+        rig.check(0, 1);
+    }
+}
+
 fn with_each_purpose(bytes: usize) -> [(usize, Purpose); 2] {
     [(bytes, Purpose::Tombstone), (bytes, Purpose::Delete)]
 }

@@ -32,6 +32,7 @@ use super::health::Health;
 use super::recent::RecentKeys;
 use super::reserve::Reserve;
 use super::sample::Deletions;
+use super::shrinks::WrittenKeys;
 use super::statistics::Counters;
 use super::tree::{CurrentTree, Tree};
 use super::view::{ValueReader, View};
@@ -52,6 +53,8 @@ pub(super) struct Store {
     pub(super) removals: Removals,
     pub(super) reserve: Reserve,
     pub(super) deletions: Deletions,
+    /// A sample of the keys written since reclamation was last planned.
+    pub(super) written_keys: Mutex<WrittenKeys>,
     pub(super) recent: RecentKeys,
     pub(super) value_files: ValueFiles,
     manifest: Mutex<Manifest>,
@@ -86,6 +89,7 @@ impl Store {
             removals: Removals::default(),
             reserve: Reserve::default(),
             deletions: Deletions::default(),
+            written_keys: Mutex::default(),
             recent: RecentKeys::default(),
             value_files,
             manifest: Mutex::new(manifest),

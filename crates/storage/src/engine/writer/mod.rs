@@ -24,7 +24,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard};
 
-use crate::batch::{Batch, EncodedBatch, Purpose, operations};
+use crate::batch::{Batch, EncodedBatch, OperationKind, Purpose, operations};
 use crate::codec::length_u32;
 use crate::compaction::Demand;
 use crate::error::{Error, Limit};
@@ -307,15 +307,21 @@ impl Writer {
         let sequence_last = appended.sequence_first + u64::from(count) - 1;
         let digests = batches.iter().flat_map(|batch| batch.digests.iter().copied());
         let mut recent = store.recent.begin(appended.sequence_first);
+        // Held during the insert, so that a sampled key is not looked up before its entry exists.
+        let mut written_keys = store.written_keys.lock();
         let written = operations(appended.operations).zip(digests).map(|(operation, digest)| {
             let operation = operation.expect("a batch encodes what it decodes");
             store.cache.invalidate_row(&operation.key, sequence_last);
             if let Some(recent) = &mut recent {
                 recent.push(&operation.key);
             }
+            if operation.kind != OperationKind::Delete {
+                written_keys.note(&operation.key);
+            }
             operation.into_logged(appended.begin, digest)
         });
         tree.active.insert(appended.sequence_first, written, &*store.merge);
+        drop(written_keys);
         assert!(tree.active.sequence_last() == sequence_last, "log and memtable agree");
         if let Some(recent) = recent {
             store.recent.add(recent);
