@@ -162,7 +162,15 @@ impl Moves {
         }
         let (dc, keyspaces) = (cluster.own_dc(), cluster.view().sets_digest());
         let progress = self
-            .with_transfers(move |moves, of| moves.inner.taken_over.progress(dc, &of.incoming))
+            .with_transfers(move |moves, of| {
+                let mut progress: MoveProgress = moves.inner.taken_over.progress(dc, &of.incoming);
+                if moves.inner.deps.replica.is_refusing() {
+                    // A full node would fail the writes of a joint partition. Moves for unused factors continue.
+                    let unused = of.incoming.iter().filter(|of| of.trees.is_empty());
+                    progress.copied = unused.map(|of| of.partition).collect();
+                }
+                progress
+            })
             .await;
         // A keyspace that was created meanwhile may not be copied.
         if cluster.view().sets_digest() == keyspaces { progress } else { MoveProgress::default() }

@@ -1,6 +1,7 @@
 //! Tracks the hint backlog of each target.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::{MonoTime, WallTime};
@@ -33,6 +34,8 @@ pub(super) struct Backlog {
     unwritten: Mutex<BTreeMap<WallTime, usize>>,
     /// Until this time, the target is left out of relayed deliveries to other nodes of its datacenter.
     excluded_until: Mutex<MonoTime>,
+    /// Whether the node has reported a storage failure, such as a full disk, and has stored no hinted value since.
+    pub(super) is_refusing: AtomicBool,
     /// Notified when a hint is added or an operator requests a replay.
     wake: Notify,
 }

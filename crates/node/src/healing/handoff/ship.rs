@@ -3,17 +3,20 @@
 //! Keys and digests are offered first. Only the records that the node asks for follow, in small messages, because a large one would
 //! keep its CPUs from requests for milliseconds.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::merkle::record_digest;
 use atoll_protocol::wan::{Class, Traffic};
-use atoll_protocol::wire::{Extended, HandoffReply, HandoffRequest, PeerReply, PeerRequest};
+use atoll_protocol::wire::{
+    Extended, Failure, HandoffReply, HandoffRequest, PeerReply, PeerRequest,
+};
 use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::Handoff;
-use crate::healing::repair::{RecordBatch, scope_of_keys};
+use crate::healing::repair::{RecordBatch, is_deletion, scope_of_keys};
 use crate::mutants::{Mutant, seeded_bug};
 
 /// The longest wait for a reply without progress.
@@ -82,6 +85,9 @@ impl Handoff {
             .zip(&mut results)
             .filter(|((_, record), result)| **result == Shipped::Failed && !record.is_empty());
         let mut wanted = Vec::from_iter(wanted);
+        if self.inner.backlogs.of(route.relay).is_refusing.load(Ordering::Relaxed) {
+            wanted = self.probe(route, wanted).await;
+        }
         let messages = wanted.chunks_mut(DELIVERED_AT_ONCE);
         if self.inner.peers.has_receipts(route.relay) {
             join_all(Vec::from_iter(messages.map(|message| self.deliver(route, message)))).await;
@@ -93,6 +99,24 @@ impl Handoff {
             }
         }
         results
+    }
+
+    /// Tests with the oldest value whether a node has space again. Returns the records to deliver: only deletions if it has none.
+    async fn probe<'a>(
+        &self,
+        route: &Route,
+        mut wanted: Vec<(&'a Keyed, &'a mut Shipped)>,
+    ) -> Vec<(&'a Keyed, &'a mut Shipped)> {
+        let Some(at) = wanted.iter().position(|((_, record), _)| !is_deletion(record)) else {
+            return wanted;
+        };
+        let mut oldest = [wanted.remove(at)];
+        if self.deliver(route, &mut oldest).await {
+            self.inner.backlogs.of(route.relay).is_refusing.store(false, Ordering::Relaxed);
+        } else {
+            wanted.retain(|((_, record), _)| is_deletion(record));
+        }
+        wanted
     }
 
     /// Delivers one message and sets its results. Returns whether it was accepted.
@@ -139,6 +163,9 @@ impl Handoff {
                 ))
             }
             PeerReply::Failed(failure) => {
+                if matches!(failure, Failure::Storage { .. }) {
+                    inner.backlogs.of(route.relay).is_refusing.store(true, Ordering::Relaxed);
+                }
                 tracing::warn!(target = %inner.cluster.view().label(route.relay), %failure, "hints were refused; trying again");
                 None
             }

@@ -79,6 +79,9 @@ impl Initiator {
         }
         let mut equal = compared.equal;
         for partition in compared.differing {
+            if self.local.replica.is_refusing() {
+                break; // The caller retries. Meanwhile, anti-entropy brings deletions.
+            }
             self.counters.increment(Counter::PartitionsDiffered);
             let pace = self.step(peer);
             match self.repair_soon(peer, MerkleTreeId { sets: group, partition }, urgency).await {

@@ -3,6 +3,7 @@
 use atoll_protocol::time::MonoTime;
 
 use super::owned::MerkleTreeId;
+use super::space::PartialRepairs;
 
 /// The trees to compare with one peer outside the regular round.
 #[derive(Default)]
@@ -12,6 +13,7 @@ pub(super) struct Due {
     pub(super) later_at: MonoTime,
     /// The errors that caused retries and have not been reported yet.
     pub(super) errors: Vec<String>,
+    pub(super) partial: PartialRepairs,
 }
 
 impl Due {
@@ -25,6 +27,9 @@ impl Due {
     /// Postpones `trees`, and all previously postponed ones, until `at`.
     pub(super) fn postpone(&mut self, trees: &[MerkleTreeId], at: MonoTime) {
         self.later.extend(trees);
+        // Every refused put postpones its tree again.
+        self.later.sort();
+        self.later.dedup();
         self.later_at = at;
     }
 
@@ -50,7 +55,7 @@ mod tests {
             |partition| MerkleTreeId { sets: PlacementGroup(1), partition: Partition(partition) };
         let at = MonoTime::from_nanos;
         let mut due =
-            Due { now: vec![tree(1)], later: vec![tree(2)], later_at: at(10), errors: Vec::new() };
+            Due { now: vec![tree(1)], later: vec![tree(2)], later_at: at(10), ..Due::default() };
         due.wake(at(9));
         assert_eq!((due.now.clone(), due.len()), (vec![tree(1)], 2));
         due.wake(at(10));

@@ -28,6 +28,7 @@ use super::pages::{TransferPlan, cut, transfer};
 use super::purged::Repaired;
 use super::ranges::is_within;
 use super::records::{Joined, split};
+use super::space::{Accepts, Intake, Roots};
 use super::state::Initiator;
 use super::traffic::scope_of_request;
 use crate::cluster::net::CallError;
@@ -44,6 +45,9 @@ pub(super) struct Compared {
     pub(super) equal: Vec<Partition>,
     /// Whether the purge frontiers differ in any of the partitions.
     pub(super) frontiers_differ: bool,
+    /// The roots of the `differing` partitions.
+    pub(super) roots: Vec<(Partition, Roots)>,
+    pub(super) intake: Intake,
 }
 
 impl Initiator {
@@ -55,7 +59,7 @@ impl Initiator {
         partitions: Vec<Partition>,
     ) -> Result<Compared, RepairError> {
         let request = RepairRequest::Roots { sets: group, partitions: partitions.clone() };
-        let reply = self.ask(peer, request, Bytes::new()).await?.0;
+        let (reply, payload) = self.ask(peer, request, Bytes::new()).await?;
         let RepairReply::Roots { roots: theirs, frontiers, .. } = reply else {
             return Err(unexpected());
         };
@@ -66,12 +70,12 @@ impl Initiator {
         let ours = self.local.roots(group, partitions.clone()).await?;
         let frontiers_differ = self.local.frontiers_digest(group, &partitions) != frontiers;
         let pairs = partitions.into_iter().zip(ours.into_iter().zip(theirs));
-        let (differing, equal): (Vec<_>, Vec<_>) =
-            pairs.partition(|(_, (our, their))| our != their);
-        let names =
-            |pairs: Vec<(Partition, (u64, u64))>| pairs.into_iter().map(|(of, _)| of).collect();
-        let (differing, equal) = (names(differing), names(equal));
-        Ok(Compared { differing, equal, frontiers_differ })
+        let (roots, equal): (Vec<_>, Vec<_>) = pairs.partition(|(_, (our, their))| our != their);
+        let names = |pairs: &[(Partition, Roots)]| pairs.iter().map(|(of, _)| *of).collect();
+        let (differing, equal) = (names(&roots), names(&equal));
+        let intake =
+            Intake { ours: Accepts::of(&self.local.replica), theirs: Accepts::decode(&payload) };
+        Ok(Compared { differing, equal, frontiers_differ, roots, intake })
     }
 
     /// Compares one partition with `peer` and repairs what differs. The result lists what either side still refused as purged.
@@ -108,21 +112,22 @@ impl Initiator {
         peer: NodeIndex,
         tree: MerkleTreeId,
     ) -> Result<Repaired, RepairError> {
-        let repaired = self.repair_difference(peer, tree).await?;
+        let repaired = self.repair_difference(peer, tree, Intake::EVERYTHING).await?;
         if !repaired.has_purged() {
             return Ok(repaired);
         }
         let scope = self.open_scope(peer, tree.sets, vec![tree.partition]).await?;
-        let repaired = self.repair_difference(peer, tree).await?;
+        let repaired = self.repair_difference(peer, tree, Intake::EVERYTHING).await?;
         self.settle_purged(peer, scope, tree.partition, &repaired).await?;
         Ok(repaired)
     }
 
-    /// Transfers the records that either side lacks.
-    async fn repair_difference(
+    /// Transfers the records that either side lacks and accepts.
+    pub(super) async fn repair_difference(
         &self,
         peer: NodeIndex,
         tree: MerkleTreeId,
+        intake: Intake,
     ) -> Result<Repaired, RepairError> {
         let MerkleTreeId { sets: group, partition } = tree;
         let request = RepairRequest::Leaves { sets: group, partition };
@@ -135,8 +140,10 @@ impl Initiator {
         let ours = self.local.tree(group, partition).await?;
         let is_empty = |leaf: &Leaf| ours.leaves().get(usize::from(leaf.0)) == Some(&0);
         let (lacking, differing) = ours.differing(&theirs).partition::<Vec<_>, _>(is_empty);
-        self.fetch_everything((peer, tree), lacking, None, &mut repaired).await?;
-        self.repair_leaves((peer, tree), differing, &mut repaired).await?;
+        if intake.ours == Accepts::Everything {
+            self.fetch_everything((peer, tree), lacking, None, &mut repaired).await?;
+        }
+        self.repair_leaves((peer, tree), differing, intake, &mut repaired).await?;
         if repaired.fetched > 0 {
             self.schedule.pass_on(peer, tree);
         }
@@ -188,6 +195,7 @@ impl Initiator {
         &self,
         (peer, MerkleTreeId { sets: group, partition }): (NodeIndex, MerkleTreeId),
         leaves: Vec<Leaf>,
+        intake: Intake,
         repaired: &mut Repaired,
     ) -> Result<(), RepairError> {
         let mut after: Option<Bytes> = None;
@@ -207,10 +215,10 @@ impl Initiator {
                 self.local.holdings((group, partition), wanted, from, HOLDINGS_BYTES_MAX).await?;
             let (mut ours, more_ours) = page;
             after = cut((&mut ours, more_ours), (&mut theirs, more_theirs));
-            let TransferPlan { fetch, send } = transfer(&ours, &theirs)?;
-            self.fetch(peer, fetch, repaired).await?;
+            let TransferPlan { fetch, send } = transfer(&ours, &theirs)?.limited_to(intake);
+            self.fetch_accepted(peer, fetch, intake.ours, repaired).await?;
             if !seeded_bug(Mutant::RepairNeverSends) {
-                self.send(peer, send, repaired).await?;
+                self.send(peer, send, intake.theirs, repaired).await?;
             }
             if after.is_none() {
                 break;
@@ -243,11 +251,21 @@ impl Initiator {
         keys: Vec<Bytes>,
         repaired: &mut Repaired,
     ) -> Result<(), RepairError> {
+        self.fetch_accepted(peer, keys, Accepts::Everything, repaired).await
+    }
+
+    async fn fetch_accepted(
+        &self,
+        peer: NodeIndex,
+        keys: Vec<Bytes>,
+        accepts: Accepts,
+        repaired: &mut Repaired,
+    ) -> Result<(), RepairError> {
         for keys in keys.chunks(RECORDS_MAX) {
             let mut left = keys;
             while !left.is_empty() {
                 let request = RepairRequest::Fetch { keys: left.to_vec() };
-                let (reply, payload) = self.ask(peer, request, Bytes::new()).await?;
+                let (reply, payload) = self.ask(peer, request, accepts.encode()).await?;
                 let RepairReply::Records { lengths } = reply else { return Err(unexpected()) };
                 let (these, rest) = left.split_at_checked(lengths.len()).ok_or_else(unexpected)?;
                 if these.is_empty() {
@@ -269,6 +287,7 @@ impl Initiator {
         &self,
         peer: NodeIndex,
         keys: Vec<(Bytes, Option<u64>)>,
+        accepts: Accepts,
         repaired: &mut Repaired,
     ) -> Result<(), RepairError> {
         let mut keys = keys.into_iter().peekable();
@@ -287,7 +306,7 @@ impl Initiator {
                         })?;
                         let record = replica.read_encoded(&stored, ReadSource::Disk)?;
                         let lacks = |record: &Bytes| Some(record_digest(record)) != *theirs;
-                        match record.filter(lacks) {
+                        match record.filter(lacks).filter(|record| accepts.includes(record)) {
                             Some(record) if record.len() > PIECE_BYTES_MAX => {
                                 long = Some((stored, record));
                             }

@@ -47,6 +47,7 @@ mod plan;
 mod pending;
 mod pieces;
 mod due;
+mod space;
 mod progress;
 mod claims;
 mod records;
@@ -95,6 +96,7 @@ pub use pace::Urgency;
 pub use ranges::{runs_of, tokens_of};
 pub use records::RecordBatch;
 pub(crate) use records::split;
+pub(crate) use space::is_deletion;
 pub(crate) use sync::Syncs;
 pub(crate) use traffic::{scope_of_keys, scope_of_reply, scope_of_request};
 

@@ -4,6 +4,7 @@ use atoll_protocol::merkle::{Difference, Holding, compare};
 use bytes::Bytes;
 
 use super::error::{RepairError, unexpected};
+use super::space::{Accepts, Intake};
 
 /// The records of a page to fetch and to send.
 #[derive(Default)]
@@ -11,6 +12,20 @@ pub(super) struct TransferPlan {
     pub(super) fetch: Vec<Bytes>,
     /// Keys to send, with the digest of the record that the peer has.
     pub(super) send: Vec<(Bytes, Option<u64>)>,
+}
+
+impl TransferPlan {
+    /// Leaves out the keys that a full replica lacks: not even their deletions would free space there.
+    pub(super) fn limited_to(mut self, intake: Intake) -> Self {
+        if intake.ours == Accepts::Deletions {
+            let shared = self.send.iter().filter(|(_, theirs)| theirs.is_some());
+            self.fetch = shared.map(|(key, _)| key.clone()).collect();
+        }
+        if intake.theirs == Accepts::Deletions {
+            self.send.retain(|(_, theirs)| theirs.is_some());
+        }
+        self
+    }
 }
 
 /// Plans the transfers after which both sides hold the joined records.
@@ -55,6 +70,17 @@ mod tests {
         let holding =
             |key: &&'static str| Holding { key: Bytes::from_static(key.as_bytes()), digest: 1 };
         keys.iter().map(holding).collect()
+    }
+
+    #[test]
+    fn a_full_replica_supplies_everything_and_receives_no_new_keys() {
+        let mut theirs = page(&["both", "theirs"]);
+        theirs[0].digest = 2;
+        let plan = |intake| transfer(&page(&["both", "ours"]), &theirs).unwrap().limited_to(intake);
+        let here = plan(Intake { ours: Accepts::Deletions, ..Intake::EVERYTHING });
+        assert_eq!((here.fetch, here.send.len()), (vec![Bytes::from("both")], 2));
+        let there = plan(Intake { theirs: Accepts::Deletions, ..Intake::EVERYTHING });
+        assert_eq!((there.fetch.len(), there.send), (2, vec![(Bytes::from("both"), Some(2))]));
     }
 
     /// Keys beyond the end of the shorter page are left for the next pages.

@@ -16,6 +16,7 @@ use super::due::Due;
 use super::error::RepairError;
 use super::owned::MerkleTreeId;
 use super::plan;
+use super::space::{Accepts, Intake, PartialRepairs, Roots};
 use super::state::Initiator;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
@@ -238,7 +239,12 @@ impl Initiator {
                 let tree_of =
                     |partition: &Partition| MerkleTreeId { sets: group, partition: *partition };
                 self.divergences.clear(peer, equal.iter().map(tree_of));
-                equal.extend(self.repair_all(peer, group, compared.differing, due).await);
+                if compared.intake == Intake::EVERYTHING {
+                    due.partial = PartialRepairs::default();
+                    equal.extend(self.repair_all(peer, group, compared.differing, due).await);
+                } else {
+                    self.repair_partly(peer, group, compared.roots, compared.intake, due).await;
+                }
                 self.schedule.close_gaps(peer, equal.iter().map(tree_of));
                 if compared.frontiers_differ && !equal.is_empty() {
                     let levelled = self.compare_for_frontiers(peer, group, equal).await;
@@ -294,6 +300,51 @@ impl Initiator {
             self.rest_after(step).await;
         }
         repaired
+    }
+
+    /// Transfers what a full disk on either side allows, and postpones the rest (`space.rs`).
+    async fn repair_partly(
+        &self,
+        peer: NodeIndex,
+        group: PlacementGroup,
+        differing: Vec<(Partition, Roots)>,
+        intake: Intake,
+        due: &mut Due,
+    ) {
+        let mut waiting: Vec<MerkleTreeId> = Vec::new();
+        for (partition, roots) in differing {
+            let tree = MerkleTreeId { sets: group, partition };
+            waiting.push(tree);
+            if self.schedule.progress.is_paused()
+                || !due.partial.is_due(tree, (intake, roots), self.env.mono())
+            {
+                continue;
+            }
+            let Ok(_turn) = self.exchanges.acquire().await else { return };
+            if self.still_shared(peer, &[tree]).is_empty() {
+                continue;
+            }
+            self.counters.increment(Counter::PartitionsDiffered);
+            let step = self.step(peer);
+            match self.claimed(peer, partition, self.repair_difference(peer, tree, intake)).await {
+                Ok(_) => due.partial.note(tree, Some((intake, roots)), self.env.mono()),
+                Err(RepairError::Busy | RepairError::Gone) => due.now.extend(waiting.pop()),
+                Err(trouble) => {
+                    due.partial.note(tree, None, self.env.mono());
+                    due.errors.push(trouble.to_string());
+                }
+            }
+            self.rest_after(step).await;
+        }
+        if !waiting.is_empty() {
+            let full: NodeIndex =
+                if intake.ours == Accepts::Deletions { self.cluster.own() } else { peer };
+            let detail: String = format!(
+                "the disk of {} is full: it receives only deletions until space is freed",
+                self.cluster.view().label(full)
+            );
+            self.retry_later(peer, &waiting, &RepairError::Failed(detail), due);
+        }
     }
 
     /// Schedules a retry of `trees`. It is delayed if the error may persist, so that other trees make progress.

@@ -20,6 +20,7 @@ use super::owned::MerkleTreeId;
 use super::ranges::sets_of;
 use super::records::split;
 use super::scope::Opening;
+use super::space::Accepts;
 use super::state::Responder;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::pacer::WorkClass;
@@ -44,7 +45,8 @@ impl Responder {
         }
         let reply = match request {
             RepairRequest::Roots { sets: group, partitions } => {
-                self.answer_roots(from, group, partitions).await?
+                let reply = self.answer_roots(from, group, partitions).await?;
+                return Ok((reply, Accepts::of(&self.local.replica).encode()));
             }
             RepairRequest::Leaves { sets: group, partition } => {
                 self.leaves(group, partition).await?
@@ -67,11 +69,7 @@ impl Responder {
                 let request = PieceRequest { group, ranges, start, bytes_max, payload };
                 return self.piece(from, request).await;
             }
-            RepairRequest::Fetch { keys } => {
-                check_count(keys.len())?;
-                let (lengths, payload) = self.local.records(keys).await?;
-                return Ok((RepairReply::Records { lengths }, payload));
-            }
+            RepairRequest::Fetch { keys } => return self.fetch(keys, &payload).await,
             RepairRequest::Store { keys, lengths } => {
                 self.store(from, &keys, &lengths, payload).await?
             }
@@ -120,6 +118,18 @@ impl Responder {
             }
             _ => false,
         })
+    }
+
+    /// The records of `keys`, as far as the request's `payload` accepts them.
+    async fn fetch(
+        &self,
+        keys: Vec<Bytes>,
+        payload: &[u8],
+    ) -> Result<(RepairReply, Bytes), Failure> {
+        check_count(keys.len())?;
+        let (mut lengths, records) = self.local.records(keys).await?;
+        let records: Bytes = Accepts::decode(payload).filter(&mut lengths, records);
+        Ok((RepairReply::Records { lengths }, records))
     }
 
     /// Stores records although the purge frontier covers them.

@@ -100,6 +100,9 @@ impl Initiator {
             return Ok(false);
         }
         let _turn = self.transfers.acquire().await.map_err(|_| RepairError::Gone)?;
+        if replica.is_refusing() {
+            return Ok(false);
+        }
         partitions.sort_unstable();
         partitions.dedup();
         partitions.retain(|&partition| {
