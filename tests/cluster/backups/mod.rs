@@ -4,6 +4,7 @@ mod disasters;
 mod interrupted;
 mod parts;
 mod point_in_time;
+mod quotas;
 mod stores;
 
 use std::collections::BTreeSet;

@@ -27,7 +27,10 @@ pub type SampleKey = (Token, u64);
 #[non_exhaustive]
 pub struct Sample {
     entries: BTreeMap<SampleKey, Entry>,
+    /// The level of new entries. No entry has a lower one.
     level: u8,
+    /// The greatest size that an entry has had.
+    bytes_max: u32,
     /// Counts the changes of `entries`.
     revision: u64,
 }
@@ -47,9 +50,14 @@ impl Sample {
         self.revision
     }
 
+    /// Whether it has no entries.
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
     /// Whether `key` has an entry.
     pub fn contains(&self, key: SampleKey) -> bool {
-        self.entries.contains_key(&key)
+        self.may_contain(key) && self.entries.contains_key(&key)
     }
 
     /// Notes that `key` has `bytes` now. If that is only presumed, `unverified` is the stored key to look up.
@@ -65,6 +73,7 @@ impl Sample {
         }
         entry.unverified = unverified.map(Box::from);
         self.revision = entry.revision;
+        self.bytes_max = self.bytes_max.max(bytes);
         self.entries.insert(key, entry);
         if self.entries.len() > capacity {
             self.thin(capacity * 3 / 4);
@@ -73,7 +82,7 @@ impl Sample {
 
     /// Notes that `key` is no longer stored.
     pub fn remove(&mut self, key: SampleKey) {
-        self.revision += u64::from(self.entries.remove(&key).is_some());
+        self.revision += u64::from(self.may_contain(key) && self.entries.remove(&key).is_some());
     }
 
     /// Notes that the records with a token that `is_dropped` are no longer stored.
@@ -105,6 +114,7 @@ impl Sample {
         };
         entry.bytes = bytes.unwrap_or(0);
         entry.unverified = None;
+        self.bytes_max = self.bytes_max.max(entry.bytes);
         if bytes.is_none() || !entry.is_selected(key) {
             self.entries.remove(&key);
         }
@@ -122,6 +132,11 @@ impl Sample {
             }
         }
         (bytes / UNIT, keys / UNIT)
+    }
+
+    /// Spares most writes to a large keyspace the search: even the largest record would not be selected with this key.
+    fn may_contain(&self, (_, hash): SampleKey) -> bool {
+        hash % (1_u64 << self.level) < u64::from(self.bytes_max) + BIAS_BYTES
     }
 
     /// Raises the level until at most `count` entries are left.

@@ -241,7 +241,7 @@ impl Replica {
             RwLock::new(CurrentIncarnation::new(state.incarnation, state.minted, partitions));
         let count = env.parallelism().clamp(1, STRIPES_MAX);
         let purge_index = PurgeIndex::new(partitions, engine.options().memtable_bytes_max);
-        let sizes = sizes::Samples::new(env.machine_wall().as_micros());
+        let sizes = sizes::Samples::new(env.machine_wall().as_micros(), partitions, count);
         let inner = Arc::new(Inner {
             env,
             engine,

@@ -5,7 +5,8 @@
 //!
 //! Invariants
 //! - A write is noted after it can be read.
-//! - The lock is never held while the disk is read.
+//! - Each stripe has its own samples and lock, so stripes never wait for each other.
+//! - No lock is held while the disk is read.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -13,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::quota::{Sample, SampleKey};
-use atoll_protocol::token::Token;
+use atoll_protocol::token::{Partitions, Token};
 use atoll_storage::ScanLimit;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -24,18 +25,33 @@ use super::{Replica, ReplicaError, StoredKey};
 /// The entries that the keyspaces with data share: about 20 MiB.
 const ENTRIES_TOTAL: usize = 1 << 18;
 
-/// The least capacity of a sample: a standard error of about 6%.
-const ENTRIES_MIN: usize = 512;
+/// The least capacity of a sample. With 16 stripes, it applies from 256 keyspaces.
+const ENTRIES_MIN: usize = 64;
 
-/// The greatest capacity of a sample: a standard error of about 1.5%.
-const ENTRIES_MAX: usize = 8_192;
+/// The greatest capacity of a sample: a standard error of about 2%.
+const ENTRIES_MAX: usize = 4_096;
+
+/// A lookup may have to read and join values, so it counts once more for each of these lengths.
+const LOOKUP_BYTES: u32 = 16 << 10;
 
 pub(super) struct Samples {
     /// Differs between nodes, so that their errors average out.
     seed: u64,
-    by_keyspace: Mutex<BTreeMap<KeyspaceId, Sample>>,
+    partitions: Partitions,
+    shards: Box<[Mutex<Shard>]>,
     /// Whether the startup pass has ended.
     is_complete: AtomicBool,
+}
+
+/// The samples of one stripe. Aligned so that stripes share no cache line.
+#[derive(Default)]
+#[repr(align(128))]
+struct Shard {
+    by_keyspace: BTreeMap<KeyspaceId, Sample>,
+    /// The entries that its samples share.
+    entries_total: usize,
+    /// The number of samples with entries.
+    occupied: usize,
 }
 
 /// What a write has stored, with its length.
@@ -54,9 +70,22 @@ pub(super) struct RecordSize {
     bytes: u32,
 }
 
+impl Shard {
+    /// Calls `update` with the sample of `keyspace` and its capacity.
+    fn update(&mut self, keyspace: KeyspaceId, update: impl FnOnce(&mut Sample, usize)) {
+        let share: usize = self.entries_total / self.occupied.max(1);
+        let sample: &mut Sample = self.by_keyspace.entry(keyspace).or_default();
+        self.occupied -= usize::from(!sample.is_empty());
+        update(sample, share.clamp(ENTRIES_MIN, ENTRIES_MAX));
+        self.occupied += usize::from(!sample.is_empty());
+    }
+}
+
 impl Samples {
-    pub(super) fn new(seed: u64) -> Self {
-        Self { seed, by_keyspace: Mutex::default(), is_complete: AtomicBool::new(false) }
+    pub(super) fn new(seed: u64, partitions: Partitions, stripes: usize) -> Self {
+        let shard = || Shard { entries_total: ENTRIES_TOTAL / stripes, ..Shard::default() };
+        let shards = (0..stripes).map(|_| Mutex::new(shard())).collect();
+        Self { seed, partitions, shards, is_complete: AtomicBool::new(false) }
     }
 
     /// Describes a record of `length` bytes under a `stored` key.
@@ -70,16 +99,13 @@ impl Samples {
 
     /// Notes the writes of a successful batch.
     pub(super) fn note(&self, writes: impl IntoIterator<Item = (Bytes, Stored)>) {
-        let mut samples = self.by_keyspace.lock();
         for (key, stored) in writes {
             let length: usize = match stored {
                 Stored::Record(length) | Stored::Operand(length) => length,
                 Stored::Nothing => 0,
             };
             let Some(size) = self.describe(&key, length as u64) else { continue };
-            let capacity: usize = capacity(samples.len());
-            let sample: &mut Sample = samples.entry(size.keyspace).or_default();
-            match stored {
+            self.update(size, |sample, capacity| match stored {
                 Stored::Nothing => sample.remove(size.key),
                 Stored::Operand(_) if sample.contains(size.key) => {
                     sample.set(size.key, size.bytes, Some(&*key), capacity)
@@ -87,13 +113,13 @@ impl Samples {
                 Stored::Record(_) | Stored::Operand(_) => {
                     sample.set(size.key, size.bytes, None, capacity)
                 }
-            }
+            });
         }
     }
 
     /// Notes an ingested record, unless a write, which is usually newer, has been sampled.
     pub(super) fn note_ingested(&self, size: RecordSize) {
-        self.update(size.keyspace, |sample, capacity| {
+        self.update(size, |sample, capacity| {
             if !sample.contains(size.key) {
                 sample.set(size.key, size.bytes, None, capacity);
             }
@@ -109,9 +135,11 @@ impl Samples {
             let next: usize = sorted.partition_point(|range| range.end <= head.as_slice());
             sorted.get(next).is_some_and(|range| range.start <= head.as_slice())
         };
-        let keyspaces: Vec<KeyspaceId> = self.by_keyspace.lock().keys().copied().collect();
-        for keyspace in keyspaces {
-            self.update(keyspace, |sample, _| sample.remove_tokens(is_dropped));
+        for shard in &self.shards {
+            let keyspaces: Vec<KeyspaceId> = shard.lock().by_keyspace.keys().copied().collect();
+            for keyspace in keyspaces {
+                shard.lock().update(keyspace, |sample, _| sample.remove_tokens(is_dropped));
+            }
         }
     }
 
@@ -120,42 +148,69 @@ impl Samples {
         self.is_complete.store(true, Ordering::Release);
     }
 
-    fn update<T>(&self, keyspace: KeyspaceId, update: impl FnOnce(&mut Sample, usize) -> T) -> T {
-        let mut samples = self.by_keyspace.lock();
-        let capacity: usize = capacity(samples.len());
-        update(samples.entry(keyspace).or_default(), capacity)
+    /// Updates the sample that `record` belongs to.
+    fn update(&self, record: RecordSize, update: impl FnOnce(&mut Sample, usize)) {
+        let stripe: usize =
+            self.partitions.partition_of(record.key.0).0 as usize % self.shards.len();
+        if let Some(shard) = self.shards.get(stripe) {
+            shard.lock().update(record.keyspace, update);
+        }
+    }
+
+    fn estimate(&self, keyspace: KeyspaceId, counts: impl Fn(Token) -> bool) -> (u64, u64) {
+        self.shards
+            .iter()
+            .filter_map(|shard| {
+                shard.lock().by_keyspace.get(&keyspace).map(|of| of.estimate(&counts))
+            })
+            .fold((0, 0), |sum, (bytes, keys)| (sum.0 + bytes, sum.1 + keys))
     }
 }
 
 impl Replica {
-    /// The [revision](Sample::revision) of each keyspace that has had records; `None` during the startup pass.
+    /// The summed [revisions](Sample::revision) of each keyspace that has had records; `None` during the startup pass.
     pub(crate) fn size_revisions(&self) -> Option<BTreeMap<KeyspaceId, u64>> {
         let sizes: &Samples = &self.inner.sizes;
-        sizes.is_complete.load(Ordering::Acquire).then(|| {
-            sizes.by_keyspace.lock().iter().map(|(id, sample)| (*id, sample.revision())).collect()
-        })
+        if !sizes.is_complete.load(Ordering::Acquire) {
+            return None;
+        }
+        let mut sums: BTreeMap<KeyspaceId, u64> = BTreeMap::new();
+        for shard in &sizes.shards {
+            let shard = shard.lock();
+            for (keyspace, sample) in &shard.by_keyspace {
+                *sums.entry(*keyspace).or_default() += sample.revision();
+            }
+        }
+        Some(sums)
     }
 
-    /// The bytes and the number of the records with a token that `counts`. Blocks on disk for at most `lookups` keys.
+    /// The bytes and the number of the records with a token that `counts`.
     pub(crate) fn estimate_size(
         &self,
         keyspace: KeyspaceId,
-        lookups: usize,
         counts: impl Fn(Token) -> bool,
     ) -> (u64, u64) {
+        self.inner.sizes.estimate(keyspace, counts)
+    }
+
+    /// Looks up at most `lookups` presumed sizes. Each `round` begins with another stripe. Blocks on disk.
+    pub(crate) fn verify_sizes(&self, keyspace: KeyspaceId, mut lookups: usize, round: usize) {
         let sizes: &Samples = &self.inner.sizes;
-        let pending = sizes.by_keyspace.lock().get(&keyspace).map(|of| of.unverified(lookups));
-        let Some(pending) = pending else { return (0, 0) };
-        for (revision, key, stored) in pending {
-            // A damaged record keeps its presumed size, and the scrub reports it.
-            if let Ok(length) = self.inner.engine.length(&stored) {
-                let size = length.and_then(|length| sizes.describe(&stored, length));
-                sizes.update(keyspace, |sample, _| {
-                    sample.verify(key, revision, size.map(|of| of.bytes))
-                });
+        let count: usize = sizes.shards.len();
+        for shard in sizes.shards.iter().cycle().skip(round % count).take(count) {
+            let pending = shard.lock().by_keyspace.get(&keyspace).map(|of| of.unverified(lookups));
+            for (revision, key, stored) in pending.unwrap_or_default() {
+                // A damaged record keeps its presumed size, and the scrub reports it.
+                let Ok(length) = self.inner.engine.length(&stored) else { continue };
+                let bytes: Option<u32> =
+                    length.and_then(|length| sizes.describe(&stored, length)).map(|of| of.bytes);
+                shard.lock().update(keyspace, |sample, _| sample.verify(key, revision, bytes));
+                lookups = lookups.saturating_sub(1 + (bytes.unwrap_or(0) / LOOKUP_BYTES) as usize);
+                if lookups == 0 {
+                    return;
+                }
             }
         }
-        sizes.update(keyspace, |sample, _| sample.estimate(counts))
     }
 
     /// Samples about `bytes_max` of stored keys from the token `start`, after the key `after`. Returns them, and whether more
@@ -183,7 +238,7 @@ impl Replica {
         };
         for (stored, length) in &entries {
             let Some(size) = sizes.describe(stored, *length) else { continue };
-            sizes.update(size.keyspace, |sample, capacity| {
+            sizes.update(size, |sample, capacity| {
                 let unverified: Option<&[u8]> = (self.sequence() != sequence).then_some(&**stored);
                 sample.set(size.key, size.bytes, unverified, capacity);
             });
@@ -192,7 +247,27 @@ impl Replica {
     }
 }
 
-/// The capacity of each sample, if there are that many `samples`.
-fn capacity(samples: usize) -> usize {
-    (ENTRIES_TOTAL / samples.max(1)).clamp(ENTRIES_MIN, ENTRIES_MAX)
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KEYSPACE: KeyspaceId = KeyspaceId(7);
+
+    /// A record of 100 bytes in one of 16 partitions.
+    fn write(partition: u64) -> (Bytes, Stored) {
+        (StoredKey::before(Token(partition << 60), KEYSPACE).bytes().clone(), Stored::Record(84))
+    }
+
+    #[test]
+    fn stripes_have_separate_samples_that_add_up() {
+        let samples = Samples::new(1, Partitions::new(16).unwrap(), 4);
+        let occupied = || Vec::from_iter(samples.shards.iter().map(|shard| shard.lock().occupied));
+        samples.note([1, 5, 14].map(write));
+        assert_eq!(occupied(), [0, 1, 1, 0]);
+        assert_eq!(samples.estimate(KEYSPACE, |_| true), (300, 3));
+        let Range { start, end } = StoredKey::range((Token(5 << 60), Token(u64::MAX)));
+        samples.note_dropped(std::slice::from_ref(&(start.as_slice()..end.as_slice())));
+        assert_eq!(occupied(), [0, 1, 0, 0]);
+        assert_eq!(samples.estimate(KEYSPACE, |_| true), (100, 1));
+    }
 }

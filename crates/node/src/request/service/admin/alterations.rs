@@ -52,13 +52,11 @@ impl AdminService {
         settings
             .check_extended()
             .map_err(|refusal| Invalid::Keyspace { detail: refusal.to_string() })?;
-        if settings.quota_bytes > Some(0) {
-            let view = self.parts.deps.cluster.view();
-            if view.topology.cluster_version() < ClusterVersion::V4
-                && self.parts.epochs.upgrade_status(&view.topology).is_founding
-            {
-                return Err(self.parts.not_serving("the new cluster has not finalized itself yet"));
-            }
+        let view = self.parts.deps.cluster.view();
+        // The first decision of a new cluster also finalizes it, at the version that all its nodes support.
+        let is_new: bool =
+            !view.topology.has_known_voters() && self.parts.epochs.is_founding(&view.topology);
+        if settings.quota_bytes > Some(0) && !is_new {
             view.topology
                 .require_version(ClusterVersion::V4, "a storage quota")
                 .map_err(|refusal| Invalid::Keyspace { detail: refusal.to_string() })?;

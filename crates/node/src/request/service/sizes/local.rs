@@ -20,6 +20,8 @@ pub(super) struct LocalSizes {
     owned: BTreeMap<u64, (Vec<bool>, u64)>,
     /// The revisions of the samples before the last measurement.
     revisions: BTreeMap<KeyspaceId, u64>,
+    /// Counts the measurements.
+    round: usize,
 }
 
 impl LocalSizes {
@@ -29,6 +31,7 @@ impl LocalSizes {
             basis: None,
             owned: BTreeMap::new(),
             revisions: BTreeMap::new(),
+            round: 0,
         }
     }
 
@@ -49,6 +52,7 @@ impl LocalSizes {
             view.in_use.iter().map(|keyspace| keyspace.id).collect()
         };
         self.revisions = revisions;
+        self.round += 1;
         let partitions: Partitions = replica.partitions();
         for keyspace in changed.iter().filter_map(|id| view.in_use.by_id(*id)) {
             let (owned, count) =
@@ -62,8 +66,8 @@ impl LocalSizes {
                 });
             let is_owned =
                 |token: Token| owned.get(partitions.partition_of(token).0 as usize) == Some(&true);
-            let (bytes, keys) =
-                replica.estimate_size(keyspace.id, LOOKUPS.div_ceil(changed.len()), is_owned);
+            replica.verify_sizes(keyspace.id, LOOKUPS.div_ceil(changed.len()), self.round);
+            let (bytes, keys) = replica.estimate_size(keyspace.id, is_owned);
             self.table.set(keyspace.id, Share::new(bytes, keys, *count));
         }
         Some(self.table.since(known))

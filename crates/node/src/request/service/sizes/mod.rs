@@ -9,7 +9,9 @@ mod local;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use atoll_protocol::change::RestoreMarker;
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::quota::{self, Share, SizeCursor, WARNING_PERCENT};
@@ -17,7 +19,6 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::Topology;
 use atoll_protocol::wire::Failure;
 use atoll_protocol::wire::methods::KeyspaceSize;
-use parking_lot::RwLock;
 use tokio::sync::{Mutex, oneshot};
 
 use super::ServiceParts;
@@ -27,12 +28,16 @@ use crate::telemetry::conditions::ConditionKind;
 use exchange::Exchange;
 pub(super) use exchange::PollSizes;
 
+/// The longest wait of a report for new sizes, so that a hanging node hardly delays it.
+const REFRESH_WAIT_MAX: Duration = Duration::from_secs(1);
+
 pub(super) struct Sizes {
     parts: Arc<ServiceParts>,
     pub(super) exchange: Exchange,
     /// The cursor and the earliest time of the next fetch. Locked during a fetch.
     next_fetch: Mutex<(SizeCursor, MonoTime)>,
-    known: RwLock<BTreeMap<KeyspaceId, Known>>,
+    /// Replaced only during a fetch.
+    known: ArcSwap<BTreeMap<KeyspaceId, Known>>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -48,7 +53,7 @@ impl Sizes {
             parts: parts.clone(),
             exchange: Exchange::new(parts.clone()),
             next_fetch: Mutex::default(),
-            known: RwLock::default(),
+            known: ArcSwap::default(),
         });
         parts.deps.tasks.spawn_until_stopped("quotas", sizes.clone().watch_quotas());
         sizes
@@ -62,7 +67,9 @@ impl Sizes {
             return Ok(());
         };
         // A backup may be larger than its quota, which a resumed restore has already set.
-        if RestoreMarker::in_grants(topology.grants_of(keyspace.id)).is_some() {
+        // A client with the `administer` grant can add a marker, but loses its access if that is the only grant.
+        let sole_grant = topology.grants_of(keyspace.id).filter(|grants| grants.len() == 1);
+        if RestoreMarker::in_grants(sole_grant).is_some() {
             return Ok(());
         }
         Err(quota::exceeded(&keyspace.name, size.bytes, quota))
@@ -70,7 +77,7 @@ impl Sizes {
 
     /// The last known size of `keyspace`.
     pub(super) fn get(&self, topology: &Topology, keyspace: KeyspaceId) -> Option<KeyspaceSize> {
-        let Known { total, full_at } = *self.known.read().get(&keyspace)?;
+        let Known { total, full_at } = *self.known.load().get(&keyspace)?;
         let mut size = KeyspaceSize::new(total.bytes, total.keys);
         size.is_full = topology
             .quota(keyspace)
@@ -85,7 +92,8 @@ impl Sizes {
             this.fetch().await;
             drop(done);
         });
-        _ = self.parts.deps.env.until(deadline, finished).await;
+        let env = &self.parts.deps.env;
+        _ = env.until(deadline.min(env.mono().after(REFRESH_WAIT_MAX)), finished).await;
     }
 
     async fn watch_quotas(self: Arc<Self>) {
@@ -122,17 +130,18 @@ impl Sizes {
 
     fn adopt(&self, rows: Vec<(KeyspaceId, Share)>) {
         let view = self.parts.deps.cluster.view();
-        let mut all = self.known.write();
+        let mut all: BTreeMap<KeyspaceId, Known> = (**self.known.load()).clone();
         for (keyspace, total) in rows {
             all.entry(keyspace).or_default().total = total;
         }
-        for (keyspace, known) in &mut *all {
+        for (keyspace, known) in &mut all {
             let Known { total, full_at } = *known;
             known.full_at = view
                 .topology
                 .quota(*keyspace)
                 .filter(|quota| quota::is_full(total.bytes, *quota, full_at));
         }
+        self.known.store(Arc::new(all));
     }
 
     /// Only the collector warns, so that status has one notice. It names no keyspace, because every client can read it.
