@@ -381,6 +381,7 @@ impl Engine {
             value_file_bytes: values.values().map(|live| live.file.bytes()).sum(),
             value_live_bytes: values.values().map(|live| live.live_bytes).sum(),
             values: ValueSizes::of(&tree.version),
+            hidden_bytes: self.reclaimer.hidden_bytes(&tree.version),
             memtable_bytes: tree.memtables().map(|memtable| memtable.bytes()).sum(),
             memtables_sealed: tree.sealed.len() as u64,
             wal_bytes: self.writer.log_bytes(),

@@ -92,10 +92,11 @@ fn level_of(key: &[u8]) -> u32 {
     xxh3_64(key).trailing_zeros()
 }
 
-/// The bytes of the entries that are much longer than the first.
+/// The bytes of the longest entry, if it is much longer than the first. Not their sum: one hot key of varying size would be
+/// multiplied by its sample weight, and start passes that free little.
 fn hidden_bytes(sizes: &[u64]) -> u64 {
     let limit: u64 = sizes.first().map_or(0, |newest| newest.saturating_mul(SHRINK_FACTOR));
-    sizes.iter().filter(|bytes| **bytes > limit).sum()
+    sizes.iter().copied().filter(|bytes| *bytes > limit).max().unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -114,7 +115,7 @@ mod tests {
         assert_eq!(shrinks.add(written(0..1_000), |_| vec![600, 1_000]), 0);
         for growth in [1_000, 0] {
             let hot: WrittenKeys = written(std::iter::repeat_n(7, 1_000));
-            assert_eq!(shrinks.add(hot, |_| vec![4, 4, 1_000]), growth);
+            assert_eq!(shrinks.add(hot, |_| vec![4, 900, 4, 1_000]), growth);
         }
         assert_eq!(shrinks.refresh(|_| vec![4]), 0);
     }

@@ -13,6 +13,9 @@ use crate::version::Version;
 
 use super::health::Status;
 
+/// At least this fraction of the referenced bytes counts as live, because a smaller one is within the sampling error.
+const LIVE_FRACTION_MIN: u64 = 10;
+
 /// An engine's statistics since it was opened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -39,6 +42,8 @@ pub struct Statistics {
     pub value_live_bytes: u64,
     /// How much of that is sorted and compressed.
     pub values: ValueSizes,
+    /// Estimated bytes of tables and live values that deletions and much shorter values hide.
+    pub hidden_bytes: u64,
     /// Estimated bytes of all memtables.
     pub memtable_bytes: u64,
     /// Memtables waiting for a flush.
@@ -141,9 +146,13 @@ impl Statistics {
         ratio(all, self.written_bytes)
     }
 
-    /// Bytes of tables and value files per byte that is known to be alive. 0 for an empty store.
+    /// Bytes of tables and value files per live byte, as far as it is known or estimated. 0 for an empty store.
     pub fn space_amplification(&self) -> f64 {
-        ratio(self.table_bytes + self.value_file_bytes, self.table_bytes + self.value_live_bytes)
+        let referenced: u64 = self.table_bytes + self.value_live_bytes;
+        let live: u64 = referenced
+            .saturating_sub(self.hidden_bytes)
+            .max(referenced.div_ceil(LIVE_FRACTION_MIN));
+        ratio(self.table_bytes + self.value_file_bytes, live)
     }
 }
 
@@ -201,6 +210,7 @@ impl Counters {
             value_files: 0,
             value_file_bytes: 0,
             value_live_bytes: 0,
+            hidden_bytes: 0,
             values: ValueSizes::default(),
             memtable_bytes: 0,
             memtables_sealed: 0,

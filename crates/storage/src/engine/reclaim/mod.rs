@@ -30,6 +30,7 @@ use super::Engine;
 use super::sample::{Estimate, entry_sizes};
 use super::shrinks::{Shrinks, WrittenKeys};
 use super::store::Store;
+use super::tree::Tree;
 
 use policy::Evidence;
 
@@ -53,6 +54,16 @@ pub(super) struct Reclaimer {
     state: Mutex<State>,
     /// Whether all new garbage in value files counts as deleted data: after a range drop, and in the first interval.
     counts_all: AtomicBool,
+    /// Locked separately, so that statistics do not wait for lookups.
+    published: Mutex<Published>,
+}
+
+/// The latest estimate, for statistics.
+#[derive(Clone, Copy, Default)]
+struct Published {
+    hidden_bytes: u64,
+    /// The bytes of all tables and of the values that they pointed to, at that time.
+    referenced_bytes: u64,
 }
 
 #[derive(Default)]
@@ -68,6 +79,8 @@ struct State {
     value_garbage_bytes: u64,
     /// The counter of written bytes at the last call.
     written_bytes: u64,
+    /// The number of flushes, compactions and relocations at the last call.
+    units: u64,
     /// Intervals before another pass may start.
     intervals_left: u64,
 }
@@ -84,6 +97,12 @@ impl Engine {
         let mut written_keys: WrittenKeys = std::mem::take(&mut *store.written_keys.lock());
         let tree = store.tree.load_full();
         let sizes = |key: &[u8]| entry_sizes(&tree, key);
+        let counters = &store.counters;
+        let units: u64 =
+            counters.flushes.value() + counters.compactions.value() + counters.relocations.value();
+        if std::mem::replace(&mut state.units, units) != units {
+            state.refresh(&tree);
+        }
         let estimate = state.estimate.get_or_insert_with(|| {
             written_keys = store.deletions.rebuild(&tree);
             Estimate::default()
@@ -110,14 +129,19 @@ impl Engine {
             garbage_bytes_min: store.options.memtable_bytes_max / policy::MEMTABLE_FRACTION,
             is_full: !self.has_space_for(Purpose::Store),
         };
-        if self.compactor.is_reclaiming() || state.intervals_left > 0 && !evidence.is_full {
+        if self.compactor.is_reclaiming() {
             return None;
         }
-        // Ordinary compaction may have removed the garbage since it was sampled.
-        let State { estimate, shrinks, .. } = &mut *state;
-        let estimate = estimate.as_mut().filter(|_| evidence.is_due());
-        let garbage_bytes =
-            estimate.map_or(0, |estimate| estimate.refresh(&tree).max(shrinks.refresh(sizes)));
+        *self.reclaimer.published.lock() = Published {
+            // The reported sizes omit memtables, which may hold some of the garbage.
+            hidden_bytes: garbage_bytes.saturating_sub(memtable_bytes),
+            referenced_bytes: referenced_bytes(&tree.version),
+        };
+        if state.intervals_left > 0 && !evidence.is_full {
+            return None;
+        }
+        // The garbage may have changed since it was sampled.
+        let garbage_bytes: u64 = if evidence.is_due() { state.refresh(&tree) } else { 0 };
         if (Evidence { garbage_bytes, ..evidence }).is_due() {
             return Some(Reclaim::Everything);
         }
@@ -173,7 +197,18 @@ impl Reclaimer {
     /// For a store that was opened with `version`.
     pub(super) fn new(version: &Version) -> Reclaimer {
         let state = State { value_garbage_bytes: value_garbage(version), ..State::default() };
-        Reclaimer { state: Mutex::new(state), counts_all: AtomicBool::new(true) }
+        Reclaimer {
+            state: Mutex::new(state),
+            counts_all: AtomicBool::new(true),
+            published: Mutex::default(),
+        }
+    }
+
+    /// The latest estimate of the hidden bytes, less what compaction has removed since.
+    pub(super) fn hidden_bytes(&self, version: &Version) -> u64 {
+        let published: Published = *self.published.lock();
+        let removed: u64 = published.referenced_bytes.saturating_sub(referenced_bytes(version));
+        published.hidden_bytes.saturating_sub(removed)
     }
 
     /// Records that ranges were dropped.
@@ -183,6 +218,12 @@ impl Reclaimer {
 }
 
 impl State {
+    /// Looks the sampled keys up again; returns the new estimate.
+    fn refresh(&mut self, tree: &Tree) -> u64 {
+        let deleted: u64 = self.estimate.as_mut().map_or(0, |estimate| estimate.refresh(tree));
+        deleted.max(self.shrinks.refresh(|key| entry_sizes(tree, key)))
+    }
+
     /// Counts the new garbage in value files, as far as recent deletions and `deleted_keys` more explain it; `None` counts
     /// all of it. The rest comes from overwrites, which ordinary relocation handles.
     fn note_exposed(&mut self, version: &Version, deleted_keys: Option<u64>) {
@@ -210,4 +251,10 @@ fn stored_bytes(version: &Version) -> (u64, u64) {
 /// Bytes of value files that no table points to.
 fn value_garbage(version: &Version) -> u64 {
     version.values().values().map(|live| live.file.bytes().saturating_sub(live.live_bytes)).sum()
+}
+
+/// Bytes of all tables, and of the values that they point to.
+fn referenced_bytes(version: &Version) -> u64 {
+    let (tables, values) = stored_bytes(version);
+    tables + values - value_garbage(version)
 }
