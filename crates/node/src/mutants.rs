@@ -709,6 +709,11 @@ atoll_seeded_bug::mutants! {
     UnreadableTopologyIgnored = "unreadable-topology-ignored", "Atoll design", "P11", Tests("scenarios", "lifecycle::a_node_that_cannot"),
         "a node serves with outdated grants";
 
+    /// A put that fails in local storage is not forwarded (`request/service/put/forward`).
+    /// Circumstance: the coordinator cannot read the key's record.
+    DamagedPutNotForwarded = "damaged-put-not-forwarded", "Atoll 2026-12", "P9", Tests("scenarios", "requests::an_unreadable"),
+        "puts fail beside two intact replicas";
+
     /// A storage quota also refuses deletes (`request/service/put`).
     /// Circumstance: a keyspace is full.
     QuotaRefusesDeletes = "quota-refuses-deletes", "Atoll design", "P11", Tests("scenarios", "quotas::a_flood"),

@@ -275,7 +275,7 @@ impl World {
         deed(self, usize::from(node));
     }
 
-    fn set_faults(&self, number: usize, faults: DiskFaults) {
+    pub(crate) fn set_faults(&self, number: usize, faults: DiskFaults) {
         if let Some(member) = self.nodes.get(number) {
             member.disk.set_faults(faults);
         }

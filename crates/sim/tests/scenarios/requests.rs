@@ -2,6 +2,7 @@
 //! not depend on one schedule.
 
 use atoll_sim::plan::Mix;
+use atoll_sim::run::Drill;
 
 use crate::builder::Scenario;
 use crate::trouble::{bit_rot, disk_stall, failing_reads, kill};
@@ -113,6 +114,17 @@ fn a_failed_read_is_not_an_answer() {
         .during(4_000..8_000, failing_reads(0, 1_000))
         .seeds(1..=4)
         .run()
+        .all_had(&["disk read error"]);
+}
+
+/// With the mutant `damaged-put-not-forwarded`, this test violates I64.
+#[test]
+#[ignore = "slow"]
+fn an_unreadable_replica_forwards_its_puts() {
+    Scenario::nodes(3)
+        .busy_storage()
+        .seeds(1..=2)
+        .drill(Drill::UnreadableReplica)
         .all_had(&["disk read error"]);
 }
 

@@ -77,6 +77,7 @@ const WITNESSES: &[(&str, &str)] = &[
     ("light-clients-shed", "I57 an overload spares a light client"),
     ("full-link-unnoticed", "I58 an overloaded cluster can be operated"),
     ("quota-refuses-deletes", "I63 a quota stops growth and nothing else"),
+    ("damaged-put-not-forwarded", "I64 an unreadable replica fails no put"),
     ("new-leader-skips-count", "I59 dead records are purged after a change of leader"),
 ];
 

@@ -3,6 +3,7 @@
 //! A function that returns `None` has recorded a finding, and ends the drill.
 
 mod clocks;
+mod damage;
 mod dead_node;
 mod founders;
 mod newcomers;
@@ -52,6 +53,8 @@ pub enum Drill {
     ReturningFallback,
     /// Three nodes get a fourth while expired keys wait for their purge. `purge_after` must be about 20 s.
     NewPurgeLeaders,
+    /// One of three nodes cannot read its disk, and receives puts for stored keys. Memtables and caches must be small.
+    UnreadableReplica,
 }
 
 impl Drill {
@@ -75,6 +78,7 @@ impl Drill {
             Self::ReturningFallback => dead_node::return_with_deleted_value,
             Self::NewPurgeLeaders => purge_leaders::change_before_sweep,
             Self::QuotaFlood => quotas::flood,
+            Self::UnreadableReplica => damage::overwrite_unreadable,
             Self::ClusterRollback => roll_back,
             Self::SlowNewcomers => newcomers::start_slowly,
             Self::ManyNewcomers => newcomers::start_together,

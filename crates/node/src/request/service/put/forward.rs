@@ -37,13 +37,19 @@ impl PutRouter {
         params: RequestParams,
         answer: Answer<Acknowledged>,
     ) -> Answer<Acknowledged> {
-        if target.replicas.nodes.len() == 1 {
+        if target.replicas.nodes.len() == 1 || seeded_bug(Mutant::DamagedPutNotForwarded) {
             return answer;
         }
-        let (router, target) = (self.clone(), target.clone());
+        let router = self.clone();
         Box::new(move |result: Result<Acknowledged, Failure>| match result {
             Err(failure @ Failure::Storage { .. }) => {
                 let parts = router.parts.clone();
+                // Located again, so that successful puts do not pay for a copy.
+                let Ok(target) =
+                    Target::locate(&parts.deps.cluster, &put.keyspace, put.key.clone())
+                else {
+                    return answer(Err(failure));
+                };
                 parts.deps.tasks.spawn("forward-put", async move {
                     router.forward(target, put, value, params, Some(failure), answer).await;
                 });
