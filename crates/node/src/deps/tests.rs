@@ -4,12 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use atoll_protocol::ids::{DcIndex, Incarnation, NodeIndex};
-use atoll_protocol::keyspace::KeyspaceMap;
+use atoll_protocol::keyspace::{Conflict, KeyspaceMap};
+use atoll_protocol::record::{Cell, CellBody, Record};
 use atoll_protocol::topology::{Addresses, TopologyFile};
+use atoll_protocol::version::{Context, Dot, Timestamp};
+use atoll_protocol::wire::{self, Envelope, PeerReply, PeerRequest};
 use atoll_storage::{Disk, Engine, Options, RealDisk};
+use bytes::Bytes;
 use tempfile::TempDir;
 
 use super::*;
+use crate::cluster::net::fake_link::FakeLink;
 use crate::runtime::env::RealEnv;
 use crate::store::replica::{JoinRecords, ReplicaStart};
 use crate::telemetry::TraceSettings;
@@ -59,4 +64,43 @@ pub(crate) fn disk_of(folder: &TempDir, name: &str) -> Arc<dyn Disk> {
     let path = folder.path().join(name);
     std::fs::create_dir_all(&path).unwrap();
     Arc::new(RealDisk::new(&path))
+}
+
+/// An encoded record with write number `counter` of another node.
+pub(crate) fn foreign_write(counter: u64, body: CellBody) -> Bytes {
+    let mut record = Record::empty(Conflict::Siblings);
+    let cell = Cell { timestamp: Timestamp(counter), expires_at: None, body };
+    record.apply_put(
+        Dot { incarnation: Incarnation(100 + counter), counter: 1 },
+        cell,
+        &Context::new(0),
+    );
+    record.encode()
+}
+
+/// Runs `work`, while `answer` replies to the requests that `peers` sends over `link`.
+pub(crate) async fn with_peer<T>(
+    peers: &Peers,
+    link: &FakeLink,
+    mut answer: impl AsyncFnMut(PeerRequest, Bytes) -> (PeerReply, Bytes),
+    work: impl Future<Output = T>,
+) -> T {
+    let answering = async {
+        loop {
+            let frames = std::mem::take(&mut *link.sent.lock());
+            for frame in frames {
+                let envelope =
+                    Envelope { request: frame.request, epoch: frame.epoch, budget: None };
+                let (reply, payload) =
+                    answer(wire::from_frame(&frame).unwrap(), frame.payload).await;
+                peers.complete(wire::to_frame(&reply, payload, envelope).unwrap());
+            }
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::select! {
+        biased;
+        done = work => done,
+        never = answering => never,
+    }
 }

@@ -75,7 +75,7 @@ pub enum Feature {
     FeedHistory = 33,
     /// Published messages that are sent again until each recipient confirms them.
     PubSubResend = 34,
-    /// Cluster version 4, keyspace sizes and storage quotas.
+    /// Cluster version 4, keyspace sizes, storage quotas, and anti-entropy that sends only deletions to a full replica.
     Quotas = 37,
 }
 

@@ -41,7 +41,7 @@ pub(super) const SEAL_MAX: Duration = Duration::from_secs(5);
 /// This node's progress on incoming partitions.
 #[derive(Default)]
 pub(super) struct TakenOver {
-    copied: Mutex<Copied>,
+    pub(super) copied: Mutex<Copied>,
     /// For each partition, its joint epoch and the trees whose final comparison has completed since then.
     complete: Mutex<BTreeMap<Partition, (Epoch, Vec<MerkleTreeId>)>>,
 }

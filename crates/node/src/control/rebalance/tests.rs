@@ -149,6 +149,26 @@ async fn a_new_owner_reports_no_progress_until_its_directory_is_confirmed() {
     assert_eq!(moves.progress().await.copied, []);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_node_takes_over_no_data_until_it_has_space() {
+    let folder = tempfile::tempdir().unwrap();
+    let deps = first_of_three(&folder);
+    keep_one_replica(&deps);
+    let repair = Repair::new(&deps, RepairPacing { cycle: Duration::MAX });
+    let moves = Moves::new(&deps, repair, Epochs::start(&deps, serving(&deps)), serving(&deps));
+    let weigh = Edit::Weigh { node: "eu-1".parse().unwrap(), capacity: 200 };
+    deps.cluster.change_topology(deps.cluster.view().topology.after(&[weigh]).unwrap()).unwrap();
+    let without_data: Vec<Partition> = moves.progress().await.copied;
+    let transfers = moves.transfers().await;
+    for of in transfers.incoming.iter().flat_map(|of| &of.trees) {
+        moves.inner.taken_over.copied.lock().extend([1, 2].map(|node| (of.tree, NodeIndex(node))));
+    }
+    deps.replica.set_refusing(true);
+    assert_eq!(moves.progress().await.copied, without_data);
+    deps.replica.set_refusing(false);
+    assert!(moves.progress().await.copied.len() > without_data.len());
+}
+
 #[test]
 fn the_largest_progress_report_fits_a_message() {
     let copied: Vec<_> = (0..65_536).map(Partition).collect();

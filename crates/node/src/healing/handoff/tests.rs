@@ -7,15 +7,20 @@ use atoll_protocol::purge::PurgeFrontier;
 use atoll_protocol::record::{Cell, CellBody, Record};
 use atoll_protocol::topology::Edit;
 use atoll_protocol::version::{Context, Dot, Timestamp};
-use atoll_protocol::wire::{HandoffReply, HandoffRequest, RECORDS_MAX};
+use atoll_protocol::wire::{
+    Failure, HandoffReply, HandoffRequest, PeerReply, PeerRequest, RECORDS_MAX,
+};
 use atoll_storage::Options;
 use tempfile::TempDir;
 
 use super::page::Delivery;
+use super::ship::Route;
 use super::store::Hint;
 use super::writer::{Claim, HintEnd, Settled, Sharing};
 use super::*;
-use crate::deps::{self, tests::disk_of};
+use crate::cluster::net::fake_link::FakeLink;
+use crate::deps;
+use crate::deps::tests::{disk_of, foreign_write, with_peer};
 use crate::healing::repair::RepairPacing;
 use crate::runtime::tasks::Tasks;
 use crate::store::replica::ReadSource;
@@ -434,5 +439,43 @@ async fn a_node_without_data_resurrects_no_purged_lww_value() {
     assert!(is_taken(3, 1, 11, 100).await, "a later write");
     assert!(is_taken(1, 2, 5, 100).await, "purges wait for an owner's hints");
     assert!(is_taken(3, 2, 5, 200).await, "a touch of a stored value");
+    lab.close().await;
+}
+
+#[tokio::test]
+async fn a_full_target_is_sent_deletions_and_one_value_until_it_has_space() {
+    let (lab, link) = (Lab::new(), FakeLink::create());
+    let peers = &lab.handoff.inner.peers;
+    peers.adopt(TARGET, link.clone());
+    let route = Route { relay: TARGET, targets: vec![TARGET] };
+    let deletion: Bytes = foreign_write(1, CellBody::Tombstone);
+    let records = [(0, record("a")), (1, record("b")), (2, deletion.clone())]
+        .map(|(number, record)| (key(number).bytes().clone(), record));
+    // Whether the target is full, the records per message, and which records are stored.
+    for (is_full, expected, stored) in [
+        (true, vec![3], [false; 3]),
+        (true, vec![1, 1], [false, false, true]),
+        (false, vec![1, 2], [true; 3]),
+        (false, vec![3], [true; 3]),
+    ] {
+        let (mut messages, rest) = (Vec::new(), Duration::ZERO);
+        let answer = async |request: PeerRequest, payload: Bytes| {
+            let PeerRequest::Handoff(HandoffRequest::Deliver { keys, .. }) = request else {
+                let wanted = HandoffReply::Wanted { lacks: vec![0, 1, 2], coming: vec![], rest };
+                return (PeerReply::Handoff(wanted), Bytes::new());
+            };
+            messages.push(keys.len());
+            if is_full && payload != deletion {
+                return (
+                    PeerReply::Failed(Failure::Storage { detail: "full".into() }),
+                    Bytes::new(),
+                );
+            }
+            (PeerReply::Handoff(HandoffReply::Held { rest }), Bytes::new())
+        };
+        let results = with_peer(peers, &link, answer, lab.handoff.ship(&route, &records)).await;
+        assert_eq!(messages, expected);
+        assert_eq!(Vec::from_iter(results.iter().map(|of| of.is_stored_by(TARGET))), stored);
+    }
     lab.close().await;
 }

@@ -9,6 +9,7 @@ use super::space::PartialRepairs;
 #[derive(Default)]
 pub(super) struct Due {
     pub(super) now: Vec<MerkleTreeId>,
+    /// Sorted.
     pub(super) later: Vec<MerkleTreeId>,
     pub(super) later_at: MonoTime,
     /// The errors that caused retries and have not been reported yet.
@@ -24,13 +25,15 @@ impl Due {
         }
     }
 
-    /// Postpones `trees`, and all previously postponed ones, until `at`.
+    /// Postpones `trees`, and all previously postponed ones, until `at`. A tree that already waits changes nothing: every
+    /// refused put postpones its tree again, which must not starve the others.
     pub(super) fn postpone(&mut self, trees: &[MerkleTreeId], at: MonoTime) {
-        self.later.extend(trees);
-        // Every refused put postpones its tree again.
-        self.later.sort();
-        self.later.dedup();
-        self.later_at = at;
+        for tree in trees {
+            if let Err(position) = self.later.binary_search(tree) {
+                self.later.insert(position, *tree);
+                self.later_at = at;
+            }
+        }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -56,6 +59,7 @@ mod tests {
         let at = MonoTime::from_nanos;
         let mut due =
             Due { now: vec![tree(1)], later: vec![tree(2)], later_at: at(10), ..Due::default() };
+        due.postpone(&[tree(2)], at(19));
         due.wake(at(9));
         assert_eq!((due.now.clone(), due.len()), (vec![tree(1)], 2));
         due.wake(at(10));

@@ -204,7 +204,12 @@ impl Initiator {
     }
 
     /// Compares and repairs `trees` with `peer`. Trees that need a retry are added to `due`.
-    async fn compare_all(&self, peer: NodeIndex, trees: Vec<MerkleTreeId>, due: &mut Due) {
+    pub(super) async fn compare_all(
+        &self,
+        peer: NodeIndex,
+        trees: Vec<MerkleTreeId>,
+        due: &mut Due,
+    ) {
         let mut sorted = trees;
         sorted.sort_unstable();
         sorted.dedup();

@@ -1,6 +1,6 @@
 //! Anti-entropy with a replica whose disk is full.
 //!
-//! 1. A full node says so in its reply to `Roots` and in its `Fetch` requests. Older releases ignore that payload.
+//! 1. A full node says so in its reply to `Roots` and in its `Fetch` requests. Both nodes need [`Feature::Quotas`].
 //! 2. It then receives only deletions of keys that it holds. It still supplies all its own records.
 //! 3. Such a partial repair is repeated only if a root has changed, and at most once per [`PARTIAL_INTERVAL`].
 //!
@@ -9,11 +9,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::record::Record;
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::wire::Feature;
 use bytes::Bytes;
 
 use super::owned::MerkleTreeId;
+use crate::cluster::net::Peers;
 use crate::store::replica::Replica;
 
 /// Every refused put schedules a comparison, and each one lists the keys of all differing leaves.
@@ -44,8 +47,13 @@ pub(super) type Roots = (u64, u64);
 pub(super) struct PartialRepairs(BTreeMap<MerkleTreeId, (MonoTime, Option<(Intake, Roots)>)>);
 
 impl Accepts {
-    pub(super) fn of(replica: &Replica) -> Self {
-        if replica.is_refusing() { Self::Deletions } else { Self::Everything }
+    /// What `replica` announces to `peer`. An older release keeps sending everything.
+    pub(super) fn of(replica: &Replica, peers: &Peers, peer: NodeIndex) -> Self {
+        if replica.is_refusing() && peers.link_supports(peer, Feature::Quotas) {
+            Self::Deletions
+        } else {
+            Self::Everything
+        }
     }
 
     pub(super) fn decode(payload: &[u8]) -> Self {

@@ -1,12 +1,17 @@
-use atoll_protocol::keyspace::Keyspace;
+use atoll_protocol::keyspace::{DEFAULT_KEYSPACE_ID, Keyspace};
+use atoll_protocol::record::CellBody;
+use atoll_protocol::wire::{Features, PeerReply, PeerRequest};
 use tempfile::TempDir;
 
 use super::*;
+use crate::cluster::net::fake_link::FakeLink;
+use crate::deps::tests::{first_of_three, foreign_write, with_peer};
+use crate::store::replica::{ReadSource, StoredKey};
 
 #[tokio::test]
 async fn a_comparison_across_a_regrouping_closes_no_gap() {
     let folder = TempDir::new().unwrap();
-    let deps = crate::deps::tests::first_of_three(&folder);
+    let deps = first_of_three(&folder);
     let repair = Repair::new(&deps, RepairPacing { cycle: Duration::MAX });
     let schedule = repair.schedule();
     let peer = NodeIndex(1);
@@ -26,4 +31,61 @@ async fn a_comparison_across_a_regrouping_closes_no_gap() {
     schedule.pending.begin(peer, &trees);
     schedule.close_gaps(peer, trees.into_iter());
     assert_eq!(repair.uncompared_since(peer), None);
+}
+
+/// Repairs two replicas, of which the first initiates and number `full` reports a full disk. Returns the keys that still differ.
+async fn differing_after_repair(full: usize, features: Features) -> Vec<&'static str> {
+    let folders = [(); 2].map(|()| TempDir::new().unwrap());
+    let nodes = folders.each_ref().map(first_of_three);
+    let repairs =
+        nodes.each_ref().map(|deps| Repair::new(deps, RepairPacing { cycle: Duration::MAX }));
+    let (peer, link) = (NodeIndex(1), FakeLink::create());
+    for Deps { peers, .. } in &nodes {
+        peers.learn_features(peer, peers.adopt(peer, link.clone()), features);
+    }
+    let key = |name: &str| StoredKey::new(DEFAULT_KEYSPACE_ID, name.as_bytes());
+    let value = |counter| foreign_write(counter, CellBody::Value("v".into()));
+    for (node, name, record) in [
+        (full, "own", value(1)),
+        (full, "changed", value(1)),
+        (full, "deleted", value(1)),
+        (1 - full, "changed", value(2)),
+        (1 - full, "deleted", foreign_write(2, CellBody::Tombstone)),
+        (1 - full, "new", value(2)),
+    ] {
+        nodes[node].replica.apply(key(name), record).await.unwrap();
+    }
+    nodes[full].replica.set_refusing(true);
+    let answer = async |request: PeerRequest, payload: Bytes| {
+        let PeerRequest::Tree(request) = request else { panic!("unexpected: {request:?}") };
+        let (reply, payload) = repairs[1].answer(peer, request, payload).await.unwrap();
+        (PeerReply::Tree(reply), payload)
+    };
+    let (initiator, names) = (&repairs[0].initiator, ["own", "changed", "deleted", "new"]);
+    let sets = initiator.owned_trees()[0].tree.sets;
+    let tree =
+        |name| MerkleTreeId { sets, partition: key(name).partition(nodes[0].replica.partitions()) };
+    let mut due = due::Due::default();
+    let comparing = initiator.compare_all(peer, names.map(tree).into(), &mut due);
+    with_peer(&nodes[0].peers, &link, answer, comparing).await;
+    let read =
+        |node: usize, name| nodes[node].replica.read_encoded(&key(name), ReadSource::Disk).unwrap();
+    let differing =
+        Vec::from_iter(names.into_iter().filter(|&name| read(0, name) != read(1, name)));
+    assert!(differing.iter().all(|&name| due.later.contains(&tree(name))), "they are retried");
+    differing
+}
+
+#[tokio::test]
+async fn a_full_replica_receives_only_deletions_and_supplies_everything() {
+    for full in [0, 1] {
+        assert_eq!(differing_after_repair(full, Features::OWN).await, ["changed", "new"]);
+    }
+}
+
+#[tokio::test]
+async fn a_full_disk_is_not_announced_to_an_older_release() {
+    for full in [0, 1] {
+        assert_eq!(differing_after_repair(full, Features::ADDED).await, [""; 0]);
+    }
 }

@@ -69,6 +69,12 @@ impl Replica {
         self.inner.refusal.is_refusing()
     }
 
+    /// Reports a full disk, although writes still succeed.
+    #[cfg(test)]
+    pub(crate) fn set_refusing(&self, is_refusing: bool) {
+        self.inner.refusal.is_refusing.store(is_refusing, Ordering::Relaxed);
+    }
+
     /// Retries failed writes, and raises a condition while the disk is full. Never returns.
     pub async fn watch_disk(self, env: Env, conditions: Conditions) {
         loop {
