@@ -679,11 +679,6 @@ atoll_seeded_bug::mutants! {
     StaleStepProposed = "stale-step-proposed", "Atoll 2026-12", "P9", Tests("atoll_node", "control::rebalance::tests::a_step_is_dropped"),
         "requests need a new owner that has not started";
 
-    /// The queue for a link is not measured (`control/overload`).
-    /// Circumstance: requests exceed a link between datacenters.
-    FullLinkUnnoticed = "full-link-unnoticed", "Atoll design", "P9", Tests("scenarios", "overload::"),
-        "status names the wrong bottleneck";
-
     /// The first decision finalizes every cluster (`control/topology/founding`).
     /// Circumstance: a cluster is upgraded at epoch 1.
     FirstDecisionFinalizes = "first-decision-finalizes", "Atoll design", "P11", Tests("scenarios", "upgrades::a_rolled_back"),

@@ -600,6 +600,11 @@ atoll_seeded_bug::mutants! {
     LightClientsShed = "light-clients-shed", "Atoll design", "P9", Tests("scenarios", "overload::"),
         "a client is refused because of another client's load";
 
+    /// The queue for a link is ignored (`bottleneck`).
+    /// Circumstance: requests exceed a link between datacenters.
+    FullLinkUnnoticed = "full-link-unnoticed", "Atoll design", "P9", Tests("scenarios", "overload::"),
+        "status names the wrong bottleneck";
+
     /// One slow disk counts as a saturated datacenter (`scale/overload`).
     /// Circumstance: a node with a sick disk refuses requests.
     OneDiskScalesOut = "one-disk-scales-out", "Atoll design", "P9", Tests("atoll_protocol", "scale::overload"),

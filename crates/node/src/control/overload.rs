@@ -8,7 +8,6 @@ use atoll_protocol::wan::Class;
 use atoll_protocol::wire::Condition;
 
 use crate::deps::Deps;
-use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::env::IoKind;
 use crate::telemetry::conditions::ConditionKind;
 use crate::telemetry::counters::Counter;
@@ -54,7 +53,7 @@ pub(super) fn sample_overload(deps: &Deps, detector: &mut BottleneckDetector, du
     let now: MonoTime = deps.env.mono();
     let mut sample: Sample = read_counters(deps);
     sample.timer_delay = now.since(due);
-    if detector.is_shedding(&sample.usage) && !seeded_bug(Mutant::FullLinkUnnoticed) {
+    if detector.is_shedding(&sample.usage) {
         sample.link_delay = link_delay(deps, now);
     }
     // A hung disk is a fault, and has its own condition.

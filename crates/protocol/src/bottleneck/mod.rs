@@ -11,6 +11,7 @@ mod tests;
 
 use std::time::Duration;
 
+use crate::mutants::{Mutant, seeded_bug};
 use crate::time::MonoTime;
 
 /// The time that is attributed to one resource.
@@ -155,6 +156,7 @@ impl Window {
             Some(Resource::Cpu)
         } else if self.link_delay / self.samples >= LINK_QUEUED
             && added(|of| of.shed_remote) * 2 >= shed
+            && !seeded_bug(Mutant::FullLinkUnnoticed)
         {
             Some(Resource::Link)
         } else if mean(storage_time, added(|of| of.storage_requests)) >= STORAGE_QUEUED

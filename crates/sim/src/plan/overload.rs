@@ -7,8 +7,10 @@ use serde::{Deserialize, Serialize};
 /// The puts that a node with one stripe commits with one sync.
 const PUTS_PER_SYNC: u64 = 256;
 
-/// The size of a value that crosses a limited link, and of the whole put there, with its key, version and packet headers.
+/// The size of a value that crosses a limited link.
 const LINK_VALUE_BYTES: usize = 1_000;
+
+/// The size of its put on the link, with about 150 bytes of key, version and framing, and 4% of packet headers.
 const LINK_PUT_BYTES: u64 = 1_200;
 
 /// Puts to the first datacenter, in an open loop. The overload lasts for the safety phase, or until the join has ended.
