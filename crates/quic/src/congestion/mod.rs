@@ -1,34 +1,43 @@
-//! Congestion control that is chosen when the peer is known.
+//! Congestion control: quinn's Cubic, adapted to the WAN for peers in other datacenters.
+//!
+//! The WAN controller hides random loss from Cubic (`loss`), and keeps room in quinn's window for ACKs and requests (`allowance`).
 //!
 //! quinn builds a controller before the handshake, and another when the peer moves to a new IP address. Each starts as the WAN
-//! controller (`wan`), which is safe on any path. [`choose`] switches to Cubic once the certificates show a local peer or a client.
+//! controller, which is safe on any path. [`choose`] switches to plain Cubic once the certificates show a local peer or a client.
 //!
-//! Invariant: a connection between datacenters uses the WAN controller on every path.
+//! Invariants
+//! - With [`Profile::ByPeer`], a connection between datacenters uses the WAN controller on every path.
+//! - The WAN controller backs off only when plain Cubic would.
 
 mod allowance;
-mod wan;
+mod loss;
 
 #[cfg(test)]
 mod tests;
 
 use std::any::Any;
+use std::cmp::Reverse;
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use atoll_protocol::identity::{Identity, Role};
 use quinn::congestion::{Controller, ControllerFactory, CubicConfig};
 use quinn_proto::RttEstimator;
 
 use crate::congestion::allowance::Allowance;
-use crate::congestion::wan::{Ack, Wan};
+use crate::congestion::loss::{LossFilter, Recent};
+
+/// The least room for ACKs, requests and retransmissions. With four packets, a connection on a crowded link can stay blocked after a
+/// few losses until it times out.
+const HEADROOM_PACKETS: u64 = 6;
 
 /// What kind of path a connection takes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Profile {
-    /// Within a datacenter or on one machine: Cubic.
+    /// Within a datacenter or on one machine: plain Cubic.
     #[default]
     Lan,
-    /// Between datacenters: backs off on queueing delay, and tolerates random loss.
+    /// Between datacenters: Cubic that tolerates random loss.
     Wan,
     /// Chosen for each connection, once its peer is known: [`Profile::Wan`] between nodes of two datacenters.
     ByPeer,
@@ -50,14 +59,21 @@ impl Profile {
 #[derive(Debug)]
 pub(crate) struct Factory(pub(crate) Profile);
 
-/// Passes quinn's events to the WAN controller, or to Cubic once [`Profile::Lan`] is chosen.
+/// Passes quinn's events to Cubic, unchanged once [`Profile::Lan`] is chosen.
 struct Selectable {
     /// Shared by all clones, because quinn exposes only clones.
     chosen: Arc<OnceLock<Profile>>,
     cubic: Box<dyn Controller>,
-    wan: Wan,
+    losses: LossFilter,
     allowance: Arc<Allowance>,
     origin: Instant,
+    /// Packets sent until this time say nothing about the current window.
+    backed_off: Instant,
+    mtu: u64,
+    /// The most bytes in flight during the last round trip or two.
+    in_flight: Recent<Reverse<u64>>,
+    /// The part of the last backoff that is still to be applied. Spreading it over ACKs avoids a pause that would delay requests.
+    deferred: u64,
     /// The newest send time and the total size of the packets in the current ACK frame.
     acked: Option<(Instant, u64)>,
 }
@@ -89,9 +105,18 @@ impl ControllerFactory for Factory {
             Profile::Wan => Arc::new(OnceLock::from(Profile::Wan)),
             Profile::ByPeer => Arc::default(),
         };
-        let wan = Wan::new(mtu);
-        let allowance = Arc::new(Allowance::new(wan.window(), mtu));
-        Box::new(Selectable { chosen, cubic, wan, allowance, origin: now, acked: None })
+        Box::new(Selectable {
+            chosen,
+            allowance: Arc::new(Allowance::new(cubic.window(), mtu)),
+            cubic,
+            losses: LossFilter::default(),
+            origin: now,
+            backed_off: now,
+            mtu: mtu.into(),
+            in_flight: Recent::default(),
+            deferred: 0,
+            acked: None,
+        })
     }
 }
 
@@ -100,16 +125,25 @@ impl Selectable {
         self.chosen.get() == Some(&Profile::Lan)
     }
 
-    fn elapsed(&self, at: Instant) -> Duration {
-        at.saturating_duration_since(self.origin)
+    fn in_flight_max(&self) -> u64 {
+        self.in_flight.lowest().0
+    }
+
+    /// The bytes in flight up to which channels may send.
+    fn channel_window(&self) -> u64 {
+        self.cubic.window() + self.deferred
+    }
+
+    /// Bytes by which traffic outside the channels may exceed their window.
+    fn headroom(&self) -> u64 {
+        self.cubic.window() / 8 + HEADROOM_PACKETS * self.mtu
     }
 }
 
 impl Controller for Selectable {
     fn on_sent(&mut self, now: Instant, bytes: u64, last_packet_number: u64) {
-        if self.is_lan() {
-            self.cubic.on_sent(now, bytes, last_packet_number);
-        } else {
+        self.cubic.on_sent(now, bytes, last_packet_number);
+        if !self.is_lan() {
             self.allowance.on_sent(bytes);
         }
     }
@@ -128,6 +162,9 @@ impl Controller for Selectable {
             // Older packets took the previous path.
             let (newest, total) = self.acked.unwrap_or((sent, 0));
             self.acked = Some((newest.max(sent), total + bytes));
+            // quinn does not see the data that waits for the allowance, so its `app_limited` is wrong.
+            let is_unused = self.cubic.window() > 2 * (self.in_flight_max().max(total) + self.mtu);
+            self.cubic.on_ack(now, sent, bytes, is_unused, rtt);
         }
     }
 
@@ -138,16 +175,20 @@ impl Controller for Selectable {
         app_limited: bool,
         largest_packet_num_acked: Option<u64>,
     ) {
+        self.cubic.on_end_acks(now, in_flight, app_limited, largest_packet_num_acked);
         if self.is_lan() {
-            self.cubic.on_end_acks(now, in_flight, app_limited, largest_packet_num_acked);
             return;
         }
         let acked = self.acked.take();
         if let Some((sent, bytes)) = acked {
-            let ack = Ack { sent: self.elapsed(sent), bytes, in_flight: in_flight + bytes };
-            self.wan.on_ack(self.elapsed(now), ack);
+            let rtt = now.saturating_duration_since(sent);
+            let now = now.saturating_duration_since(self.origin);
+            self.losses.on_ack(now, rtt, bytes);
+            self.in_flight.record(now, rtt, Reverse(in_flight + bytes));
+            self.deferred = self.deferred.saturating_sub(bytes / 2);
         }
-        self.allowance.on_ack(self.wan.window(), in_flight, acked.map_or(0, |(_, bytes)| bytes));
+        let acked_bytes = acked.map_or(0, |(_, bytes)| bytes);
+        self.allowance.on_ack(self.channel_window(), in_flight, acked_bytes);
     }
 
     fn on_congestion_event(
@@ -157,40 +198,44 @@ impl Controller for Selectable {
         is_persistent_congestion: bool,
         lost_bytes: u64,
     ) {
-        if self.is_lan() {
+        if self.is_lan() || is_persistent_congestion {
             self.cubic.on_congestion_event(now, sent, is_persistent_congestion, lost_bytes);
-        } else if is_persistent_congestion {
-            self.wan.on_persistent_congestion(self.elapsed(now));
-        } else if lost_bytes == 0 {
-            // This is how quinn reports an ECN mark.
-            self.wan.on_overload(self.elapsed(now), self.elapsed(sent));
-        } else if sent >= self.origin {
-            self.wan.on_loss(self.elapsed(now), self.elapsed(sent), lost_bytes);
+            self.deferred = 0;
+            return;
         }
+        let is_ecn_mark = lost_bytes == 0;
+        if sent > self.backed_off
+            && (is_ecn_mark || self.losses.on_loss(lost_bytes, self.cubic.window(), self.mtu))
+        {
+            let before = self.channel_window().min(self.in_flight_max());
+            self.cubic.on_congestion_event(now, sent, false, lost_bytes);
+            self.deferred = before.saturating_sub(self.cubic.window());
+            self.backed_off = now;
+        }
+        self.deferred = self.deferred.saturating_sub(lost_bytes);
     }
 
     fn on_mtu_update(&mut self, new_mtu: u16) {
+        self.mtu = new_mtu.into();
         self.cubic.on_mtu_update(new_mtu);
-        self.wan.set_mtu(new_mtu);
         self.allowance.set_mtu(new_mtu);
     }
 
     fn window(&self) -> u64 {
-        if self.is_lan() { self.cubic.window() } else { self.wan.window() + self.wan.headroom() }
+        if self.is_lan() { self.cubic.window() } else { self.channel_window() + self.headroom() }
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {
         Box::new(Self {
             chosen: Arc::clone(&self.chosen),
             cubic: self.cubic.clone_box(),
-            wan: self.wan.clone(),
             allowance: Arc::clone(&self.allowance),
             ..*self
         })
     }
 
     fn initial_window(&self) -> u64 {
-        if self.is_lan() { self.cubic.initial_window() } else { self.wan.initial_window() }
+        self.cubic.initial_window()
     }
 
     fn into_any(self: Box<Self>) -> Box<dyn Any> {

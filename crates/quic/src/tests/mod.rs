@@ -20,7 +20,9 @@ mod roots;
 #[cfg(target_os = "linux")]
 mod sockets;
 mod tables;
+mod throughput;
 mod validity;
+mod virtual_link;
 
 use std::future::Future;
 use std::net::{Ipv4Addr, SocketAddr};

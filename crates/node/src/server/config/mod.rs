@@ -33,7 +33,7 @@ pub use file::ConfigFile;
 pub use gateway::{GatewayConfig, GatewayProtocol, GatewayTls, TlsVersion};
 pub use handoff::{HandoffConfig, RawHandoff};
 pub use installed::installed;
-pub use network::NetworkConfig;
+pub use network::{CongestionControl, NetworkConfig};
 pub use repair::{RawRepair, RepairConfig};
 pub use scale::{RawScale, ScaleConfig};
 pub use storage::{Durability, RawStorage, StorageConfig};

@@ -170,6 +170,7 @@ fn bind(
     let endpoint = EndpointConfig {
         sockets: u8::try_from(threads.div_ceil(THREADS_PER_SOCKET)).unwrap_or(u8::MAX),
         emulator: Some(emulator),
+        profile: network.profile(),
         segmentation_offload: network.offload(),
         reset_secret: reset_secret::keep(env, &config.data_dir),
         ..EndpointConfig::node(config.listen, credentials, spawner)

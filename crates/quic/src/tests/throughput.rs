@@ -1,0 +1,178 @@
+//! What congestion control achieves on different links, in virtual time.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use quinn::Runtime;
+
+use super::pki::Authority;
+use super::virtual_link::{Link, Network, address, run};
+use super::{NODE, any_node, bind, frame};
+use crate::runtime::sleep_until;
+use crate::{Alpn, Connection, Endpoint, EndpointConfig, Profile, Spawner};
+
+const STEADY: Link = Link {
+    kbit: 10_000,
+    rtt_millis: 80,
+    jitter_millis: 0,
+    buffer_millis: 100,
+    is_policer: false,
+    loss_percent: 0,
+    reordered_percent: 0,
+};
+
+const STEP_MILLIS: u64 = 20;
+const STEPS_PER_REQUEST: u64 = 5;
+
+/// A load that builds up a backlog, in percent of the link.
+const FULL: u64 = 150;
+
+/// Two endpoints, and both ends of the connections between them.
+struct Sites {
+    network: Network,
+    link: Link,
+    connections: Vec<[Connection; 2]>,
+    step: u64,
+    _endpoints: [Endpoint; 2],
+}
+
+#[derive(Debug, Default)]
+struct Outcome {
+    /// The payload that each side delivered, in percent of the link.
+    percent: [u64; 2],
+    /// The longest one-way delay of a small frame.
+    request_millis: u64,
+    lost_per_mille: u64,
+}
+
+impl Sites {
+    /// Opens `count` connections.
+    async fn new(network: Network, spawner: Spawner, profile: Profile, count: usize) -> Self {
+        let authority = Authority::new();
+        let endpoints = [0, 1].map(|side| {
+            let credentials = authority.credentials(NODE);
+            let node = EndpointConfig::node(address(side), credentials, Arc::clone(&spawner));
+            bind(EndpointConfig { profile, environment: Some(network.environment(side)), ..node })
+        });
+        let mut connections = Vec::new();
+        for _ in 0..count {
+            let connect = endpoints[0].connect(address(1), Alpn::Peer, any_node());
+            let (ours, theirs) = tokio::join!(connect, endpoints[1].accept());
+            connections.push([ours.unwrap(), theirs.unwrap().unwrap()]);
+        }
+        Self { network, link: STEADY, connections, step: 0, _endpoints: endpoints }
+    }
+
+    fn set_link(&mut self, link: Link) {
+        self.link = link;
+        self.network.set_link(link);
+    }
+
+    /// Each side offers its `load` on a channel, and ten small frames a second beside it.
+    async fn offer(&mut self, load: [u64; 2], seconds: u64) -> Outcome {
+        let bytes_per_step = self.link.kbit * STEP_MILLIS / 8;
+        let payloads = load.map(|percent| {
+            let bytes = usize::try_from(bytes_per_step * percent / 100).unwrap();
+            Bytes::from(vec![0; bytes / self.connections.len()])
+        });
+        let before = self.connections[0][0].handle.link.quinn.stats().path;
+        let steps = seconds * 1_000 / STEP_MILLIS;
+        let mut delivered = [0; 2];
+        let mut request_millis = 0;
+        for step in self.step..self.step + steps {
+            for (side, end) in self.connections.iter().flat_map(|ends| ends.iter().enumerate()) {
+                if load[side] > 0 {
+                    // A full outbox is backlog enough.
+                    let _ = end.send_on(0, frame(step, payloads[side].clone()));
+                }
+                if step.is_multiple_of(STEPS_PER_REQUEST) {
+                    let _ = end.send(frame(step, ""));
+                }
+                while let Some(received) = end.recv().now_or_never() {
+                    let received = received.expect("the connection stays open");
+                    delivered[1 - side] += received.payload.len() as u64;
+                    if received.payload.is_empty() {
+                        request_millis =
+                            request_millis.max((step - received.request) * STEP_MILLIS);
+                    }
+                }
+            }
+            let next = self.network.now() + Duration::from_millis(STEP_MILLIS);
+            sleep_until(&self.network, next).await;
+        }
+        self.step += steps;
+        let after = self.connections[0][0].handle.link.quinn.stats().path;
+        Outcome {
+            percent: delivered.map(|bytes| bytes * 100 / (bytes_per_step * steps)),
+            request_millis,
+            lost_per_mille: (after.lost_packets - before.lost_packets) * 1_000
+                / (after.sent_packets - before.sent_packets),
+        }
+    }
+}
+
+/// The outcome of 15 s, after slow start.
+fn measure(link: Link, profile: Profile, connections: usize, load: [u64; 2]) -> Outcome {
+    run(Link { rtt_millis: link.rtt_millis, ..STEADY }, async |network, spawner| {
+        let mut sites = Sites::new(network, spawner, profile, connections).await;
+        sites.set_link(link);
+        sites.offer(load, 4).await;
+        sites.offer(load, 15).await
+    })
+}
+
+#[test]
+fn a_backlog_fills_a_link_with_jitter() {
+    let outcome = measure(Link { jitter_millis: 50, ..STEADY }, Profile::Wan, 1, [FULL, 0]);
+    assert!(outcome.percent[0] >= 85 && outcome.lost_per_mille < 10, "{outcome:?}");
+}
+
+#[test]
+fn random_loss_slows_only_plain_cubic() {
+    let link = Link { loss_percent: 1, ..STEADY };
+    let [wan, cubic] = [Profile::Wan, Profile::Lan].map(|of| measure(link, of, 1, [FULL, 0]));
+    assert!(wan.percent[0] >= 80 && cubic.percent[0] < 40, "{wan:?}, {cubic:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_backlog_starves_neither_the_other_direction_nor_requests() {
+    for (connections, opposite, expected) in [(1, 30, 28), (1, FULL, 75), (9, FULL, 75)] {
+        let outcome = measure(STEADY, Profile::Wan, connections, [FULL, opposite]);
+        assert!(outcome.percent[0] >= 75 && outcome.percent[1] >= expected, "{outcome:?}");
+        assert!(outcome.request_millis < 1_000, "{outcome:?}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn shallow_buffers_policers_and_reordering_cost_no_more_than_with_plain_cubic() {
+    for link in [
+        Link { buffer_millis: 5, ..STEADY },
+        Link { is_policer: true, ..STEADY },
+        Link { reordered_percent: 1, ..STEADY },
+    ] {
+        let [wan, cubic] = [Profile::Wan, Profile::Lan].map(|of| measure(link, of, 1, [FULL, 0]));
+        assert!(wan.percent[0] * 10 >= cubic.percent[0] * 9, "{link:?}: {wan:?}, {cubic:?}");
+        assert!(wan.lost_per_mille < cubic.lost_per_mille + 50, "{link:?}: {wan:?}, {cubic:?}");
+    }
+}
+
+#[test]
+fn an_unused_window_does_not_grow() {
+    run(STEADY, async |network, spawner| {
+        let mut sites = Sites::new(network, spawner, Profile::Wan, 1).await;
+        sites.offer([20, 0], 10).await;
+        let bandwidth_delay_product = STEADY.kbit * STEADY.rtt_millis / 8;
+        assert!(sites.connections[0][0].congestion_window() < 2 * bandwidth_delay_product);
+    });
+}
+
+#[test]
+fn nine_connections_stay_open_on_a_slow_link() {
+    let link = Link { kbit: 500, buffer_millis: 200, ..STEADY };
+    let outcome = measure(link, Profile::Wan, 9, [FULL, 0]);
+    assert!(outcome.percent[0] >= 50, "{outcome:?}");
+}

@@ -1,0 +1,252 @@
+//! Two sockets joined by a bottleneck in each direction, and an executor, all in virtual time.
+
+use std::collections::BTreeMap;
+use std::io::{self, IoSliceMut};
+use std::net::{SocketAddr, UdpSocket};
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Wake, Waker};
+use std::time::{Duration, Instant};
+
+use atoll_prng::{SplitMix64, mix};
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use parking_lot::Mutex;
+use quinn::udp::{RecvMeta, Transmit};
+use quinn::{AsyncTimer, AsyncUdpSocket, Runtime, UdpPoller};
+
+use super::pki;
+use crate::{BoxFuture, Environment, Spawner};
+
+/// The resolution of the clock, as of tokio's timers.
+const TICK: Duration = Duration::from_millis(1);
+const JITTER_PERIOD_MILLIS: u128 = 200;
+const REORDERING_DELAY: Duration = Duration::from_millis(10);
+const HEADER_BYTES: u64 = 28;
+const MTU: u64 = 1_500;
+
+/// The properties of each direction.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Link {
+    pub(super) kbit: u64,
+    pub(super) rtt_millis: u64,
+    /// The round trip is longer by up to this much.
+    pub(super) jitter_millis: u64,
+    pub(super) buffer_millis: u64,
+    /// The buffer is a token bucket, which adds no delay.
+    pub(super) is_policer: bool,
+    pub(super) loss_percent: u64,
+    pub(super) reordered_percent: u64,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Network(Arc<Mutex<State>>);
+
+#[derive(Debug)]
+struct State {
+    link: Link,
+    origin: Instant,
+    elapsed: Duration,
+    prng: SplitMix64,
+    timers: BTreeMap<(Instant, u64), Waker>,
+    sequence: u64,
+    /// Indexed by the receiving side.
+    directions: [Direction; 2],
+}
+
+#[derive(Debug, Default)]
+struct Direction {
+    busy_until: Duration,
+    last_arrival: Duration,
+    packets: BTreeMap<(Duration, u64), Vec<u8>>,
+    receiver: Option<Waker>,
+}
+
+#[derive(Debug)]
+struct Timer(Network, (Instant, u64));
+
+#[derive(Clone, Debug)]
+struct Socket(Network, u8);
+
+struct Woken(AtomicBool);
+
+/// Runs `test` and the tasks that it spawns. Time advances whenever all of them wait.
+#[expect(clippy::disallowed_methods, reason = "virtual time needs an origin, whichever")]
+pub(super) fn run<T>(link: Link, test: impl AsyncFnOnce(Network, Spawner) -> T) -> T {
+    let network = Network(Arc::new(Mutex::new(State {
+        link,
+        origin: Instant::now(),
+        elapsed: Duration::ZERO,
+        prng: SplitMix64::new(1),
+        timers: BTreeMap::new(),
+        sequence: 0,
+        directions: Default::default(),
+    })));
+    let spawned = Arc::new(Mutex::new(Vec::new()));
+    let queue = Arc::clone(&spawned);
+    let mut test = pin!(test(network.clone(), Arc::new(move |_, task| queue.lock().push(task))));
+    let mut tasks = FuturesUnordered::new();
+    let woken = Arc::new(Woken(AtomicBool::new(true)));
+    let waker = Waker::from(Arc::clone(&woken));
+    let mut context = Context::from_waker(&waker);
+    loop {
+        while woken.0.swap(false, Ordering::Relaxed) || !spawned.lock().is_empty() {
+            if let Poll::Ready(result) = test.as_mut().poll(&mut context) {
+                return result;
+            }
+            tasks.extend(spawned.lock().drain(..));
+            while tasks.poll_next_unpin(&mut context) == Poll::Ready(Some(())) {}
+        }
+        network.0.lock().tick();
+    }
+}
+
+pub(super) fn address(side: u8) -> SocketAddr {
+    ([192, 0, 2, 1 + side], 7_400).into()
+}
+
+impl Network {
+    /// The environment of side 0 or 1.
+    pub(super) fn environment(&self, side: u8) -> Environment {
+        Environment {
+            runtime: Arc::new(self.clone()),
+            socket: Arc::new(Socket(self.clone(), side)),
+            seed: [side; 32],
+            wall: Arc::new(pki::now),
+        }
+    }
+
+    pub(super) fn set_link(&self, link: Link) {
+        self.0.lock().link = link;
+    }
+}
+
+impl State {
+    fn now(&self) -> Instant {
+        self.origin + self.elapsed
+    }
+
+    fn tick(&mut self) {
+        self.elapsed += TICK;
+        assert!(self.elapsed < Duration::from_secs(600), "the test hangs");
+        let now = self.now();
+        while let Some(timer) = self.timers.first_entry().filter(|timer| timer.key().0 <= now) {
+            timer.remove().wake();
+        }
+        for direction in &mut self.directions {
+            if direction.packets.keys().next().is_some_and(|(due, _)| *due <= self.elapsed) {
+                direction.receiver.iter().for_each(Waker::wake_by_ref);
+            }
+        }
+    }
+
+    fn send(&mut self, to: u8, packet: &[u8]) {
+        let Self { link, elapsed: now, .. } = *self;
+        let direction = &mut self.directions[usize::from(to)];
+        let bytes = packet.len() as u64 + HEADER_BYTES;
+        let is_full = direction.busy_until > now + Duration::from_millis(link.buffer_millis);
+        if bytes > MTU || is_full || self.prng.bits() % 100 < link.loss_percent {
+            return;
+        }
+        let transmission = Duration::from_micros(bytes * 8_000 / link.kbit);
+        direction.busy_until = direction.busy_until.max(now) + transmission;
+        let departure = if link.is_policer { now } else { direction.busy_until };
+        let period = u64::try_from(now.as_millis() / JITTER_PERIOD_MILLIS).unwrap();
+        let rtt = Duration::from_millis(link.rtt_millis + mix(period) % (link.jitter_millis + 1));
+        direction.last_arrival = direction.last_arrival.max(departure + rtt / 2);
+        let is_late = self.prng.bits() % 100 < link.reordered_percent;
+        let arrival = direction.last_arrival + REORDERING_DELAY * u32::from(is_late);
+        self.sequence += 1;
+        direction.packets.insert((arrival, self.sequence), packet.to_vec());
+    }
+}
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Runtime for Network {
+    fn new_timer(&self, at: Instant) -> Pin<Box<dyn AsyncTimer>> {
+        let mut state = self.0.lock();
+        state.sequence += 1;
+        Box::pin(Timer(self.clone(), (at, state.sequence)))
+    }
+
+    fn spawn(&self, _: BoxFuture) {
+        panic!("tasks come from the spawner");
+    }
+
+    fn wrap_udp_socket(&self, _: UdpSocket) -> io::Result<Arc<dyn AsyncUdpSocket>> {
+        panic!("the socket is given");
+    }
+
+    fn now(&self) -> Instant {
+        self.0.lock().now()
+    }
+}
+
+impl AsyncTimer for Timer {
+    fn reset(self: Pin<&mut Self>, at: Instant) {
+        let Self(Network(state), key) = self.get_mut();
+        state.lock().timers.remove(key);
+        key.0 = at;
+    }
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        let Self(Network(state), key) = &*self;
+        let mut state = state.lock();
+        if key.0 <= state.now() {
+            return Poll::Ready(());
+        }
+        state.timers.insert(*key, context.waker().clone());
+        Poll::Pending
+    }
+}
+
+impl AsyncUdpSocket for Socket {
+    fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
+        Box::pin(Self::clone(&self))
+    }
+
+    fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
+        let Self(Network(state), side) = self;
+        state.lock().send(1 - side, transmit.contents);
+        Ok(())
+    }
+
+    fn poll_recv(
+        &self,
+        context: &mut Context<'_>,
+        buffers: &mut [IoSliceMut<'_>],
+        meta: &mut [RecvMeta],
+    ) -> Poll<io::Result<usize>> {
+        let Self(Network(state), side) = self;
+        let State { elapsed, directions, .. } = &mut *state.lock();
+        let Direction { packets, receiver, .. } = &mut directions[usize::from(*side)];
+        let Some(first) = packets.first_entry().filter(|first| first.key().0 <= *elapsed) else {
+            *receiver = Some(context.waker().clone());
+            return Poll::Pending;
+        };
+        let packet = first.remove();
+        let len = packet.len();
+        buffers[0][..len].copy_from_slice(&packet);
+        meta[0] = RecvMeta { addr: address(1 - side), len, stride: len, ..RecvMeta::default() };
+        Poll::Ready(Ok(1))
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        Ok(address(self.1))
+    }
+
+    fn may_fragment(&self) -> bool {
+        false
+    }
+}
+
+impl UdpPoller for Socket {
+    fn poll_writable(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+}
