@@ -90,6 +90,7 @@ class Cluster:
         self.folder = folder
         self.timeout = timeout
         self.out = folder / "cluster"
+        self.first_port = FIRST_PORT
         self.is_closed = False
         self.nodes: list[Node] = []
         self.running: dict[Node, subprocess.Popen[bytes]] = {}
@@ -114,9 +115,8 @@ class Cluster:
     def declare(self, dc: str) -> Node:
         """Chooses the name, rack and port of another node."""
         number = sum(node.dc == dc for node in self.nodes)
-        node = Node(
-            dc, RACKS[number % len(RACKS)], f"{dc}-{number + 1:03}", FIRST_PORT + len(self.nodes)
-        )
+        port = self.first_port + len(self.nodes)
+        node = Node(dc, RACKS[number % len(RACKS)], f"{dc}-{number + 1:03}", port)
         self.nodes.append(node)
         self._silence(node)
         return node
@@ -133,13 +133,16 @@ class Cluster:
     def log(self, node: Node) -> Path:
         return self.folder / f"{node.name}.log"
 
+    def node_command(self, node: Node) -> list[str | Path]:
+        return [self.program, "node", "--watch-stdin", "--config", self.config(node)]
+
     def start(self, nodes: Iterable[Node]) -> None:
         """Starts nodes, which stop by themselves if this program is killed."""
         for node in nodes:
             self.silent.pop(node).close()
             with self.log(node).open("a") as log:
                 self.running[node] = subprocess.Popen(
-                    [self.program, "node", "--watch-stdin", "--config", self.config(node)],
+                    self.node_command(node),
                     stdin=subprocess.PIPE,
                     stdout=log,
                     stderr=log,

@@ -1,0 +1,45 @@
+"""The combinations of a limiting resource and a workload."""
+
+from dataclasses import dataclass
+
+LIMITS = {"cpu": "CPU", "disk": "disk", "link": "link between regions"}
+WORKLOADS = {"get": "gets", "put": "puts", "serial": "serial writes", "http": "HTTP puts"}
+
+
+@dataclass(frozen=True)
+class Cell:
+    """Limits are per node, and 0 means none. The search for the capacity starts at `callers`."""
+
+    limit: str
+    workload: str
+    callers: int
+    value_bytes: int = 100
+    cores: float = 0
+    sync_ms: int = 0
+    read_ms: int = 0
+    link_kbit: int = 0
+    is_default: bool = True
+
+    @property
+    def name(self) -> str:
+        return f"{self.limit}-{self.workload}"
+
+    @property
+    def level(self) -> str:
+        return "QUORUM" if self.limit == "link" else "LOCAL_QUORUM"
+
+
+CELLS = [
+    Cell("cpu", "get", callers=128, value_bytes=400, cores=0.05),
+    Cell("cpu", "put", callers=256, value_bytes=1024, cores=0.05),
+    Cell("cpu", "serial", callers=128, cores=0.05),
+    Cell("cpu", "http", callers=64, cores=0.05, is_default=False),
+    Cell("disk", "get", callers=48, value_bytes=1024, read_ms=1),
+    Cell("disk", "put", callers=800, sync_ms=200),
+    Cell("disk", "serial", callers=512, sync_ms=100),
+    Cell("disk", "http", callers=800, sync_ms=200, is_default=False),
+    Cell("link", "get", callers=64, link_kbit=500, is_default=False),
+    Cell("link", "put", callers=96, value_bytes=2048, link_kbit=1600),
+    Cell("link", "serial", callers=32, value_bytes=2048, link_kbit=1600),
+    Cell("link", "http", callers=96, value_bytes=2048, link_kbit=1600),
+]
