@@ -46,6 +46,7 @@ impl LinkGates {
     ///
     /// # Errors
     /// [`Failure::Overloaded`]: the attempt must not be sent.
+    #[expect(clippy::too_many_arguments, reason = "the three parts of a request, and its times")]
     pub fn admit(
         &mut self,
         request: &Request,
