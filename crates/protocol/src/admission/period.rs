@@ -11,6 +11,7 @@ const LENGTH: Duration = Duration::from_millis(100);
 /// A period is extended until it has this many samples, or reaches [`LENGTH_MAX`].
 const SAMPLES_MIN: u32 = 4;
 
+/// Two such periods still end within the default timeout.
 const LENGTH_MAX: Duration = Duration::from_millis(300);
 
 #[derive(Clone, Debug, Default)]

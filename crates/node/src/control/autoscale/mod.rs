@@ -18,6 +18,7 @@
 
 pub mod model;
 mod meter;
+mod cap;
 mod event_times;
 mod provider;
 mod supply;
@@ -44,7 +45,7 @@ use meter::LoadMeter;
 use supply::Supplier;
 use watch::Watcher;
 
-pub use meter::RequestCap;
+pub use cap::RequestCap;
 pub use provider::{
     Command, Machine, Order, Orders, PROVIDER_VERSION, Provider, ProviderAnswer, WantedMachine,
 };
@@ -115,6 +116,11 @@ impl Scaling {
     /// Whether the request cap admits a client request that arrived at `at`.
     pub fn admits(&self, at: MonoTime) -> bool {
         self.inner.cap.as_ref().is_none_or(|cap| cap.admits(at))
+    }
+
+    /// The same for a write whose read was admitted.
+    pub(crate) fn admits_overwrite(&self, at: MonoTime) -> bool {
+        self.inner.cap.as_ref().is_none_or(|cap| cap.admits_overwrite(at))
     }
 
     /// Answers another node.
