@@ -33,6 +33,9 @@ pub const QUEUE_MIN: u64 = 12;
 /// The cost that is admitted on top of the limit while the latency is within its target. It makes gates that share a resource converge to equal shares.
 const PROBE_COST: u64 = 2;
 
+/// The part of the time between base latency and deadline that most requests may spend in queues.
+const NORMAL_PART: f64 = 0.6;
+
 /// The value bytes that cost as much as one operation.
 const BYTES_PER_COST: usize = 4_096;
 
@@ -48,15 +51,20 @@ const STALL_TIME: Duration = Duration::from_secs(3);
 /// The base latency follows a higher latency with this time constant, in periods: about six seconds.
 const BASE_RISE_PERIODS: u32 = 64;
 
+/// A queue that cannot be halved any more must be slow for this many periods, in which other queues drain.
+const SLOW_PERIODS_MIN: u32 = 5;
+
 /// The order in which requests are refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Priority {
     /// Any other request.
     Normal,
+    /// The write of an operation whose read was admitted.
+    Continuation,
     /// Its client has less than an equal share of the requests in flight.
     Light,
-    /// Counted but never refused: a lease renewal, or a later step of an admitted operation.
+    /// Counted but never refused: a lease renewal.
     Exempt,
 }
 
@@ -81,6 +89,7 @@ pub struct Ticket {
     admitted: MonoTime,
     deadline: MonoTime,
     served_before: u64,
+    ahead: u64,
     cost: u32,
     key: Option<u16>,
 }
@@ -94,6 +103,8 @@ pub struct Gate {
     period: Period,
     /// The latency without a queue; `None` until it is measured again after the gate was empty.
     base: Option<Duration>,
+    /// The lowest `base` since the gate was empty. A queue that grows slowly raises `base` with it.
+    lowest_base: Option<Duration>,
     /// When the current standing queue was first seen.
     standing_since: Option<MonoTime>,
     /// The last period, if it confirmed a standing queue.
@@ -110,10 +121,14 @@ struct Shedding {
     unit_time_served: f64,
     /// The shortest timeout that was refused, and at least the default.
     timeout_max: Duration,
-    /// The base latency when shedding began.
-    first_base: Duration,
-    /// The period with the longest queue since the last timeouts.
+    /// The highest tail latency that a request without priority was allowed in this period, in seconds.
+    target: f64,
+    /// A tail latency that a shorter queue did not reduce, in seconds. The target stays above it.
+    irreducible: f64,
+    /// The period with the longest queue since the latency exceeded its target.
     peak: Option<Summary>,
+    /// The number of periods since then.
+    slow_periods: u32,
     keys: HotKeys,
 }
 
@@ -145,8 +160,14 @@ impl Gate {
         priority: impl FnOnce() -> Priority,
     ) -> Option<Ticket> {
         self.advance(now);
-        let mut ticket =
-            Ticket { admitted: now, deadline, served_before: self.served, cost, key: None };
+        let mut ticket = Ticket {
+            admitted: now,
+            deadline,
+            served_before: self.served,
+            ahead: self.in_flight,
+            cost,
+            key: None,
+        };
         if self.queue.is_some() || self.shedding.is_some() {
             ticket = self.admit_to_queue(ticket, key, priority)?;
         }
@@ -174,7 +195,14 @@ impl Gate {
             let served_meanwhile: u64 = self.served.saturating_sub(ticket.served_before);
             self.period.add(
                 now,
-                &Sample { outcome, latency, is_delayed, cost: ticket.cost, served_meanwhile },
+                &Sample {
+                    outcome,
+                    latency,
+                    is_delayed,
+                    cost: ticket.cost,
+                    ahead: ticket.ahead,
+                    served_meanwhile,
+                },
             );
         }
         if self.in_flight == 0 && self.shedding.is_none() {
@@ -211,7 +239,7 @@ impl Gate {
             && queue.predicts_miss(self.in_flight, timeout)
             && !seeded_bug(Mutant::QueueingDelayIgnored)
         {
-            self.shedding = Some(Box::new(Shedding::new(ticket.admitted, queue, base)));
+            self.shedding = Some(Box::new(Shedding::new(ticket.admitted, queue)));
         }
         let Some(shedding) = &mut self.shedding else { return Some(ticket) };
         let key: Option<u16> = HotKeys::bucket(key);
@@ -220,10 +248,16 @@ impl Gate {
         let (part, limit): (f64, Duration) = match priority() {
             Priority::Exempt => return Some(ticket),
             Priority::Light if !seeded_bug(Mutant::LightClientsShed) => (0.95, timeout),
+            Priority::Continuation => (0.75, shared_timeout),
             _ if key.is_some_and(|key| shedding.keys.is_hot(key)) => (0.35, shared_timeout),
-            _ => (0.6, shared_timeout),
+            _ => (NORMAL_PART, shared_timeout),
         };
-        let allowed: f64 = base.as_secs_f64() * (1.0 - part) + limit.as_secs_f64() * part;
+        let limit: f64 = limit.as_secs_f64();
+        let floor: f64 = base.as_secs_f64().max(shedding.irreducible.min(limit * 0.85));
+        let allowed: f64 = floor + (limit - floor) * part;
+        if part <= NORMAL_PART {
+            shedding.target = allowed.max(shedding.target);
+        }
         let is_too_slow: bool = self.queue.is_some_and(|queue| queue.tail > allowed);
         let probes: u64 = if is_too_slow { 0 } else { PROBE_COST };
         if self.in_flight.saturating_sub(probes) as f64 * shedding.unit_time > allowed {
@@ -256,26 +290,31 @@ impl Gate {
             (period.is_standing && (is_confirmed || self.shedding.is_some())).then_some(period);
         self.standing_since = period.is_standing.then(|| self.standing_since.unwrap_or(now));
         let base: Duration = self.base.map_or(period.mean, |base| base.min(period.mean));
-        self.base = Some(match &mut self.shedding {
-            Some(shedding) => {
-                shedding.update_unit_time(period);
-                shedding.next_base(period, base)
-            }
-            None if period.has_timeouts() => base,
+        let lowest: Duration = self.lowest_base.map_or(base, |lowest| lowest.min(base));
+        self.lowest_base = Some(lowest);
+        self.base = Some(match self.shedding {
+            _ if period.has_timeouts() && period.is_standing => lowest,
+            Some(_) => base,
             None => base + period.mean.saturating_sub(base) / BASE_RISE_PERIODS,
         });
+        if let Some(shedding) = &mut self.shedding {
+            shedding.update_unit_time(period);
+            shedding.detect_slow_path(period);
+        }
     }
 }
 
 impl Shedding {
-    fn new(now: MonoTime, queue: Summary, base: Duration) -> Self {
+    fn new(now: MonoTime, queue: Summary) -> Self {
         Self {
             last_refusal: now,
             unit_time: queue.tail_unit_time(),
             unit_time_served: queue.tail_unit_time(),
             timeout_max: Duration::MAX,
-            first_base: base,
+            target: 0.0,
+            irreducible: 0.0,
             peak: None,
+            slow_periods: 0,
             keys: HotKeys::new(),
         }
     }
@@ -292,21 +331,24 @@ impl Shedding {
         }
     }
 
-    /// If half the queue has the same latency, the path itself has become slower.
-    fn next_base(&mut self, period: Summary, base: Duration) -> Duration {
-        self.first_base = self.first_base.min(base);
-        if period.has_timeouts() {
-            self.peak = None;
-            return self.first_base;
+    /// If half the queue has nearly the same latency, the path itself has become slower.
+    fn detect_slow_path(&mut self, period: Summary) {
+        let target: f64 = std::mem::take(&mut self.target);
+        if period.has_timeouts() || period.tail < self.irreducible / 2.0 {
+            self.irreducible = 0.0;
+        }
+        if period.has_timeouts() || period.tail < target * 0.9 || target == 0.0 {
+            (self.peak, self.slow_periods) = (None, 0);
+            return;
         }
         let peak: Summary = self.peak.filter(|peak| peak.queue > period.queue).unwrap_or(period);
-        let is_shorter: bool = period.queue * 2.0 < peak.queue;
-        self.peak = Some(if is_shorter { period } else { peak });
-        if !is_shorter || period.mean * 10 < peak.mean * 9 {
-            return base;
+        (self.peak, self.slow_periods) = (Some(peak), self.slow_periods.saturating_add(1));
+        let is_short: bool = period.queue * 2.0 < peak.queue
+            || (period.queue <= PROBE_COST as f64 && self.slow_periods >= SLOW_PERIODS_MIN);
+        if is_short && period.tail > target && period.mean * 4 >= peak.mean * 3 {
+            (self.irreducible, self.peak) = (period.tail, None);
+            self.unit_time = self.unit_time.min(peak.mean_unit_time());
         }
-        self.unit_time = self.unit_time.min(peak.mean_unit_time());
-        period.mean
     }
 }
 

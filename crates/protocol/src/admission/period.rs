@@ -26,6 +26,7 @@ pub(super) struct Period {
     squared_seconds: f64,
     served_meanwhile: u64,
     served: u64,
+    ahead_max: u64,
     previous: Previous,
 }
 
@@ -42,6 +43,8 @@ pub(super) struct Sample {
     /// Whether the latency is well above the base latency.
     pub(super) is_delayed: bool,
     pub(super) cost: u32,
+    /// The cost in flight when the request was admitted.
+    pub(super) ahead: u64,
     /// The cost that was served while the request was in flight: the length of the queue that it waited in.
     pub(super) served_meanwhile: u64,
 }
@@ -53,6 +56,7 @@ pub(super) struct Summary {
     pub(super) tail: f64,
     /// The mean of [`Sample::served_meanwhile`].
     pub(super) queue: f64,
+    ahead_max: f64,
     /// The cost served per second in the previous period. Unlike `queue`, it stays right when the latency jumps.
     pub(super) previous_rate: f64,
     previous_mean: Duration,
@@ -74,6 +78,7 @@ impl Period {
         self.delayed += u32::from(sample.is_delayed || is_late);
         self.timed_out += u32::from(is_late);
         self.served += if is_late { 0 } else { u64::from(sample.cost) };
+        self.ahead_max = self.ahead_max.max(sample.ahead);
         self.seconds += seconds;
         self.squared_seconds += seconds * seconds;
         self.served_meanwhile += sample.served_meanwhile;
@@ -105,6 +110,7 @@ impl Period {
                 / self.began.since(self.previous.began).max(LENGTH).as_secs_f64(),
             previous_mean: self.previous.mean,
             timed_out: f64::from(self.timed_out) / samples,
+            ahead_max: self.ahead_max as f64,
             refused: self.refused,
             is_standing: self.delayed * 4 >= self.samples * 3,
         }
@@ -117,8 +123,10 @@ impl Summary {
         self.mean.as_secs_f64() / self.queue
     }
 
+    /// The tail latency per unit of the peak cost in flight, which batching raises above the mean. Timeouts are not throughput.
     pub(super) fn tail_unit_time(&self) -> f64 {
-        self.tail / self.queue
+        let peak: f64 = if self.has_timeouts() { self.queue } else { self.ahead_max };
+        self.tail / peak.clamp(self.queue, self.queue * 1.5)
     }
 
     pub(super) fn has_timeouts(&self) -> bool {

@@ -110,7 +110,7 @@ impl Model {
 #[test]
 fn throughput_stays_at_the_capacity_and_recovers() {
     for server in [DISK, LINK, NARROW_LINK, CPU] {
-        for (load, onset, least) in [(1.1, 12, 0.9), (2.0, 2, 0.9), (5.0, 2, 0.6)] {
+        for (load, onset, least) in [(1.03, 35, 0.9), (2.0, 2, 0.9), (5.0, 2, 0.6)] {
             let mut model = Model::default();
             let [before] = model.run(server, 2, [flow(0.5)]);
             model.run(server, onset, [flow(load)]);
@@ -147,11 +147,13 @@ fn a_burst_that_fits_its_deadline_runs() {
 
 #[test]
 fn a_path_that_slows_down_during_an_overload_is_used_again() {
-    let (mut model, slow) = (Model::default(), Server { delay_ms: 750, ..CPU });
-    model.run(CPU, 4, [flow(2.0)]);
-    model.run(slow, 30, [flow(0.5)]);
-    let [rates] = model.run(slow, 2, [flow(0.5)]);
-    assert!(rates.refused + rates.late == 0.0, "{rates:.3?}");
+    for (fast, delay_ms) in [(CPU, 750), (Server { delay_ms: 0, ..DISK }, 550)] {
+        let (mut model, slow) = (Model::default(), Server { delay_ms, ..fast });
+        model.run(fast, 4, [flow(2.0)]);
+        model.run(slow, 30, [flow(0.5)]);
+        let [rates] = model.run(slow, 2, [flow(0.5)]);
+        assert!(rates.refused + rates.late == 0.0, "{slow:?}: {rates:.3?}");
+    }
 }
 
 #[test]

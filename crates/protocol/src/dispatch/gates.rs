@@ -61,7 +61,7 @@ impl LinkGates {
             _ if extensions.is_renewal => Priority::Exempt,
             // A serial write may have another level than its read, which has then checked another gate.
             Access::Write if extensions.is_step && !matches!(request, Request::Serial(_)) => {
-                Priority::Light
+                Priority::Continuation
             }
             _ => Priority::Normal,
         };

@@ -28,6 +28,8 @@ pub(super) struct RoundTime {
 pub(super) struct DiskReads {
     permits: Arc<Semaphore>,
     waiting: AtomicUsize,
+    /// When a read last got its turn, in nanoseconds. A hung disk completes no round.
+    last_turn: AtomicU64,
     pub(super) round: RoundTime,
 }
 
@@ -50,6 +52,7 @@ impl DiskReads {
         Self {
             permits: Arc::new(Semaphore::new(DISK_READS_MAX)),
             waiting: AtomicUsize::new(0),
+            last_turn: AtomicU64::new(0),
             round: RoundTime::default(),
         }
     }
@@ -65,15 +68,19 @@ impl DiskReads {
             return None;
         }
         if let Ok(permit) = self.permits.clone().try_acquire_owned() {
+            self.last_turn.store(now.as_nanos(), Relaxed);
             return Some(permit);
         }
         let (queued, _waiting) = (self.waiting.fetch_add(1, Relaxed), Waiting(&self.waiting));
-        let (round, left) = (self.round.get(), deadline.since(now));
+        let stalled: Duration = now.since(MonoTime::from_nanos(self.last_turn.load(Relaxed)));
+        let (round, left) = (self.round.get().max(stalled), deadline.since(now));
         if queued >= WAITING_READS_MAX || !fits_queue(queued, DISK_READS_MAX, round, left) {
             return None;
         }
         let latest_start: MonoTime = now.after(left.saturating_sub(round));
-        env.until(latest_start, self.permits.clone().acquire_owned()).await?.ok()
+        let permit = env.until(latest_start, self.permits.clone().acquire_owned()).await?;
+        self.last_turn.store(env.mono().as_nanos(), Relaxed);
+        permit.ok()
     }
 }
 

@@ -3,7 +3,7 @@
 //! Classes have different latencies and wait for different resources. A full link therefore refuses no local request, and a slow
 //! disk no cached read.
 
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
 use atoll_protocol::admission::{Gate, Outcome, Priority, Ticket};
@@ -17,8 +17,8 @@ use super::Account;
 /// Five groups of levels, three kinds of access, and local or remote.
 const CLASSES: usize = 5 * 3 * 2;
 
-/// A light client has at most half the requests in flight of the largest, less this margin for chance.
-const LIGHT_MARGIN: usize = 2;
+/// A light client has at most half the cost in flight of the largest, less this margin for chance.
+const LIGHT_MARGIN: u32 = 2;
 
 /// The requests that share a gate.
 #[derive(Clone, Copy, Debug)]
@@ -42,7 +42,7 @@ pub(in crate::request::service) struct Load {
     pub(in crate::request::service) class: RequestClass,
     pub(in crate::request::service) cost: u32,
     pub(in crate::request::service) deadline: MonoTime,
-    /// A light client's request is raised from `Normal` to `Light`.
+    /// A light client's request is raised to `Light`.
     pub(in crate::request::service) priority: Priority,
     /// The write that follows this read. The operation is refused now if that write would be.
     pub(in crate::request::service) then: Option<AccessKind>,
@@ -54,15 +54,20 @@ pub(super) struct Gates([Mutex<ClassGate>; CLASSES]);
 #[derive(Default)]
 struct ClassGate {
     gate: Gate,
-    /// The client with the most requests in flight. Updated only during an overload.
+    /// The client with the most cost in flight. Updated only during an overload.
     largest: Weak<Account>,
 }
 
 /// A request that has passed its gate.
 pub(super) struct Pass {
     class: RequestClass,
+    cost: u32,
     ticket: Ticket,
 }
+
+/// The cost that one client has in flight at each gate.
+#[derive(Default)]
+pub(super) struct Held([AtomicU32; CLASSES]);
 
 impl Gates {
     pub(super) fn admit(
@@ -74,25 +79,34 @@ impl Gates {
     ) -> Option<Pass> {
         if let Some(access) = load.then {
             let write = Load { class: RequestClass { access, ..load.class }, then: None, ..load };
-            self.cancel(&self.admit(account, write, key, at)?);
+            self.cancel(account, &self.admit(account, write, key, at)?);
         }
         let ClassGate { gate, largest } = &mut *self.of(load.class).lock();
         let priority = || {
-            let own: usize = account.in_flight.load(Relaxed);
-            let most: usize = largest.upgrade().map_or(0, |of| of.in_flight.load(Relaxed));
+            let own: u32 = load.class.select(&account.held.0).load(Relaxed);
+            let most: u32 =
+                largest.upgrade().map_or(0, |of| load.class.select(&of.held.0).load(Relaxed));
             if own > most {
                 *largest = Arc::downgrade(account);
             }
             let is_light: bool =
-                load.priority == Priority::Normal && own + LIGHT_MARGIN <= most / 2;
+                load.priority != Priority::Exempt && own + load.cost + LIGHT_MARGIN <= most / 2;
             if is_light { Priority::Light } else { load.priority }
         };
         let ticket: Ticket = gate.admit(at, load.deadline, load.cost, key, priority)?;
-        Some(Pass { class: load.class, ticket })
+        load.class.select(&account.held.0).fetch_add(load.cost, Relaxed);
+        Some(Pass { class: load.class, cost: load.cost, ticket })
     }
 
     /// Ends a request, and returns whether its gate is shedding.
-    pub(super) fn finish(&self, pass: &Pass, failure: Option<&Failure>, now: MonoTime) -> bool {
+    pub(super) fn finish(
+        &self,
+        account: &Account,
+        pass: &Pass,
+        failure: Option<&Failure>,
+        now: MonoTime,
+    ) -> bool {
+        pass.class.select(&account.held.0).fetch_sub(pass.cost, Relaxed);
         let outcome: Outcome = match failure {
             None => Outcome::Served,
             Some(_) if pass.ticket.is_nearly_due(now) => Outcome::TimedOut,
@@ -105,7 +119,8 @@ impl Gates {
     }
 
     /// Ends a request that got no reply.
-    pub(super) fn cancel(&self, pass: &Pass) {
+    pub(super) fn cancel(&self, account: &Account, pass: &Pass) {
+        pass.class.select(&account.held.0).fetch_sub(pass.cost, Relaxed);
         self.of(pass.class).lock().gate.cancel(pass.ticket);
     }
 
@@ -114,14 +129,20 @@ impl Gates {
     }
 
     fn of(&self, class: RequestClass) -> &Mutex<ClassGate> {
-        let level: usize = match class.level {
+        class.select(&self.0)
+    }
+}
+
+impl RequestClass {
+    fn select<T>(self, all: &[T; CLASSES]) -> &T {
+        let level: usize = match self.level {
             Level::One | Level::LocalOne => 0,
             Level::Two | Level::LocalQuorum => 1,
             Level::Quorum | Level::LocalQuorumPlus(_) => 2,
             Level::Three | Level::EachQuorum => 3,
             Level::All => 4,
         };
-        let index: usize = (level * 3 + class.access as usize) * 2 + usize::from(class.is_remote);
-        self.0.get(index).expect("every class has a gate")
+        let index: usize = (level * 3 + self.access as usize) * 2 + usize::from(self.is_remote);
+        all.get(index).expect("every class has a gate")
     }
 }

@@ -17,6 +17,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use atoll_protocol::admission::Priority;
 use atoll_protocol::identity::Role;
 use atoll_protocol::ids::Name;
 use atoll_protocol::limits::Limit;
@@ -30,7 +31,7 @@ use parking_lot::{Mutex, MutexGuard};
 use crate::cluster::state::View;
 use crate::request::coordinator::overloaded;
 use crate::runtime::sharded::Sharded;
-use gates::{Gates, Pass};
+use gates::{Gates, Held, Pass};
 use shard::{Labels, Period, Shard, period_at};
 
 pub(super) use gates::{AccessKind, Load, RequestClass};
@@ -77,6 +78,7 @@ pub(super) struct Slot {
 #[derive(Default)]
 struct Account {
     gates: Arc<Gates>,
+    held: Held,
     in_flight: AtomicUsize,
     limiter: Mutex<Option<RateLimiter>>,
     /// The first period in which it no longer competes for the node.
@@ -140,8 +142,10 @@ impl Accounts {
             return;
         }
         let at: MonoTime = now();
-        let is_shedding: bool =
-            slot.pass.take().is_some_and(|pass| self.gates.finish(&pass, failure, at));
+        let is_shedding: bool = slot
+            .pass
+            .take()
+            .is_some_and(|pass| self.gates.finish(&slot.account, &pass, failure, at));
         if let Some(failure) = failure
             && self.count(role, at, |counts| &mut counts.failed) == 1
         {
@@ -208,7 +212,8 @@ impl Accounts {
             slow_at: at.after(demand.slow_after),
             pass: None,
         };
-        if held >= SHARE_MIN && self.is_capped.load(Relaxed) {
+        let is_exempt: bool = demand.load.is_some_and(|load| load.priority == Priority::Exempt);
+        if held >= SHARE_MIN && !is_exempt && self.is_capped.load(Relaxed) {
             let share = self.share.lock();
             match share.cap(at) {
                 usize::MAX => self.is_capped.store(false, Relaxed),
@@ -255,7 +260,7 @@ impl Account {
 impl Drop for Slot {
     fn drop(&mut self) {
         if let Some(pass) = &self.pass {
-            self.account.gates.cancel(pass);
+            self.account.gates.cancel(&self.account, pass);
         }
         self.account.in_flight.fetch_sub(self.count, Relaxed);
     }

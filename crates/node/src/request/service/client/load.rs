@@ -3,7 +3,8 @@
 use atoll_protocol::admission::{Priority, cost};
 use atoll_protocol::ids::{DcIndex, Name};
 use atoll_protocol::quorum::Level;
-use atoll_protocol::redis::Kind;
+use atoll_protocol::redis::cache::CacheAction;
+use atoll_protocol::redis::{Kind, Operation, Step as RedisStep};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::Right;
 use atoll_protocol::wire::Failure;
@@ -52,7 +53,7 @@ impl ClientService {
             if keyspace.id.is_serial() { AccessKind::SerialWrite } else { AccessKind::Write };
         let (access, then, priority): (AccessKind, Option<AccessKind>, Priority) = match right {
             Right::Read => (AccessKind::Read, is_step.then_some(write), priority),
-            _ if is_step => (write, None, Priority::Light),
+            _ if is_step => (write, None, Priority::Continuation),
             _ => (write, None, priority),
         };
         let own: DcIndex = self.parts.deps.cluster.own_dc();
@@ -80,6 +81,21 @@ impl ClientService {
         self.parts.deps.replica.counters().increment(counter);
         self.parts.record_latency(kind, at, Some(failure));
     }
+}
+
+/// The bytes of the arguments and values in `operations`.
+pub(super) fn bytes_of(operations: &[Operation]) -> usize {
+    let bytes = |step: &RedisStep| match step {
+        RedisStep::Command(args) => args.iter().map(|arg| arg.len()).sum(),
+        RedisStep::Script(script) => script.args.iter().map(|arg| arg.len()).sum(),
+        RedisStep::Cache(command) => match &command.action {
+            CacheAction::Store(_, value, _) => value.len(),
+            _ => 0,
+        },
+        RedisStep::Restore(value, _) => value.len(),
+        RedisStep::Watch | RedisStep::Dump => 0,
+    };
+    operations.iter().flat_map(Operation::steps).map(bytes).sum()
 }
 
 /// How many of `all` replicas one datacenter must have to meet `level` alone.

@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 
 use super::ClientService;
 use super::admission::{NotAdmitted, Requirements, kind_of};
-use super::load::KeyRequest;
+use super::load::{KeyRequest, bytes_of};
 use crate::cluster::state::View;
 use crate::request::coordinator::{Get, RedisCall, RedisScan, ScriptId, Scripts, Target};
 use crate::request::service::accounts::Slot;
@@ -129,7 +129,7 @@ impl RedisService {
         requirements.count = operations.len();
         requirements.keys = Some(KeyRequest {
             level: request.level,
-            bytes: 0,
+            bytes: bytes_of(&operations),
             deadline,
             priority: Priority::Normal,
             is_step: false,
