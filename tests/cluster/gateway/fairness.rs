@@ -112,7 +112,8 @@ async fn a_rate_limit_is_a_retryable_error_in_each_protocol() {
     let put = format!("PUT {KEYS}/small");
     let answer = async |status: u16| {
         until("HTTP has the status", async || {
-            let response = noisy.send(&put, "v").await;
+            // With a longer timeout, the gateway would wait for the limit.
+            let response = noisy.send(&format!("{put}?timeout=1s"), "v").await;
             if response.status == status { Ok(response) } else { Err(response.head) }
         })
         .await
