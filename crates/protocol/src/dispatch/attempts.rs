@@ -60,8 +60,8 @@ pub struct Hedge {
 impl Hedge {
     /// The overdue attempt has succeeded. Its node was not dead, so the hedge has added load.
     pub fn on_needless(&self, budget: &RetryBudget) {
-        if self.cause == Cause::Gone {
-            budget.spend();
+        if self.cause == Cause::Silent {
+            budget.charge_needless();
         }
     }
 }
@@ -149,7 +149,7 @@ impl Dispatch {
     ) -> Option<Hedge> {
         assert_eq!(self.access, Access::Read, "only reads are hedged");
         let overdue: NodeIndex = *self.asked.last()?;
-        let cause = if silence == Silence::Lasts { Cause::Gone } else { Cause::Slow };
+        let cause = if silence == Silence::Lasts { Cause::Silent } else { Cause::Slow };
         if !self.has_other_node(nodes) || !budget.allows(cause) {
             return None;
         }

@@ -21,6 +21,9 @@ const SLOW_BURST: u64 = 10;
 /// The retries that an overload cannot use up.
 const FAILOVER_RESERVE: u64 = 10;
 
+/// The balance that a hedge at a silent node needs.
+const SILENT_FLOOR: u64 = FAILOVER_RESERVE / 2;
+
 /// Retries and hedges that may still be made, shared by all requests of a client.
 #[derive(Debug)]
 pub struct RetryBudget {
@@ -42,6 +45,8 @@ pub(super) enum Cause {
     Failed,
     /// The node does no work for the request, so the attempt adds no load. It needs a token, but spends none.
     Gone,
+    /// The node replies to nothing, so it may be dead or slow. The attempt is charged later, if it turns out needless.
+    Silent,
 }
 
 impl RetryBudget {
@@ -77,8 +82,14 @@ impl RetryBudget {
             }
             Cause::Refused => self.spend_above(FAILOVER_RESERVE),
             Cause::Failed => self.spend(),
+            Cause::Silent => self.saved.load(Ordering::Relaxed) >= SILENT_FLOOR * RETRY_COST,
             Cause::Gone => self.saved.load(Ordering::Relaxed) >= RETRY_COST,
         }
+    }
+
+    /// Charges a needless hedge. Part of the reserve stays for broken connections and failures.
+    pub(super) fn charge_needless(&self) {
+        self.spend_above(SILENT_FLOOR - 1);
     }
 
     fn spend_above(&self, reserve: u64) -> bool {

@@ -25,6 +25,8 @@ const SCALE_IN_DIVISOR: u64 = 3;
 pub struct Overloads {
     /// When the disks were last saturated, and the requests per second that each of those nodes served.
     saturation: Option<(MonoTime, u64)>,
+    /// Whether any node had a bottleneck in the last reports.
+    is_overloaded: bool,
 }
 
 impl Overloads {
@@ -36,6 +38,7 @@ impl Overloads {
         bottlenecks: &BTreeMap<NodeIndex, Resource>,
         signals: &mut BTreeMap<NodeIndex, Signals>,
     ) -> bool {
+        self.is_overloaded = !bottlenecks.is_empty();
         let at_disk =
             signals.iter().filter(|(node, _)| bottlenecks.get(*node) == Some(&Resource::Disk));
         // A disk that serves nothing has failed.
@@ -58,13 +61,16 @@ impl Overloads {
         is_saturated
     }
 
-    /// Why the datacenter must keep its `servers` for the sake of their disks, if it must.
+    /// Why the datacenter must keep its `servers` because of an overload, if it must.
     pub fn scale_in_obstacle(
         &self,
         now: MonoTime,
         servers: usize,
         signals: &BTreeMap<NodeIndex, Signals>,
     ) -> Option<String> {
+        if self.is_overloaded {
+            return Some("a node is overloaded".to_owned());
+        }
         let (_, rate) = self.saturation.filter(|(at, _)| now.since(*at) < REMEMBERED)?;
         let served: u64 = signals.values().map(|of| of.served).sum();
         (served * SCALE_IN_DIVISOR > rate * servers as u64)
@@ -87,6 +93,16 @@ mod tests {
         let bottlenecks = nodes().filter_map(|(node, limit)| Some((node, (*limit)?))).collect();
         Overloads::default().correct(MonoTime::ZERO, limits.len(), &bottlenecks, &mut signals);
         signals.values().map(|of| of.load(Duration::from_millis(25))).collect()
+    }
+
+    #[test]
+    fn no_server_is_removed_during_an_overload() {
+        let (mut overloads, mut signals) = (Overloads::default(), BTreeMap::new());
+        for bottlenecks in [BTreeMap::from([(NodeIndex(0), Resource::Disk)]), BTreeMap::new()] {
+            overloads.correct(MonoTime::ZERO, 6, &bottlenecks, &mut signals);
+            let obstacle = overloads.scale_in_obstacle(MonoTime::ZERO, 6, &signals);
+            assert_eq!(obstacle.is_none(), bottlenecks.is_empty());
+        }
     }
 
     #[test]

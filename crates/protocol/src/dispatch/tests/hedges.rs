@@ -84,10 +84,11 @@ impl Client {
 
 #[test]
 fn slow_reads_are_hedged_within_the_budget_even_if_the_node_seems_dead() {
-    for (silence, expected) in [(Silence::Begins, 109), (Silence::Lasts, 149)] {
+    for (silence, expected) in [(Silence::Begins, 109), (Silence::Lasts, 145)] {
         let client = Client::new();
         let hedges = (0..1_000).filter_map(|_| client.hedge(silence));
         assert_eq!(hedges.inspect(|hedge| hedge.on_needless(&client.budget)).count(), expected);
+        assert!((0..4).all(|_| client.retries(&Failure::Storage { detail: String::new() })));
     }
 }
 
