@@ -100,6 +100,8 @@ pub struct Gate {
     in_flight: u64,
     /// The cost of all requests that were served.
     served: u64,
+    /// A moving average of the timeouts, each capped at the default, in nanoseconds.
+    usual_timeout: Option<u64>,
     period: Period,
     /// The latency without a queue; `None` until it is measured again after the gate was empty.
     base: Option<Duration>,
@@ -171,6 +173,9 @@ impl Gate {
         if self.queue.is_some() || self.shedding.is_some() {
             ticket = self.admit_to_queue(ticket, key, priority)?;
         }
+        let nanos: u64 =
+            deadline.min(now.after(TIMEOUT_DEFAULT)).as_nanos().saturating_sub(now.as_nanos());
+        self.usual_timeout = Some((self.usual_timeout.unwrap_or(nanos) * 31 + nanos) / 32);
         self.in_flight += u64::from(cost);
         Some(ticket)
     }
@@ -188,7 +193,9 @@ impl Gate {
         }
         self.period.refused =
             self.period.refused.saturating_add(u32::from(outcome == Outcome::Refused));
-        if matches!(outcome, Outcome::Served | Outcome::TimedOut) {
+        if outcome == Outcome::Served
+            || outcome == Outcome::TimedOut && !self.is_unusually_short(ticket.timeout())
+        {
             let latency: Duration = now.since(ticket.admitted);
             let tolerance: Duration = ticket.timeout().min(TIMEOUT_DEFAULT) / 10;
             let is_delayed: bool = latency > *self.base.get_or_insert(latency) + tolerance;
@@ -225,6 +232,11 @@ impl Gate {
         self.in_flight
     }
 
+    /// Hedges and retries have only the rest of a timeout. That they miss it is no sign of an overload.
+    fn is_unusually_short(&self, timeout: Duration) -> bool {
+        timeout < Duration::from_nanos(self.usual_timeout.unwrap_or(0) / 4 * 3)
+    }
+
     #[cold]
     fn admit_to_queue(
         &mut self,
@@ -234,6 +246,7 @@ impl Gate {
     ) -> Option<Ticket> {
         let (timeout, base) = (ticket.timeout(), self.base.unwrap_or_default());
         if self.shedding.is_none()
+            && !self.is_unusually_short(timeout)
             && self.in_flight >= QUEUE_MIN
             && let Some(queue) = self.queue
             && queue.predicts_miss(self.in_flight, timeout)

@@ -138,6 +138,15 @@ fn slow_is_not_overloaded() {
 }
 
 #[test]
+fn late_hedges_are_no_overload() {
+    let mut model = Model::default();
+    model.run(Server { delay_ms: 100, ..CPU }, 1, [flow(0.5)]);
+    let flows = [flow(0.5), Flow { timeout_ms: 600, ..flow(0.05) }];
+    let [rates, _] = model.run(Server { delay_ms: 700, ..CPU }, 5, flows);
+    assert!(rates.refused + rates.late == 0.0, "{rates:.3?}");
+}
+
+#[test]
 fn a_burst_that_fits_its_deadline_runs() {
     for (load, timeout_ms) in [(1.7, 1_000), (8.0, 10_000)] {
         let [rates] = Model::default().run(CPU, 1, [Flow { timeout_ms, ..flow(load) }]);
