@@ -46,6 +46,7 @@ impl LinkGates {
     ///
     /// # Errors
     /// [`Failure::Overloaded`]: the attempt must not be sent.
+    #[expect(clippy::too_many_arguments, reason = "the three parts of a request, and its times")]
     pub fn admit(
         &mut self,
         request: &Request,
@@ -60,7 +61,7 @@ impl LinkGates {
             _ if extensions.is_renewal => Priority::Exempt,
             // A serial write may have another level than its read, which has then checked another gate.
             Access::Write if extensions.is_step && !matches!(request, Request::Serial(_)) => {
-                Priority::Light
+                Priority::Continuation
             }
             _ => Priority::Normal,
         };
