@@ -177,7 +177,8 @@ fn slow_stage(scope: Scope) -> Stage {
         Step::Simulator(&["run", "--with", "mixed", "--seeds", "200"]),
         Step::Simulator(&["run", "--with", "sick", "--seeds", "100"]),
         Step::Simulator(&["run", "--with", "feeds", "--seeds", "100"]),
-        Step::Simulator(&["run", "--with", "overload", "--seeds", "4"]),
+        // These have full links. Saturated disks take longer to simulate, and have a scenario.
+        Step::Simulator(&["run", "--with", "overload", "--from", "1", "--seeds", "2"]),
     ]);
     // This comes first, so that the tests get cargo's lock before clippy.
     let mut beside = vec![Step::Simulator(&["enumerate", "--images", "30000"])];

@@ -95,7 +95,7 @@ fn every_step_says_what_it_runs() {
         "cargo xtask sim run --with mixed --seeds 200",
         "cargo xtask sim run --with sick --seeds 100",
         "cargo xtask sim run --with feeds --seeds 100",
-        "cargo xtask sim run --with overload --seeds 4",
+        "cargo xtask sim run --with overload --from 1 --seeds 2",
         "cargo xtask test --slow",
         "cargo xtask sim enumerate --images 30000",
         "cargo clippy --workspace --all-targets -- -D warnings",
