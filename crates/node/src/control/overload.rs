@@ -12,6 +12,9 @@ use crate::runtime::env::IoKind;
 use crate::telemetry::conditions::ConditionKind;
 use crate::telemetry::counters::Counter;
 
+/// A gauge reported with the counters: 1 while most writes and disk reads wait in a queue, otherwise 0.
+pub(crate) const HAS_DISK_QUEUE: &str = "has_disk_queue";
+
 /// How each bottleneck is reported.
 pub(crate) const BOTTLENECKS: [Bottleneck; 4] = [
     Bottleneck {

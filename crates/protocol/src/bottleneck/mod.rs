@@ -33,8 +33,8 @@ const STARVED_DELAY: Duration = Duration::from_millis(3);
 /// Waiting for a CPU explains disk operations of up to this many timer delays, because each needs several wake-ups.
 const DELAYS_PER_DISK_OPERATION: u32 = 8;
 
-/// The mean storage latency that indicates a queue. Group commit alone costs two syncs: 20 ms on a hard disk.
-const STORAGE_QUEUED: Duration = Duration::from_millis(50);
+/// The storage latency that indicates a queue. Group commit alone costs two syncs: 20 ms on a hard disk.
+pub const STORAGE_QUEUED: Duration = Duration::from_millis(50);
 
 /// The delay beyond the round trip that indicates a queue at a link.
 const LINK_QUEUED: Duration = Duration::from_millis(100);

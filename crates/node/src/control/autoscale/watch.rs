@@ -16,7 +16,7 @@ use futures_util::future::join_all;
 use super::event_times::EventTimes;
 use super::{Scaling, WATCHERS};
 use crate::cluster::state::View;
-use crate::control::overload::bottleneck_in;
+use crate::control::overload::{HAS_DISK_QUEUE, bottleneck_in};
 use crate::runtime::workers::{Next, Report, Worker};
 
 /// How often the nodes are polled.
@@ -95,6 +95,32 @@ impl Watcher {
                 }
             };
             Some((node, bottleneck_in(&conditions)?))
+        });
+        let mut found: BTreeMap<NodeIndex, Resource> =
+            join_all(asked).await.into_iter().flatten().collect();
+        // The refusals of one node can be enough to hold all disks at their capacity.
+        if found.values().any(|resource| *resource == Resource::Disk) {
+            for node in self.with_disk_queue(reported.keys().copied().collect()).await {
+                found.entry(node).or_insert(Resource::Disk);
+            }
+        }
+        found
+    }
+
+    /// Those of `nodes` at which requests queue for the disk.
+    async fn with_disk_queue(&self, nodes: Vec<NodeIndex>) -> Vec<NodeIndex> {
+        let deps = &self.scaling.inner.deps;
+        let until = deps.env.mono().after(REPLY_TIMEOUT);
+        let read = |reply| match reply {
+            PeerReply::Activity(activity) => Some(activity.counter(HAS_DISK_QUEUE) == Some(1)),
+            _ => None,
+        };
+        let asked = nodes.into_iter().map(async |node| {
+            let has_queue: bool = match node == deps.cluster.own() {
+                true => deps.replica.pacer().has_disk_queue(deps.env.mono()),
+                false => deps.peers.query(node, &PeerRequest::Activity, until, read).await.ok()?,
+            };
+            has_queue.then_some(node)
         });
         join_all(asked).await.into_iter().flatten().collect()
     }

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use atoll_protocol::bottleneck::STORAGE_QUEUED;
 use atoll_protocol::time::MonoTime;
 
 /// The length of a measurement window.
@@ -30,6 +31,9 @@ pub(super) struct Latency {
     began: MonoTime,
     counts: [u32; BUCKETS],
     last_samples: u32,
+    /// The samples that indicate a queue, in this window and in the last one.
+    queued: u32,
+    last_queued: u32,
     /// The number of windows, from this one on, that background work affects.
     background_windows: u8,
     /// The baseline p99, in microseconds.
@@ -44,6 +48,8 @@ impl Default for Latency {
             began: MonoTime::ZERO,
             counts: [0; BUCKETS],
             last_samples: 0,
+            queued: 0,
+            last_queued: 0,
             background_windows: 0,
             baseline: None,
             lowest_p99: u64::MAX,
@@ -62,6 +68,7 @@ impl Latency {
                 self.adapt(self.p99());
             }
             self.background_windows = self.background_windows.saturating_sub(1);
+            self.last_queued = std::mem::take(&mut self.queued);
             self.began = now;
             self.counts = [0; BUCKETS];
         }
@@ -69,6 +76,7 @@ impl Latency {
     }
 
     pub(super) fn record(&mut self, took: Duration) {
+        self.queued += u32::from(took >= STORAGE_QUEUED);
         if let Some(count) =
             self.counts.get_mut(bucket_of(u64::try_from(took.as_micros()).unwrap_or(u64::MAX)))
         {
@@ -78,6 +86,10 @@ impl Latency {
 
     pub(super) fn note_background(&mut self) {
         self.background_windows = 2;
+    }
+
+    pub(super) fn has_queue(&self) -> bool {
+        self.last_samples >= SAMPLES_MIN && self.last_queued > self.last_samples / 2
     }
 
     pub(super) fn last_samples(&self) -> u32 {

@@ -115,6 +115,11 @@ impl Pacer {
         }
     }
 
+    /// Whether the node was busy in the last second, and most of its writes and disk reads waited in a queue.
+    pub(crate) fn has_disk_queue(&self, now: MonoTime) -> bool {
+        self.state.lock().latency.at(now).has_queue()
+    }
+
     /// The number and the sum of all recorded latencies.
     pub(crate) fn latency_totals(&self) -> (u64, Duration) {
         let state = self.state.lock();

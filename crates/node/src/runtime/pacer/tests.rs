@@ -95,3 +95,14 @@ fn work_of_one_class_shares_a_budget_and_pauses_are_bounded() {
     assert_eq!(pauses, [10, 30, 50, 1_000].map(millis));
     assert_eq!(pacer.pause(Scan, at(5_000), millis(10)), millis(10));
 }
+
+#[test]
+fn a_disk_queue_needs_many_and_mostly_slow_requests() {
+    let at = |second| MonoTime::ZERO.after(Duration::from_secs(second));
+    for (fast, slow, expected) in [(40, 60, true), (60, 40, false), (0, 10, false)] {
+        let pacer = Pacer::default();
+        (0..fast).for_each(|_| pacer.note_latency(at(0), Duration::from_millis(20)));
+        (0..slow).for_each(|_| pacer.note_latency(at(0), Duration::from_millis(400)));
+        assert_eq!([1, 2].map(|second| pacer.has_disk_queue(at(second))), [expected, false]);
+    }
+}

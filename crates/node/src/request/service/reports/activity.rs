@@ -6,6 +6,7 @@ use atoll_protocol::wire::{
 };
 
 use super::{NodeAnswer, Reports};
+use crate::control::overload::HAS_DISK_QUEUE;
 use crate::runtime::disk::DiskSpace;
 use crate::telemetry::counters::{HAS_REQUESTS, REQUESTS_LOAD, TIMED_REQUESTS};
 use crate::telemetry::value_sizes;
@@ -34,6 +35,7 @@ impl Reports {
         for (name, value) in [
             (HAS_REQUESTS, replica.pacer().is_busy(now).into()),
             (TIMED_REQUESTS, replica.pacer().timed_requests(now).into()),
+            (HAS_DISK_QUEUE, replica.pacer().has_disk_queue(now).into()),
             (REQUESTS_LOAD, self.parts.scaling.load_lately()),
         ] {
             counters.push(CounterStatus { name: name.to_owned(), unit: Unit::Count, value });
