@@ -1,15 +1,17 @@
 //! Congestion control: quinn's Cubic, adapted to the WAN for peers in other datacenters.
 //!
-//! The WAN controller hides random loss from Cubic (`loss`), and keeps room in quinn's window for ACKs and requests (`allowance`).
+//! The WAN controller hides random loss from Cubic (`loss`), bounds its queue in a deep buffer (`ceiling`), and keeps room in quinn's
+//! window for ACKs and requests (`allowance`).
 //!
 //! quinn builds a controller before the handshake, and another when the peer moves to a new IP address. Each starts as the WAN
 //! controller, which is safe on any path. [`choose`] switches to plain Cubic once the certificates show a local peer or a client.
 //!
 //! Invariants
 //! - With [`Profile::ByPeer`], a connection between datacenters uses the WAN controller on every path.
-//! - The WAN controller backs off only when plain Cubic would.
+//! - Unless the RTT has risen by over 250 ms, the WAN controller backs off only when plain Cubic would.
 
 mod allowance;
+mod ceiling;
 mod loss;
 
 #[cfg(test)]
@@ -25,6 +27,7 @@ use quinn::congestion::{Controller, ControllerFactory, CubicConfig};
 use quinn_proto::RttEstimator;
 
 use crate::congestion::allowance::Allowance;
+use crate::congestion::ceiling::Ceiling;
 use crate::congestion::loss::{LossFilter, Recent};
 
 /// The least room for ACKs, requests and retransmissions. With four packets, a connection on a crowded link can stay blocked after a
@@ -65,6 +68,7 @@ struct Selectable {
     chosen: Arc<OnceLock<Profile>>,
     cubic: Box<dyn Controller>,
     losses: LossFilter,
+    ceiling: Ceiling,
     allowance: Arc<Allowance>,
     origin: Instant,
     /// Packets sent until this time say nothing about the current window.
@@ -110,6 +114,7 @@ impl ControllerFactory for Factory {
             allowance: Arc::new(Allowance::new(cubic.window(), mtu)),
             cubic,
             losses: LossFilter::default(),
+            ceiling: Ceiling::default(),
             origin: now,
             backed_off: now,
             mtu: mtu.into(),
@@ -129,14 +134,18 @@ impl Selectable {
         self.in_flight.lowest().0
     }
 
+    fn capped_window(&self) -> u64 {
+        self.cubic.window().min(self.ceiling.bytes().max(2 * self.mtu))
+    }
+
     /// The bytes in flight up to which channels may send.
     fn channel_window(&self) -> u64 {
-        self.cubic.window() + self.deferred
+        self.capped_window() + self.deferred
     }
 
     /// Bytes by which traffic outside the channels may exceed their window.
     fn headroom(&self) -> u64 {
-        self.cubic.window() / 8 + HEADROOM_PACKETS * self.mtu
+        self.capped_window() / 8 + HEADROOM_PACKETS * self.mtu
     }
 }
 
@@ -185,6 +194,11 @@ impl Controller for Selectable {
             let now = now.saturating_duration_since(self.origin);
             self.losses.on_ack(now, rtt, bytes);
             self.in_flight.record(now, rtt, Reverse(in_flight + bytes));
+            let (capped, before) = (self.capped_window(), self.channel_window());
+            self.ceiling.on_ack(now, rtt, bytes);
+            if self.capped_window() != capped {
+                self.deferred = before.min(in_flight + bytes).saturating_sub(self.capped_window());
+            }
             self.deferred = self.deferred.saturating_sub(bytes / 2);
         }
         let acked_bytes = acked.map_or(0, |(_, bytes)| bytes);
@@ -209,7 +223,7 @@ impl Controller for Selectable {
         {
             let before = self.channel_window().min(self.in_flight_max());
             self.cubic.on_congestion_event(now, sent, false, lost_bytes);
-            self.deferred = before.saturating_sub(self.cubic.window());
+            self.deferred = before.saturating_sub(self.capped_window());
             self.backed_off = now;
         }
         self.deferred = self.deferred.saturating_sub(lost_bytes);

@@ -23,6 +23,8 @@ const STEADY: Link = Link {
     reordered_percent: 0,
 };
 
+const DEEP: Link = Link { kbit: 2_000, buffer_millis: 1_000, ..STEADY };
+
 const STEP_MILLIS: u64 = 20;
 const STEPS_PER_REQUEST: u64 = 5;
 
@@ -175,4 +177,51 @@ fn nine_connections_stay_open_on_a_slow_link() {
     let link = Link { kbit: 500, buffer_millis: 200, ..STEADY };
     let outcome = measure(link, Profile::Wan, 9, [FULL, 0]);
     assert!(outcome.percent[0] >= 50, "{outcome:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_backlog_does_not_fill_a_deep_buffer() {
+    for connections in [1, 9] {
+        let outcome = run(DEEP, async |network, spawner| {
+            let mut sites = Sites::new(network, spawner, Profile::Wan, connections).await;
+            sites.set_link(DEEP);
+            sites.offer([FULL, 0], 6).await;
+            sites.offer([FULL, 0], 70).await
+        });
+        assert!(outcome.percent[0] >= 80 && outcome.request_millis < 600, "{outcome:?}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_late_backlog_in_the_other_direction_of_a_deep_buffer_does_not_starve() {
+    for connections in [1, 9] {
+        let outcome = run(DEEP, async |network, spawner| {
+            let mut sites = Sites::new(network, spawner, Profile::Wan, connections).await;
+            sites.set_link(DEEP);
+            sites.offer([FULL, 0], 10).await;
+            sites.offer([FULL, FULL], 10).await;
+            sites.offer([FULL, FULL], 40).await
+        });
+        assert!(outcome.percent.iter().all(|percent| *percent >= 60), "{outcome:?}");
+        assert!(outcome.request_millis < 800, "{outcome:?}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_long_delay_of_another_cause_does_not_starve_a_backlog() {
+    for link in [Link { rtt_millis: 600, ..DEEP }, Link { jitter_millis: 500, ..DEEP }] {
+        let [wan, cubic] = [Profile::Wan, Profile::Lan].map(|profile| {
+            run(DEEP, async |network, spawner| {
+                let mut sites = Sites::new(network, spawner, profile, 1).await;
+                sites.set_link(DEEP);
+                sites.offer([FULL, 0], 6).await;
+                sites.set_link(link);
+                sites.offer([FULL, 0], 60).await
+            })
+        });
+        assert!(wan.percent[0] * 10 >= cubic.percent[0] * 8, "{link:?}: {wan:?}, {cubic:?}");
+    }
 }
