@@ -150,7 +150,7 @@ async fn a_new_owner_reports_no_progress_until_its_directory_is_confirmed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_node_takes_over_no_data_until_it_has_space() {
+async fn a_full_node_takes_over_no_data() {
     let folder = tempfile::tempdir().unwrap();
     let deps = first_of_three(&folder);
     keep_one_replica(&deps);
@@ -163,10 +163,9 @@ async fn a_full_node_takes_over_no_data_until_it_has_space() {
     for of in transfers.incoming.iter().flat_map(|of| &of.trees) {
         moves.inner.taken_over.copied.lock().extend([1, 2].map(|node| (of.tree, NodeIndex(node))));
     }
-    deps.replica.set_refusing(true);
-    assert_eq!(moves.progress().await.copied, without_data);
-    deps.replica.set_refusing(false);
     assert!(moves.progress().await.copied.len() > without_data.len());
+    deps.replica.set_refusing();
+    assert_eq!(moves.progress().await.copied, without_data);
 }
 
 #[test]

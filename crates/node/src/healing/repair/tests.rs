@@ -55,7 +55,7 @@ async fn differing_after_repair(full: usize, features: Features) -> Vec<&'static
     ] {
         nodes[node].replica.apply(key(name), record).await.unwrap();
     }
-    nodes[full].replica.set_refusing(true);
+    nodes[full].replica.set_refusing();
     let answer = async |request: PeerRequest, payload: Bytes| {
         let PeerRequest::Tree(request) = request else { panic!("unexpected: {request:?}") };
         let (reply, payload) = repairs[1].answer(peer, request, payload).await.unwrap();
@@ -66,7 +66,7 @@ async fn differing_after_repair(full: usize, features: Features) -> Vec<&'static
     let tree =
         |name| MerkleTreeId { sets, partition: key(name).partition(nodes[0].replica.partitions()) };
     let mut due = due::Due::default();
-    let comparing = initiator.compare_all(peer, names.map(tree).into(), &mut due);
+    let comparing = Box::pin(initiator.compare_all(peer, names.map(tree).into(), &mut due));
     with_peer(&nodes[0].peers, &link, answer, comparing).await;
     let read =
         |node: usize, name| nodes[node].replica.read_encoded(&key(name), ReadSource::Disk).unwrap();

@@ -71,8 +71,8 @@ impl Replica {
 
     /// Reports a full disk, although writes still succeed.
     #[cfg(test)]
-    pub(crate) fn set_refusing(&self, is_refusing: bool) {
-        self.inner.refusal.is_refusing.store(is_refusing, Ordering::Relaxed);
+    pub(crate) fn set_refusing(&self) {
+        self.inner.refusal.is_refusing.store(true, Ordering::Relaxed);
     }
 
     /// Retries failed writes, and raises a condition while the disk is full. Never returns.

@@ -185,7 +185,7 @@ fn choose_rewrite(
     }
     let room = situation.rewrite_room();
     rewrite.pass = short_runs(options, version, damaged, room).unwrap_or_default();
-    match rewrite.plan(options, version, situation.rewriting, room, situation.free_bytes) {
+    match rewrite.plan(options, version, situation) {
         _ if !rewrite.pass.is_empty() => {}
         Plan::Nothing => return None,
         Plan::Sample(file_id) => return Some(Unit::Sample(file_id)),

@@ -15,6 +15,8 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::options::{Compression, Options};
 use crate::version::{LiveTable, LiveValues, Version};
 
+use super::choose::Situation;
+
 /// Files in one pass. Staging takes about 100 KiB of memory for each.
 pub(super) const PASS_FILES_MAX: usize = 512;
 
@@ -93,15 +95,10 @@ impl Rewrite {
         (waiting - inherited) * 100 / limit.max(self.total_bytes / BACKLOG_FRACTION)
     }
 
-    /// Plans a pass over unsorted files of at most `room` bytes, or else over one file whose copy fits into `free_bytes`.
-    pub(super) fn plan(
-        &self,
-        options: &Options,
-        version: &Version,
-        rewriting: Rewriting,
-        room: u64,
-        free_bytes: u64,
-    ) -> Plan {
+    /// Plans a pass over unsorted files that fit its room, or else over one file whose copy fits the free space.
+    pub(super) fn plan(&self, options: &Options, version: &Version, situation: Situation) -> Plan {
+        let Situation { rewriting, free_bytes, .. } = situation;
+        let room: u64 = situation.rewrite_room();
         let is_urgent: bool = options.compression_bottom != Compression::None
             && rewriting != Rewriting::Paused
             && self.waiting.keys().map(|id| file_bytes(version, *id)).sum::<u64>() > room;
