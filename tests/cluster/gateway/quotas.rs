@@ -1,5 +1,6 @@
 //! A storage quota through the command line, HTTP, Redis, memcached and the metrics.
 
+use serde_json::Value;
 use tokio::net::TcpStream;
 
 use super::{Gateway, atoll, command, listener};
@@ -8,7 +9,7 @@ use crate::harness::{Cli, Cluster, admin_port, http, until};
 
 const LISTENERS: &str = "redis = '127.0.0.1:0'\nredis_client = 'app'\nmemcached = '127.0.0.1:0'\nmemcached_client = 'app'\n";
 
-async fn wait_for_state(cli: &Cli, is_full: bool) {
+async fn wait_for_state(cli: &Cli, is_full: Value) {
     until("the quota has taken effect", async || {
         let listed = atoll(cli, "keyspace list -o json").await.json();
         if listed[0]["size"]["is_full"] == is_full { Ok(()) } else { Err(listed.to_string()) }
@@ -26,7 +27,7 @@ async fn a_full_keyspace_refuses_growth_in_each_protocol_until_data_is_deleted()
     let cli = cluster.cli();
     run(&cli, "keyspace alter carts --quota 0").await.expect_code(2).expect_words(&["none"]);
     atoll(&cli, "keyspace alter carts --quota 4KiB").await;
-    wait_for_state(&cli, true).await;
+    wait_for_state(&cli, Value::Bool(true)).await;
 
     for line in ["set k v -k carts", "add k 1 -k carts"] {
         run(&cli, line).await.expect_code(2).expect_words(&["quota exceeded", "--quota"]);
@@ -46,6 +47,6 @@ async fn a_full_keyspace_refuses_growth_in_each_protocol_until_data_is_deleted()
     assert!(metrics.contains("atoll_keyspace_size_bytes{"), "{metrics}");
 
     assert_eq!(command(&mut redis, "DEL large").await, ":1");
-    wait_for_state(&cli, false).await;
+    wait_for_state(&cli, Value::Bool(false)).await;
     assert_eq!(command(&mut redis, "SET k v").await, "+OK");
 }
