@@ -15,6 +15,8 @@
 //!
 //! Source: Nichols and Jacobson, "Controlling Queue Delay", 2012; the delivery rate samples of BBR.
 
+mod shedding;
+mod rate;
 mod hot_keys;
 mod period;
 #[cfg(test)]
@@ -24,17 +26,12 @@ use std::time::Duration;
 
 use crate::mutants::{Mutant, seeded_bug};
 use crate::time::MonoTime;
-use hot_keys::HotKeys;
 use period::{Period, Sample, Summary};
+use rate::PeakRate;
+use shedding::Shedding;
 
 /// Shedding does not begin with less cost in flight: so few requests are late because of a fault, not because of each other.
 pub const QUEUE_MIN: u64 = 12;
-
-/// The cost that is admitted on top of the limit while the latency is within its target. It makes gates that share a resource converge to equal shares.
-const PROBE_COST: u64 = 2;
-
-/// The part of the time between base latency and deadline that most requests may spend in queues.
-const NORMAL_PART: f64 = 0.6;
 
 /// The value bytes that cost as much as one operation.
 const BYTES_PER_COST: usize = 4_096;
@@ -42,17 +39,11 @@ const BYTES_PER_COST: usize = 4_096;
 /// The default timeout. Longer timeouts do not entitle requests to a queue that makes others miss theirs.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
 
-/// Shedding ends after this time without a refusal.
-const QUIET_TIME: Duration = Duration::from_secs(2);
-
 /// If nothing succeeds, shedding begins only after this time, in which failure detection and failover end an outage.
 const STALL_TIME: Duration = Duration::from_secs(3);
 
 /// The base latency follows a higher latency with this time constant, in periods: about six seconds.
 const BASE_RISE_PERIODS: u32 = 64;
-
-/// A queue that cannot be halved any more must be slow for this many periods, in which other queues drain.
-const SLOW_PERIODS_MIN: u32 = 5;
 
 /// The order in which requests are refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,6 +93,7 @@ pub struct Gate {
     served: u64,
     /// A moving average of the timeouts, each capped at the default, in nanoseconds.
     usual_timeout: Option<u64>,
+    peak: PeakRate,
     period: Period,
     /// The latency without a queue; `None` until it is measured again after the gate was empty.
     base: Option<Duration>,
@@ -109,29 +101,9 @@ pub struct Gate {
     lowest_base: Option<Duration>,
     /// When the current standing queue was first seen.
     standing_since: Option<MonoTime>,
-    /// The last period, if it confirmed a standing queue.
-    queue: Option<Summary>,
+    /// The last period, if it showed a queue, and the cost in flight per second of timeout that is admitted in any case.
+    queue: Option<(Summary, f64)>,
     shedding: Option<Box<Shedding>>,
-}
-
-#[derive(Clone, Debug)]
-struct Shedding {
-    last_refusal: MonoTime,
-    /// The predicted tail latency per unit of cost in flight, in seconds.
-    unit_time: f64,
-    /// `unit_time` in the last period without timeouts. It applies again as soon as the queue has drained.
-    unit_time_served: f64,
-    /// The shortest timeout that was refused, and at least the default.
-    timeout_max: Duration,
-    /// The highest tail latency that a request without priority was allowed in this period, in seconds.
-    target: f64,
-    /// A tail latency that a shorter queue did not reduce, in seconds. The target stays above it.
-    irreducible: f64,
-    /// The period with the longest queue since the latency exceeded its target.
-    peak: Option<Summary>,
-    /// The number of periods since then.
-    slow_periods: u32,
-    keys: HotKeys,
 }
 
 /// The cost of a request with `operations` operations and `bytes` bytes of values.
@@ -189,6 +161,7 @@ impl Gate {
             shedding.keys.remove(key);
         }
         if outcome == Outcome::Served {
+            self.peak.add(now, ticket.cost);
             self.served += u64::from(ticket.cost);
         }
         self.period.refused =
@@ -213,7 +186,7 @@ impl Gate {
             );
         }
         if self.in_flight == 0 && self.shedding.is_none() {
-            *self = Self::default();
+            *self = Self { peak: self.peak, ..Self::default() };
         }
     }
 
@@ -224,7 +197,7 @@ impl Gate {
 
     /// Whether it has recently refused requests.
     pub fn is_shedding(&self, now: MonoTime) -> bool {
-        self.shedding.as_ref().is_some_and(|shedding| now.since(shedding.last_refusal) < QUIET_TIME)
+        self.shedding.as_ref().is_some_and(|shedding| !shedding.is_over(now))
     }
 
     /// The cost of the requests in flight.
@@ -248,40 +221,15 @@ impl Gate {
         if self.shedding.is_none()
             && !self.is_unusually_short(timeout)
             && self.in_flight >= QUEUE_MIN
-            && let Some(queue) = self.queue
+            && let Some((queue, safe_rate)) = self.queue
+            && self.in_flight as f64 > safe_rate * timeout.as_secs_f64()
             && queue.predicts_miss(self.in_flight, timeout)
             && !seeded_bug(Mutant::QueueingDelayIgnored)
         {
             self.shedding = Some(Box::new(Shedding::new(ticket.admitted, queue)));
         }
         let Some(shedding) = &mut self.shedding else { return Some(ticket) };
-        let key: Option<u16> = HotKeys::bucket(key);
-        let shared_timeout: Duration = timeout.min(shedding.timeout_max.max(base * 2));
-        // The part of the time beyond the base latency that the request may spend in queues.
-        let (part, limit): (f64, Duration) = match priority() {
-            Priority::Exempt => return Some(ticket),
-            Priority::Light if !seeded_bug(Mutant::LightClientsShed) => (0.95, timeout),
-            Priority::Continuation => (0.75, shared_timeout),
-            _ if key.is_some_and(|key| shedding.keys.is_hot(key)) => (0.35, shared_timeout),
-            _ => (NORMAL_PART, shared_timeout),
-        };
-        let limit: f64 = limit.as_secs_f64();
-        let floor: f64 = base.as_secs_f64().max(shedding.irreducible.min(limit * 0.85));
-        let allowed: f64 = floor + (limit - floor) * part;
-        if part <= NORMAL_PART {
-            shedding.target = allowed.max(shedding.target);
-        }
-        let is_too_slow: bool = self.queue.is_some_and(|queue| queue.tail > allowed);
-        let probes: u64 = if is_too_slow { 0 } else { PROBE_COST };
-        if self.in_flight.saturating_sub(probes) as f64 * shedding.unit_time > allowed {
-            shedding.last_refusal = ticket.admitted;
-            shedding.timeout_max = shedding.timeout_max.min(timeout.max(TIMEOUT_DEFAULT));
-            return None;
-        }
-        if let Some(key) = key {
-            shedding.keys.add(key);
-        }
-        Some(Ticket { key, ..ticket })
+        shedding.admit(ticket, key, priority(), base)
     }
 
     fn advance(&mut self, now: MonoTime) {
@@ -299,68 +247,27 @@ impl Gate {
         let is_confirmed: bool = self
             .standing_since
             .is_some_and(|since| period.previous_rate > 0.0 || now.since(since) >= STALL_TIME);
-        self.queue =
-            (period.is_standing && (is_confirmed || self.shedding.is_some())).then_some(period);
-        self.standing_since = period.is_standing.then(|| self.standing_since.unwrap_or(now));
+        // A sudden overload must not wait for a second period, in which it would queue much more.
+        let sudden_from: f64 = 1.5 * self.peak.per_second.max(1.0 / period.mean_unit_time());
+        let is_sudden: bool =
+            period.is_queued() && !period.has_timeouts() && self.peak.per_second > 0.0;
+        self.queue = match period.is_standing() && is_confirmed {
+            true if period.is_failing() => Some((period, 0.0)),
+            // A stall of the machine lowers the measured rate, but not the capacity.
+            true => Some((period, self.peak.per_second)),
+            false => is_sudden.then_some((period, sudden_from)),
+        };
+        self.standing_since = period.is_standing().then(|| self.standing_since.unwrap_or(now));
         let base: Duration = self.base.map_or(period.mean, |base| base.min(period.mean));
         let lowest: Duration = self.lowest_base.map_or(base, |lowest| lowest.min(base));
         self.lowest_base = Some(lowest);
         self.base = Some(match self.shedding {
-            _ if period.has_timeouts() && period.is_standing => lowest,
+            _ if period.has_timeouts() && period.is_queued() => lowest,
             Some(_) => base,
             None => base + period.mean.saturating_sub(base) / BASE_RISE_PERIODS,
         });
         if let Some(shedding) = &mut self.shedding {
-            shedding.update_unit_time(period);
-            shedding.detect_slow_path(period);
-        }
-    }
-}
-
-impl Shedding {
-    fn new(now: MonoTime, queue: Summary) -> Self {
-        Self {
-            last_refusal: now,
-            unit_time: queue.tail_unit_time(),
-            unit_time_served: queue.tail_unit_time(),
-            timeout_max: Duration::MAX,
-            target: 0.0,
-            irreducible: 0.0,
-            peak: None,
-            slow_periods: 0,
-            keys: HotKeys::new(),
-        }
-    }
-
-    fn update_unit_time(&mut self, period: Summary) {
-        self.unit_time = match period.is_standing {
-            true if period.timed_out > 0.5 => self.unit_time.max(period.tail_unit_time()),
-            // The mean of the rates, so that one slow period at most halves the limit.
-            true => 2.0 / (1.0 / self.unit_time + 1.0 / period.tail_unit_time()),
-            false => self.unit_time.min(self.unit_time_served).min(period.mean_unit_time()),
-        };
-        if !period.has_timeouts() && period.queue >= (2 * PROBE_COST) as f64 {
-            self.unit_time_served = self.unit_time;
-        }
-    }
-
-    /// If half the queue has nearly the same latency, the path itself has become slower.
-    fn detect_slow_path(&mut self, period: Summary) {
-        let target: f64 = std::mem::take(&mut self.target);
-        if period.has_timeouts() || period.tail < self.irreducible / 2.0 {
-            self.irreducible = 0.0;
-        }
-        if period.has_timeouts() || period.tail < target * 0.9 || target == 0.0 {
-            (self.peak, self.slow_periods) = (None, 0);
-            return;
-        }
-        let peak: Summary = self.peak.filter(|peak| peak.queue > period.queue).unwrap_or(period);
-        (self.peak, self.slow_periods) = (Some(peak), self.slow_periods.saturating_add(1));
-        let is_short: bool = period.queue * 2.0 < peak.queue
-            || (period.queue <= PROBE_COST as f64 && self.slow_periods >= SLOW_PERIODS_MIN);
-        if is_short && period.tail > target && period.mean * 4 >= peak.mean * 3 {
-            (self.irreducible, self.peak) = (period.tail, None);
-            self.unit_time = self.unit_time.min(peak.mean_unit_time());
+            shedding.end_period(now, period, &mut self.peak);
         }
     }
 }

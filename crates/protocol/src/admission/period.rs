@@ -63,8 +63,8 @@ pub(super) struct Summary {
     /// The fraction of the samples that timed out.
     pub(super) timed_out: f64,
     pub(super) refused: u32,
-    /// Whether three quarters of the samples were delayed. One sick replica of three delays fewer.
-    pub(super) is_standing: bool,
+    /// The fraction of the served requests that were delayed; 1 if none was served.
+    delayed: f64,
 }
 
 impl Period {
@@ -75,7 +75,7 @@ impl Period {
         let (seconds, is_late) =
             (sample.latency.as_secs_f64(), sample.outcome == Outcome::TimedOut);
         self.samples += 1;
-        self.delayed += u32::from(sample.is_delayed || is_late);
+        self.delayed += u32::from(sample.is_delayed && !is_late);
         self.timed_out += u32::from(is_late);
         self.served += if is_late { 0 } else { u64::from(sample.cost) };
         self.ahead_max = self.ahead_max.max(sample.ahead);
@@ -112,7 +112,10 @@ impl Period {
             timed_out: f64::from(self.timed_out) / samples,
             ahead_max: self.ahead_max as f64,
             refused: self.refused,
-            is_standing: self.delayed * 4 >= self.samples * 3,
+            delayed: match self.samples - self.timed_out {
+                0 => 1.0,
+                served => f64::from(self.delayed) / f64::from(served),
+            },
         }
     }
 }
@@ -129,15 +132,29 @@ impl Summary {
         self.tail / peak.clamp(self.queue, self.queue * 1.5)
     }
 
+    /// Whether the served requests had to wait. Beside a sick replica, some requests time out and the others are fast.
+    pub(super) fn is_queued(&self) -> bool {
+        self.delayed >= 0.5
+    }
+
+    /// Whether there is enough evidence of a queue to begin shedding.
+    pub(super) fn is_standing(&self) -> bool {
+        self.delayed >= 0.75 || self.is_queued() && self.has_timeouts()
+    }
+
     pub(super) fn has_timeouts(&self) -> bool {
         self.timed_out >= 0.01
     }
 
+    pub(super) fn is_failing(&self) -> bool {
+        self.has_timeouts() || self.refused > 0
+    }
+
     /// Whether a request behind `in_flight` would miss its `timeout`. If others already fail, half of it is enough.
     pub(super) fn predicts_miss(&self, in_flight: u64, timeout: Duration) -> bool {
-        let is_failing: bool = self.has_timeouts() || self.refused > 0;
-        if !is_failing && self.mean < self.previous_mean + LENGTH / 10 {
-            // The queue is not growing.
+        let is_failing: bool = self.is_failing();
+        if !is_failing && self.mean < (self.previous_mean + LENGTH / 10).max(timeout / 8) {
+            // The queue is not growing, or is still too short for a prediction.
             return false;
         }
         let limit: Duration = if is_failing { timeout / 2 } else { timeout };

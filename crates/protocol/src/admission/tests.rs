@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::hot_keys::HotKeys;
 use super::*;
 
 #[derive(Clone, Copy, Debug)]
@@ -156,13 +157,24 @@ fn a_burst_that_fits_its_deadline_runs() {
 
 #[test]
 fn a_path_that_slows_down_during_an_overload_is_used_again() {
-    for (fast, delay_ms) in [(CPU, 750), (Server { delay_ms: 0, ..DISK }, 550)] {
+    for (fast, delay_ms) in [(CPU, 750), (Server { delay_ms: 1, ..DISK }, 550)] {
         let (mut model, slow) = (Model::default(), Server { delay_ms, ..fast });
         model.run(fast, 4, [flow(2.0)]);
-        model.run(slow, 30, [flow(0.5)]);
+        model.run(slow, 10, [flow(0.5)]);
         let [rates] = model.run(slow, 2, [flow(0.5)]);
         assert!(rates.refused + rates.late == 0.0, "{slow:?}: {rates:.3?}");
     }
+}
+
+#[test]
+fn a_slow_disk_is_used_again_soon_after_a_stall() {
+    let disk = |delay_ms| Server { delay_ms, ..DISK };
+    let mut model = Model::default();
+    for (delay_ms, seconds) in [(1, 3), (900, 3), (500, 5)] {
+        model.run(disk(delay_ms), seconds, [flow(0.5)]);
+    }
+    let [rates] = model.run(disk(500), 5, [flow(0.5)]);
+    assert!(rates.refused + rates.late == 0.0, "{rates:.3?}");
 }
 
 #[test]

@@ -177,7 +177,10 @@ impl Window {
             (span / self.samples).mul_f64(self.disk_in_flight as f64),
             usage.disk_operations.saturating_sub(self.before.disk_operations),
         );
-        let is_starved: bool = used * 100 >= span * CPU_IDLE_PERCENT
+        // Very late timers indicate a small CPU quota.
+        let idle_percent: u32 =
+            if delay >= STARVED_DELAY * 2 { CPU_IDLE_PERCENT / 3 } else { CPU_IDLE_PERCENT };
+        let is_starved: bool = used * 100 >= span * idle_percent
             && delay >= STARVED_DELAY
             && disk_operation <= delay * DELAYS_PER_DISK_OPERATION;
         is_starved || used * 100 >= span * cpus * CPU_FULL_PERCENT

@@ -60,6 +60,7 @@ fn the_resource_with_the_queue_is_named() {
         ("slow", Load { local: 0, cpu_ms: 200, link_ms: 500, ..DISK }, None),
         ("full CPUs", Load { cpu_ms: 190, storage_ms: 300, ..SHEDDING }, Some(Cpu)),
         ("a shared core", Load { timer_ms: 8, storage_ms: 300, ..SHEDDING }, Some(Cpu)),
+        ("a CPU quota", Load { cpu_ms: 5, timer_ms: 12, storage_ms: 300, ..SHEDDING }, Some(Cpu)),
         ("slow syncs", DISK, Some(Disk)),
         ("slow syncs on a busy machine", Load { timer_ms: 8, ..DISK }, Some(Disk)),
         ("short timeouts", Load { at_disk: 10, ..CALM }, Some(Disk)),

@@ -1,0 +1,143 @@
+//! The limit of a gate during an overload.
+//!
+//! The limit follows the tail latency. If that costs much throughput, the latency may not come from a queue: the path itself may
+//! have become slower. The gate then admits its earlier rate on trial, and takes it back if the latency rises.
+
+use std::time::Duration;
+
+use super::hot_keys::HotKeys;
+use super::period::Summary;
+use super::rate::PeakRate;
+use super::{Priority, TIMEOUT_DEFAULT, Ticket};
+use crate::mutants::{Mutant, seeded_bug};
+use crate::time::MonoTime;
+
+/// The cost that is admitted on top of the limit while the latency is within its target. It makes gates that share a resource
+/// converge to equal shares.
+const PROBE_COST: f64 = 2.0;
+
+/// Shedding ends after this time without a refusal.
+const QUIET_TIME: Duration = Duration::from_secs(2);
+
+/// Long enough for shedding to end during a trial that refuses nothing.
+const TRIAL_TIME: Duration = Duration::from_secs(4);
+
+/// A trial begins below this fraction of the peak throughput.
+const LOW_THROUGHPUT: f64 = 0.6;
+
+/// The throughput must be low for this long without timeouts. The shares of gates fluctuate over shorter times.
+const LOW_TIME: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Debug)]
+pub(super) struct Shedding {
+    last_refusal: MonoTime,
+    /// The predicted tail latency per unit of cost in flight, in seconds.
+    unit_time: f64,
+    /// The tail latency of the last period, in seconds.
+    tail: f64,
+    /// The shortest timeout that was refused, and at least the default.
+    timeout_max: Duration,
+    low_since: Option<MonoTime>,
+    trial: Option<Trial>,
+    pub(super) keys: HotKeys,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Trial {
+    until: MonoTime,
+    /// The cost in flight that is admitted whatever the latency.
+    limit: f64,
+    /// The mean latency before the trial.
+    mean: Duration,
+}
+
+impl Shedding {
+    pub(super) fn new(now: MonoTime, queue: Summary) -> Self {
+        Self {
+            last_refusal: now,
+            unit_time: queue.tail_unit_time(),
+            tail: queue.tail,
+            timeout_max: Duration::MAX,
+            low_since: None,
+            trial: None,
+            keys: HotKeys::new(),
+        }
+    }
+
+    pub(super) fn is_over(&self, now: MonoTime) -> bool {
+        now.since(self.last_refusal) >= QUIET_TIME
+    }
+
+    pub(super) fn admit(
+        &mut self,
+        ticket: Ticket,
+        key: &[u8],
+        priority: Priority,
+        base: Duration,
+    ) -> Option<Ticket> {
+        let (key, timeout) = (HotKeys::bucket(key), ticket.timeout());
+        let shared: f64 = timeout.min(self.timeout_max.max(base * 2)).as_secs_f64();
+        let base: f64 = base.as_secs_f64();
+        // A fast path is saturated by a short queue, which leaves more time for outliers and causes no hedges.
+        let slack: f64 = (shared - base).min(2.0 * base + 0.45 * shared);
+        let allowed: f64 = base
+            + match priority {
+                Priority::Exempt => return Some(ticket),
+                Priority::Light if !seeded_bug(Mutant::LightClientsShed) => {
+                    0.95 * (timeout.as_secs_f64() - base)
+                }
+                Priority::Continuation => 0.8 * slack,
+                _ if key.is_some_and(|key| self.keys.is_hot(key)) => 0.45 * slack,
+                _ if self.keys.has_hot_key() => 0.9 * slack,
+                _ => 0.6 * slack,
+            };
+        let probes: f64 = if self.tail > allowed { 0.0 } else { PROBE_COST };
+        let ahead: f64 = ticket.ahead as f64;
+        let is_on_trial: bool = self.trial.is_some_and(|trial| ahead < trial.limit);
+        if (ahead - probes) * self.unit_time > allowed && !is_on_trial {
+            self.last_refusal = ticket.admitted;
+            self.timeout_max = self.timeout_max.min(timeout.max(TIMEOUT_DEFAULT));
+            return None;
+        }
+        if let Some(key) = key {
+            self.keys.add(key);
+        }
+        Some(Ticket { key, ..ticket })
+    }
+
+    pub(super) fn end_period(&mut self, now: MonoTime, period: Summary, peak: &mut PeakRate) {
+        let measured: f64 = period.tail_unit_time();
+        self.tail = period.tail;
+        self.unit_time = match period.is_queued() {
+            true if period.timed_out > 0.5 => self.unit_time.max(measured),
+            // The mean of the rates, so that one slow period at most halves the limit.
+            true => 2.0 / (1.0 / self.unit_time + 1.0 / measured),
+            // The queue has drained, so most of the earlier rate is admitted at once.
+            false => self.unit_time.min(measured).min(1.5 / peak.per_second),
+        };
+        self.update_trial(now, period, peak);
+    }
+
+    fn update_trial(&mut self, now: MonoTime, period: Summary, peak: &mut PeakRate) {
+        let is_failing: bool = period.has_timeouts() && period.is_queued();
+        let rate: f64 = 1.0 / period.mean_unit_time();
+        if let Some(trial) = self.trial {
+            let has_queued: bool =
+                period.mean > trial.mean.mul_f64(if is_failing { 1.2 } else { 1.6 });
+            if has_queued {
+                peak.per_second = rate.clamp(peak.per_second * LOW_THROUGHPUT, peak.per_second);
+            }
+            if has_queued || is_failing || now >= trial.until {
+                self.trial = None;
+            }
+            return;
+        }
+        let is_low: bool = rate < peak.per_second * LOW_THROUGHPUT || period.queue <= PROBE_COST;
+        self.low_since = (is_low && !is_failing).then(|| self.low_since.unwrap_or(now));
+        if self.low_since.take_if(|since| now.since(*since) >= LOW_TIME).is_some() {
+            // By Little's law, with a margin for bursts.
+            let limit: f64 = 1.3 * peak.per_second * period.tail + PROBE_COST;
+            self.trial = Some(Trial { until: now.after(TRIAL_TIME), limit, mean: period.mean });
+        }
+    }
+}
