@@ -93,7 +93,9 @@ impl Shedding {
             };
         let probes: f64 = if self.tail > allowed { 0.0 } else { PROBE_COST };
         let ahead: f64 = ticket.ahead as f64;
-        let is_on_trial: bool = self.trial.is_some_and(|trial| ahead < trial.limit);
+        // Preferred requests keep a lead during a trial.
+        let lead: f64 = if allowed > base + 0.7 * slack { 1.5 } else { 1.0 };
+        let is_on_trial: bool = self.trial.is_some_and(|trial| ahead < trial.limit * lead);
         if (ahead - probes) * self.unit_time > allowed && !is_on_trial {
             self.last_refusal = ticket.admitted;
             self.timeout_max = self.timeout_max.min(timeout.max(TIMEOUT_DEFAULT));

@@ -18,7 +18,7 @@ const LINK: Server = Server { batch: 1, every_ms: 4, delay_ms: 80 };
 const NARROW_LINK: Server = Server { batch: 1, every_ms: 20, delay_ms: 150 };
 const CPU: Server = Server { batch: 1, every_ms: 1, delay_ms: 1 };
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 struct Flow {
     /// A multiple of the capacity.
     load: f64,
@@ -201,7 +201,7 @@ fn only_the_cause_of_an_overload_is_refused() {
             let [cause, other] = model.run(server, 4, flows);
             assert!(
                 cause.served > 0.7 && other.served > 0.098,
-                "{server:?}: {cause:.3?}, {other:.3?}"
+                "{server:?}, {flows:?}: {cause:.3?}, {other:.3?}"
             );
         }
     }
