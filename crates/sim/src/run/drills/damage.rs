@@ -18,7 +18,8 @@ const VALUE: &[u8] = &[b'v'; 2_000];
 
 pub(super) fn overwrite_unreadable(world: &mut World) -> Option<()> {
     write_keys(world, Level::All)?;
-    // A restart empties the caches.
+    // The memtables are flushed meanwhile, and the restart empties the caches.
+    pause(world);
     world.kill_all();
     pause(world);
     world.set_faults(FOUNDER.0, DiskFaults { read_per_mille: 1_000, ..DiskFaults::default() });
