@@ -27,7 +27,7 @@ use super::scripts::BoundedAddition;
 use super::{World, shape};
 use crate::disk::SimDisk;
 use crate::exec::Owner;
-use crate::plan::{Audit, Healers, Knobs, Release};
+use crate::plan::{Audit, Healers, Knobs, Plan, Release};
 use crate::record::TapTransport;
 
 /// The write rate limit of background work. A unit of work is a few hundred KiB, so pauses last milliseconds.
@@ -137,7 +137,7 @@ impl World {
             purge: PurgePacing { after: purge_after(knobs) },
             scrub: RateLimit { bytes_per_second_max: SCRUB_BYTES_PER_SECOND },
             hints: data.hints,
-            hint_limits: hint_limits(knobs),
+            hint_limits: hint_limits(&self.plan),
             tracer: Tracer::new(env.clone(), TraceSettings::default(), data.syncs.clone()),
             syncs: data.syncs,
             scaling: ScalingParts { provider: Some(Arc::new(provider)), ..ScalingParts::default() },
@@ -157,10 +157,13 @@ fn open_meta(disk: &SimDisk, name: &str) -> Result<Meta, MetaError> {
     Meta::open_on(move || disk.backend(&name))
 }
 
-/// Limits small enough for some runs to reach. Plans without anti-entropy or with limited WAN links have none.
-fn hint_limits(knobs: &Knobs) -> HandoffLimits {
+/// Limits small enough for some runs to reach. Plans without anti-entropy or with limited WAN links have none. Neither has a single
+/// datacenter whose purges skip dead nodes: a hint must outlive the purge to resurrect a key.
+fn hint_limits(Plan { knobs, shape, .. }: &Plan) -> HandoffLimits {
+    let skips_dead_nodes: bool =
+        knobs.purge_after_ms.is_some() && shape.dcs.len() == 1 && shape.nodes() > 7;
     match knobs.healers {
-        Healers::All if knobs.wan.is_none() => {
+        Healers::All if knobs.wan.is_none() && !skips_dead_nodes => {
             HandoffLimits { bytes_max: HINT_BYTES, age_max: HINT_AGE }
         }
         Healers::All | Healers::Hints => {
