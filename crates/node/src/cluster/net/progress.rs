@@ -98,6 +98,19 @@ impl Peers {
             && self.wan.announcements.hears(relay, target)
     }
 
+    /// Whether this node hears `peer`, but `peer` is not known to hear `target`. The health of `peer` is ignored, because the
+    /// nodes that it cannot reach raise suspicions against it.
+    pub(crate) fn is_cut_off_from(
+        &self,
+        peer: NodeIndex,
+        target: NodeIndex,
+        now: MonoTime,
+    ) -> bool {
+        self.is_connected(peer)
+            && now.since(self.last_heard(peer)) <= QUIET_AFTER
+            && !self.wan.announcements.hears(peer, target)
+    }
+
     /// Whether this node reaches `target` through any peer that `is_relay`. That function must not call `Peers`.
     pub(crate) fn has_relay(
         &self,

@@ -145,11 +145,7 @@ impl Observations {
             let mut peers = topology
                 .node_indices()
                 .filter(|node| *node != newcomer && *node != deps.cluster.own());
-            let hears = |peer| {
-                !deps.lives(peer)
-                    || deps.peers.is_quiet(peer, now)
-                    || deps.peers.reaches_through(peer, newcomer)
-            };
+            let hears = |peer| !deps.peers.is_cut_off_from(peer, newcomer, now);
             if !progress.copied.is_empty() && !readiness.is_reached(newcomer, || peers.all(hears)) {
                 progress.copied.clear();
             }
