@@ -53,7 +53,7 @@ pub enum Priority {
     Normal,
     /// The write of an operation whose read was admitted.
     Continuation,
-    /// Its client has less than an equal share of the requests in flight.
+    /// The client sends much less than the largest one.
     Light,
     /// Counted but never refused: a lease renewal.
     Exempt,

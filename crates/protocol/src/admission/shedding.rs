@@ -16,7 +16,7 @@ use crate::time::MonoTime;
 /// converge to equal shares.
 const PROBE_COST: f64 = 2.0;
 
-/// Shedding ends after this time without a refusal.
+/// Shedding ends after this time without a refusal or a timeout.
 const QUIET_TIME: Duration = Duration::from_secs(2);
 
 /// Long enough for shedding to end during a trial that refuses nothing.
@@ -37,6 +37,8 @@ pub(super) struct Shedding {
     tail: f64,
     /// The shortest timeout that was refused, and at least the default.
     timeout_max: Duration,
+    /// The tail latency that the last refused request was allowed, in seconds.
+    target: f64,
     low_since: Option<MonoTime>,
     trial: Option<Trial>,
     pub(super) keys: HotKeys,
@@ -58,6 +60,7 @@ impl Shedding {
             unit_time: queue.tail_unit_time(),
             tail: queue.tail,
             timeout_max: Duration::MAX,
+            target: 0.0,
             low_since: None,
             trial: None,
             keys: HotKeys::new(),
@@ -96,8 +99,15 @@ impl Shedding {
         // Preferred requests keep a lead during a trial.
         let lead: f64 = if allowed > base + 0.7 * slack { 1.5 } else { 1.0 };
         let is_on_trial: bool = self.trial.is_some_and(|trial| ahead < trial.limit * lead);
-        if (ahead - probes) * self.unit_time > allowed && !is_on_trial {
+        let predicted: f64 = (ahead - probes) * self.unit_time;
+        // A falling limit overestimates the wait until the queue has followed, so a light client is judged by the measurement too.
+        let is_in_time: bool = priority == Priority::Light
+            && self.tail < 0.85 * allowed
+            && predicted < 2.0 * allowed
+            && !seeded_bug(Mutant::LightClientsShed);
+        if predicted > allowed && !is_on_trial && !is_in_time {
             self.last_refusal = ticket.admitted;
+            self.target = allowed;
             self.timeout_max = self.timeout_max.min(timeout.max(TIMEOUT_DEFAULT));
             return None;
         }
@@ -110,6 +120,10 @@ impl Shedding {
     pub(super) fn end_period(&mut self, now: MonoTime, period: Summary, peak: &mut PeakRate) {
         let measured: f64 = period.tail_unit_time();
         self.tail = period.tail;
+        if period.has_timeouts() && period.is_queued() {
+            // The gates of SDKs may refuse everything for a moment, and then open again.
+            self.last_refusal = now;
+        }
         self.unit_time = match period.is_queued() {
             true if period.timed_out > 0.5 => self.unit_time.max(measured),
             // The mean of the rates, so that one slow period at most halves the limit.
@@ -135,10 +149,14 @@ impl Shedding {
             return;
         }
         let is_low: bool = rate < peak.per_second * LOW_THROUGHPUT || period.queue <= PROBE_COST;
-        self.low_since = (is_low && !is_failing).then(|| self.low_since.unwrap_or(now));
+        // Well below its target latency, the limit rises without a trial.
+        let is_held_down: bool = period.tail > 0.8 * self.target;
+        self.low_since =
+            (is_low && is_held_down && !is_failing).then(|| self.low_since.unwrap_or(now));
         if self.low_since.take_if(|since| now.since(*since) >= LOW_TIME).is_some() {
             // By Little's law, with a margin for bursts.
-            let limit: f64 = 1.3 * peak.per_second * period.tail + PROBE_COST;
+            let latency: f64 = period.tail.min(1.2 * period.mean.as_secs_f64());
+            let limit: f64 = 1.3 * peak.per_second * latency + PROBE_COST;
             self.trial = Some(Trial { until: now.after(TRIAL_TIME), limit, mean: period.mean });
         }
     }

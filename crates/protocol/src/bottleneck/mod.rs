@@ -30,7 +30,7 @@ const CPU_IDLE_PERCENT: u32 = 10;
 /// The mean timer delay of a process that waits for a CPU: one time slice. Timers have a resolution of 1 ms.
 const STARVED_DELAY: Duration = Duration::from_millis(3);
 
-/// Waiting for a CPU explains disk operations of up to this many timer delays, because each needs several wake-ups.
+/// Waiting for a CPU explains disk operations and link delays of up to this many timer delays, because each needs several wake-ups.
 const DELAYS_PER_DISK_OPERATION: u32 = 8;
 
 /// The storage latency that indicates a queue. Group commit alone costs two syncs: 20 ms on a hard disk.
@@ -182,6 +182,7 @@ impl Window {
             if delay >= STARVED_DELAY * 2 { CPU_IDLE_PERCENT / 3 } else { CPU_IDLE_PERCENT };
         let is_starved: bool = used * 100 >= span * idle_percent
             && delay >= STARVED_DELAY
+            && self.link_delay / self.samples <= LINK_QUEUED + delay * DELAYS_PER_DISK_OPERATION
             && disk_operation <= delay * DELAYS_PER_DISK_OPERATION;
         is_starved || used * 100 >= span * cpus * CPU_FULL_PERCENT
     }

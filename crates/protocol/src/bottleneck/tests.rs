@@ -67,6 +67,11 @@ fn the_resource_with_the_queue_is_named() {
         ("remote levels", Load { local: 0, remote: 10, ..DISK }, Some(Disk)),
         ("a link that is not needed", Load { link_ms: 400, ..DISK }, Some(Disk)),
         ("a full link", Load { local: 0, remote: 10, link_ms: 400, ..DISK }, Some(Link)),
+        (
+            "a link on a busy machine",
+            Load { remote: 10, link_ms: 400, timer_ms: 8, ..CALM },
+            Some(Link),
+        ),
         ("group commit", SHEDDING, Some(Replicas)),
         ("idle on a busy machine", Load { cpu_ms: 2, timer_ms: 8, ..SHEDDING }, Some(Replicas)),
         ("SDKs shed first", Load { local: 0, by_clients: 10, ..DISK }, Some(Disk)),

@@ -3,7 +3,7 @@
 //! Classes have different latencies and wait for different resources. A full link therefore refuses no local request, and a slow
 //! disk no cached read.
 
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
 use atoll_protocol::admission::{Gate, Outcome, Priority, Ticket};
@@ -17,8 +17,9 @@ use super::Account;
 /// Five groups of levels, three kinds of access, and local or remote.
 const CLASSES: usize = 5 * 3 * 2;
 
-/// A light client has at most half the cost in flight of the largest, less this margin for chance.
-const LIGHT_MARGIN: u32 = 2;
+/// A light client offers at most half as much as the largest, and holds at most half of the cost in flight. This margin on both is
+/// for chance.
+const LIGHT_MARGIN: u64 = 8;
 
 /// The requests that share a gate.
 #[derive(Clone, Copy, Debug)]
@@ -54,7 +55,7 @@ pub(super) struct Gates([Mutex<ClassGate>; CLASSES]);
 #[derive(Default)]
 struct ClassGate {
     gate: Gate,
-    /// The client with the most cost in flight. Updated only during an overload.
+    /// The client that offers the most. Updated only during an overload.
     largest: Weak<Account>,
 }
 
@@ -65,9 +66,28 @@ pub(super) struct Pass {
     ticket: Ticket,
 }
 
-/// The cost that one client has in flight at each gate.
+/// One client's use of each gate.
 #[derive(Default)]
-pub(super) struct Held([AtomicU32; CLASSES]);
+pub(super) struct Held([Usage; CLASSES]);
+
+#[derive(Default)]
+struct Usage {
+    in_flight: AtomicU32,
+    /// The cost that the client has offered during an overload, halved every second. The gate's lock protects it and `second`.
+    offered: AtomicU64,
+    second: AtomicU64,
+}
+
+impl Usage {
+    /// Adds `cost` to the offered cost, and returns the sum.
+    fn offer(&self, cost: u32, at: MonoTime) -> u64 {
+        let second: u64 = at.as_nanos() / 1_000_000_000;
+        let elapsed: u64 = second.saturating_sub(self.second.fetch_max(second, Relaxed));
+        let offered: u64 = (self.offered.load(Relaxed) >> elapsed.min(63)) + u64::from(cost);
+        self.offered.store(offered, Relaxed);
+        offered
+    }
+}
 
 impl Gates {
     pub(super) fn admit(
@@ -82,19 +102,23 @@ impl Gates {
             self.cancel(account, &self.admit(account, write, key, at)?);
         }
         let ClassGate { gate, largest } = &mut *self.of(load.class).lock();
+        let total: u64 = gate.in_flight();
         let priority = || {
-            let own: u32 = load.class.select(&account.held.0).load(Relaxed);
-            let most: u32 =
-                largest.upgrade().map_or(0, |of| load.class.select(&of.held.0).load(Relaxed));
+            let usage: &Usage = load.class.select(&account.held.0);
+            let (own, held) =
+                (usage.offer(load.cost, at), u64::from(usage.in_flight.load(Relaxed)));
+            let most: u64 =
+                largest.upgrade().map_or(0, |of| load.class.select(&of.held.0).offer(0, at));
             if own > most {
                 *largest = Arc::downgrade(account);
             }
-            let is_light: bool =
-                load.priority != Priority::Exempt && own + load.cost + LIGHT_MARGIN <= most / 2;
+            let is_light: bool = load.priority != Priority::Exempt
+                && own * 2 + LIGHT_MARGIN <= most
+                && held * 2 <= total + LIGHT_MARGIN;
             if is_light { Priority::Light } else { load.priority }
         };
         let ticket: Ticket = gate.admit(at, load.deadline, load.cost, key, priority)?;
-        load.class.select(&account.held.0).fetch_add(load.cost, Relaxed);
+        load.class.select(&account.held.0).in_flight.fetch_add(load.cost, Relaxed);
         Some(Pass { class: load.class, cost: load.cost, ticket })
     }
 
@@ -106,7 +130,7 @@ impl Gates {
         failure: Option<&Failure>,
         now: MonoTime,
     ) -> bool {
-        pass.class.select(&account.held.0).fetch_sub(pass.cost, Relaxed);
+        pass.class.select(&account.held.0).in_flight.fetch_sub(pass.cost, Relaxed);
         let outcome: Outcome = match failure {
             None => Outcome::Served,
             Some(_) if pass.ticket.is_nearly_due(now) => Outcome::TimedOut,
@@ -120,7 +144,7 @@ impl Gates {
 
     /// Ends a request that got no reply.
     pub(super) fn cancel(&self, account: &Account, pass: &Pass) {
-        pass.class.select(&account.held.0).fetch_sub(pass.cost, Relaxed);
+        pass.class.select(&account.held.0).in_flight.fetch_sub(pass.cost, Relaxed);
         self.of(pass.class).lock().gate.cancel(pass.ticket);
     }
 
