@@ -19,7 +19,8 @@ const DETECTION: Duration = Duration::from_secs(2);
 /// The documented time until all nodes adopt the new time after a majority of the clocks has stepped.
 const CATCH_UP: Duration = Duration::from_secs(1);
 
-/// How long before and after its fault a node does not count as healthy: a restart, an idle timeout and a redial.
+/// How long before (`start`) and after (`end`) its fault a node counts as unhealthy. The margin allows for a restart, an idle
+/// timeout and a reconnection.
 const MARGIN: Range<Duration> = Duration::from_secs(1)..Duration::from_secs(6);
 
 /// Whether a request that ran `during` this part of the safety phase is allowed to fail.
@@ -46,7 +47,8 @@ pub(crate) fn changes_time(faults: &[Fault]) -> bool {
     })
 }
 
-/// Whether all nodes must have the same time `during` this part of the safety phase (I51). An ordinary suspension excuses nothing.
+/// Whether all nodes must agree on the time `during` this part of the safety phase (I51). They may disagree only shortly after a
+/// clock jump, and during or shortly after a suspension that freezes a node's clocks.
 pub(crate) fn is_time_settled(faults: &[Fault], during: &Range<Duration>) -> bool {
     faults.iter().all(|fault| {
         let at = Duration::from_millis(fault.at_ms);

@@ -24,8 +24,8 @@ use crate::history::{Affected, History, Key, LossKind, Op, OpId, OpKind, Outcome
 /// Time after an outage until the nodes have connected again and withdrawn their suspicions.
 const RECOVERY: Duration = Duration::from_secs(6);
 
-/// Round trips between datacenters that a deadline must allow: a probe or a read, a wait for a silent replica, the read of another one,
-/// and the same for a write-back.
+/// The number of round trips between datacenters that a deadline must allow. A request may need three: a probe or a read, a wait
+/// for a silent replica, and a read from another replica. Read repair may need three more.
 const ROUND_TRIPS: u32 = 6;
 
 /// Additional time that a deadline must allow: the minimum wait for a silent replica, and disk I/O.
@@ -87,7 +87,8 @@ fn has_failed(op: &Op) -> bool {
         Outcome::Failed(
             Unavailable { .. } | Unknown { .. } | Deadline { .. } | NotServing { .. },
         ) => !op.in_session,
-        // A put that only fallbacks hold is recorded like one without an answer.
+        // Only an unanswered get counts as failed, because a successful put that only fallbacks hold is also recorded as
+        // `NoAnswer`.
         Outcome::NoAnswer => !op.in_session && matches!(op.kind, OpKind::Get),
         _ => false,
     }
@@ -101,7 +102,8 @@ fn may_be_late_touch(history: &History, id: Option<OpId>, op: &Op) -> bool {
         )
 }
 
-/// Clients do not retry "unknown keyspace". A node may say so only if other nodes have lost the definition, too.
+/// Whether `op` failed with "unknown keyspace" although other nodes still have the keyspace's definition. That is a violation
+/// because clients do not retry this error.
 fn is_wrongly_denied(history: &History, params: &RunParams, op: &Op) -> bool {
     let only_it_forgot = history
         .forgettings

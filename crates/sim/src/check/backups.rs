@@ -1,5 +1,8 @@
-//! I27: a restore has what was acknowledged before the backup began, nothing that was deleted before, and nothing that was never written.
-//! A restore to a time counts as a backup that began at its mark and ended at that time.
+//! I27: a restore contains every write that was acknowledged before the backup began. It contains no value that was deleted
+//! before then, and none that was never written.
+//!
+//! A point-in-time restore is checked like a backup that ran from its *mark* to the requested time. The mark is the time before
+//! which all acknowledged writes are restored.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -10,7 +13,7 @@ use bytes::Bytes;
 /// The name of the invariant.
 pub const INVARIANT: &str = "I27 a backup restores";
 
-/// The invariant for a change log that has lost an object.
+/// The name of the invariant that a restore must report missing data if the change log has lost an object.
 pub const OMISSIONS: &str = "I54 a restore names what it leaves out";
 
 /// The values of one key with their expiry times.

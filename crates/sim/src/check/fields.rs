@@ -27,7 +27,7 @@ pub enum Effect {
     Persist,
     /// Sets a TTL that outlasts the run.
     Renew,
-    /// Replaces a string, which counts as one field. A concurrent string may hide it.
+    /// Replaces a string value, which the checker treats as a single field. A concurrently written string may hide it.
     Set(u64),
 }
 
@@ -47,7 +47,7 @@ pub enum Reach {
 pub enum Disks {
     /// No data was lost.
     Intact,
-    /// A minority of the replicas has lost data, which can be a majority in one datacenter.
+    /// A minority of all replicas has lost data. Those replicas may still form a majority within one datacenter.
     MinorityForgot,
 }
 

@@ -111,7 +111,7 @@ pub(crate) fn satisfies(replicas: &[u8], (level, local): Asked, count: &[u8]) ->
         Level::EachQuorum => (0..replicas.len())
             .filter(|&dc| in_dc(replicas, dc) > 0)
             .all(|dc| is_majority(in_dc(count, dc), in_dc(replicas, dc))),
-        // More replicas may take part while the replication factor changes.
+        // `total` can exceed `all`, because additional replicas take part while the replication factor changes.
         Level::All => total >= all,
         Level::LocalQuorumPlus(others) => home_majority && elsewhere >= usize::from(others),
     }

@@ -16,10 +16,11 @@ const CROSSES_ONCE: &str = "I42 a message crosses once, and only to subscribers"
 pub(crate) const ARRIVES: &str = "I43 a message arrives when nothing fails";
 const NO_GAP: &str = "I56 a reachable subscriber misses no message";
 
-/// After an outage, a connection may still time out (4 s) and be dialled again (6 s).
+/// How long messages may still be lost after an outage: the connection can take 4 s to time out, and 6 s to be reopened.
 const RECONNECT: Duration = Duration::from_secs(10);
 
-/// After reconnecting, a node that a relay failed to reach is sent messages directly for 5 s.
+/// How long after an outage a message may still be sent into a datacenter twice. This is `RECONNECT` plus 5 s, during which a
+/// node that its relay failed to reach is sent messages directly.
 const REJOIN: Duration = Duration::from_secs(15);
 
 /// What publishers, subscribers and the network have seen. A message is identified by its index.
@@ -116,7 +117,8 @@ impl MessageLog {
         delays.max().unwrap_or_default()
     }
 
-    /// A message that `subscriber` should have got after `last`, and before `next` arrived `at` this time.
+    /// Finds a message that `subscriber` missed between messages `last` and `next`, although it stayed connected to the
+    /// publisher. `at` is the time at which `next` arrived.
     fn lost_between(
         &self,
         subscriber: &Subscription,

@@ -49,7 +49,8 @@ fn wrong_holders(view: &KeyView<'_>, write: &AckedWrite<'_>) -> Option<String> {
     let mut holders: Count = vec![0; view.key.counts.len()];
     for (node, dc) in view.key.all_owners() {
         let held = holds(view, write, dot, node);
-        // During a move, the old and new owner count as one. During a replication factor change, each owner counts.
+        // Cap the count at the replication factor, because the old and new owner of a moving partition count as one replica.
+        // There is no cap if the replication factor has changed, because each owner then counts.
         let most = match view.key.earlier_counts.is_empty() {
             true => view.key.counts.get(usize::from(dc.0)).copied().unwrap_or(0),
             false => u8::MAX,

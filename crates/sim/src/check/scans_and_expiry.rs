@@ -55,13 +55,14 @@ pub(super) fn expired_early(view: &KeyView<'_>) -> Vec<Violation> {
     violations
 }
 
-/// Whether `read` has an earlier expiry than `earlier`, or lacks the value before its time.
+/// Whether `read` shows the value `earlier` with an earlier expiry time, or lacks it although it has not expired or been
+/// replaced.
 fn is_shortened(view: &KeyView<'_>, earlier: &ReadCell, read: &Read<'_>) -> bool {
     let Some(until) = earlier.expires_at else { return false };
     if let Some(cell) = read.cells.iter().find(|cell| cell.dot == earlier.dot) {
         return cell.expires_at.is_some_and(|at| at < until);
     }
-    // The reader's clock may be behind those of the owners.
+    // A purge of the expired value excuses its absence, because the owners' clocks may be ahead of the reader's.
     let mut purges = view.history.purges.get(&view.id).into_iter().flatten();
     read.wall.1 < until
         && !purges.any(|purge| purge.at < read.end && until <= purge.expired_by)

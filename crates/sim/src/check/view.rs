@@ -217,7 +217,8 @@ impl<'a> KeyView<'a> {
         self.history.is_purged(self.id, (Some(version.0), version.1), before)
     }
 
-    /// The first of `context`'s last dots that `wider` does not cover, and that was not purged before `before`.
+    /// Finds a dot that `context` covers but `wider` does not, ignoring dots that were purged before the time `before`. Only the
+    /// greatest dot of each incarnation is examined.
     pub(super) fn unseen(
         &self,
         context: &Context,
@@ -228,8 +229,10 @@ impl<'a> KeyView<'a> {
         uncovered.find(|dot| !self.is_purged(*dot, before))
     }
 
-    /// The first of `past`'s last dots that some node lacked when it was first seen to hold `write`, before `before`, and that
-    /// was not purged. Records are replicated whole, so the coordinator of the write lacked it too.
+    /// Finds a dot of `past` that a node lacked when it was first seen to store `write`. Records are replicated whole, so the
+    /// write's coordinator lacked that dot too.
+    ///
+    /// Only the greatest dot of each incarnation is examined. Purged dots, and observations after the time `before`, are ignored.
     pub(super) fn missing_below(
         &self,
         write: Dot,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use crate::history::{Outcome, ReadCell};
 use crate::record::name_of;
 
-/// An invalid reply indicates a bug in the node.
+/// The outcome to record for an invalid reply. It counts as an internal error, because it indicates a bug in the node.
 pub(super) fn internal(detail: &str) -> Outcome {
     Outcome::Failed(Failure::Internal {
         detail: format!("the client cannot use the answer: {detail}"),

@@ -235,7 +235,7 @@ impl Client {
     async fn draw_put(&mut self, draw: &Draw, key: KeyId, context: Option<Context>) {
         let workload = &draw.workload;
         let length = if self.prng.per_mille(workload.oversize_per_mille) {
-            // The limit of key and value is 10 KiB: a little below, at, and a little above.
+            // Choose a length within 16 bytes of the 10 KiB limit on key plus value, to test both sides of the limit.
             10_240 - 16 + self.prng.below(32)
         } else {
             self.prng.below(u64::from(workload.value_bytes) + 1)
@@ -267,7 +267,8 @@ impl Client {
         self.recorder.state().history.touches.extend(ttl.map(|_| op));
         let index = self.nodes.get(node).map_or(NodeIndex(0), |(index, _)| *index);
         let (before, began, start) = (self.recorder.wall(index), self.env.mono(), self.exec.now());
-        // A node with a wrong clock uses its peers' time while most of them agree, which may be only briefly.
+        // A node with a wrong clock uses its peers' time while most of them agree, which may be only briefly. The lower bound of
+        // its time must therefore also allow for the correct time, which is the client's.
         let right = self.env.wall();
         let corrected = if agree(base(before, began), base(right, began)) { before } else { right };
         let reply = self.ask(node, &request, Bytes::new()).await;
@@ -391,7 +392,8 @@ impl Client {
     }
 }
 
-/// The earliest time that a clock showed between two readings, `took` apart. It may have gone back right after the first one.
+/// A lower bound on the time that a clock showed between the readings `before` and `after`, which were taken `took` apart. It
+/// allows for 1% of drift, and for a backward jump right after the first reading.
 fn earliest(before: WallTime, after: WallTime, took: Duration) -> WallTime {
     let with_drift = u64::try_from((took + took / 100).as_micros()).unwrap_or(u64::MAX);
     before.min(WallTime::from_micros(after.as_micros().saturating_sub(with_drift)))

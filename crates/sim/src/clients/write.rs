@@ -102,7 +102,7 @@ impl Client {
         let all = {
             let state = self.recorder.state();
             let key = state.history.ops.get(op.0).map(|op| op.key);
-            // The put may have been planned before some of the key's owners left.
+            // Count former owners too, because the put may have chosen its replicas before they left.
             let key = key.and_then(|key| state.history.keys.get(key.0));
             key.map(|key| key.all_owners().count())
         };

@@ -275,7 +275,7 @@ impl State {
         }
     }
 
-    /// Bytes of a write of `length` that fit.
+    /// Returns how many of the `length` bytes of a write fit on the disk, or a disk-full error if none do.
     fn room(&mut self, file: FileNumber, offset: u64, length: usize) -> io::Result<usize> {
         if self.faults.space == Space::FullBySurprise
             && length > 1

@@ -20,10 +20,10 @@ use crate::disk::{SimDisk, Survival, Volume};
 
 use super::workload::{Concat, Content, Model, Step, Workload, Wrap};
 
-/// `LOCK`, `CURRENT`, a manifest and a log segment.
+/// The number of files that a store has besides tables and value files: `LOCK`, `CURRENT`, a manifest and a log segment.
 const FILES_BESIDE_DATA: u64 = 4;
 
-/// A log segment that maintenance has prepared ahead.
+/// The number of additional log segments that maintenance may have created in advance.
 const SPARE_SEGMENTS_MAX: u64 = 1;
 
 /// The minimum and maximum number of batches that an image may contain.
@@ -134,7 +134,7 @@ fn check_content(engine: &Engine, expected: &Content) -> Result<(), String> {
     Ok(())
 }
 
-/// Keys with the printable ends of their values.
+/// Formats `content` for a report. Each value is reduced to its length and its marker characters (digits, `+` and `:`).
 fn text(content: &Content) -> String {
     let printable = |value: &[u8]| {
         let ends = value.iter().filter(|byte| byte.is_ascii_digit() || b"+:".contains(byte));

@@ -49,7 +49,7 @@ pub(super) struct Recording {
     pub(super) points: Vec<Point>,
     /// Value files that the store had before the last step or after it.
     pub(super) value_files: u64,
-    /// Units of relocation of the last step.
+    /// The number of maintenance units that relocated values during the workload's last step.
     pub(super) relocations: u64,
 }
 

@@ -10,7 +10,7 @@ use super::workload::Workload;
 use super::{Options, Summary, enumerate, enumerate_on};
 use crate::disk::SimDisk;
 
-/// Workloads of at most two steps.
+/// The number of workloads with at most two steps: 16 configurations times the lists of 0, 1 or 2 steps, with 10 kinds of step.
 const WORKLOADS_OF_TWO_STEPS: u64 = 16 * (1 + 10 + 100);
 
 const SOME: Options = Options { images: 1_500, seed: 1, first_workload: 0 };

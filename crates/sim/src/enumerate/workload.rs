@@ -34,16 +34,18 @@ const ALPHABET: [Step; 10] = [
     Step::Ingest,
 ];
 
-/// Stores × durabilities × memtables × separations.
+/// The number of configurations in which each list of steps runs. There are two choices each for the initial store, the
+/// durability, the memtable size and the value separation.
 const SHAPES: u64 = 16;
 
-/// Bytes of a put value: a record is longer than half a sector, so that two of them share one and a third straddles.
+/// The size of a put's value. Its record is longer than half a sector, so that records share sectors and cross sector boundaries.
 const PUT_BYTES: usize = 300;
 
-/// Bytes of a value of a pair: its record spans three sectors.
+/// The size of the value that `Step::Pair` puts. Its record spans three sectors.
 const PAIR_BYTES: usize = 700;
 
-/// The size of a merge operand. Once merged elsewhere, it leaves enough garbage beside a pair's value to trigger relocation.
+/// The size of a merge operand. After a merge, the obsolete operand is enough garbage to trigger the relocation of a `Step::Pair`
+/// value that is stored beside it.
 const OPERAND_BYTES: usize = 200;
 
 /// One operation on the engine.
@@ -149,7 +151,7 @@ impl Workload {
         self.durability == Durability::Fsync
     }
 
-    /// Bounds so small that flush and compaction have work after one write.
+    /// The engine options, with limits so small that a single write creates work for flush and compaction.
     pub(super) fn options(&self) -> Options {
         let memtable_bytes_max = match self.memtable {
             Memtable::Tiny => 1,

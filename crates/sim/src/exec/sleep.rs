@@ -15,7 +15,7 @@ pub(super) struct Sleep {
     exec: Exec,
     owner: Owner,
     at: u64,
-    /// The suspensions that `at` accounts for.
+    /// The total time for which the machine had been suspended when `at` was computed. Any further suspension postpones `at`.
     suspended_nanos: u64,
     /// The task to wake; `None` before the first poll.
     slot: Option<Arc<Mutex<Option<Waker>>>>,

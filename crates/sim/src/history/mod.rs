@@ -256,7 +256,7 @@ pub struct History {
     pub started: BTreeMap<NodeIndex, MonoTime>,
     /// Node and link outages after the warm-up.
     pub outages: Vec<Outage>,
-    /// The gets that stand for items of scans, or for states of feeds.
+    /// The operations that are recorded as gets, but are really items returned by a scan or a change feed.
     pub items: BTreeSet<OpId>,
     /// Keys that a client has tried to touch: replicas may have different expiries of one value.
     pub touched: BTreeSet<KeyId>,

@@ -118,7 +118,7 @@ impl Pair {
         self.ends.iter().all(|end| end.is_gone)
     }
 
-    /// The link of a side was dropped.
+    /// Records that the process at `side` has dropped its link, and discards the frames that it has not read.
     pub(super) fn abandon(&mut self, side: usize) {
         let (here, _) = self.ends_from(side);
         here.is_gone = true;

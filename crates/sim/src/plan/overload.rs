@@ -10,7 +10,8 @@ const PUTS_PER_SYNC: u64 = 256;
 /// The size of a value that crosses a limited link.
 const LINK_VALUE_BYTES: usize = 1_000;
 
-/// The size of its put on the link, with about 150 bytes of key, version and framing, and 4% of packet headers.
+/// The bytes that one such put takes on the link: `LINK_VALUE_BYTES`, about 150 bytes of key, version and framing, and 4% for
+/// packet headers.
 const LINK_PUT_BYTES: u64 = 1_200;
 
 /// Puts to the first datacenter, in an open loop. The overload lasts for the safety phase, or until the join has ended.
@@ -54,7 +55,7 @@ impl Overload {
 }
 
 impl Bottleneck {
-    /// The puts per second that it allows.
+    /// The number of puts per second that this bottleneck allows.
     pub(crate) fn capacity(self) -> u64 {
         match self {
             Self::Disk { sync_ms } => PUTS_PER_SYNC * 1_000 / sync_ms.max(1),

@@ -111,7 +111,8 @@ fn make_key(seed: u64, subject: &str) -> Result<(Vec<u8>, KeyPair), AuthorityErr
     Ok((pkcs8, key))
 }
 
-/// Parameters with the fixed parts.
+/// Builds the parameters that every certificate needs: a serial number derived from `seed` and `subject`, the fixed validity
+/// period, and the cluster's name as the organization.
 fn params_of(
     seed: u64,
     subject: &str,

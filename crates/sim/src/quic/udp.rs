@@ -331,7 +331,7 @@ impl AsyncUdpSocket for SimUdp {
         Ok(self.port.address)
     }
 
-    /// As on Linux: quinn looks for the largest datagram that the path takes.
+    /// Datagrams are never fragmented, as on Linux. This makes quinn run path MTU discovery.
     fn may_fragment(&self) -> bool {
         false
     }

@@ -16,7 +16,8 @@ impl Recorder {
     pub(super) fn note_crossing(&self, from: NodeIndex, to: &Identity, frame: &Frame) {
         let Role::Node { dc, .. } = &to.role else { return };
         let log = &mut self.state().pubsub;
-        // In runs with publishers, every node that supports publish and subscribe has a subscriber.
+        // Look up the sender's datacenter through its subscriber. In runs with publishers, every node that supports publish and
+        // subscribe has one.
         let is_remote = log.subscribers.iter().any(|at| at.node == from && at.dc != *dc);
         if is_remote
             && method_of(frame)

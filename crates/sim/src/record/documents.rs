@@ -26,8 +26,9 @@ impl Recorder {
         }
     }
 
-    /// A node sends `update` to a peer that has named the checksum `known`. If that document was never seen, the topology is
-    /// recorded when the nodes are next sampled.
+    /// Decodes and records a topology `update` that a node sends to a peer. `known` is the checksum of the document that the peer
+    /// already has. If the update is a difference from a document that the recorder never saw, the topology is instead recorded
+    /// when the nodes are next sampled.
     pub(super) fn on_topology_sent(&self, known: Option<u64>, update: &Bytes) {
         let base = known.and_then(|known| self.state().documents.by_checksum.get(&known).cloned());
         let hash = xxh3_64_with_seed(update, base.as_deref().map_or(0, difference::checksum));

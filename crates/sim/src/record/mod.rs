@@ -248,8 +248,8 @@ impl Recorder {
 
     /// Checks that a node which resumes an incarnation cannot reuse any counter observed for it.
     pub fn check_counters(&self, node: NodeIndex, beginning: &StartState) {
-        // A new incarnation has no counters yet. The incarnation from the last clean stop resumes once all other nodes have
-        // confirmed it.
+        // Only an incarnation saved by a clean stop needs checking, because a new one has no counters yet. The node resumes the
+        // saved one once all other nodes have confirmed it.
         let Some((incarnation, minted)) = &beginning.directory.resumable else { return };
         let is_of = |dot: &Dot| dot.incarnation == *incarnation;
         let went_on = |partition: u32| minted.get(&Partition(partition)).copied().unwrap_or(0);

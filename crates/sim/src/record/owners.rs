@@ -29,7 +29,8 @@ impl Recorder {
                 .next_back()
                 .max(state.client_topologies.keys().next_back())
                 .copied();
-            // Once added servers have left again, the placement may equal the initial one although keys have moved.
+            // Also look for former owners: once added servers have left again, the placement may equal the initial one although
+            // keys have moved.
             let mut keys = state.history.keys.iter();
             let has_moved = topology.has_moved() || keys.any(|key| !key.earlier_owners.is_empty());
             if !has_moved || latest.is_some_and(|latest| latest > topology.epoch()) {

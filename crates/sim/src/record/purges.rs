@@ -87,7 +87,7 @@ impl Recorder {
             // The owner may have purged part of the record in an earlier sweep that this leader missed.
             let left = if was_ordered { self.not_purged_before(key, whole) } else { whole.clone() };
             let has_seen = record.as_ref().map_or(was_ordered, |record| has_seen(record, &left));
-            // A node that lost data is repaired before the next round.
+            // A node that lost data is exempt, because it is repaired before the next purge round.
             let forgot = self.state().history.has_forgotten(*node);
             if !has_seen && !forgot {
                 let detail = format!("n{} has purged what n{} has not seen", leader.0, node.0);
@@ -106,7 +106,7 @@ impl Recorder {
         let owners = self.state().history.keys.get(key.0).map(|key| key.owners.clone());
         let read = |(owner, _)| Some((owner, self.read(owner, key)?.ok()?));
         let held: Option<BTreeMap<_, _>> = owners.into_iter().flatten().map(read).collect();
-        // An owner that cannot be read now may still have the deletion.
+        // Skip the check if any owner is unreadable, because that owner may still have the tombstone.
         let Some(mut held) = held else { return };
         let Some(Some(record)) = held.remove(&node) else { return };
         let (wall, now, state) = (self.wall(node), self.exec.now(), self.state());
@@ -158,7 +158,7 @@ impl Recorder {
             return BTreeSet::new();
         }
         let mut stores = self.state().held.stores();
-        // A node that was declared lost and came back delivers nothing once it is removed.
+        // Ignore the hints of nodes that were declared lost. Even if such a node comes back, it delivers none once it is removed.
         let is_abandoned = |node: &NodeIndex| {
             let forgettings = &self.state().history.forgettings;
             forgettings.iter().any(|of| of.node == *node && of.how == LossKind::Abandoned)

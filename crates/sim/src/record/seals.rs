@@ -15,7 +15,7 @@ use super::owners::{present_factors, replicas};
 use super::state::State;
 use crate::history::KeyId;
 
-/// A node, the epoch in which a key became joint, and the key.
+/// Identifies a node's part in the move of a key: the node, the epoch in which the move's joint phase began, and the key.
 type Joint = (NodeIndex, Epoch, KeyId);
 
 /// The state of old owners when they were sealed (told to stop serving a partition under the old topology), and the new owners

@@ -42,7 +42,8 @@ pub struct State {
     /// Keyspaces whose creation was acknowledged, as defined on the acknowledging node at that time.
     pub keyspaces_acked: Vec<Arc<Keyspace>>,
     pub(crate) pubsub: MessageLog,
-    /// The founders of a cluster with older releases, until an operator tries to finalize it.
+    /// The founders of a cluster that started with older releases, and whose upgrade must therefore stay reversible. The list is
+    /// cleared when an operator tries to finalize the upgrade.
     pub(crate) reversible: Vec<NodeIndex>,
     /// The cluster version that the initial nodes may reach without an operator.
     pub(crate) founding_version: Option<ClusterVersion>,
@@ -84,7 +85,7 @@ pub struct State {
 #[derive(Default)]
 pub(super) struct Held {
     pub(super) stores: BTreeMap<NodeIndex, (HintStore, SimDisk)>,
-    /// By fallback and operation: the owner, and the key.
+    /// The writes that fallbacks were asked to hold. Maps the fallback and the operation to the intended owner and the key.
     pub(super) asked: BTreeMap<(NodeIndex, OperationId), (NodeIndex, StoredKey)>,
 }
 

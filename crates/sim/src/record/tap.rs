@@ -46,7 +46,7 @@ struct TapLink {
     release: Release,
     /// Keys of the puts received on this link, by request ID.
     asked: Mutex<BTreeMap<u64, KeyId>>,
-    /// The checksums that requests for the topology have named, by request id.
+    /// For each topology request, by request ID, the checksum of the document that the requesting peer already has.
     known_topologies: Mutex<BTreeMap<u64, u64>>,
     commands: Mutex<Commands>,
 }
@@ -175,7 +175,7 @@ impl TapLink {
             }
             Some(Kind::PeerRequest) => self.on_request_sent(frame),
             Some(Kind::Reply) => {
-                // While a node learns its peers' clocks, it may briefly adopt one of them.
+                // Sample the clock at each reply, because a node that is learning its peers' clocks may briefly adopt one.
                 self.recorder.note_clock(self.node);
                 self.commands.lock().on_reply(&self.recorder, self.node, frame);
                 if matches!(wire::from_frame(frame), Ok(Reply::Put(_))) {

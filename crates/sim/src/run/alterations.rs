@@ -42,7 +42,7 @@ const KEEP: Duration = Duration::from_hours(24 * 365 * 100);
 /// Pause before a request is repeated.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// Shared with the administrator, if the run has one.
+/// The progress of the administrator that alters keyspaces, shared with its task; `None` if the run has no such administrator.
 pub(super) type Altered = Option<Arc<Mutex<Stage>>>;
 
 /// The administrator's progress.

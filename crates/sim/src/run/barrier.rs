@@ -48,7 +48,7 @@ struct Operator {
 /// Starts syncs at random times during `span`.
 pub(super) fn start_barrier(world: &World, keys: &[KeyId], span: Duration) -> Barrier {
     let barrier = Barrier::default();
-    // A plan that relies on hints alone must see no repair.
+    // Skip plans that test healing by hints alone, because a sync would repair their replicas.
     if world.plan().workload.data.feeds == 0
         || world.topology.dcs().len() < 2
         || world.plan().knobs.healers == Healers::Hints
@@ -132,7 +132,7 @@ impl Operator {
         }
     }
 
-    /// Describes a covered write of a key that a majority in `target` lacks.
+    /// Describes a write of key `id` that the sync should have replicated, but that a majority in the datacenter `target` lacks.
     fn missing_write(
         &self,
         id: KeyId,

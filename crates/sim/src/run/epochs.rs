@@ -112,7 +112,7 @@ fn bring_newcomers(world: &World, control: &Control, changes: &Changes) {
     let joins: Vec<_> = newcomers.iter().map(|newcomer| world.join(newcomer)).collect();
     let recorder = world.recorder.clone();
     let (told, control) = (changes.clone(), control.clone());
-    // In a separate rack, the autoscaler could never remove the last server that it added.
+    // With autoscaling, join an existing rack. In a separate rack, the autoscaler could never remove the last server it added.
     let rack = if world.plan().workload.elastic == 0 { dc.as_str() } else { "r0" };
     let rack = Name::new(rack).expect("it is a name");
     // In most runs the new nodes receive data.
@@ -137,7 +137,7 @@ fn bring_newcomers(world: &World, control: &Control, changes: &Changes) {
             told.lock().extend(newcomers.iter().map(|newcomer| (newcomer.name.clone(), fate)));
         };
         while admin.change(0, edits.clone(), &recorder).await.is_err() {
-            // The addition may have committed anyway. The nodes then never start.
+            // The failed addition may have committed anyway. If the run ends here, the added nodes never start.
             tell(Fate::Unknown);
             if control.is_over() {
                 return;

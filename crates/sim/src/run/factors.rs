@@ -40,7 +40,7 @@ pub(super) fn change_factors(world: &World, control: &Control, count: u32) {
     let founding: Vec<(Name, u8)> =
         topology.dcs().iter().map(|dc| (dc.name.clone(), dc.replication_factor)).collect();
     let delay = delay_of_changes(world.plan());
-    // Delayed changes follow each other closely, so that they overlap the move.
+    // If an incident delays the changes, shorten the pauses between them so that they overlap the incident's data move.
     let pause_ms_max = if delay.is_zero() { PAUSE_MS_MAX } else { PAUSE_MS_MAX / 3 };
     let work = async move {
         admin.env.sleep(delay).await;
@@ -60,7 +60,7 @@ pub(super) fn change_factors(world: &World, control: &Control, count: u32) {
             let keyspace = emptied.or_else(|| keyspace.map(|keyspace| keyspace.id));
             let Some(keyspace) = keyspace else { continue };
             let mut factors = other_factors(&topology, &mut admin.prng);
-            // Reverting a change returns the keyspace to its original placement group.
+            // During an incident, revert the previous change, which returns the keyspace to its original placement group.
             if !delay.is_zero() && changed.get(&keyspace).is_some_and(|last| *last != founding) {
                 factors.clone_from(&founding);
             }

@@ -100,8 +100,8 @@ fn run_with(plan: &Plan, trace: Trace, execute: impl FnOnce(&mut World)) -> Repo
         (state.history.clone(), state.situations.clone(), state.tally())
     };
     let mut violations = check::check(&history);
-    // Outages that are not recorded: a disk that a run can fill refuses writes between two samples, and the link of a node that joins
-    // late is slow. An overload has its own invariant.
+    // Skip the availability check in runs with unrecorded outages: a small disk can fill up and refuse writes between two
+    // samples, and `Regrouping` puts a joining node behind a slow link. Also skip overloads, which have their own invariant.
     if plan.knobs.disk_bytes >= Knobs::plain(0).disk_bytes
         && plan.workload.incident != Some(Incident::Regrouping)
         && plan.knobs.overload.is_none()

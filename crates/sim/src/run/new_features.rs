@@ -31,7 +31,7 @@ pub(super) fn try_new_features(world: &World, span: Duration) {
     let nodes = world.members().len();
     let recorder = world.recorder.clone();
     let name = Name::new("adopter").expect("it is a name");
-    // Plans with keyspace changes have their own rotation, which uses the same password ids.
+    // Skip password rotation in plans with keyspace changes, which already rotate passwords with the same IDs.
     let mut passwords =
         (world.plan().workload.data.keyspace_changes == 0).then(|| Rotation::new(name.clone()));
     let create = Request::CreateSerialKeyspace(definition(name, Conflict::Lww), Grouping::WholeKey);

@@ -137,7 +137,8 @@ pub(super) fn warm_up(world: &mut World) -> Option<Vec<KeyId>> {
     let founding = if world.plan().shape.nodes() == 1 { FOUNDING_WAIT } else { Duration::ZERO };
     let settled = world.exec.now().after(Duration::from_secs(2) + founding);
     world.run_until(settled, |_| false);
-    // Before its first decision, a cluster of `297eb6ba` or later cannot be told from a new one, so upgrades begin after it.
+    // Wait for the first committed topology change before any upgrade. Until then, a cluster founded by release `297eb6ba` or
+    // later cannot be told from a new one.
     if (ClusterVersion::V2..ClusterVersion::LATEST).contains(&world.plan().knobs.founding_version())
     {
         let is_founded =

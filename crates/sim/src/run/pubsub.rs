@@ -27,7 +27,8 @@ const ROUND: Duration = Duration::from_secs(4);
 /// The time until lost message batches time out, which takes 10 s on a relay of an older release. Nodes are not idle before then.
 const LOST_BATCH: Duration = Duration::from_secs(11);
 
-/// Longer than the replacement of a relay, and shorter than the timeout of a connection.
+/// The delay above which a message counts as stalled, for coverage. It is longer than it takes to replace a relay, and shorter
+/// than a connection's timeout.
 const STALL: Duration = Duration::from_millis(1_500);
 
 /// Creates the database and starts the clients, if the plan has them.

@@ -172,7 +172,8 @@ pub(super) fn wait_until_settled(world: &mut World) -> bool {
     }
 }
 
-/// A running node cannot be declared lost, a recorded loss is reported until it is acknowledged, and then no node reports trouble.
+/// Checks that a running node cannot be declared lost, that recorded data loss is reported until an operator acknowledges it, and
+/// that no node reports an unhealthy condition afterwards.
 pub(super) fn check_health(world: &mut World) {
     let Some(topology) = world.topologies().pop() else { return };
     let members = world.members();

@@ -128,7 +128,7 @@ fn moved_in_two_cycles(world: &mut World) -> u64 {
 pub(super) fn check_repair(world: &mut World) {
     let purged_before = world.purged();
     let mut moved = moved_in_two_cycles(world);
-    // A value can expire now. While it is purged, replicas differ for a moment.
+    // Measure again if an expired value was purged meanwhile, because replicas differ briefly during a purge.
     if moved > 0 && world.purged() > purged_before {
         moved = moved_in_two_cycles(world);
     }

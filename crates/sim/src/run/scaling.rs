@@ -60,7 +60,7 @@ pub(super) fn check_scaling(world: &mut World, changes: &Changes) {
     if world.plan().workload.elastic == 0 {
         return;
     }
-    // A request from a partitioned administrator may still arrive.
+    // Wait first, because a request from an administrator that was cut off may still arrive.
     let finished = world.exec.now().after(FINISHING);
     world.run_until(finished, |_| false);
     if !agreed(world) {
@@ -71,7 +71,8 @@ pub(super) fn check_scaling(world: &mut World, changes: &Changes) {
     let done = Arc::new(Mutex::new(false));
     let told = done.clone();
     let resume = Edit::Scale { dc: dc.clone(), edit: ScaleEdit::Resume };
-    // A day takes 86 s here. Without a limit, the autoscaler would scale out again for the previous day's load.
+    // Cap each rack at one server. The accelerated autoscaler's day takes 86 s, so without a cap it would scale out again for the
+    // previous day's load.
     let fewest = Rules { per_rack_min: 1, per_rack_max: 1, haste: HASTE, ..Rules::default() };
     let fewest = Edit::Scale { dc, edit: ScaleEdit::Rules(fewest) };
     let drains = drain_unstarted(world, changes);

@@ -13,14 +13,16 @@ use crate::net::WAN_QUEUE;
 use crate::plan::{Plan, Release, WanLinks};
 use crate::world::World;
 
-/// Large enough to fill a link with few writes, and below the default record limit of 10 KiB.
+/// The value size of the background load: large enough to fill a link with few writes, and below the record limit (10 KiB by
+/// default).
 const VALUE_BYTES: u64 = 8_000;
 
-/// Each writer waits for its reply, which may take a round trip and a deadline.
+/// The number of concurrent writers. A steady load needs several, because each waits for its reply, which may take a round trip
+/// plus the request's deadline.
 const WRITERS: u64 = 12;
 const DEADLINE: Duration = Duration::from_millis(150);
 
-/// The lag of a link without a backlog: a round trip, the queue and the bursts of the writers.
+/// The backlog counts as drained below this replication lag. It allows for a round trip, the link's queue and bursts of writes.
 const DRAINED_LAG: Duration = Duration::from_millis(1_500);
 
 /// The largest client value size that cannot saturate the bandwidth left by the background load.
@@ -67,12 +69,13 @@ pub(super) fn start_load(world: &World) -> Option<Load> {
     Some(stop)
 }
 
-/// When the links stop being fast enough for I32, in milliseconds; `None` if they never do. A backlog may last until the faults end.
+/// The time, in milliseconds, from which the links are too congested for the availability check (I32); `None` if they never are.
+/// A backlog may last until the faults end.
 fn congested_from(plan: &Plan, links: &WanLinks) -> Option<u64> {
     let workload = &plan.workload;
     let queued_round_trip = Duration::from_millis(plan.shape.rtt_ms) + 2 * WAN_QUEUE;
     let deadline = Duration::from_millis(workload.deadline_ms).min(READ_DEADLINE);
-    // Older releases have no flow control.
+    // With older releases, which have no flow control, the links count as congested from the start.
     let has_room = plan.knobs.all_run_at_least(Release::Sixth)
         && workload.value_bytes <= SMALL_VALUE_BYTES
         && has_time(deadline, queued_round_trip);
@@ -81,10 +84,11 @@ fn congested_from(plan: &Plan, links: &WanLinks) -> Option<u64> {
 
 /// Waits until the backlog has drained, then stops the load and lifts the limit.
 pub(super) fn check_drains(world: &mut World, load: &Load) {
-    // At a load of 60%, an outage takes 1.5 times its length to drain. An emptied node needs everything that was written.
+    // Allow four times the length of the safety phase. At a load of 60%, the backlog of an outage takes 1.5 times its length to
+    // drain, and a node that lost its disk must also fetch everything that was written.
     let limit = HEALING + Duration::from_millis(world.plan().safety_ms) * 4;
     let end = world.exec.now().after(limit);
-    // Older releases have no flow control.
+    // Skip the check if any node started with an older release, because those have no flow control.
     while world.plan().knobs.all_run_at_least(Release::Sixth)
         && !(world.is_connected() && world.hinted() == 0 && world.reported_lag() < DRAINED_LAG)
     {

@@ -1,7 +1,8 @@
 use super::{Shrunk, shrink};
 use crate::plan::{DcShape, Fault, FaultKind, Knobs, Plan, Tier};
 
-/// Enough for every search below to finish, yet only a few hours' worth of real runs.
+/// The maximum number of runs for shrinking a plan. Every search below finishes within it, and real runs would take only a few
+/// hours.
 const RUNS: u32 = 600;
 
 fn plan() -> Plan {

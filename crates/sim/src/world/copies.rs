@@ -63,7 +63,7 @@ impl World {
     /// Kills a node and restarts it on the copy of its disk. `fault` is the fault's index in the plan.
     pub(super) fn restore_copy(&mut self, number: usize, fault: usize) {
         let Some(member) = self.nodes.get_mut(number) else { return };
-        // A damaged disk is replaced by an empty one later.
+        // Do not restore the copy over a damaged disk, which will be replaced by an empty one later.
         if member.is_damaged() {
             return;
         }

@@ -53,7 +53,7 @@ impl World {
                 .map(|(_, lag)| *lag)
                 .unwrap_or_default();
             let age = self.exec.now().since(write.since);
-            // The node measures in microseconds, with a clock that drifts.
+            // Allow for the node's measurement error: its clock drifts, and it measures in whole microseconds.
             let drift = self.plan.knobs.drift_ppm.get(number).map_or(0, |ppm| ppm.unsigned_abs());
             let error = age * drift / 1_000_000 + Duration::from_micros(2);
             self.recorder.reach("lag compared with a missing write");

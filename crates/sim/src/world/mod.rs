@@ -72,8 +72,8 @@ use pubsub::Channels;
 use shape::client_identity;
 use tiers::Carrier;
 
-/// The number of client machines assigned to datacenters. A plan has 8 clients, and each phase adds a few readers. Any more
-/// would be remote from every node.
+/// The number of client machines that are assigned to datacenters in advance. A plan has 8 clients, and each phase adds a few
+/// readers. A client beyond this number would be in no datacenter, and so be remote from every node.
 const CLIENTS_MAX: usize = 64;
 
 /// The supervisor's delay before it restarts a node that has exited.
@@ -249,7 +249,8 @@ impl World {
         lives.map(|(_, node)| node.topology()).collect()
     }
 
-    /// Whether all remaining nodes are up, and the founders share one topology that names their data directories, if it names any.
+    /// Whether all remaining nodes are up and the founders share one topology. That topology must record their data directories,
+    /// unless it is an initial one that records none.
     pub fn has_one_topology(&self) -> bool {
         let founders = self.nodes.iter().take(usize::from(self.plan.shape.nodes()));
         let nodes = founders.filter_map(|member| member.life.as_ref());

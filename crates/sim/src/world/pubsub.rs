@@ -135,7 +135,8 @@ impl World {
         }
     }
 
-    /// Copies the outages so far to the message log. A shared link that is slow, or a link with little loss, breaks no connection.
+    /// Copies the outages so far to the message log, and notes which of them can break a connection. A slow link between
+    /// datacenters, or a link with little loss, cannot.
     pub(crate) fn log_outages_for_messages(&self) {
         let has = |numbers: &[u16], node: NodeIndex| {
             let mut members =
@@ -180,7 +181,7 @@ impl World {
         self.recorder.state().pubsub.subscribers.push(subscription);
         let open = self.channels.open.clone();
         open.lock().insert(index, OpenSubscriber { owner, is_acknowledged: false });
-        // An older relay or recipient skips a batch that is late.
+        // Check for missed messages (I56) only if there are no old nodes, because older releases skip a batch that arrives late.
         let is_judged = self.plan.knobs.old_nodes.is_empty();
         let run = async move {
             let listen = async {

@@ -16,7 +16,8 @@ impl World {
         if knobs.periodic_ms.is_some() || faults.iter().any(|fault| may_lose(&fault.kind)) {
             return;
         }
-        // If an initial node was lost and added again under the same name, its peers still remember the lost data directory.
+        // Exempt an initial node that was lost and added again under the same name: its peers still remember the lost data
+        // directory.
         let founders = self.plan.shape.nodes();
         let is_added_again =
             |slot: usize, index: NodeIndex| slot < usize::from(founders) && index.0 >= founders;

@@ -10,7 +10,8 @@ use atoll_protocol::ids::Epoch;
 use super::{Command, World};
 use crate::plan::FaultKind;
 
-/// The shortest time for which a partition is joint before it is sealed.
+/// The interval between checks for partitions that have entered the joint phase of a move. It equals the minimum time that a
+/// partition stays joint before its old owners are sealed.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl World {

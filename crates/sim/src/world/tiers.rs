@@ -148,7 +148,8 @@ impl Dial for MessageDial {
         Box::pin(async move { Some(link.await) })
     }
 
-    /// Without an RTT sample, QUIC's probe timeout is one second, and doubles. The idle timeout precedes the third one.
+    /// Without an RTT sample, QUIC retransmits after one second, and doubles that timeout each time. Only two timeouts are
+    /// listed, because the connection's idle timeout expires before the third.
     fn retransmission_timeouts(&self) -> &'static [Duration] {
         const { &[Duration::from_secs(1), Duration::from_secs(2)] }
     }

@@ -42,7 +42,8 @@ impl World {
         self.present().all(|member| member.release == Release::Current)
     }
 
-    /// Checks the first topology of each cluster version (I46).
+    /// When a node first reaches a higher cluster version, checks that this was permitted and that every member supports it
+    /// (I46).
     pub(crate) fn check_finalization(&mut self) {
         let finalized = self.nodes.iter().find_map(|member| {
             let topology = member.life.as_ref()?.1.topology();

@@ -121,12 +121,12 @@ impl World {
     fn suspicions_of(&self, member: &Member) -> Option<Arc<Suspicions>> {
         let (_, node) = member.life.as_ref()?;
         let is_running = self.condition(member) == Condition::Running;
-        // The others refuse a node that was removed.
+        // Ignore the suspicions of a removed node, because the other nodes refuse its connections.
         (is_running && !node.is_removed()).then(|| node.detection().suspicions())
     }
 
     fn condition(&self, member: &Member) -> Condition {
-        // Unlike a paused node, a frozen one cannot tell afterwards that it stood still.
+        // A node with frozen clocks counts as down: unlike a paused node, it cannot tell afterwards that it was not running.
         if member.life.is_none() || member.stop != Stop::No || self.exec.is_frozen(member.process) {
             Condition::Down
         } else if self.exec.is_paused(member.process) {

@@ -162,7 +162,7 @@ impl Scenario {
         let workload = &mut self.plan.workload;
         (workload.topology_changes, workload.newcomers) = (1, 3);
         (workload.keys, workload.think_ms, workload.data.scans) = (40, 800, 60);
-        // Each change is an epoch, so that a slow node stays behind.
+        // Each keyspace change creates a topology epoch, so that a slow node's topology stays outdated.
         workload.data.keyspace_changes = 20;
         self
     }

@@ -6,7 +6,7 @@ use atoll_sim::run::Drill;
 use crate::builder::Scenario;
 use crate::trouble::{cut, kill};
 
-/// Ten minutes.
+/// The clock skew in these tests: ten minutes.
 const SKEW_MS: i64 = 600_000;
 
 /// P3: `lww` resolves by timestamp, and a node's timestamps are later than everything it has seen, however wrong its

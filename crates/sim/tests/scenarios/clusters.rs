@@ -150,7 +150,7 @@ fn servers_come_and_leave_while_clients_write() {
     assert_eq!(reached("node joined"), reached("machine ended"), "{:?}", report.situations);
 }
 
-/// Of three voters two are lost, and each key has a replica in another datacenter.
+/// Two of the three voters are lost permanently. Each key keeps a replica in another datacenter.
 #[test]
 #[ignore = "slow"]
 fn lost_machines_are_replaced_while_clients_write() {

@@ -55,7 +55,7 @@ fn marked_down_within(runs: &Runs, node: u16, observers: &[u16], limit: Duration
 #[track_caller]
 fn no_node_was_marked_down(runs: &Runs) {
     for (seed, report) in &runs.reports {
-        // The last deaths are those of the power loss at the end.
+        // Ignore verdicts after the first death, which comes from the power loss that ends the run.
         let end =
             report.history.deaths.first().map_or(MonoTime::from_nanos(u64::MAX), |(_, at)| *at);
         let before = |verdict: &&Verdict| verdict.at < end;

@@ -203,7 +203,7 @@ fn node_3_misses_a_move() -> Scenario {
         .scans_while_nodes_join()
         .lasting(20_000)
         .during(0..20_000, disk_full(3))
-        // The node retries as fast as its disk fails, which is expensive to simulate.
+        // Slow the disk down too: the node retries as soon as a write fails, and rapid retries are expensive to simulate.
         .during(0..20_000, disk_stall(3, 100))
 }
 

@@ -142,7 +142,7 @@ fn a_get_outlasts_several_replicas_that_die_at_once() {
         .all_had(&["kill", "speculative read won"]);
 }
 
-/// Batches are collected per thread, and tests run on any thread.
+/// Read batches are collected in per-thread state, and tests run on any thread, so that state must not affect a run's result.
 #[test]
 #[ignore = "slow"]
 fn a_run_with_read_batches_does_not_depend_on_its_thread() {

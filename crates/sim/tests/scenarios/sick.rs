@@ -101,7 +101,7 @@ fn a_starting_node_declines_forwarded_serial_writes() {
     check(scenario.over_quic());
 }
 
-/// The peers still have the connections of the old process.
+/// The node restarts so soon after its crash that its peers still have their connections to the old process.
 #[test]
 fn a_quick_restart_after_a_crash_fails_nothing_more() {
     check(applications().during(3_000..5_500, kill(0)));

@@ -44,7 +44,7 @@ fn data_moves_between_releases_while_new_features_are_refused() {
         .nothing_was_lost();
 }
 
-/// The node is upgraded before the cluster's first decision.
+/// Node 2 is upgraded before the cluster commits its first topology change, and is rolled back six seconds later.
 #[test]
 fn a_rolled_back_node_keeps_its_data_and_blocks_finalization() {
     Scenario::nodes(3)
@@ -74,7 +74,8 @@ fn a_cluster_stays_at_version_2_while_data_moves_and_a_node_is_rolled_back() {
     }
 }
 
-/// The only voter restarts before the first decision, and the first release leaves no introduction in its metadata.
+/// The only voter restarts before it has committed a topology change. Its metadata has no introduction from the founder that is
+/// down, because that founder runs the first release. The voter must still wait for it before finalizing.
 #[test]
 #[ignore = "slow"]
 fn a_cluster_is_not_finalized_while_its_old_founder_is_down() {

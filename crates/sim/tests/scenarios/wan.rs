@@ -70,7 +70,8 @@ fn one_paused_remote_node_fails_no_quorum_write() {
 #[ignore = "slow"]
 fn the_lag_survives_restarts_and_expired_hints() {
     let scenario = || Scenario::dcs(&[1, 1]).levels(&["LOCAL_ONE"]).seeds(1..=2).lasting(16_000);
-    // Before the connection times out, the writes are only in flight. Later they are hints, which expire after six seconds.
+    // Restart the node while its writes are only in flight (before the connection times out), once they have become hints, or not
+    // at all. Hints expire after six seconds.
     for restart in [scenario().at(3_000, kill(0)), scenario().at(6_000, stop(0)), scenario()] {
         apart(restart, 1_000..15_000, &[0], &[1])
             .run()

@@ -119,7 +119,8 @@ pub struct Row {
 }
 
 impl Row {
-    /// The row of a mutant that tests look for; `killer` is the test that fails with it. No seed is run.
+    /// Builds the result row of a mutant that is detected by tests instead of random seeds. `killer` is the test that fails with
+    /// the mutant, if any.
     pub fn of_tests(candidate: Candidate, killer: Option<String>) -> Self {
         let found = killer.map(|test| (0, test));
         Self { candidate, found, seeds: 0, reached: 0, own_bug: None }

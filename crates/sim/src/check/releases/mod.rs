@@ -24,7 +24,7 @@ use crate::plan::Release;
 /// The name of the invariant.
 pub(crate) const DECODABLE: &str = "I36 older releases can decode what they are sent";
 
-/// The first request ID of the simulated SDK. Other clients count from 1.
+/// The first request ID of the simulated SDK. Other clients count from 1, so the ID shows whether a reply is for the SDK.
 pub(crate) const SDK_REQUEST_IDS: u64 = 1 << 48;
 
 /// The number of variants of an enum in each of [`RELEASES`].
@@ -213,7 +213,7 @@ fn of_frame<M: DeserializeOwned>(
     let mut oldest = if extensions.is_empty() { Release::First } else { Release::Sixth };
     while !extensions.is_empty() {
         match take_field(&mut extensions)?.0 {
-            // The payload is not a record.
+            // The payload is a delta, so it must not be checked as if it were a record.
             DELTA => payload = &[],
             SILENCE_DIGEST => oldest = Release::Eighth,
             0..CRITICAL | EXPECTED_EPOCH => {}
@@ -235,7 +235,7 @@ fn take_field<'a>(fields: &mut &'a [u8]) -> Option<(u16, &'a [u8])> {
 fn of_client_reply(reply: &Reply, payload: &[u8]) -> Release {
     match reply {
         Reply::Topology => of_document(payload),
-        // A client that can send a request knows the variant of its reply.
+        // Other replies need no particular release: a client that was able to send the request can also decode its reply.
         _ => Release::First,
     }
 }
@@ -298,7 +298,8 @@ fn of_section_edit(json: &str) -> Release {
     }
 }
 
-/// An older release would decode these keyspace ids, but ignore the modes that are packed into them.
+/// The oldest release that understands all `keyspaces`. An older one would decode their IDs, but ignore the serial and grouping
+/// modes that are packed into them.
 fn of_keyspaces(keyspaces: &KeyspaceMap) -> Release {
     if keyspaces.iter().any(|keyspace| keyspace.id.is_serial()) {
         Release::Third
@@ -312,7 +313,7 @@ fn of_keyspaces(keyspaces: &KeyspaceMap) -> Release {
     }
 }
 
-/// A topology document starts with its version.
+/// The oldest release that can decode a topology document, judging by its format version (the first byte) and its sections.
 fn of_document(document: &[u8]) -> Release {
     let mut sections = document.get(DOCUMENT_HEADER_BYTES..).unwrap_or_default();
     let sections = std::iter::from_fn(|| take_field(&mut sections));
@@ -332,7 +333,7 @@ fn of_document(document: &[u8]) -> Release {
     }
 }
 
-/// A record starts with its version and its conflict mode.
+/// The oldest release that can decode `record`, judging by its first two bytes: the format version and the conflict mode.
 fn of_record(record: &[u8]) -> Release {
     match record {
         [] | [1, 0 | 1, ..] => Release::First,

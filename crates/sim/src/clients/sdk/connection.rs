@@ -77,7 +77,8 @@ impl Connection {
         self.health.lock().degraded(self.env.mono()).unwrap_or(up)
     }
 
-    /// Sends a request, unless the gate refuses it. A timeout and a reported impairment update the node's health.
+    /// Sends a request, unless client-side admission control (`gates`) refuses it. The node's health is updated if the request
+    /// times out or the node reports that it is impaired.
     pub(super) async fn call(
         &self,
         request: &Request,

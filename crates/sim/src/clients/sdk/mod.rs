@@ -28,13 +28,13 @@ use run::Run;
 /// The default deadline of the SDK.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(1);
 
-/// Its default delay of a hedge, and timeout of a dial.
+/// The SDK's default delay before it hedges a request, which is also its timeout for connecting.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// Its default number of attempts.
+/// The SDK's default number of attempts per request.
 const ATTEMPTS_MAX: u32 = 3;
 
-/// Its default retry budget.
+/// The SDK's default retry budget.
 const BUDGET_PERCENT: u32 = 10;
 
 /// One client.
@@ -47,7 +47,7 @@ pub(crate) struct Sdk {
     budget: RetryBudget,
 }
 
-/// The cluster for one request.
+/// The client's view of the cluster, used to route one request.
 struct View<'a> {
     sdk: &'a Sdk,
     keyspace: &'a Keyspace,
@@ -78,7 +78,8 @@ impl Sdk {
         Self { env, dc, cluster, placement, peers, budget: RetryBudget::new(BUDGET_PERCENT) }
     }
 
-    /// Runs a request at the best node, or like a gateway `only` at one. `None` if the last attempt got no reply.
+    /// Sends a request to the best node. If `only` is set, all attempts go to that node, as with a gateway. Returns `None` if the
+    /// last attempt got no reply.
     pub(crate) async fn run(
         &self,
         request: &Request,

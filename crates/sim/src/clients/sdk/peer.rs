@@ -1,4 +1,4 @@
-//! The connection state of one node, with the phases of the SDK's own.
+//! The simulated SDK's connection state for one node. It goes through the same phases as in the real SDK.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub(super) struct Peer {
 
 #[derive(Default)]
 struct State {
-    /// The latest one, even if it has ended.
+    /// The most recent connection to the node, which may have closed since.
     connection: Option<Arc<Connection>>,
     is_dialling: bool,
     failures: u32,

@@ -122,7 +122,7 @@ impl<'a> Run<'a> {
         result
     }
 
-    /// The reply to the remaining attempts, if one succeeds.
+    /// Runs the remaining attempts as a hedge for an overdue one. Returns their reply only if it is a success.
     fn hedge(&mut self) -> BoxFuture<'_, Option<(Reply, Bytes)>> {
         Box::pin(async move {
             self.attempts().await.filter(|(reply, _)| !matches!(reply, Reply::Failed(_)))

@@ -88,7 +88,7 @@ fn a_file_that_grows_and_shrinks_opens_after_every_power_loss() {
         while replace(&database, acknowledged + 1, &mut prng).is_ok() {
             acknowledged += 1;
         }
-        // Redb shrinks its file when it is closed, too.
+        // Redb also shrinks its file when it is closed, so interrupt a reopen and close as well.
         let image = disk.crash(Loss::PowerLost);
         image.halt_after(prng.between(1, 60));
         drop(open(&image));

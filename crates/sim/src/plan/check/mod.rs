@@ -40,7 +40,7 @@ const ELASTIC_MAX: u64 = 4;
 /// The maximum number of nodes that join concurrently.
 const NEWCOMERS_MAX: u64 = 60;
 
-/// Ten per cent fast or slow: a hundred times worse than any real clock.
+/// The maximum clock drift that a plan may specify: 10% fast or slow, a hundred times worse than any real clock.
 const DRIFT_PPM_MAX: i64 = 100_000;
 
 /// The smallest disk: about the size of an empty node's files.

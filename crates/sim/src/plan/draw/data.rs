@@ -32,8 +32,9 @@ const BACKUPS_PER_MILLE: u32 = 150;
 const ALTERATIONS_PER_MILLE: u32 = 150;
 
 impl Plan {
-    /// With few keys, the next write or read of a key repairs whatever a replica lacks, and no two keys share a leaf. Faults of
-    /// anti-entropy and of purge frontiers then leave no trace.
+    /// May switch the workload to many keys that are rarely used, to expose bugs in anti-entropy and purge frontiers. A workload
+    /// with few keys hides them: the next write or read repairs whatever a replica lacks, and no two keys share a Merkle tree
+    /// leaf.
     pub(super) fn draw_cold_keys(&mut self, share: Share) {
         let mut prng = Prng::stream(self.seed, "plan/cold");
         let workload = &mut self.workload;
@@ -80,7 +81,7 @@ impl Plan {
         if prng.below(4) == 0 {
             self.workload.data.pipelined_gets = small(&mut prng, 2, 5);
         }
-        // A touch that fails may have reached some replicas, and leaves no hint for the others.
+        // Touches need anti-entropy: a failed touch may have reached some replicas, and leaves no hint for the others.
         let has_repair = self.knobs.healers != Healers::Hints;
         let mut prng = Prng::stream(self.seed, "plan/touches");
         if has_repair && share(TOUCHES).draws(&mut prng, TOUCHES_PER_MILLE) {

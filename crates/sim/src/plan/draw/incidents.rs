@@ -48,13 +48,13 @@ const DISPLACED: [&str; 15] = [
     SERIAL,
 ];
 
-/// Time for deletions, a purge, and then a move.
+/// The minimum length of the safety phase for `Incident::Regrouping`. It leaves time for deletions, a purge, and then a move.
 const REGROUPING_MS_MIN: u64 = 20_000;
 
 impl Plan {
     pub(super) fn draw_incident(&mut self, share: &impl Fn(&str) -> Share) {
         let mut prng = Prng::stream(self.seed, "plan/incident");
-        // A plan must keep the fault kinds that it was generated for.
+        // Draw no random incident if the caller has requested a fault kind or another incident that it would displace.
         let mut exclusive = DISPLACED.into_iter().chain(INCIDENTS.map(|(name, ..)| name));
         let is_usual = exclusive.all(|kind| share(kind) == Share::Usual);
         for (name, incident, per_mille) in INCIDENTS {
@@ -97,7 +97,7 @@ impl Plan {
             Incident::LostNode | Incident::EmptiedFounder => all - 1,
         };
         if fewest < 2 {
-            // The recorder cannot observe the purges of a sole replica.
+            // Disable purging if a key may have only one replica, because the recorder cannot observe that replica's purges.
             plan.knobs.purge_after_ms = None;
         }
         plan

@@ -10,10 +10,10 @@ const PERIODIC_MS_MAX: u64 = 200;
 /// The maximum clock skew: ten minutes.
 const SKEW_MS_MAX: u64 = 600_000;
 
-/// Clocks of machines drift by some tens of parts per million; a bad one by hundreds.
+/// The maximum clock drift. Real clocks drift by some tens of parts per million, and bad ones by hundreds.
 const DRIFT_PPM_MAX: u64 = 1_000;
 
-/// A disk that a node can start on and that a few hundred operations may fill.
+/// The size range of a tiny disk: large enough for a node to start, but a few hundred operations may fill it.
 const TINY_DISK_BYTES: (u64, u64) = (4 << 20, 16 << 20);
 
 /// A cache of only a few blocks and values, to force constant eviction.
@@ -78,8 +78,8 @@ fn narrow(drawn: Knobs, prng: &mut Prng) -> Knobs {
     if prng.per_mille(600) { Knobs { table_bytes, level_bytes, ..drawn } } else { drawn }
 }
 
-/// Draws the value separation threshold. It separates everything, everything but markers, records with longer values, or few
-/// records. An empty record takes about 60 bytes.
+/// Draws the size threshold for storing values in value files. An empty record takes about 60 bytes, so 1 separates everything,
+/// 24 everything but markers, 100 only records with longer values, and the default (`plain`) only a few records.
 fn separation_bytes(prng: &mut Prng, plain: u64) -> u64 {
     match prng.weighted(&[3, 2, 3, 2]) {
         0 => 1,

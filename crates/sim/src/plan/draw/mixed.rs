@@ -16,7 +16,8 @@ const UPGRADED_PER_MILLE: u32 = 600;
 /// Share of the upgraded nodes that are rolled back.
 const ROLLED_BACK_PER_MILLE: u32 = 400;
 
-/// The old nodes' releases repeat after this many seeds. It is odd, because only even seeds end with a power loss.
+/// The seed modulo this number selects the releases that old nodes may run. It is odd so that each selection occurs with both
+/// even seeds, whose runs end with a power loss, and odd seeds.
 const RELEASE_CYCLE: u64 = 9;
 
 impl Plan {
@@ -25,7 +26,8 @@ impl Plan {
         let mut releases =
             vec![Release::First, Release::Second, Release::Third, Release::Fourth, Release::Fifth];
         releases.retain(|release| *release >= self.oldest_release());
-        // Otherwise nearly every large cluster would be limited to the features of the oldest release.
+        // Drop a random number of the oldest releases. If all were kept, nearly every large cluster would have a node with the
+        // oldest release, and be limited to its features.
         releases.drain(..prng.index(releases.len()));
         match self.seed % RELEASE_CYCLE {
             1 | 7 => releases = vec![Release::Sixth],

@@ -59,7 +59,8 @@ const HINTS_ALONE_DEADLINE_MS: u64 = 600;
 const PURGES_PER_MILLE: u32 = 700;
 const RECREATES_PER_MILLE: u32 = 400;
 
-/// The share of runs with new keyspaces that begin with a cut between their creators; and how long it lasts, in milliseconds.
+/// Among the runs that create keyspaces, the share that begin with a network partition between the creating administrators.
+/// `APART_MS` is the range of its duration.
 const CREATED_APART_PER_MILLE: u32 = 600;
 const APART_MS: (u64, u64) = (2_000, 8_000);
 

@@ -9,7 +9,7 @@ use super::scene::{Scene, skewed};
 /// The maximum duration of a link fault.
 const LASTS_MS_MAX: u64 = 12_000;
 
-/// 64 kbit/s: a frame of 10 KiB takes more than a second.
+/// The bandwidth of a severely throttled link: 64 kbit/s, at which a frame of 10 KiB takes more than a second.
 const CLOGGED_BYTES_PER_SECOND: u64 = 8_000;
 
 /// One node is cut off from all others.

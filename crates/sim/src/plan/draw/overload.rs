@@ -20,7 +20,8 @@ impl Plan {
         let mut prng = Prng::stream(self.seed, "plan/overload");
         let bottleneck = match self.seed % DISK_CYCLE {
             0 => Bottleneck::Disk { sync_ms: prng.between(170, 210) },
-            // Each of three nodes has more than `admission::QUEUE_MIN` puts in flight before they miss their deadlines.
+            // At these rates, each of the three nodes has enough puts in flight to start shedding (`admission::QUEUE_MIN`) before
+            // they miss their deadlines.
             _ => Bottleneck::Link { bytes_per_second: prng.between(180_000, 300_000) },
         };
         let multiple = if prng.per_mille(500) { 2 } else { prng.between(3, 5) };
@@ -34,7 +35,7 @@ impl Plan {
         let dcs = if matches!(overload.bottleneck, Bottleneck::Link { .. }) { 2 } else { 1 };
         let dcs = vec![DcShape { nodes: 3, racks: 3, replication_factor: 3 }; dcs];
         self.shape = Shape { dcs, rtt_ms: self.shape.rtt_ms, partitions: 8 };
-        // With the simulator's short cycle, anti-entropy would take an unrealistic part of the capacity.
+        // Disable anti-entropy: with the simulator's short repair cycle, it would use an unrealistic share of the capacity.
         let (healers, plain) = (Healers::Hints, Knobs::plain(self.shape.nodes()));
         self.knobs = Knobs { overload: Some(overload), healers, ..plain };
         self.workload = Workload {

@@ -13,7 +13,7 @@ const POWER_PER_MILLE: u32 = 600;
 /// The maximum ordinary clock jump: ten minutes.
 const JUMP_MS_MAX: u64 = 600_000;
 
-/// One to thirty days: clocks of machines that were set by hand, or lost their batteries.
+/// The range of a large clock jump, one to thirty days. It models a clock that was set by hand or has lost its battery.
 const DAYS_MS: (u64, u64) = (86_400_000, 30 * 86_400_000);
 
 pub(super) fn kill(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {

@@ -13,7 +13,7 @@ pub const REDIS: &str = "redis";
 /// A publisher and subscribers at every node.
 pub const PUBSUB: &str = "pubsub";
 
-/// Operations that are left of the ordinary workload.
+/// The maximum number of ordinary operations in a plan whose main workload is serial or Redis.
 const ORDINARY_OPERATIONS: u32 = 8;
 
 impl Plan {

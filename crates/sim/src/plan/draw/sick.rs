@@ -11,7 +11,7 @@ pub const SICK: &str = "sick";
 /// The time between two faults, in which the nodes reconnect and stop avoiding each other.
 const RECOVERY_MS: u64 = 9_000;
 
-/// Two hours, which is twice the TTL of the applications' values.
+/// The size of a faulty clock's jump: two hours, which is twice the TTL of the applications' values.
 const CLOCK_STEP_MS: i64 = 7_200_000;
 
 /// The size of a clock correction: ten minutes, which is less than the TTL of the applications' values.
@@ -72,7 +72,8 @@ impl Plan {
                 self.safety_ms = at_ms + 4_000;
             }
             1 => {
-                // Until a peer answers, a node that was frozen cannot know its replication lag.
+                // Freeze clocks only in clusters with one datacenter, because a node that was frozen cannot know its replication
+                // lag until a peer answers.
                 let frozen = prng.per_mille(500) && self.shape.dcs.len() == 1;
                 let for_ms = prng.between(500, 8_000);
                 let kind = FaultKind::Suspend { node: first, frozen };

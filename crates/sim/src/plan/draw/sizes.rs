@@ -15,7 +15,8 @@ pub const RETIRED_NODES: &str = "retired_nodes";
 const MANY_PARTITIONS_PER_MILLE: u32 = 20;
 const RETIRED_NODES_PER_MILLE: u32 = 60;
 
-/// Moves, and the scans of older releases, take round trips for each partition, and must end within the time limits of a run.
+/// The maximum round-trip time in plans with many partitions. Moves, and the scans of older releases, need round trips for each
+/// partition, and must still end within the time limits of a run.
 const RTT_MS_MAX: u64 = 10;
 
 impl Plan {
@@ -43,7 +44,7 @@ impl Plan {
             return;
         }
         let node = u16::try_from(prng.below(self.shape.nodes().into())).unwrap_or(0);
-        // Retired nodes are replaced by placeholders only beyond 1,024 nodes.
+        // Usually retire 1,200 nodes, because a topology replaces retired nodes with placeholders only beyond 1,024 nodes.
         let kind = FaultKind::Churn { node, count: if prng.per_mille(250) { 300 } else { 1_200 } };
         self.faults.push(Fault { at_ms: prng.below(self.safety_ms), for_ms: 0, kind });
         self.faults.sort_by_key(|fault| fault.at_ms);

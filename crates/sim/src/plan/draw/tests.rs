@@ -2,7 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::plan::{FaultKind, MIXED, Plan, Release, Tier};
 
-/// Enough for every share below to be within a few per cent.
+/// The number of plans to sample. It is large enough that the proportions measured below are accurate to a few per cent.
 const SEEDS: u64 = 2_000;
 
 fn plans(tier: Tier) -> Vec<Plan> {

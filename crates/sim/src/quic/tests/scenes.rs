@@ -91,7 +91,7 @@ fn echo(host: &Host) {
         while let Some(link) = accepting.accept().await {
             let echo = async move {
                 while let Some(frame) = link.recv().await {
-                    // Once the link is closed nothing more is received either.
+                    // Ignore a failed send: if the link has closed, the next `recv` ends the loop.
                     let _ = link.send(frame);
                 }
             };

@@ -43,7 +43,7 @@ const WINDOWS_MAX: usize = 3;
 /// The usual length of an outage of the follower. It exceeds the simulated `purge_after`.
 const OUTAGE: Duration = Duration::from_secs(6);
 
-/// Longer than any outage of a follower.
+/// The keyspace's `keep_deletions` setting. It is longer than any outage of the follower.
 const KEEP_DELETIONS: Duration = Duration::from_secs(300);
 
 pub(super) struct Journal<'a> {
@@ -251,7 +251,8 @@ impl<'a> Journal<'a> {
         RestoreTime::At(window.from.after(Duration::from_micros(offset)))
     }
 
-    /// Repeats the restore until the keyspace `name` exists, checks its values, and returns its mark.
+    /// Restores the state at `time` into the keyspace `name`, retrying until that exists, and checks its values. Returns the
+    /// restore's mark: the time before which all acknowledged writes are restored.
     async fn restore(&self, time: RestoreTime, name: &str) -> Result<Option<WallTime>, Error> {
         let operator = self.operator;
         let point = self.repository.choose_at(time, None, &[]).await?;

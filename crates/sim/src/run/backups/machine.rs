@@ -25,7 +25,8 @@ const STORE_MICROS_MAX: u64 = 10_000;
 /// One message in this many is slow.
 const STORE_SLOW_ODDS: u64 = 20;
 
-/// The longest latency of a slow message, in microseconds: time for a whole prune, and less than half the timeout.
+/// The maximum latency of a slow message to or from the store. It is long enough for a whole prune to run meanwhile, but less
+/// than half of `STORE_TIMEOUT`.
 const STORE_SLOW_MICROS_MAX: u64 = 400_000;
 
 /// Under faults, one message to or from the store in this many fails, and one is lost.
@@ -40,7 +41,8 @@ pub(super) struct Machine {
     idle: Mutex<Vec<(Admin, usize)>>,
 }
 
-/// A store that no follower writes to. Listing its change log draws no latency, which would alter the schedules of pinned plans.
+/// A backup store that never has a change log. Listing the log has no simulated latency, because drawing a random latency would
+/// alter the schedules of saved plans.
 pub(super) struct WithoutChanges(pub(super) MemoryStore);
 
 impl Machine {

@@ -149,7 +149,8 @@ pub(super) fn check_backups(world: &mut World, backups: &Backups) {
 
 impl Operator {
     async fn create_keyspace(&self, name: &Name, conflict: Conflict) {
-        // Later keyspaces take the defaults, because the datacenters may have changed.
+        // Only the original keyspace gets explicit replication factors. Later ones use the defaults, because the datacenters may
+        // have changed.
         let factors = self.keyspace.replication_factor.clone().into_iter();
         let replication_factor = factors.filter(|_| *name == self.keyspace.name).collect();
         let request = Request::CreateKeyspace(KeyspaceRequest {
@@ -236,7 +237,7 @@ impl Operator {
     }
 
     async fn back_up(&self) -> Option<Manifest> {
-        // Small enough for several segments, and several objects in a run.
+        // Use tiny size limits, so that the backup has several segments, and a segment's entries span several objects.
         let options = CreateOptions {
             keyspaces: vec![self.keyspace.name.clone()],
             segment_bytes: 200,

@@ -214,7 +214,7 @@ impl<'a> Schedule<'a> {
         };
         let manifest = self.repository.latest(&options.keyspaces).await?;
         self.write(key, PutBody::Tombstone).await;
-        // Only the new value has an expiry.
+        // Give the new value an expiry time, so that the check below can tell it from the restored value, which has none.
         let expiry = machine.env.wall().after(LONG_TTL);
         let write = async {
             machine

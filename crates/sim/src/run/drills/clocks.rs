@@ -32,7 +32,7 @@ pub(super) fn restart_with_fast_clock(world: &mut World) -> Option<()> {
     world.exec.jump_clock(FOUNDER, STEP_MS);
     OTHERS.into_iter().for_each(|node| world.exec.pause(node));
     world.run_until(world.exec.now().after(Duration::from_secs(2)), |_| false);
-    // Once the other voters are up, a proposal that the first node made alone could commit.
+    // Resume the other voters. If the first node has proposed to erase the keyspace while it was alone, that could now commit.
     OTHERS.into_iter().for_each(|node| world.exec.resume(node));
     pause(world);
     require(world, KEPT, "one fast clock has erased it", |world| !is_erased(world))?;

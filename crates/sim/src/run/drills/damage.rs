@@ -12,13 +12,13 @@ use crate::world::World;
 
 const FORWARDED: &str = "I64 an unreadable replica fails no put";
 
-/// Together, the values fill several memtables.
+/// The number of keys to write. Together, their values fill several memtables.
 const KEYS: usize = 16;
 const VALUE: &[u8] = &[b'v'; 2_000];
 
 pub(super) fn overwrite_unreadable(world: &mut World) -> Option<()> {
     write_keys(world, Level::All)?;
-    // The memtables are flushed meanwhile, and the restart empties the caches.
+    // Make later reads go to the disk: wait for the memtables to be flushed, then restart the nodes to empty their caches.
     pause(world);
     world.kill_all();
     pause(world);

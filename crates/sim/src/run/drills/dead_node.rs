@@ -27,7 +27,8 @@ const LIVENESS: &str = "I13 liveness";
 const DC: DcIndex = DcIndex(0);
 const FACTOR: u8 = 3;
 
-/// Enough for several rounds that wait 5 s for hints, and for a sweep 9 s later.
+/// The time allowed for a purge. It covers several purge rounds, which each wait 5 s for hints, and the removal of the records
+/// (the sweep) 9 s later.
 const PURGE_WAIT: Duration = Duration::from_secs(40);
 
 /// Deletes a key in every partition while the first founder is down.
@@ -47,13 +48,13 @@ pub(super) fn purge_other_partitions(world: &mut World) -> Option<()> {
     })
 }
 
-/// A fallback dies with a value whose coordinator then crashes, so that no purge frontier covers it. The value is deleted before
-/// the fallback returns.
+/// Checks that a returning fallback does not resurrect a deleted value. The fallback dies while it holds the value, and the put's
+/// coordinator then crashes, so that no purge frontier covers the value. It is deleted before the fallback returns.
 pub(super) fn return_with_deleted_value(world: &mut World) -> Option<()> {
     let (partition, key) = key_per_partition(world)?.pop_first()?;
     let placement = Placement::compute(&world.topology, [(DC, FACTOR)]);
     let mut nodes: Vec<NodeIndex> = placement.replicas(partition, DC, FACTOR)?.to_vec();
-    // The lowest owner leads partition 0.
+    // Put the purge leader first: for partition 0, that is the owner with the lowest index.
     nodes.sort_unstable();
     let first_fallback = *world.topology.fallbacks(DC, partition, &nodes).first()?;
     nodes.push(first_fallback);

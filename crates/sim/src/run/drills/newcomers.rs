@@ -20,10 +20,12 @@ const BATCHED: &str = "servers that join together share their epochs";
 /// The pause between two gets of a client.
 const THINK: Duration = Duration::from_millis(40);
 
-/// The epochs after the addition: a few rounds of joint and settled partitions, the directories, and the voters.
+/// The maximum number of topology epochs that adding the nodes may take. It allows for a few rounds of moves, each with a joint
+/// and a settled epoch, for recording the new data directories, and for changing the voters.
 const EPOCHS_MAX: u64 = 10;
 
-/// Three new owners do not reach one founder at first, and a fourth never starts. A node without data reaches only one founder.
+/// Checks that reads stay available while new nodes are slow to connect. Three new owners are at first cut off from one founder,
+/// and a fourth never starts. A fifth new node, which owns no data, can reach only one founder.
 pub(super) fn start_slowly(world: &mut World) -> Option<()> {
     let owners = world.prepare_newcomers(4);
     let (absent, started) = owners.split_first()?;

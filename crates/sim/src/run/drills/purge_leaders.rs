@@ -12,10 +12,11 @@ use crate::world::World;
 
 const PURGED: &str = "I59 dead records are purged after a change of leader";
 
-/// About two for each of 16 partitions.
+/// The number of keys to write: about two for each of the 16 partitions.
 const KEYS: usize = 32;
 
-/// The time allowed for a count, a round and a sweep, and for former owners to drop their copies.
+/// The time allowed for all expired records to disappear. The new leader must count them, establish a purge frontier and remove
+/// them, and former owners must drop their copies.
 const PATIENCE: Duration = Duration::from_secs(180);
 
 pub(super) fn change_before_sweep(world: &mut World) -> Option<()> {

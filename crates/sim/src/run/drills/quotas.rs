@@ -21,15 +21,16 @@ const BOUNDED: &str = "I63 a quota stops growth and nothing else";
 const FLOODED: &str = "flooded";
 const OTHER: &str = "other";
 
-/// The node that the client uses. It is not the collector until the first founder is lost.
+/// The node that the client uses. It does not collect the cluster's keyspace sizes until the first founder is lost.
 const ENTRY: ProcessId = ProcessId(1);
 
-/// Large enough that metadata hardly counts. The quota is 80 kB.
+/// The size of each value, large enough that metadata adds little. The quota is `QUOTA_VALUES` such values, or 80 kB.
 const VALUE_BYTES: usize = 2_000;
 const QUOTA_VALUES: usize = 40;
 const WRITE_PAUSE: Duration = Duration::from_millis(100);
 
-/// Metadata adds less than a tenth to each value. The documented overshoot is two seconds of writes.
+/// How many values may be accepted before the quota refuses one. The lower bound allows for metadata, which adds less than a
+/// tenth to each value. The upper bound allows for the documented overshoot of two seconds, which is 20 writes.
 const ACCEPTED: Range<usize> = QUOTA_VALUES * 9 / 10..QUOTA_VALUES + 21;
 
 pub(super) fn flood(world: &mut World) -> Option<()> {

@@ -17,7 +17,8 @@ use crate::run::epochs::RETRY_DELAY;
 use crate::run::recovery::{Operator, RECOVERABLE, wait_until_settled};
 use crate::world::World;
 
-/// Long enough for dead links to close, and for an empty founder to wait and then take its first decision.
+/// How long a drill pauses, or waits for a condition. It is long enough for dead links to close, and for a founder with an empty
+/// disk to finish its startup wait and commit its first topology change.
 const PERIOD: Duration = Duration::from_secs(10);
 
 /// The first founder.

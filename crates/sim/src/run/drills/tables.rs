@@ -42,12 +42,12 @@ pub(super) fn create_without_voters(world: &mut World) -> Option<()> {
 }
 
 pub(super) fn create_during_finalization(world: &mut World) -> Option<()> {
-    // After a move, the owners can no longer be computed from the list of nodes alone.
+    // Move some partitions first, so that the owners can no longer be computed from the list of nodes alone.
     grow(world, "early", "dc0")?;
     world.upgrade_older_than(Release::Current);
     pause(world);
     let before = newest(world);
-    // The others count the node as connected for a few more seconds.
+    // Finalize right after isolating the node, during the few seconds in which the others still consider it connected.
     isolate(world);
     world.recorder.state().reversible.clear();
     command(world, FOUNDER, Request::Call(Call::new(&FinalizeUpgrade::default())))?;
@@ -56,7 +56,8 @@ pub(super) fn create_during_finalization(world: &mut World) -> Option<()> {
     create_and_grow(world, 5)
 }
 
-/// The isolated node may refuse the keyspace. It is then created after the first move.
+/// Creates a keyspace with `factor` replicas through the isolated node, and adds nodes between writes to it. If the isolated node
+/// refuses, the keyspace is created after the first node has been added.
 fn create_and_grow(world: &mut World, factor: u8) -> Option<()> {
     let create = Request::CreateKeyspace(KeyspaceRequest {
         name: name(KEYSPACE),
@@ -71,7 +72,7 @@ fn create_and_grow(world: &mut World, factor: u8) -> Option<()> {
         world.recorder.reach("keyspace created without the voters");
         write(world, ISOLATED, &deposits)?;
     } else {
-        // The last attempt could still succeed after the cut.
+        // Wait before healing the network, because the last attempt to create the keyspace could otherwise still succeed.
         pause(world);
     }
     heal_and_grow(world, "first", is_created.then_some(factor))?;

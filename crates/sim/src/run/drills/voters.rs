@@ -15,7 +15,8 @@ pub(super) fn lose_first_datacenter(world: &mut World) -> Option<()> {
     let before = newest(world);
     let third = grow(world, "third", "dc2")?;
     if before.cluster_id().is_none() {
-        // Simulated old nodes run the current rules, so the digests of their topologies would not differ.
+        // Check the voters directly. Simulated old nodes run the current rules, so a departure from the old release's rules would
+        // not show up as differing topology digests.
         require(
             world,
             REVERSIBLE,

@@ -23,7 +23,8 @@ impl Consumer {
         if self.may_have_lost_a_quorum() {
             return;
         }
-        // The first scan makes the replicas equal. A value can still expire before the second one.
+        // The first scan makes the replicas equal, but a value can still expire afterwards. So repeat until the scans before and
+        // after a pass over the feed agree.
         let mut scanned = self.scan().await;
         loop {
             self.complete_new_pass().await;
@@ -59,7 +60,8 @@ impl Consumer {
         self.recorder.reach("feed copy compared");
     }
 
-    /// Whether so many disks lost data that the cluster may lack a delivered state.
+    /// Whether enough nodes have lost data to form a quorum. The cluster may then have lost a write that the feed already
+    /// delivered.
     fn may_have_lost_a_quorum(&self) -> bool {
         let history = &self.recorder.state().history;
         let lost: BTreeSet<_> =

@@ -94,7 +94,7 @@ fn resting_tasks(world: &World, added: usize) -> Vec<BTreeMap<&'static str, usiz
     tasks
 }
 
-/// Adds the nodes to the datacenters in turn, as the network has placed their machines.
+/// Adds `newcomers` to the datacenters in round-robin order, which matches where the simulated network has placed their machines.
 fn scale_out(world: &mut World, observer: &mut Observer<'_>, newcomers: &[Newcomer]) -> Option<()> {
     observer.begin(world, "scale-out");
     let racks = ["r0", "r1", "r2"].into_iter().flat_map(Name::new).cycle();
@@ -134,7 +134,8 @@ fn check_data(world: &mut World, keys: &[KeyId]) {
     check_keyspaces(world, &SharedLedger::default());
 }
 
-/// The two cycles of anti-entropy are also the time in which the last tasks end.
+/// Checks that the cluster is healthy and idle. `check_repair` runs two anti-entropy cycles, which also gives the last tasks time
+/// to end before `check_rest` looks for leaked ones.
 fn check_idle(world: &mut World, resting: &[BTreeMap<&'static str, usize>]) {
     rest::check_hints(world);
     rest::check_repair(world);

@@ -20,7 +20,8 @@ const PHASE: Duration = Duration::from_secs(15);
 /// The time until the scripted peers report the silence.
 const REPORT_DELAY: Duration = Duration::from_secs(3);
 
-/// Messages per peer and second in any phase: one for gossip or a heartbeat, and one for handshakes, probes and changed gossip.
+/// The maximum number of messages that the node may send per peer and second, in any phase. It allows one for gossip or a
+/// heartbeat, and one for handshakes, probes and changed gossip.
 const MESSAGE_RATE_MAX: f64 = 2.0;
 
 /// Runs one node in the topology of [`Plan::large`], without its workload and faults.

@@ -42,7 +42,7 @@ struct State {
 enum Outcome {
     Acked(Duration),
     Refused,
-    /// Also a put without a reply by its deadline.
+    /// The put's outcome is unknown. This includes a put that got no reply by its deadline.
     Unknown,
 }
 

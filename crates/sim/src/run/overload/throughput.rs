@@ -14,11 +14,11 @@ const SPARED: &str = "I57 an overload spares a light client";
 
 /// The periods that are judged.
 pub(super) struct Periods {
-    /// At half the capacity.
+    /// The period before the overload, with a load of half the capacity.
     pub(super) before: Range<MonoTime>,
-    /// The overload without its onset.
+    /// The overload, excluding its first seconds, in which requests may time out.
     pub(super) during: Range<MonoTime>,
-    /// At half the capacity, after the time for recovery.
+    /// The period after the cluster has had time to recover, again with a load of half the capacity.
     pub(super) after: Range<MonoTime>,
 }
 

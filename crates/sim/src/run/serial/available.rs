@@ -33,7 +33,8 @@ pub(in crate::run) struct Collections {
     keys: usize,
     beats_per_key: usize,
     deletes_per_mille: u32,
-    /// Whether all nodes distinguish expiry from writes and removals.
+    /// Whether all nodes run a release that distinguishes expiry from writes and removals. Strings and TTL renewals are tested
+    /// only then.
     is_upgraded: bool,
     next_field: AtomicU64,
     histories: Mutex<BTreeMap<usize, Vec<Operation>>>,
@@ -179,7 +180,7 @@ impl Collections {
             Effect::Delete => format!("del {key}"),
             Effect::Expire(millis) => format!("pexpire {key} {millis}"),
             Effect::Persist => format!("persist {key}"),
-            // Ten years, and never the expiry that the key already has.
+            // Set a TTL of ten years plus a unique offset, so that the new expiry time always differs from the current one.
             Effect::Renew => format!(
                 "expire {key} {}",
                 315_360_000 + 1_000 * self.next_field.fetch_add(1, Ordering::Relaxed)

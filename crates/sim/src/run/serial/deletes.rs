@@ -26,7 +26,7 @@ const INVARIANT: &str = "I53/P1 a delete removes exactly what it saw";
 /// The number of keys, each of which is used for one race.
 const KEYS: u32 = 10;
 
-/// Ten years, which outlast every wrong clock.
+/// A TTL of ten years, so that no value expires even on a node with a wrong clock.
 const TTL_SECONDS: u32 = 315_360_000;
 
 /// The keys whose final state is certain.

@@ -19,10 +19,10 @@ const INVARIANT: &str = "I24 a lease has one holder";
 
 const KEY: &str = "lease";
 
-/// Long enough for a renewal between regions, and short enough for several holders in a run.
+/// The lease's TTL: long enough for a renewal between regions, and short enough for several holders in one run.
 const TTL: Duration = Duration::from_secs(2);
 
-/// The greatest skew with which all clocks are within a minute.
+/// Leases are tested only if no node's clock skew exceeds this, which keeps all clocks within a minute of each other.
 const SKEW_MS_MAX: u64 = 25_000;
 
 /// One in `EVERY` runs tests leases.

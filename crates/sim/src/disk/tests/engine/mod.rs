@@ -219,7 +219,7 @@ impl Story {
     }
 }
 
-/// Each key with the batches in its value, once each.
+/// Formats each key with the batch markers that its value contains, omitting consecutive repeats.
 fn text(content: &Content) -> String {
     let marks = |value: &[u8]| {
         let text = String::from_utf8_lossy(value).into_owned();
