@@ -22,7 +22,7 @@ use crate::store::replica::{DELTA_BASE_BYTES_MIN, StoredKey};
 /// A delta is used only if the record is at least this many times as large.
 const SAVING_MIN: usize = 3;
 
-/// The length of the samples that show whether two records are related.
+/// The length of the excerpts of a record that are searched for in the base, to skip the delta if the two are unrelated.
 const SAMPLE_BYTES: usize = 64;
 
 /// Above this size, the match finder needs long-distance matching to cover the base.
@@ -47,7 +47,7 @@ pub(super) fn encode(base: &[u8], record: &[u8]) -> Option<Bytes> {
             .set_parameter(CParameter::WindowLog((base.len() + record.len()).ilog2() + 1))
             .ok()?;
         context.set_parameter(CParameter::EnableLongDistanceMatching(true)).ok()?;
-        // At the default level, the overhead grows by 1.5 bytes per 1,000 of an incompressible record.
+        // Use level 1. At the default level, the delta of an incompressible record grows by 1.5 bytes per 1,000 record bytes.
         context.set_parameter(CParameter::CompressionLevel(1)).ok()?;
     }
     context.ref_prefix(base).ok()?;
@@ -72,7 +72,7 @@ pub(super) fn apply(base: &[u8], delta: &[u8]) -> Option<Bytes> {
     Some(record.into())
 }
 
-/// The last large records from other datacenters. The next delta may arrive before its base is stored.
+/// A cache of recent large records from other datacenters. It supplies the base of a delta if that is not stored yet.
 #[derive(Default)]
 pub(super) struct RecentRecords(Mutex<VecDeque<(StoredKey, Bytes)>>);
 

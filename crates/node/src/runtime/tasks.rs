@@ -35,7 +35,7 @@ impl Tasks {
     /// Runs `task` to its end under `name`.
     pub fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         let env = self.env.clone();
-        // An async block would store the future twice, and requests spawn large ones.
+        // Use combinators, because an async block would store the future twice, and the futures of requests are large.
         let guarded = AssertUnwindSafe(task).catch_unwind().map(move |result| {
             if let Err(panic) = result {
                 env.exit(&format!("task `{name}` panicked: {}", panic_text(&*panic)));

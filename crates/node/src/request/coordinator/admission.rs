@@ -33,7 +33,7 @@ impl Coordinator {
             return Ok(());
         }
         let is_down = |node: NodeIndex| node != own && peers.liveness(node) == Liveness::Down;
-        // In another datacenter any replica relays to the others.
+        // A remote replica with a full outbox is still reachable if another replica of its datacenter can relay the put to it.
         let has_relay = |dc: DcIndex| {
             let mut there = nodes.iter().filter(|(_, its)| *its == dc);
             dc != own_dc && there.any(|(node, _)| !is_down(*node) && !is_full(*node))
@@ -49,7 +49,8 @@ impl Coordinator {
                 reachable.fail(replica);
             }
         }
-        // If too few replicas are alive, the put fails as unavailable instead.
+        // Report overload only if the full outboxes are the cause. With too few live replicas, the put later fails as
+        // unavailable.
         let is_refused =
             spec.impossibility(&alive).is_none() && spec.impossibility(&reachable).is_some();
         if is_refused { Err(overloaded(Limit::OutboxFrames)) } else { Ok(()) }

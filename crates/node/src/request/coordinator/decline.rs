@@ -27,7 +27,8 @@ impl Coordinator {
         if source == Source::Peer && health.has(Impairment::Stopping) {
             return Err(self.stopping());
         }
-        // Replicas that stall together must not reject each other's writes before their gossip has arrived.
+        // A write from a peer is declined only after a longer stall. Replicas that stall together would otherwise reject each
+        // other's writes before gossip has told them that the others are stalled too.
         let stall =
             if source == Source::Client { Impairment::DiskStalled } else { Impairment::DiskHung };
         if health.has(stall) && self.has_healthy_replica(target, level) {

@@ -1,5 +1,6 @@
-//! Keys that are sent whole for a while, because a delta was rejected. Otherwise each delta of a busy key would have a base that
-//! is itself being sent again.
+//! Tracks the keys whose records are sent whole for a while, because a receiver lacked the base version of a delta.
+//!
+//! Without this pause, the next deltas of a busy key would be rejected too, since their bases are still being resent.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use parking_lot::Mutex;
 
 use crate::store::replica::StoredKey;
 
-/// Longer than the round trip of the deltas that are still in flight.
+/// How long a key is sent whole after a rejected delta. It exceeds the round trip of the deltas that are still in flight.
 const BACKOFF: Duration = Duration::from_millis(500);
 
 /// The number of contended keys that are tracked, a few KiB in total.

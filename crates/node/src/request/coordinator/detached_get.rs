@@ -1,4 +1,5 @@
-//! A get that has left its batch. Its machine replays the start, and takes over the reads that the batch has already sent.
+//! Continues a get individually when its batch cannot answer it. The get's state machine is started as of the time when the batch
+//! began, and takes over the reads that the batch has already sent.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -72,7 +72,7 @@ impl Coordinator {
             }
             Err(failure) => {
                 let basis = self.basis_to_replan(&get.target, &failure, get.deadline);
-                // A linearizable get continues at its proposer instead.
+                // A linearizable get is not replanned here. Its callback retries it through the key's proposer.
                 let Some(basis) = basis.filter(|_| !get.is_linearizable()) else {
                     self.report_refused(get.subject(), &failure);
                     return answer(Err(failure));

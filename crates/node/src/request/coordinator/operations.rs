@@ -29,7 +29,8 @@ pub struct Operations {
     pub(super) slots: Slots,
     puts: Sharded<BTreeMap<OperationId, Arc<RunningPut>>>,
 
-    /// How often a peer's data directory was replaced. Gets are in no table, and check this themselves.
+    /// Counts the replacements of peers' data directories. Gets are not registered here and get no notification, so they compare
+    /// this count before they trust a reply.
     replacements: AtomicU64,
     /// The value of `replacements` after the last replacement of each peer.
     replaced: Mutex<BTreeMap<NodeIndex, u64>>,

@@ -142,8 +142,8 @@ impl Coordinator {
         fallbacks
     }
 
-    /// Whether a native client writes over a key of an available Redis database. The new cell keeps its context only if this
-    /// replica has the typed cell that it replaces.
+    /// Whether this put from a non-Redis client may overwrite a collection in an available (non-serial) Redis database. The new
+    /// cell keeps the put's context only if this replica has the typed cell that it replaces.
     fn may_replace_collection(&self, Put { target, body, context, .. }: &Put) -> bool {
         target.keyspace.conflict == Conflict::Siblings
             && !matches!(body, CellBody::Typed(_))

@@ -92,7 +92,8 @@ impl Coordinator {
             .pop()
     }
 
-    /// Values that expire by `expired_by` are hidden. This node's clock must not hide one that was decided to be live.
+    /// Merges the siblings of `record` into a Redis key, hiding the values that expire by `expired_by`. `None` hides none, so
+    /// that this node's clock cannot hide a value that consensus found to be live.
     fn key_of(
         &self,
         record: &Record,
@@ -136,9 +137,9 @@ impl Coordinator {
         self.propose_operations(call, Box::new(|replies| answer(replies.map(with_refusals))));
     }
 
-    /// Answers deletions of a serial key with a read if a majority has no record of it. Then no write has been prepared, so none
-    /// can take effect later without a new round. One nearby replica is asked first, so that an existing key costs no round trip
-    /// between regions.
+    /// Deletes a serial key, but skips consensus if a read shows that a majority has no record of it. In that case no write has
+    /// been prepared, so none can take effect later without a new round. One nearby replica is read first, so that the check
+    /// costs no round trip between regions if the key exists.
     fn delete_if_stored(&self, call: RedisCall, answer: Answer<Vec<Reply>>) {
         let local = self.inner.cluster.own_dc();
         let RedisCall { ref target, deadline, arrival, .. } = call;
@@ -197,7 +198,8 @@ impl Coordinator {
         self.change(change, Box::new(|decided| answer(decided.map(|decided| decided.replies))));
     }
 
-    /// The page of `scan` at the cursor of `options`. It ends only between two cursors, so no key is returned twice.
+    /// Returns the page of `scan` at the cursor of `options`. Keys that map to the same cursor value are never split across
+    /// pages, so no key is returned twice.
     ///
     /// # Errors
     /// Those of [`scan`](Self::scan).

@@ -200,7 +200,7 @@ impl RunningGet {
         let empty = || Record::empty(self.operation.target.keyspace.conflict);
         match read {
             Ok(record) => GetInput::Record { from, record: record.unwrap_or_else(empty) },
-            // Logged once, as a condition of the node.
+            // Do not log this for each read: the refill is already reported once, as a condition of the node.
             Err(ReplicaError::Filling) => GetInput::Failed { from },
             Err(ReplicaError::Overloaded(_)) => GetInput::Full { from },
             Err(error) => {

@@ -216,8 +216,8 @@ impl RunningPut {
         });
     }
 
-    /// Counts a vote on an offer. The first replica that knows a later term ends the count: waiting for a silent one would only
-    /// delay the next prepare.
+    /// Counts a replica's vote on a Paxos prepare or accept. The round fails as soon as one replica reports a later term, because
+    /// waiting for the other replicas would only delay the next prepare.
     pub(super) fn take_vote(
         self: &Arc<Self>,
         from: NodeIndex,
@@ -242,12 +242,12 @@ impl RunningPut {
         {
             answer(Err(self.nothing_acked()));
         }
-        // An outvoted record was stored, and needs no hint.
+        // A replica that answers `Outvoted` has still stored the record. Count that as an acknowledgement, so it gets no hint.
         let input = match vote {
             Vote::Granted | Vote::Outvoted(_) => PutInput::Acked { from },
             Vote::Ended(_) => PutInput::Failed { from },
-            // A replica abstains until it is refilled, and the refill waits for its hints. With a hint per write it would never
-            // finish.
+            // Store no hint for a replica that abstains. It abstains until it is refilled, and the refill waits for its hints to
+            // be delivered, so a new hint for every write would keep the refill from finishing.
             Vote::Abstained => PutInput::Refused { from },
         };
         self.handle(&mut run, input);

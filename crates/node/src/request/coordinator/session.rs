@@ -97,7 +97,7 @@ impl Coordinator {
             arrival: Arrival { at: self.inner.env.mono(), trace: put.arrival.trace },
         };
         self.get(get, move |result| {
-            // The put may have ended.
+            // Sending fails only if the put is no longer waiting for the result.
             let _ = sender.send(result);
         });
         match answered.await {

@@ -54,7 +54,8 @@ impl RunningGet {
         request.extensions.is_asynchronous = class == Class::Replication;
         let mut traffic = Traffic::of_request(&request.message, *deadline);
         traffic.class = class;
-        // A touch often follows its put immediately, and overtakes it. The base has arrived by the second attempt.
+        // A touch can overtake the put that its delta is based on. If no client waits, retry once to give that put time to
+        // arrive.
         let attempts = if class == Class::Replication { 2 } else { 1 };
         for _ in 0..attempts {
             inner.counters.increment(Counter::DeltasSent);
@@ -72,7 +73,7 @@ impl RunningGet {
                 _ => return Some(GetInput::Failed { from: to }),
             }
         }
-        // If no client waits, a hint sends the whole record once for all replicas.
+        // The receiver lacks the base. If no client waits, report a failure: a hint then sends the record once for all replicas.
         (class == Class::Replication).then_some(GetInput::Failed { from: to })
     }
 

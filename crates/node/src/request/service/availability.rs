@@ -89,7 +89,7 @@ pub struct NodeOverview {
 /// The replicas in one datacenter at one replication factor.
 struct DcReplicas {
     all: u8,
-    /// By partition.
+    /// The number of live replicas of each partition.
     up: Vec<u8>,
 }
 

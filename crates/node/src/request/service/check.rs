@@ -40,7 +40,7 @@ pub(super) fn check_size(keyspace: &Keyspace, key: &[u8], value: &[u8]) -> Resul
 /// As [`check_typed`].
 pub(super) fn check_value(target: &Target, body: PutBody, value: &Bytes) -> Result<(), Invalid> {
     match body {
-        // The limit may have been lowered since the key was written.
+        // A delete skips the size check, because the limit may have been lowered since the key was written.
         PutBody::Tombstone => Ok(()),
         PutBody::Typed(value_type, _) => check_typed(target, value_type, value),
         PutBody::Value | PutBody::ValueUntil(_) => check_size(&target.keyspace, &target.key, value),

@@ -10,10 +10,10 @@ use atoll_protocol::topology::PasswordHash;
 use parking_lot::Mutex;
 use rustls_pki_types::CertificateDer;
 
-/// Long enough to start a browser, or to paste the link into one.
+/// How long a login link is valid: enough to start a browser, or to paste the link into one.
 pub(super) const LINK_LIFETIME: Duration = Duration::from_secs(60);
 
-/// Unused links; a further one replaces the oldest.
+/// The maximum number of unused login links. Adding another evicts the oldest.
 const LINKS_MAX: usize = 64;
 
 /// The unused links of one node, the oldest first.

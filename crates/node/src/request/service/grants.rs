@@ -44,7 +44,8 @@ pub(super) fn check_grant(
     {
         return Ok(());
     }
-    // A dropped keyspace can still be restored or erased. `alterations.rs` checks the one that an edit means.
+    // Also accept a grant on a dropped keyspace of this name, which can still be restored or erased. `alterations.rs` later
+    // checks the grant on the keyspace that is actually changed.
     let administers =
         |id: &KeyspaceId| right_to(&view.topology, *id, identity) == Some(Right::Administer);
     if needed == Right::Administer

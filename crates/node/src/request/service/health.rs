@@ -1,6 +1,7 @@
 //! The answers of `/readyz` and `/trafficz`.
 //!
-//! They describe this node alone. Otherwise one lost datacenter would empty every load balancer.
+//! They describe only this node. If they reflected the whole cluster, losing one datacenter would make every load balancer remove
+//! all its nodes.
 
 use std::sync::atomic::Ordering;
 
@@ -30,7 +31,8 @@ impl Service {
         self.lifecycle_obstacles().chain(isolated).chain(disk).collect()
     }
 
-    /// Disks that stall together are probably overloaded, and a load balancer has no better node to choose.
+    /// Whether all other responsive nodes of this datacenter are impaired. Disks that stall together are probably overloaded, and
+    /// a load balancer then has no better node to choose.
     fn are_all_neighbours_impaired(&self) -> bool {
         let deps = &self.parts.deps;
         let now = deps.env.mono();

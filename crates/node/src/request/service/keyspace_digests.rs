@@ -1,4 +1,5 @@
-//! Digests of keyspace definitions, with which two nodes exchange only what differs, and only few pairs of nodes do.
+//! Digests of keyspace definitions. They let two nodes exchange only the definitions that differ, and limit the number of peers
+//! with which a node does so.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -12,10 +13,10 @@ use xxhash_rust::xxh3::xxh3_64;
 /// bucket.
 const BUCKETS: u8 = 32;
 
-/// Exchanges within [`PERIOD`] with peers that have the same definitions. One is enough unless it fails.
+/// The maximum number of exchanges per [`PERIOD`] with peers that gossip the same digest. One is enough unless it fails.
 const EXCHANGES_MAX: usize = 3;
 
-/// About one round of gossip.
+/// The interval over which exchanges are counted: about one round of gossip.
 const PERIOD: Duration = Duration::from_secs(1);
 
 /// A digest for each bucket of names.

@@ -91,7 +91,8 @@ impl KeyspaceSync {
     ) -> (PeerReply, Bytes) {
         let (ours, payload) =
             match (self.merge_keyspaces(theirs).await, BucketDigests::decode(payload)) {
-                // A node of commit `3dc9da8` would discard its definitions, which were not stored here, in favour of ours.
+                // The peer's definitions could not be stored, so send none back. A peer that runs commit `3dc9da8` would discard
+                // its own in favour of ours.
                 (None, _) => (KeyspaceMap::default(), Bytes::new()),
                 (Some(view), None) => (view.keyspaces.clone(), Bytes::new()),
                 (Some(view), Some(theirs)) => {
@@ -249,7 +250,7 @@ impl KeyspaceSync {
         if self.parts.directory.knows(peer, Feature::LargeClusters) {
             let ours = self.digests(&cluster.view()).encode();
             let theirs = self.send_keyspaces(peer, new.clone(), ours, deadline).await?;
-            // A peer that was just rolled back replies without digests.
+            // A peer that was just downgraded replies without digests, and gets the full exchange below.
             if let Some(theirs) = BucketDigests::decode(&theirs) {
                 let view = cluster.view();
                 let ours = self.digests(&view);

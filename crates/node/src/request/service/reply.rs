@@ -54,7 +54,7 @@ pub(super) struct ReplyTo {
     context: Arc<ReplyContext>,
     /// Whether the reply may have extensions.
     pub(super) accepts_extensions: bool,
-    /// Where the client can receive a report.
+    /// The part of the frame in which the client accepts a large report: only the metadata, or also the payload.
     pub(super) space: ReplySpace,
     /// The value of the reply's `version_max` extension.
     pub(super) version_max: Option<NonZeroU64>,
@@ -62,7 +62,7 @@ pub(super) struct ReplyTo {
     pub(super) known_topology: Option<Box<KnownTopology>>,
     /// Held by a data request that was admitted.
     pub(super) slot: Option<Slot>,
-    /// Completed before the reply is sent.
+    /// The request's audit log entry, whose outcome is recorded before the reply is sent.
     pub(super) audit: Option<Entry>,
 }
 

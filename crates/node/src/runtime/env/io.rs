@@ -6,7 +6,7 @@ use atoll_protocol::health::IoCount;
 
 use super::Env;
 
-/// Each kind is watched separately, because cached reads still complete while syncs hang.
+/// A kind of disk operation. Each is watched separately for stalls, because cached reads still complete while syncs hang.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum IoKind {
     Read,

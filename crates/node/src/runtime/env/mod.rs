@@ -168,7 +168,7 @@ impl Env {
         partitions: impl TryInto<u32>,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> T {
-        /// Less than a millisecond.
+        /// The most partitions that are visited on the calling thread. This many take less than a millisecond.
         const FEW: u32 = 1_024;
         let are_few = partitions.try_into().is_ok_and(|count| count <= FEW);
         if are_few { job() } else { self.blocking(job).await }
@@ -178,7 +178,8 @@ impl Env {
         match result.await {
             Ok(value) => value,
             Err(_) => {
-                // The job panicked, or the runtime is shutting down. In that case this task is not polled again.
+                // The job panicked, or the runtime is shutting down. In a shutdown the yield never returns, so only a panic
+                // exits.
                 tokio::task::yield_now().await;
                 self.exit("a blocking job did not finish")
             }

@@ -1,4 +1,4 @@
-//! Derives the pressure on a node from the p99 of its writes and disk reads.
+//! Derives a node's *pressure* from the p99 of its writes and disk reads. The higher it is, the less time background work gets.
 //!
 //! The baseline is a moving average of the p99 in seconds without background work. Until there is such a second, it is the lowest
 //! p99 so far. Each second the pressure rises by one if the p99 is well above the baseline, and falls by one otherwise.
@@ -20,7 +20,7 @@ pub const SAMPLES_MIN: u32 = 50;
 /// The p99, as a percentage of the baseline, above which the pressure rises.
 const HIGH_PERCENT: u64 = 130;
 
-/// The highest pressure. Four seconds lead from the maximum share to the minimum.
+/// The highest pressure. Pressure rises by one per second, so background work falls to its minimum share within four seconds.
 pub(super) const PRESSURE_MAX: usize = 4;
 
 /// The pressure at which work starts. At full speed, a short catch-up would double the p99 before it could be measured.
@@ -31,7 +31,7 @@ pub(super) struct Latency {
     began: MonoTime,
     counts: [u32; BUCKETS],
     last_samples: u32,
-    /// The samples that indicate a queue, in this window and in the last one.
+    /// The number of samples in this window that were slow enough to indicate a disk queue.
     queued: u32,
     last_queued: u32,
     /// The number of windows, from this one on, that background work affects.

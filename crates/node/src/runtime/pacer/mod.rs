@@ -27,7 +27,8 @@ pub use latency::SAMPLES_MIN;
 /// The resolution of the runtime's timers. Shorter pauses accumulate.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 
-/// What one client request adds to a leaky bucket that drains in real time. It fills above 50 requests per second.
+/// The amount that each client request adds to a leaky bucket, which drains in real time. The bucket therefore fills when there
+/// are more than 50 requests per second.
 const REQUEST_WEIGHT: Duration = Duration::from_millis(20);
 
 /// The level of the request bucket at which the node counts as busy.

@@ -59,7 +59,7 @@ impl Traffic {
         let new = requests.saturating_sub(self.requests.swap(requests, Ordering::Relaxed));
         let span =
             now.as_nanos().saturating_sub(self.asked_at.swap(now.as_nanos(), Ordering::Relaxed));
-        // The last of the new requests are replayed at even intervals.
+        // Report the most recent of the new requests to the pacer, as if they had arrived at even intervals.
         for age in (0..new.min(SAMPLES_MIN.into())).rev() {
             self.pacer.note_request(MonoTime::from_nanos(now.as_nanos() - span / new * age));
         }

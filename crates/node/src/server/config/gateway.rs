@@ -19,16 +19,17 @@ use serde::{Deserialize, Serialize};
 
 use super::take_address;
 
-/// About 200 MiB in total, at 50 KiB of buffers per busy connection.
+/// The default connection limit of a gateway. At 50 KiB of buffers per busy connection, it allows about 200 MiB in total.
 const CONNECTIONS_DEFAULT: usize = 4_096;
 
-/// Longer than the 60 s of common load balancers, which must be the side that closes an idle connection.
+/// The default HTTP idle timeout. It exceeds the 60 s of common load balancers, which must be the side that closes first.
 const IDLE_TIMEOUT_DEFAULT: Duration = Duration::from_secs(75);
 
-/// From a session with one key of the maximum length, to the longest token that the gateway accepts in a header.
+/// The valid values of `session_bytes_max`. The minimum fits a session token with one key of the maximum length. The maximum is
+/// the longest token that the gateway accepts in a header.
 const SESSION_BYTES: RangeInclusive<usize> = 2_000..=8_000;
 
-/// The checked section.
+/// The validated `[gateway]` section.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GatewayConfig {

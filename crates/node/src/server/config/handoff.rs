@@ -12,20 +12,20 @@ use std::time::Duration;
 use atoll_protocol::units::{deserialize_size, parse_span};
 use serde::{Deserialize, Serialize};
 
-/// About ten million hints: more keys than most nodes hold.
+/// The default of `hint_bytes_max`. It holds about ten million hints, which is more keys than most nodes have.
 const HINT_BYTES_DEFAULT: u64 = 1 << 30;
 
-/// From a MiB, some thousand hints, to a TiB.
+/// The valid values of `hint_bytes_max`: from 1 MiB, which holds several thousand hints, to 1 TiB.
 const HINT_BYTES: RangeInclusive<u64> = (1 << 20)..=(1 << 40);
 
 /// One day. After a longer outage so many keys differ that anti-entropy is cheaper than hints.
 const HINT_AGE_DEFAULT: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// From a minute to thirty days.
+/// The valid values of `hint_age_max`: from one minute to thirty days.
 const HINT_AGE: RangeInclusive<Duration> =
     Duration::from_secs(60)..=Duration::from_secs(30 * 24 * 60 * 60);
 
-/// The checked section.
+/// The validated `[handoff]` section.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HandoffConfig {
     /// The maximum size of the hints for one node, in bytes.

@@ -15,7 +15,7 @@ pub fn installed(topology: &Topology, node: &Name) -> Option<String> {
     let (index, entry) = topology.node_by_name(node)?;
     let dc = &topology.dc(entry.dc)?.name;
     let (host, _) = entry.address.as_ref()?.rsplit_once(':')?;
-    // A NAT may translate the public port too.
+    // Listen on the port of the address used within the datacenter, because a NAT may translate the public port too.
     let (local_host, port) = topology.address_from(entry.dc, index)?.rsplit_once(':')?;
     // An IPv6 socket serves IPv4 too, but not every machine has IPv6.
     let any = match host.parse::<Ipv4Addr>().and(local_host.parse()) {

@@ -12,20 +12,20 @@ use std::time::Duration;
 use atoll_protocol::units::parse_span;
 use serde::{Deserialize, Serialize};
 
-/// Comparing identical partitions is cheap, and known differences are repaired without waiting for the cycle.
+/// The default anti-entropy cycle. Comparing identical partitions is cheap, and known differences are repaired sooner anyway.
 const CYCLE_DEFAULT: Duration = Duration::from_secs(60 * 60);
 
-/// With less than a second, rounds would overlap.
+/// The valid values of `cycle`. With less than a second, anti-entropy rounds would overlap.
 const CYCLE: RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_secs(30 * 24 * 60 * 60);
 
-/// Longer than any get and any expected clock skew. Purging sooner would save little space.
+/// The default of `purge_after`. It exceeds any get and any expected clock skew. Purging sooner would save little space.
 const PURGE_AFTER_DEFAULT: Duration = Duration::from_secs(10 * 60);
 
-/// One second to thirty days. The setting also caps the duration of a get.
+/// The valid values of `purge_after`: one second to thirty days. The setting also caps the duration of a get.
 const PURGE_AFTER: RangeInclusive<Duration> = CYCLE;
 
-/// The checked section.
+/// The validated `[repair]` section.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RepairConfig {
     /// The period in which every partition is compared once.

@@ -8,7 +8,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The checked section.
+/// The validated `[scale]` section.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ScaleConfig {
     /// The program that starts and terminates servers, and its arguments; empty if none is configured.

@@ -33,7 +33,7 @@ const GIB: u64 = 1_024 * MIB;
 /// after a crash.
 const MEMTABLE_BYTES: RangeInclusive<u64> = 64 * KIB..=GIB;
 
-/// The fractional part of the golden ratio, scaled by 2^16.
+/// The fractional part of the golden ratio, scaled by 2^16. `options_of` uses it to give each node a different memtable size.
 const GOLDEN_RATIO: u16 = 40_503;
 
 /// Valid cache sizes: from disabled up to the memory of the largest machines.
@@ -46,16 +46,16 @@ const VALUE_SEPARATION_BYTES: RangeInclusive<u64> = 64..=GIB;
 /// Valid nonzero compaction rate limits. Below 1 MiB/s, one unit of work would pause for half a minute. No disk writes 1 TiB/s.
 const COMPACTION_BYTES_PER_SECOND: RangeInclusive<u64> = MIB..=1_024 * GIB;
 
-/// Half the write bandwidth of a slow NVMe disk, and more than one thread can compact.
+/// The default compaction rate limit: half the write bandwidth of a slow NVMe disk, and more than one thread can compact.
 const COMPACTION_BYTES_PER_SECOND_DEFAULT: u64 = 256 * MIB;
 
 /// Valid nonzero scrub rate limits. Below 64 KiB/s, one file would take a quarter of an hour.
 const SCRUB_BYTES_PER_SECOND: RangeInclusive<u64> = 64 * KIB..=1_024 * GIB;
 
-/// About 1% of a disk's read bandwidth. Scrubbing 1 TB takes a day and a half.
+/// The default scrub rate limit: about 1% of a disk's read bandwidth. At this rate, 1 TB takes a day and a half.
 const SCRUB_BYTES_PER_SECOND_DEFAULT: u64 = 8 * MIB;
 
-/// The default cache takes at most this fraction of the memory limit.
+/// The default cache size is at most the memory limit divided by this number.
 const CACHE_FRACTION: u64 = 4;
 
 /// A default memtable takes at most this fraction of the memory limit. Five of them and the cache make 41 %; the rest is for

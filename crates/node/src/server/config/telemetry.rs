@@ -23,16 +23,16 @@ use tracing_subscriber::EnvFilter;
 use crate::telemetry::otlp::resource::variable;
 use crate::telemetry::{Collector, KeyNames, TraceSettings};
 
-/// The usual Prometheus scrape interval.
+/// The default interval between metric pushes, which equals the usual Prometheus scrape interval.
 const INTERVAL_DEFAULT: Duration = Duration::from_secs(15);
 
 /// Valid push intervals. The minimum leaves a collector time to reply.
 const INTERVAL: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(60 * 60);
 
-/// Half of the time that clients wait by default, and more than the longest round trip on earth.
+/// The default slow request threshold: half the default client timeout, and more than the longest round trip on earth.
 const SLOW_REQUEST_DEFAULT: Duration = Duration::from_millis(500);
 
-/// The checked section.
+/// The validated `[telemetry]` section.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TelemetryConfig {
     /// The collector for metrics and traces; `None` uses the environment's setting.

@@ -26,10 +26,10 @@ pub struct Checked {
 pub fn check(config: &Config, now: WallTime) -> Checked {
     let topology = match load_topology(&config.topology) {
         Ok(topology) => topology,
-        // The certificate's expected identity depends on the topology.
+        // Stop here: the certificate cannot be checked without the topology, which determines its expected identity.
         Err(error) => return Checked { problems: vec![error], warnings: Vec::new() },
     };
-    // A node that joins is added to the cluster, not to the file.
+    // A joining node need not be listed in the topology file, because it is added to the running cluster instead.
     let own = if config.join { None } else { find_own(config, &topology).err() };
     let credentials = load_credentials(now, config, &topology).err();
     Checked {

@@ -89,7 +89,7 @@ impl Data {
         let unusable = |detail| StartError::DataDirectory { path: path.clone(), detail };
         create_meta(&*places.root, &meta, unusable)?;
         let meta = Arc::new(meta(META)?);
-        // Erasing and purging change the metadata before they free anything.
+        // On a full disk, release the engine's reserved space: erasing and purging must write metadata before they free any.
         let reserve = Arc::downgrade(&engine);
         meta.on_full(move |_| _ = reserve.upgrade().map(|engine| engine.release_reserve()));
         meta.claim(&claim.owner)?;

@@ -282,7 +282,7 @@ impl Node {
             tokio::select! {
                 biased;
                 () = replica.decided(env.mono().after(FOUNDING_WAIT + DRAIN_MAX)) => {}
-                // Members cannot send their topology to a node whose certificate is revoked.
+                // Take a revoked certificate as proof that the cluster exists, since its members cannot send us their topology.
                 () = self.transport.reported_revoked() => {
                     cluster.note_foreign(atoll_protocol::ids::Epoch(2));
                     conditions.raise(ConditionKind::Removed, "", REVOKED_FOUNDER);
@@ -336,7 +336,7 @@ impl Node {
         env.sleep_until(heard.max(env.mono().after(REPLY_FLUSH_DELAY))).await;
         peers.close_all();
         let close_deadline = env.mono().after(CLOSE_TIMEOUT);
-        // Peers that are down cannot acknowledge the shutdown notice.
+        // Close with a timeout, because peers that are down never acknowledge it.
         let _ = env.until(close_deadline, self.transport.close()).await;
         tasks.stop().await;
         storage_tasks.stop().await;

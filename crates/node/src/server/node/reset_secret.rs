@@ -33,7 +33,7 @@ pub(super) fn keep(env: &Env, data_dir: &Path) -> Option<[u8; 32]> {
     }
 }
 
-/// Not synced: if it is lost, the next start makes another one.
+/// Writes the secret without an fsync. If a crash loses it, the next start creates a new one.
 fn write(data_dir: &Path, secret: &[u8; 32]) -> io::Result<()> {
     let new = data_dir.join(FILE_NEW);
     let mut options = fs::OpenOptions::new();

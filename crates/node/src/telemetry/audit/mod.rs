@@ -71,7 +71,7 @@ struct Inner {
     env: Env,
     tasks: Tasks,
     node: Name,
-    /// Distinguishes the IDs of this process.
+    /// The boot ID of this process. It prefixes the record IDs, which keeps them unique across restarts.
     boot: u64,
     sequence: AtomicU64,
     /// The data directory. Without one, nothing is recorded.

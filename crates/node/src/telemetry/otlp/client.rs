@@ -37,12 +37,12 @@ impl Client {
             setting("TIMEOUT").and_then(|text| text.parse().ok()).filter(|millis| *millis > 0);
         let mut builder = reqwest::Client::builder()
             .default_headers(headers)
-            // A redirect would carry the headers to another host.
+            // Do not follow redirects, which would send the configured headers to another host.
             .redirect(reqwest::redirect::Policy::none())
             .timeout(millis.map_or(TIMEOUT_DEFAULT, Duration::from_millis));
         let explain = |error: reqwest::Error| with_causes(&error);
         if url.starts_with("http://") {
-            // A nearby collector must work on a system without root certificates, and whatever proxy is set.
+            // Plain HTTP is for a nearby collector. Bypass any proxy, and load no root certificates, which the system may lack.
             builder = builder.tls_certs_only([]).no_proxy();
         } else if let Some(pem) = file("CERTIFICATE")? {
             builder = builder.tls_certs_only(Certificate::from_pem_bundle(&pem).map_err(explain)?);

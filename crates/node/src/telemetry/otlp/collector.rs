@@ -27,7 +27,7 @@ pub enum CollectorError {
     /// It is not an HTTP or HTTPS URL.
     #[error("write for example http://127.0.0.1:4318 or https://otlp.example.com")]
     Address,
-    /// Never returned; released programs name it.
+    /// Never returned. The variant remains so that programs written for earlier releases still compile.
     #[error("https is not supported")]
     Encrypted,
     /// The headers are malformed.

@@ -128,8 +128,8 @@ impl Instruments {
     }
 }
 
-/// A count and a value for each bucket that lead from `before` to `now`. Values start at the lower bound of their bucket, and rise
-/// towards the upper one until the sum is met.
+/// Returns a count and a value for each bucket, such that recording each value that many times turns `before` into `now`. Values
+/// start at their bucket's lower bound, and are raised towards the upper bound until the histogram's sum matches.
 fn growth(before: &Durations, now: &Durations) -> Vec<(u64, f64)> {
     let counts =
         now.buckets.iter().zip(&before.buckets).map(|(now, before)| now.saturating_sub(*before));

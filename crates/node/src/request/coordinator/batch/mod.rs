@@ -24,7 +24,7 @@ use crate::store::replica::ReadSource;
 
 use running::Batch;
 
-/// The gets that are not sent yet, in groups of one level.
+/// The gets that have not been sent yet, by replica set. All gets in a group have the same consistency level.
 #[derive(Default)]
 pub(super) struct WaitingGets(Sharded<BTreeMap<ReplicaSet, Vec<Group>>>);
 

@@ -38,7 +38,7 @@ pub(super) struct Batch {
     plan: GetPlan,
     began: MonoTime,
     keys: usize,
-    /// The number of replaced data directories when the batch began.
+    /// The count of peer data directory replacements when the batch began. If it changes, the answers may be for lost data.
     replacements: u64,
     /// The partition of the first key, which selects the timer queue.
     partition: Partition,
@@ -184,7 +184,7 @@ impl Batch {
         state.sources.iter_mut().for_each(|source| source.call = None);
     }
 
-    /// The record of the first source, if each other one that `is_needed` confirms it.
+    /// Returns the first replica's record for the get at `position`, if all other replicas selected by `is_needed` confirm it.
     fn agreed(
         &self,
         sources: &[Source],

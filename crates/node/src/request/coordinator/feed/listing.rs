@@ -1,7 +1,7 @@
 //! Asks all live nodes for their changed keys.
 //!
-//! A node that does not answer falls behind, and lists more in the next pass. So the page waits a little for healthy nodes although
-//! it has its quorums.
+//! If a node does not answer, its position in the cursor does not advance, and it must list more keys in the next pass. A page
+//! therefore waits briefly for all healthy nodes, even after a quorum has answered.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -30,7 +30,8 @@ const DISK_ALLOWANCE: Duration = Duration::from_millis(500);
 pub(super) type Lists = BTreeMap<NodeIndex, List>;
 
 impl Feeds<'_> {
-    /// Lists that meet the level in every partition of the feed. Fails if they do not continue the history that `cursor` has seen.
+    /// Collects the changed keys from enough nodes to meet the consistency level in every partition of the feed. Fails if the
+    /// nodes may have lost writes that `cursor` has already passed.
     pub(super) async fn list_everywhere(
         &self,
         plan: &Plan<'_>,
@@ -118,7 +119,8 @@ impl Feeds<'_> {
                 _ => None,
             }
         };
-        // The page's wait for slow nodes allows for one round trip, so a known restart is checked concurrently.
+        // If the node is known to have restarted, ask about lost writes concurrently with the listing: the page waits only one
+        // round trip for slow nodes.
         let peers = &self.deps.peers;
         let expected = if node == self.deps.cluster.own() { None } else { peers.boot(node) };
         let (listed, checked) = join(ask(query), OptionFuture::from(expected.map(check))).await;
@@ -131,7 +133,8 @@ impl Feeds<'_> {
         Some((list, continuity))
     }
 
-    /// Checks that no delivered state can be lost. `setbacks` has the nodes that may have lost writes.
+    /// Rejects the cursor if a change that was already delivered may be lost. That is the case if a node was rolled back, or if
+    /// the nodes that may have lost writes (`setbacks`) form a quorum in some partition.
     fn check_history(
         &self,
         plan: &Plan<'_>,

@@ -58,7 +58,7 @@ pub(crate) struct Feed {
     pub(crate) selection: Selection,
     pub(crate) level: Level,
     pub(crate) local: DcIndex,
-    /// 0 skips the existing keys: the page is a complete pass without states.
+    /// The maximum number of keys in a page. With 0, the page returns none and moves the cursor past all existing keys.
     pub(crate) states_max: u32,
     pub(crate) deadline: MonoTime,
 }
@@ -84,7 +84,7 @@ impl Feeds<'_> {
         let _slot = self.coordinator.enter()?;
         let Deps { env, cluster, .. } = self.deps;
         loop {
-            // Like a get, a page must not outlast a purge.
+            // Cap the deadline at the purge delay, as for a get, so that a deletion made during the page cannot be purged yet.
             let deadline = feed.deadline.min(env.mono().after(self.purge_after));
             let plan = Plan::new(feed, cluster.view(), deadline)?;
             let basis = self.coordinator.plan_basis(&plan.view, plan.nodes.iter().copied());

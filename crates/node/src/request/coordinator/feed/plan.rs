@@ -16,7 +16,7 @@ use crate::cluster::state::{Replicas, View};
 use crate::request::coordinator::{Target, quorum_of};
 use crate::store::replica::StoredKey;
 
-/// The results that [`QuorumChecks`] keeps. A feed needs one, and at `QUORUM` one more for each datacenter.
+/// The capacity of the [`QuorumChecks`] cache. A feed needs one entry, and at `QUORUM` one more for each datacenter.
 const CHECKS_MAX: usize = 256;
 
 /// The latest results of checking a level in every partition. While a node is down, each page of a feed needs the same ones.
@@ -56,7 +56,7 @@ impl QuorumChecks {
 /// A predicate that selects the nodes to count.
 pub(super) type Counts<'a> = &'a dyn Fn(NodeIndex) -> bool;
 
-/// A feed in one topology.
+/// The nodes and partitions that one page of a feed reads, according to one version of the topology.
 pub(super) struct Plan<'a> {
     pub(super) feed: &'a Feed,
     pub(super) view: Arc<View>,
@@ -80,7 +80,7 @@ impl<'a> Plan<'a> {
         let token = |bound: &[u8]| StoredKey::head(bound).map_or(u64::MAX, |token| token.0);
         let partition = |token| view.topology.partitions().partition_of(Token(token));
         let first = partition(token(&selection.range.start));
-        // An end that consists of a token excludes all keys with that token.
+        // The range's end is exclusive. If it is a bare token without a key, the last token in the range is the one before it.
         let is_excluded = selection.range.end.len() == size_of::<Token>();
         let last =
             partition(token(&selection.range.end).saturating_sub(is_excluded.into())).max(first);
@@ -122,7 +122,7 @@ impl<'a> Plan<'a> {
 
     /// The datacenters whose `LOCAL_QUORUM` writes a page covers, if the page includes every key that the selected nodes listed.
     pub(super) fn covered(&self, checks: &QuorumChecks, counts: Counts<'_>) -> BTreeSet<DcIndex> {
-        // The other levels include a majority in each datacenter that they query.
+        // Only `QUORUM` needs the check. The other levels already require a majority in each datacenter that they query.
         let is_covered = |dc: &DcIndex| {
             self.feed.level != Level::Quorum
                 || self.shortfall_at(checks, Level::LocalQuorum, *dc, counts).is_none()
@@ -159,7 +159,8 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// Counts replicas as a get does: the two nodes of a handover count as one, and only together.
+/// Returns how far the nodes selected by `counts` fall short of `level`, if they do. As in a get, the old and new owner of a
+/// moving partition count as one replica, and only if both are selected.
 fn shortfall(
     replicas: &Replicas,
     level: Level,

@@ -1,9 +1,9 @@
-//! Reads a listed key on which the replicas differ.
+//! Reads a changed key on which the replicas differ. A *lister* is a replica that reported the key as changed.
 //!
 //! 1. A get reads and repairs *all* replicas that answered the page. They are a quorum, and include the listers, whose writes an
 //!    ordinary get could miss.
-//! 2. A serial record with a promise may be undecided. The get is repeated after a pause, because a linearizable get would take the
-//!    writer's term.
+//! 2. A serial record with a Paxos promise may be undecided. The get is then repeated after a pause, because a linearizable get
+//!    would preempt the proposer that is writing the key.
 //! 3. If that fails, an ordinary get at the feed's level decides.
 //!
 //! Invariant: every lister whose record the result may not cover is reported, so that it lists the key again.
@@ -30,10 +30,11 @@ use crate::telemetry::Arrival;
 /// The shortest pause for a proposer to complete its write: about one sync.
 const PROPOSER_PAUSE: Duration = Duration::from_millis(2);
 
-/// The number of pauses for a proposer. Each is twice as long as the previous one.
+/// How many times the read of an undecided serial key waits for its proposer. Each pause is twice as long as the previous one.
 const PROPOSER_PAUSES: u32 = 4;
 
-/// Whether a record that a quorum holds can be delivered. The consumer applies its expiry.
+/// Whether a record that a quorum holds can be delivered, which requires that it has no pending Paxos promise. Expiry is not
+/// checked here, because the feed's consumer does that.
 pub(super) fn is_decided(record: &Record) -> bool {
     record.promise().is_none() || seeded_bug(Mutant::UndecidedDelivered)
 }
@@ -87,7 +88,7 @@ impl Feeds<'_> {
             let record = answer.await.ok()?.ok().map(|found| found.record);
             let again = env.mono().after(pause * (1 << attempt));
             match record {
-                // A get that was planned again has read other nodes.
+                // After a topology change the get may have been replanned and read other nodes, so discard its result.
                 _ if self.deps.cluster.view().topology.epoch() != plan.epoch() => break,
                 Some(record) if is_decided(&record) => return Some(record),
                 _ if !target.keyspace.id.is_serial()

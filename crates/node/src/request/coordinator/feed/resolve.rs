@@ -1,7 +1,8 @@
-//! Turns the listed keys of a page into records.
+//! Reads the records of the keys that replicas have listed as changed for one page of a feed.
 //!
-//! 1. Where the listers agree but are no quorum, the other replicas report their revisions, in one batch per node.
-//! 2. Records that a quorum holds are fetched from the nearest holder, in one batch per node.
+//! 1. If the replicas that listed a key agree but are too few for a quorum, the other replicas are asked which revision of the
+//!    record they have, in one batch per node.
+//! 2. A record that a quorum holds is fetched from the nearest replica that has it, in one batch per node.
 //! 3. All other keys are reconciled individually (`reconcile.rs`), as many at once as their sizes allow.
 //!
 //! The page ends early when it is full, or before a key that cannot be read.
@@ -35,7 +36,8 @@ const READS_AT_ONCE: usize = 64;
 /// The size of the records that are reconciled concurrently. Only a single record can exceed it.
 const READ_BYTES_MAX: usize = 4 * PAGE_BYTES_MAX;
 
-/// The extra time for looking up one key: a disk read. If a lookup times out, its keys are delivered although they may be repeats.
+/// The time added to the timeout of a revision lookup for each key, enough for a disk read. If the lookup times out, its keys are
+/// delivered even though the consumer may already have them.
 const LOOKUP_ALLOWANCE: Duration = Duration::from_millis(2);
 
 /// The result of a page.
@@ -58,7 +60,7 @@ struct Item {
 struct Fetched {
     /// `None` if the item has to be reconciled.
     changed: Option<Changed>,
-    /// The size of the holder's record, or else the keyspace's limit.
+    /// The size of the fetched record. If none was fetched, this is the keyspace's maximum record size.
     bytes: usize,
 }
 
@@ -80,7 +82,8 @@ impl Feeds<'_> {
         })?;
         self.look_up(plan, lists, &mut items).await;
         items.retain(|item| item.step != Step::Skip);
-        // A replica with a later topology has not reported its revisions, so moved keys would be repeated.
+        // A replica with a newer topology refuses the lookup above. Keys that have only moved would then look changed and be
+        // delivered again, so fail with an error that allows a retry under the new topology.
         let is_outdated = self.deps.peers.latest_epoch() > plan.epoch();
         if is_outdated && items.iter().any(|item| item.step == Step::Reconcile) {
             return Err(self.coordinator.not_serving("the topology changed during the request"));
@@ -160,7 +163,8 @@ impl Feeds<'_> {
     /// Fetches the records of the first items, as many as fit in the replies.
     async fn fetch(&self, plan: &Plan<'_>, lists: &Lists, items: &[Item]) -> Vec<Fetched> {
         let bytes_max = plan.feed.keyspace.record_bytes_max as usize;
-        // Differing records are fetched only to learn their sizes, where the limit alone would reduce the concurrency.
+        // Records on which replicas differ are fetched here only to learn their sizes. That is needed only if assuming the
+        // maximum size for each would let fewer of them be reconciled concurrently.
         let differing = items.iter().filter(|item| item.step == Step::Reconcile).count();
         let needs_sizes = differing.min(READS_AT_ONCE) * bytes_max > READ_BYTES_MAX;
         let mut nearest: Vec<NodeIndex> = lists.keys().copied().collect();

@@ -34,7 +34,7 @@ impl Feeds<'_> {
         let call =
             || self.deps.peers.call_planned((node, planned), &request, payload.clone(), deadline);
         let reply = match call().await {
-            // After a restart, the peer has another connection.
+            // Retry once: if the peer has restarted, the call succeeds on its new connection.
             Err(CallError::Lost) => call().await,
             reply => reply,
         };
@@ -113,7 +113,7 @@ impl Feeds<'_> {
                 replica.end_wait(id);
                 Answer::Woken
             }
-            // After a restart, a pass must check the cursor.
+            // This node has restarted since the cursor saw it. End the wait at once, so that the next pass checks the cursor.
             Query::Wait { since: Some(since), .. } if since.progress.boot != self.boot => {
                 Answer::Woken
             }
@@ -127,7 +127,7 @@ impl Feeds<'_> {
                 };
             }
         };
-        // Keys may have been handed over or found missing meanwhile.
+        // Check again, because this node may have handed over keys or found that it lost data during the query.
         (self.serving_position(planned)? == start).then_some(answer).ok_or(ReplicaError::Filling)
     }
 

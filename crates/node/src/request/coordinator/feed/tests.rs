@@ -174,7 +174,7 @@ async fn a_lister_that_cannot_be_read_lists_its_write_again() {
     assert!(!trio.pass().await.unwrap().contains(&record), "no quorum has it");
     assert!(!trio.cursor.is_current(NodeIndex(2)));
     trio.nodes[2].refuses_reads = false;
-    // On a busy machine, a pass may continue without a node.
+    // On a busy machine, a pass may finish without node 2's answer, so repeat until the record is delivered.
     while !trio.pass().await.unwrap().contains(&record) {
         assert!(!trio.cursor.is_current(NodeIndex(2)), "its position has passed the write");
     }

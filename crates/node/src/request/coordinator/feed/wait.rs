@@ -16,7 +16,7 @@ use super::{Feed, Feeds};
 /// The polling interval for a live node that cannot be waited on: it has failed, or has a write that the last pass could not cover.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A wait ends when the cursor has used this fraction of its lifetime.
+/// A wait for changes ends once the cursor's age reaches its retention period divided by this number.
 const LIFETIME_DIVISOR: u32 = 4;
 
 impl Feeds<'_> {
@@ -49,7 +49,7 @@ impl Feeds<'_> {
         tokio::select! {
             biased;
             _ = env.until(until, waits.next()) => {}
-            // The keys may have moved, or the grant may have been revoked.
+            // Stop waiting when the topology changes: the keys may have moved, or the client's grant may have been revoked.
             _ = self.deps.cluster.later_epoch(epoch) => {}
         }
     }

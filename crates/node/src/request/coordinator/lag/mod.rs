@@ -1,7 +1,7 @@
 //! Replication lag: the age of the oldest put of this node that no replica in another datacenter is known to have.
 //!
-//! Such a put is in flight, has hints, or waits for a comparison. It moves only in that direction, and is in the next place before
-//! it leaves the previous one. Reading the places in the same order therefore misses none.
+//! Such a put is first in flight, then recorded in hints, and finally left to an anti-entropy comparison. It enters each stage
+//! before it leaves the previous one, so checking the stages in that order misses no put.
 //!
 //! If no put is missing, the lag is that of a put sent now: the one-way delay, or the time since the last contact with the
 //! datacenter.
@@ -49,9 +49,9 @@ struct LinkSamples {
 /// The stamps of the oldest puts that a datacenter may lack.
 #[derive(Clone, Copy)]
 struct Missing {
-    /// The oldest of the puts that are tracked individually.
+    /// The timestamp of the oldest missing put that is still in flight or has a hint.
     tracked: Option<WallTime>,
-    /// A bound that covers all puts.
+    /// A lower bound on the timestamps of all missing puts, including those left to anti-entropy or a keyspace's first copy.
     bound: Option<WallTime>,
 }
 
@@ -165,7 +165,7 @@ impl Coordinator {
                 sets.extend(by_dc);
             }
         }
-        // A put that was planned with the old view can still be minted.
+        // Keep the old replica sets valid a little longer, because a put that was planned with them can still be written.
         state.sets.replace(self.inner.handoff.stamp().after(CHECKPOINT_PERIOD), sets);
     }
 

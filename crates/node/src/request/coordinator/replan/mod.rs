@@ -53,7 +53,8 @@ impl Coordinator {
         self.replan(attempt, basis, deadline, failure, again);
     }
 
-    /// The basis of the attempt, if `failure` may be due to this node being behind and there is time to catch up.
+    /// Returns the state on which the failed attempt was planned, if a retry is worthwhile: `failure` may be due to a stale
+    /// topology or a pending connection, and the deadline has not passed.
     pub(super) fn basis_to_replan(
         &self,
         target: &Target,
@@ -86,7 +87,8 @@ impl Coordinator {
         });
     }
 
-    /// [`blame_basis`](Self::blame_basis) for one key. After `Unavailable`, the request for a serial key continues at its proposer.
+    /// Applies [`blame_basis`](Self::blame_basis) to a request for one key. The failure of a serial key is left unchanged,
+    /// because `Unavailable` makes that request continue at the key's proposer.
     pub(super) fn blame_lag(&self, target: &Target, failure: Failure) -> Failure {
         match target.keyspace.id.is_serial() {
             true => failure,

@@ -24,7 +24,7 @@ use crate::request::coordinator::{Get, Put};
 
 const NEWCOMER: NodeIndex = NodeIndex(3);
 
-/// The cluster as node 0 sees it. The owner that has no partner is dead.
+/// A cluster in the joint phase of a move, as node 0 sees it. The other owner that takes no part in the move is dead.
 struct Joint {
     deps: Deps,
     coordinator: Coordinator,
@@ -42,12 +42,12 @@ impl Joint {
         joint
     }
 
-    /// The owner that has no partner.
+    /// The owner, besides node 0, that takes no part in the move.
     fn third(&self) -> NodeIndex {
         NodeIndex(3 - self.leaver.0.0)
     }
 
-    /// The same while the first attempt to dial that owner is pending.
+    /// Builds the cluster while node 0's first attempt to connect to the `third` owner is still pending.
     fn undialled(folder: &TempDir) -> Self {
         let deps = first_of_three(folder);
         let [node, dc, rack] = ["eu-4", "eu", "b"].map(|name| name.parse().unwrap());

@@ -21,17 +21,17 @@ use crate::telemetry::counters::Counter;
 /// The maximum wait for a topology that another node has: a round trip between datacenters and a sync, both slow.
 const TOPOLOGY_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// A request with a long deadline waits up to this long instead. On busy machines, nodes lag by more than two seconds.
+/// The longest wait for a newer topology if the request has a long deadline. Busy nodes can lag by more than two seconds.
 const PATIENT_WAIT_MAX: Duration = Duration::from_secs(4);
 
 /// The maximum wait for a connection, and how often it is checked.
 const CONNECTION_WAIT_MAX: Duration = Duration::from_secs(1);
 const CONNECTION_POLL: Duration = Duration::from_millis(20);
 
-/// A replica that is still unreachable after this time is behind a broken link.
+/// After a replica has been unreachable for this long, its link is presumed broken and requests no longer wait for it.
 const CONNECTING_MAX: Duration = Duration::from_secs(60);
 
-/// The live replicas whose reports on the others are consulted. A feed may have a thousand.
+/// The most live replicas whose reports are checked for whether they reach a missing node. A feed may involve a thousand.
 const WITNESSES_MAX: usize = 16;
 
 /// What this node knew when it planned an attempt.
@@ -77,7 +77,7 @@ impl Coordinator {
         } else {
             let connected = async {
                 while self.is_connecting(basis, &failure) {
-                    // A new epoch may have rolled the move back.
+                    // A new topology also ends the wait: it may have rolled back the move that needed the missing replica.
                     if cluster.view().topology.epoch() > planned
                         || basis.down.iter().any(|node| peers.liveness(*node) == Liveness::Alive)
                     {

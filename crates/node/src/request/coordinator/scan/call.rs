@@ -38,7 +38,7 @@ impl Coordinator {
         let call =
             || inner.peers.call_planned((node, planned), &request, payload.clone(), deadline);
         let answer = match call().await {
-            // After a restart the peer has another link.
+            // Retry once: if the peer has restarted, the call succeeds on its new connection.
             Err(CallError::Lost) => call().await,
             answer => answer,
         };
@@ -52,7 +52,7 @@ impl Coordinator {
                 let next = reply.next.take();
                 Some(SpanLists { lists: [(span.list, (reply, records))].into(), next })
             }
-            // This includes a node that was just rolled back: it ignores the spans, and lists only the first partition.
+            // Any other reply is a failure. A node that was just downgraded, for example, lists only the first partition.
             _ => None,
         }
     }

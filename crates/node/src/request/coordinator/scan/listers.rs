@@ -46,7 +46,8 @@ impl Listers {
         Self { spec, replicas, asked, lists, failed, overdue }
     }
 
-    /// The further replicas to ask now. The first has the level of detail `whole`.
+    /// Returns the replicas to query next, each with the level of detail to request. That is `whole`, except in the first call,
+    /// where all but the first replica send only digests.
     ///
     /// # Errors
     /// The shortfall, if the level cannot be met.

@@ -76,7 +76,7 @@ impl Round<'_> {
         (0..).zip(&self.parts).filter(|(_, part)| part.lists.is_none())
     }
 
-    /// The requests that the parts `changed` need now.
+    /// Returns the next requests to send for the parts whose indices are in `changed`.
     async fn requests(
         &mut self,
         changed: BTreeSet<u16>,
@@ -263,7 +263,8 @@ impl Coordinator {
     }
 }
 
-/// Equal for partitions in which the same nodes form the same quorums, in the datacenters that `counts` accepts.
+/// Returns each replica with its role in a move, for the datacenters that `counts` accepts. Partitions with equal results have
+/// the same quorums, and can be listed together.
 fn roles(
     replicas: &Replicas,
     counts: impl Fn(DcIndex) -> bool,

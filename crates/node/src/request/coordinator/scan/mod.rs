@@ -71,7 +71,7 @@ const WINDOW_GROWTH: usize = 16;
 /// The rounds in which a window grows from one partition to [`WINDOW_MAX`].
 const GROWING_ROUNDS: u32 = 4;
 
-/// The stored keys that a window of many partitions should have at most, whether or not they match: a few milliseconds.
+/// The target for the number of stored keys that one round examines, matching or not. This many take a few milliseconds.
 const WINDOW_KEYS: usize = 8_192;
 
 /// The maximum number of partitions in a round if they are large, or if each needs its own requests.
@@ -80,13 +80,13 @@ const PARTITIONS_AT_ONCE: usize = 16;
 /// Replaces `PARTITIONS_AT_ONCE` if the lists cross datacenters. Their requests take a sixteenth of a peer's outbox.
 const PARTITIONS_AT_ONCE_FAR: usize = 256;
 
-/// Round trip from which a replica counts as far: a page of [`WORK_MAX`] would have ten rounds at most.
+/// The round-trip time from which a replica counts as distant. At most ten such round trips fit in [`WORK_MAX`].
 const FAR_RTT: Duration = Duration::from_millis(5);
 
 /// Round trips to the farthest replica that a page may take beyond [`WORK_MAX`].
 const ROUND_TRIPS: u32 = 4;
 
-/// Keys that a request may find beyond twice the average without ending its round early.
+/// A listing request may return twice its proportional share of a page's keys, plus this many.
 const ITEMS_SLACK: usize = 16;
 
 /// A request for one page.
@@ -203,7 +203,8 @@ impl Filling {
         }
     }
 
-    /// The listing limit for `count` of `at_once` partitions. It grows whenever a listing ends early, as deleted keys can cause.
+    /// The limits of a request that lists `count` of the round's `at_once` partitions. The item limit grows after each round that
+    /// ended early, which can happen when many keys are deleted.
     fn limit(&self, count: usize, at_once: usize) -> PageBudget {
         let room = self.room();
         let share = |all: usize, slack: usize| all.min(2 * (all * count).div_ceil(at_once) + slack);
@@ -338,7 +339,7 @@ impl Coordinator {
             at_once = if is_whole { fitting } else { fitting.min(finished) };
             let is_enough = is_whole && filling.used.bytes >= BYTES_ENOUGH;
             rounds += 1;
-            // Slow replicas must not reduce a scan of nearly empty partitions to one partition for each page.
+            // Allow more time while the partitions are nearly empty. With slow replicas, a page would otherwise cover only one.
             let is_sparse = is_whole && filling.page.examined <= filling.partitions as u64;
             let until =
                 if is_batched && is_sparse && rounds < GROWING_ROUNDS { latest } else { soon };

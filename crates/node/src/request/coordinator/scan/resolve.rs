@@ -135,7 +135,7 @@ fn agreed(
         let key = match listed {
             Listed::Different(key) => key,
             Listed::Same(place) => match entries.find(|(index, _)| *index == place)?.1 {
-                // Its record was too long for the list.
+                // The record was too large to be included in the listing, so the key is read separately.
                 (entry, None) if scan.wanted == Wanted::Values => entry.key,
                 (entry, record) => {
                     let record = record.map(Record::decode).transpose().ok()?;

@@ -24,7 +24,7 @@ impl Window {
         range.start.resize(range.start.len().max(size_of::<Token>()), 0);
         let number = |token| partitions.partition_of(Token(token)).0;
         let first = number(token_in(&range.start));
-        // An end that consists of a token excludes all keys with that token.
+        // The range's end is exclusive. If it is a bare token without a key, the last token in the range is the one before it.
         let is_excluded = range.end.len() == size_of::<Token>();
         let last = number(token_in(&range.end).saturating_sub(is_excluded.into()));
         let more = u32::try_from(count.saturating_sub(1)).unwrap_or(u32::MAX);

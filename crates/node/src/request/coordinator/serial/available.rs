@@ -106,7 +106,7 @@ impl Coordinator {
                     {
                         Ok(())
                     }
-                    // The value has just expired or been deleted, so the replies are wrong.
+                    // The touch found no value: it expired or was deleted after the read, so the computed replies are invalid.
                     Ok(_) => Err(self.not_serving("the key has changed meanwhile")),
                     Err(_) => Err(Failure::nothing_acked(level)),
                 }

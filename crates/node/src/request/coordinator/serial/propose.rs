@@ -225,7 +225,7 @@ fn answer(
     answer(Ok(Decided { reply: SerialReply { outcome, acknowledged }, record, replies }));
 }
 
-/// `failure` for a change that is known to have had no effect.
+/// Converts an `Unknown` outcome to a plain `Deadline` failure, for a change that is known to have had no effect.
 pub(super) fn not_applied(failure: Failure) -> Failure {
     match failure {
         Failure::Unknown { level, dc, needed, acked } => {

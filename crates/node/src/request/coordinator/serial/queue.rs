@@ -15,7 +15,7 @@ use super::Pending;
 use crate::runtime::sharded::Sharded;
 use crate::store::replica::StoredKey;
 
-/// Changes in one round: a stripe applies them in well under a millisecond.
+/// The maximum number of changes in one consensus round. A stripe applies this many in well under a millisecond.
 const ROUND_CHANGES_MAX: usize = 1_024;
 
 /// For how long the changes of a contended key go to one proposer for all datacenters: dozens of round trips between them.
@@ -73,7 +73,7 @@ impl SerialKeys {
 }
 
 impl Turn {
-    /// The changes of the next round, which have one level. `None` ends the turn.
+    /// Takes the changes for the next round, which all have the same consistency level. `None` gives up the right to propose.
     pub(super) fn next_batch(&mut self) -> Option<Vec<Pending>> {
         let mut queues = self.queues.lock(self.key.as_ref()?.token().0);
         let queue = queues.get_mut(self.key.as_ref()?)?;
@@ -95,7 +95,7 @@ impl Turn {
 }
 
 impl Drop for Turn {
-    /// Changes remain queued only when the node is stopping.
+    /// Removes the key's queue. It can still contain changes only if the node is stopping.
     fn drop(&mut self) {
         drop(self.key.take().and_then(|key| self.queues.lock(key.token().0).remove(&key)));
     }

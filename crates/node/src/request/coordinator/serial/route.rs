@@ -16,7 +16,7 @@ use crate::cluster::state::PerReplica;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::{Answer, Coordinator, Inner, overloaded};
 
-/// Forwards of one change: to the proposer of its datacenter, and from there to that of a contended key.
+/// A change is forwarded at most twice: to its datacenter's proposer, and on to the global proposer if the key is contended.
 const HOPS_MAX: u8 = 2;
 
 impl Coordinator {
@@ -69,10 +69,10 @@ impl Coordinator {
             .complete()
             .filter(|(node, _)| *node == own || peers.liveness(*node) == Liveness::Alive);
         let mut live: PerReplica<_> = live.collect();
-        // Another datacenter would meet a local level with its own replicas.
+        // A local level needs a local proposer, because a remote one would count the replicas of its own datacenter.
         live.retain(|(_, dc)| !request.level.is_local() || *dc == cluster.own_dc());
         live.sort_by_key(|&(node, dc)| {
-            // The sender has passed over the replicas before this one.
+            // Prefer this node for a forwarded change, because the sender has already skipped the replicas that rank before it.
             let is_chosen = node == own && request.hops > 0 && !is_contended;
             (!is_chosen, is_impaired(node), !is_contended && dc != cluster.own_dc(), dc)
         });
@@ -105,7 +105,7 @@ impl Coordinator {
         let request = SerialChange {
             target: pending.request.target.clone(),
             value: pending.request.value.clone(),
-            // `forward` counts this hop again.
+            // Undo the hop to this node, because `forward` increments the count again if the change is retried.
             hops: pending.request.hops - 1,
             ..pending.request
         };

@@ -14,10 +14,11 @@ use parking_lot::Mutex;
 
 use super::Account;
 
-/// Five groups of levels, three kinds of access, and local or remote.
+/// The number of request classes: five groups of consistency levels, times three kinds of access, times local or remote.
 const CLASSES: usize = 5 * 3 * 2;
 
-/// A light client has at most half the cost in flight of the largest, less this margin for chance.
+/// A client is *light*, and is refused later in an overload, if its cost in flight plus this margin is at most half that of the
+/// busiest client. The margin allows for random variation.
 const LIGHT_MARGIN: u32 = 2;
 
 /// The requests that share a gate.
@@ -42,7 +43,7 @@ pub(in crate::request::service) struct Load {
     pub(in crate::request::service) class: RequestClass,
     pub(in crate::request::service) cost: u32,
     pub(in crate::request::service) deadline: MonoTime,
-    /// A light client's request is raised to `Light`.
+    /// The request's priority. It is raised to `Light` if its client has much less in flight than the busiest client.
     pub(in crate::request::service) priority: Priority,
     /// The write that follows this read. The operation is refused now if that write would be.
     pub(in crate::request::service) then: Option<AccessKind>,

@@ -10,10 +10,10 @@ use atoll_protocol::ids::Name;
 use atoll_protocol::limits::KEY_BYTES_MAX;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// At least half of these are kept, which finds keys with about 1% of the requests.
+/// The capacity of a sample. A full sample drops about half its entries; the rest still reveal keys with 1% of the requests.
 const SAMPLES_MAX: usize = 1_024;
 
-/// A key with fewer samples may have been picked by chance.
+/// How often a key must be sampled to be reported. A key with fewer samples may have been picked by chance.
 const SIGNIFICANT: u32 = 3;
 
 #[derive(Default)]
@@ -30,7 +30,8 @@ struct Sample {
     rank: u32,
 }
 
-/// The sum of several samples: the requests and the evidence for each keyspace and key.
+/// Combines several samples. For each keyspace and key, it holds the estimated request count and a score of how often the key was
+/// sampled, which is compared with `SIGNIFICANT`.
 #[derive(Default)]
 pub(super) struct Estimates(BTreeMap<(Name, Vec<u8>), (u64, u32)>);
 

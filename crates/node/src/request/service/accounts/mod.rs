@@ -44,7 +44,7 @@ pub(super) struct Accounts {
     labels: Mutex<Labels>,
     gates: Arc<Gates>,
     share: Mutex<Share>,
-    /// Whether `share` may have a cap. Requests avoid its lock otherwise.
+    /// Whether `share` may currently limit each client's requests in flight. While this is false, admission does not lock it.
     is_capped: AtomicBool,
 }
 
@@ -53,16 +53,16 @@ pub(super) struct Accounts {
 pub(super) struct Demand<'a> {
     /// The keyspace and kind of a data request.
     pub(super) data: Option<(&'a Name, Right)>,
-    /// Empty unless it has exactly one key.
+    /// The request's key; empty if the request has no key or several.
     pub(super) key: &'a [u8],
     /// The number of operations in the request.
     pub(super) count: u32,
     pub(super) step: Step,
     /// Whether it is answered at once, and needs no slot.
     pub(super) is_immediate: bool,
-    /// A later reply is a sign of queueing.
+    /// The latency from which the request is assumed to have waited in a queue.
     pub(super) slow_after: Duration,
-    /// `None` if it passes no gate.
+    /// The input for the request's admission gate; `None` if no gate applies to it.
     pub(super) load: Option<Load>,
 }
 
@@ -81,7 +81,7 @@ struct Account {
     held: Held,
     in_flight: AtomicUsize,
     limiter: Mutex<Option<RateLimiter>>,
-    /// The first period in which it no longer competes for the node.
+    /// The accounting period from which the client counts as idle, and is ignored when the clients' shares are computed.
     idle_from: AtomicU64,
 }
 
@@ -151,7 +151,7 @@ impl Accounts {
         {
             tracing::info!(client = %role, %failure, "requests of a client are failing");
         }
-        // A gate that is shedding already protects the light clients.
+        // Cap the busiest clients only if the gate is not shedding, because shedding already favours clients with little load.
         let is_full: bool = matches!(failure, Some(Failure::Overloaded { .. }));
         if !is_shedding && (is_full || (is_flood && at >= slot.slow_at)) {
             let mut share = self.share.lock();

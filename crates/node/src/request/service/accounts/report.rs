@@ -16,7 +16,7 @@ const ROWS_MAX: usize = 100;
 /// Longer keys are shortened.
 const KEY_TEXT_BYTES_MAX: usize = 200;
 
-/// The JSON of one client, one keyspace and one key.
+/// The bytes reserved for each row of a report, which covers the JSON of one client, one keyspace and one key.
 const ROW_BYTES: usize = 1_000;
 
 impl Accounts {

@@ -14,13 +14,13 @@ use parking_lot::Mutex;
 use super::Account;
 use super::keys::KeySample;
 
-/// Ten seconds. Reports cover between one and two periods.
+/// The length of an accounting period: ten seconds. Reports cover between one and two periods.
 pub(super) const PERIOD_NANOS: u64 = 10_000_000_000;
 
 /// The most clients, and the most keyspaces, with a label of their own.
 pub(super) const LABELS_MAX: usize = 100;
 
-/// The label of all others. It is not a valid name.
+/// The metrics label shared by all clients or keyspaces beyond `LABELS_MAX`. It cannot collide with a valid name.
 const OTHER: &str = "_other";
 
 #[derive(Default)]

@@ -115,7 +115,7 @@ impl AdminService {
                 None if is_unnamed(&view.topology, keyspace) => {
                     edits.extend(inherited_grants(view, name))
                 }
-                // This node was unaware that the same definition had been used before. The old data must not reappear.
+                // An earlier keyspace has already used this definition. Fail, because naming it would bring back the old data.
                 None => return Err(ChangeError::Overtaken),
             }
             let edits = edits.into_iter().map(|edit| Edit::Keyspace { keyspace, edit }).collect();
@@ -194,7 +194,7 @@ fn inherited_grants(view: &View, name: &Name) -> Vec<KeyspaceEdit> {
     else {
         return Vec::new();
     };
-    // A grant and its revocation close the keyspace, even if there are no grants to inherit.
+    // Add a dummy grant and revoke it. That makes the keyspace closed even if there are no grants to inherit.
     let close =
         [KeyspaceEdit::Grant(name.clone(), Right::Read), KeyspaceEdit::Revoke(name.clone())];
     close

@@ -84,7 +84,7 @@ impl AdminService {
         };
         let describe = |keyspace: &Arc<Keyspace>| report(Keyspace::clone(keyspace), topology);
         let Some(name) = only else {
-            // A keyspace whose name was defined twice has two names.
+            // Deduplicate by ID: after conflicting definitions of one name, a keyspace can be listed under two names.
             let mut seen = BTreeSet::new();
             let keyspaces = view
                 .in_use

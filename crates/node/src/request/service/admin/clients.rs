@@ -66,7 +66,7 @@ impl NodeHandler for GetAudit {
     async fn handle_locally(&self, reports: &Reports, deadline: MonoTime) -> AuditPage {
         let ServiceParts { deps, directory, .. } = &*reports.parts;
         let read = async {
-            // The peers tell a node that has just started whether its directory is outdated.
+            // After a start, wait for the peers to say whether the data directory is outdated and so may lack audit records.
             reports.parts.wait_for_peers(deadline).await;
             let mut page = reports.audit.read(self.clone(), report_bytes_max(reports)).await;
             let gaps = Gaps::update(deps, directory).await;
@@ -95,7 +95,7 @@ impl NodeHandler for GetAudit {
     }
 }
 
-/// The reports of all nodes must fit one message, unless the coordinator is sure to merge them.
+/// The size limit of this node's report. Unless the coordinator is sure to merge the reports, all must fit one message.
 fn report_bytes_max(reports: &Reports) -> usize {
     if reports.is_large() && reports.parts.deps.cluster.all_know(Feature::LargeClusters) {
         return MERGED_REPORT_BYTES;

@@ -67,7 +67,8 @@ impl AdminService {
             cluster.change_keyspaces(|keyspaces| {
                 let topology = cluster.view().topology.clone();
                 keyspaces.check(&wanted, &topology).map_err(|error| error.to_string())?;
-                // Check under the lock, so that this node cannot have confirmed that a table is unused.
+                // Check again that the placement tables are open. The lock keeps this node from reporting one as unused
+                // meanwhile.
                 if !epochs.tables_to_open(&wanted, &topology).is_empty() {
                     return Err(
                         "the topology has changed, and nothing was created; repeat the command"
@@ -136,7 +137,7 @@ impl AdminService {
         }
         let view = self.parts.deps.cluster.view();
         let mut keyspace = Keyspace::default_for(&view.topology);
-        // A shrinking datacenter has fewer nodes than its present factor.
+        // Cap the default replication factor at the node count, which can be lower in a datacenter that is shrinking.
         for (index, dc) in view.topology.dc_indices().zip(view.topology.dcs()) {
             let nodes = u8::try_from(view.topology.candidates(index).len()).unwrap_or(u8::MAX);
             keyspace.replication_factor.insert(dc.name.clone(), dc.replication_factor.min(nodes));

@@ -128,7 +128,7 @@ impl NodeHandler for GetReplication {
 
     fn merge(&self, reports: &Reports, replies: &mut [NodeReply<Self::Report>]) {
         let parts = &reports.parts;
-        // The coordinator's complete lists tell which of the missing nodes are only cut off.
+        // Use this node's untruncated report. The merge needs it to tell which of the nodes that did not reply are only cut off.
         if let Some(own) = replies.iter_mut().find(|reply| reply.node == parts.facts.node) {
             own.result = Ok(parts.coordinator.replication_links());
         }

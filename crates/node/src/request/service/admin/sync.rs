@@ -23,7 +23,7 @@ impl Handler for StartSync {
             );
         }
         resolve(&view, &self.from, &to)?;
-        // JSON clients with floating-point numbers keep 53 bits.
+        // Limit the random ID to 53 bits, so that JSON clients that use floating-point numbers do not round it.
         Ok(PollSync::new(parts.deps.env.random_u64() >> 11, self.from.clone(), to))
     }
 }

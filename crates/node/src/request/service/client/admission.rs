@@ -197,7 +197,7 @@ impl ClientService {
                 check_grant(view, caller, keyspace, *right)?;
                 (request.class == Class::Data).then_some((keyspace, *right))
             }
-            // A client that is over its limit must still find the nodes.
+            // Discovery requests are exempt from client limits, so that a client over its limit can still find the nodes.
             _ if request.class == Class::Discovery => return Ok(None),
             Permission::Anyone | Permission::Admin(_) => None,
         };

@@ -93,7 +93,7 @@ pub(super) fn decode(frame: &Frame, reply_to: &mut ReplyTo) -> Result<ClientRequ
         requirements = Access { rule: feed.rule(), class: Class::Data }.into();
     }
     if let Operation::CancelFeed(cancel) = &operation {
-        // It frees resources, so no limit applies.
+        // Cancelling a feed frees resources, so it gets the `Discovery` class, which is exempt from client limits.
         requirements = Access { rule: cancel.rule(), class: Class::Discovery }.into();
     }
     let trace = request.extensions.trace.filter(|trace| trace.is_sampled());
@@ -151,7 +151,8 @@ impl Operation {
         Some(KeyRequest { level, bytes, deadline, priority, is_step: false })
     }
 
-    /// Inferred from the request, so that rate limits treat older SDKs and an application's own get and put alike.
+    /// Classifies the operation as the read or the write of a read-modify-write, or neither. This is inferred from the request,
+    /// so that rate limits also recognize older SDKs and applications that send their own get and put.
     fn step(&self) -> Step {
         match self {
             Self::Get { touch: None, .. } | Self::Contexts(_) => Step::Read,

@@ -28,7 +28,7 @@ use crate::request::service::values::{ValueForm, values};
 use crate::store::replica::StoredKey;
 use crate::telemetry::counters::Counter;
 
-/// The values of one state. The rest of a payload is for their descriptions and the context.
+/// The maximum total size of one key's values in a feed page. The rest of the payload is for their metadata and the context.
 const VALUE_BYTES_MAX: usize = PAYLOAD_BYTES_MAX - META_BYTES_MAX;
 
 /// The part of a request's timeout that waiting leaves for reading the page.
@@ -44,7 +44,7 @@ impl ClientService {
         params: RequestParams,
         mut reply_to: ReplyTo,
     ) {
-        // A long poll is no load, and its duration is no sign of overload.
+        // Release the slot of a long poll: waiting puts no load on the node, and its latency must not be taken for overload.
         reply_to.slot.take_if(|_| !request.wait.is_zero());
         let service = self.clone();
         let abandoned = reply_to.connection().long_polls.begin(reply_to.request);
@@ -73,7 +73,7 @@ impl ClientService {
             FeedStart::Cursor(bytes) => Cursor::decode(bytes, scope)?,
             _ => Cursor::new(scope),
         };
-        // A page that begins a feed or ends a long pass is returned at once, because the client waits for its mark.
+        // Do not wait for changes in a new feed or in the middle of a pass: the client needs the mark that ends the pass.
         let may_wait = cursor.stamp().is_some() && cursor.place().is_none();
         let spare = params.deadline.since(params.arrival.at).saturating_sub(READ_TIME_MIN);
         let until =
@@ -91,7 +91,7 @@ impl ClientService {
             }
             let page = Box::pin(feeds.page(&feed, &cursor)).await?;
             check_grant(&deps.cluster.view(), client, &request.keyspace, Right::Read)?;
-            // The client's stored cursor ages while this request waits.
+            // The client's stored cursor ages during the wait, so return a new one after an eighth of the retention period.
             let waited = deps.env.mono().since(params.arrival.at);
             let is_fresh = page.cursor.stamp().is_some_and(|stamp| waited < stamp.retention / 8);
             if !(may_wait

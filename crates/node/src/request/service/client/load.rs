@@ -28,8 +28,8 @@ pub(super) struct KeyRequest {
 }
 
 impl ClientService {
-    /// The load of `request`. A read from one replica of a single datacenter has none: it waits only for a disk, which checks its
-    /// own queue, and serving it from memory costs no more than refusing it.
+    /// Describes `request` for its admission gate. Returns `None` for a read from one local replica, which needs no gate: the
+    /// disk limits its own queue, and serving the read from memory costs no more than refusing it.
     pub(super) fn load_of(
         &self,
         view: &View,

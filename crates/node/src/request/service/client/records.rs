@@ -95,7 +95,7 @@ impl ClientService {
     }
 }
 
-/// The scan that has the checks and the deadline of `request`.
+/// Converts `request` to a scan request, so that it gets the same validation and deadline as a scan.
 fn as_scan(request: &RecordsRequest) -> ScanRequest {
     let whole = ScanRequest {
         keyspace: request.keyspace.clone(),

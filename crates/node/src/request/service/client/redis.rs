@@ -410,7 +410,8 @@ impl ClientService {
         })
     }
 
-    /// In a datacenter without replicas, a local level becomes its global form.
+    /// The database's default consistency level for a read or write. If this datacenter has no replicas, a local level is
+    /// replaced by its cluster-wide equivalent.
     fn default_level(
         &self,
         view: &View,

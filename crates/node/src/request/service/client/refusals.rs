@@ -80,7 +80,7 @@ impl ClientService {
             }
             Failure::Overloaded { what: Limit::ClientShare, .. } => {
                 accounts.count(role, now, |counts| &mut counts.over_share);
-                // Unlike a rate limit, this is a reason to add servers.
+                // Record this refusal as overload in the request metrics. Unlike a rate limit, it is a reason to add servers.
                 if let Some(kind) = request.kind {
                     self.parts.record_latency(kind, now, Some(failure));
                 }

@@ -32,9 +32,9 @@ impl ClientService {
         }
         let has_links = || view.topology.holders().any(|node| deps.peers.is_connected(node));
         let is_served = !deps.cluster.is_removed()
-            // The answer leads the client to the members.
+            // A removed node still answers discovery requests, which direct the client to the current members.
             || class == Class::Discovery
-            // Links stay for a few seconds, while clients learn of the change. Its topology must name the new owners.
+            // It also serves data for the few seconds that its peer links stay open, if its topology names the new owners.
             || (class == Class::Data && has_links() && !view.topology.has(deps.cluster.own()));
         if is_served {
             return Ok(());

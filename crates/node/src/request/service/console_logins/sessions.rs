@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use rustls_pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 
-/// Long enough for one work shift.
+/// How long a console session lasts: enough for one work shift.
 const LIFETIME: Duration = Duration::from_hours(12);
 
 /// Sessions of one name. A further login ends the oldest, so that one caller cannot displace the others.
@@ -18,7 +18,7 @@ const PER_NAME_MAX: usize = 32;
 /// The maximum number of sessions. A further login evicts the oldest one, preferring client sessions.
 const SESSIONS_MAX: usize = 1_024;
 
-/// The oldest first.
+/// The console sessions on this node, oldest first.
 #[derive(Default)]
 pub(super) struct Sessions(Mutex<Vec<Session>>);
 

@@ -79,7 +79,7 @@ impl PeerService {
         });
         refusal.extensions.error_code = Some(ErrorCode::BaseMissing);
         let traffic = Traffic::new(Class::Request, Scope::Internal);
-        // Without this notice, the coordinator leaves a hint.
+        // A send failure is harmless: the coordinator gets no acknowledgement, and stores a hint.
         let _ = peers.notify_extended(
             incoming.coordinator,
             peers.epoch(),

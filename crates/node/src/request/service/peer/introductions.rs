@@ -44,7 +44,7 @@ impl PeerService {
                 {
                     path.enable(from.id);
                 }
-                // A closed link may be that of the peer's previous process.
+                // Do not register a closed link for pub/sub, because it may belong to the peer's process from before a restart.
                 if !from.link.is_closed() {
                     self.pubsub.on_introduced(from, boot, theirs.features);
                 }

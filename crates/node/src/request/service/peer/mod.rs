@@ -172,7 +172,7 @@ impl PeerService {
             PeerRequest::Call(call) if call.method == batch::METHOD => {
                 Some(self.read_batch(frame.payload.clone(), frame.epoch))
             }
-            // With a stored digest, even an attempt to read the value would start a disk read.
+            // Skip this fast path if the peer asks to compare digests first: even trying to read the value starts a disk read.
             PeerRequest::Read { keyspace, key, known }
                 if extensions.trace.is_none() && extensions.stored_digest.is_none() =>
             {

@@ -44,7 +44,7 @@ impl PeerService {
                     Traffic::new(class, Scope::Keyspace(keyspace)),
                 )
             };
-            // A full outbox still takes a notice without a record.
+            // If the vote cannot be sent, abstain instead. That notice carries no record, so even a full outbox accepts it.
             if let Err(error) = send(vote, record).or_else(|_| send(Vote::Abstained, Bytes::new()))
             {
                 tracing::debug!(%coordinator, %error, "vote not sent");

@@ -17,7 +17,7 @@ use crate::cluster::net::CallError;
 /// The pause before a batch is offered again to a full connection.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// The deadline of a call: a full window at 10 kbit/s. Callers stop waiting as soon as it makes no progress.
+/// The timeout of a call, long enough to send all batches in flight at 10 kbit/s. Callers give up sooner if it makes no progress.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// How often a call checks its progress.
@@ -52,7 +52,8 @@ impl PubSub {
         let missed = if on_loss == OnLoss::Resend && peer.features.has(Feature::PubSubResend) {
             self.call(to, &RetainedBatch::new(batch.clone()), payload, traffic, deadline).await
         } else {
-            // An older release also answers `false` to a duplicate, so asking it again would never end.
+            // If an older release is the only recipient, take any answer as a confirmation. It also answers `false` to a
+            // duplicate, so resending would never end.
             let is_final = on_loss == OnLoss::Resend && batch.nodes().eq([to]);
             let missed = |is_confirmed: bool| {
                 BTreeSet::from_iter(batch.nodes().filter(|_| !is_confirmed && !is_final))

@@ -22,7 +22,8 @@ pub(super) const DELIVERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a relay waits for a recipient that is silent: three probes.
 const RECIPIENT_SILENCE_MAX: Duration = Duration::from_millis(250);
 
-/// An older release gives up a batch after this time. A recipient waits half as long for its predecessor.
+/// The delivery timeout of a batch that will not be resent, as in older releases. A recipient waits half as long for the
+/// preceding batch, and then skips it.
 const SKIP_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl PubSub {
@@ -108,7 +109,7 @@ impl PubSub {
             OnLoss::Skip => SKIP_TIMEOUT / 2,
         });
         if !self.is_due(batch, own) {
-            // This batch may have reported the loss that an earlier one waits for.
+            // Wake the waiting batches: this one may have reported that the predecessor of one of them was given up.
             self.advanced.notify_waiters();
         }
         loop {
@@ -131,7 +132,7 @@ impl PubSub {
 
     /// Queues the messages for this node's subscribers, unless the batch is a duplicate.
     fn accept(self: &Arc<Self>, batch: &Batch, payload: &Bytes) {
-        // A resent copy would be malformed too, and block its successors.
+        // Accept a malformed batch as empty. If it were refused, it would be resent unchanged and block all later batches.
         let publications = codec::decode_payload::<Vec<Publication>>(payload)
             .inspect_err(|error| tracing::warn!(%error, "malformed published messages dropped"))
             .unwrap_or_default();

@@ -44,7 +44,7 @@ pub(super) use subscriber::Registration;
 /// The bytes of received batches that wait for a predecessor or are being relayed: the full windows of 16 publishing nodes.
 const RECEIVING_BYTES_MAX: usize = 64 << 20;
 
-/// The destination of a sender.
+/// The destination datacenter and the keyspace of a queue of outgoing messages (a sender).
 type Route = (DcIndex, KeyspaceId);
 
 /// The subscribers of one node, and its exchange with the others.
@@ -72,9 +72,9 @@ struct State {
     /// The destinations that a task sends interest updates to.
     announcing: BTreeSet<Destination>,
     senders: BTreeMap<Route, Sender>,
-    /// The bytes in all senders.
+    /// The total size of the outgoing messages that are queued for all routes.
     sender_bytes: usize,
-    /// The senders that a task takes batches from.
+    /// The routes for which a task is currently sending batches.
     flushing: BTreeSet<Route>,
     /// The number of the latest batch of any sender.
     sequence: u64,

@@ -18,7 +18,7 @@ const SUBSCRIBER_QUEUE_BYTES_MAX: usize = 32 << 20;
 /// The queued bytes of all subscribers. A message that several share counts once.
 const NODE_QUEUE_BYTES_MAX: usize = 4 * SUBSCRIBER_QUEUE_BYTES_MAX;
 
-/// The charged bytes of all subscriptions, about 100,000 with short names. Their snapshot fits one frame.
+/// The limit on the total size of a node's subscriptions: about 100,000 with short names. A list of all of them fits one frame.
 const NODE_TOPIC_BYTES_MAX: usize = PAYLOAD_BYTES_MAX;
 
 /// The limit on the subscription bytes of one subscriber.
@@ -188,7 +188,7 @@ impl Registry {
         if count > 0 {
             self.queued_bytes += publication.charged_bytes() + count * size_of::<Queued>();
         }
-        // `pop` recognizes the last queue by the reference count.
+        // Drop this reference first: `pop` uses the reference count to detect that a message has left its last queue.
         drop(publication);
         while let Some(id) = slow.pop_first().or_else(|| self.slowest_beyond_node_limit()) {
             self.slow_subscribers += 1;

@@ -22,7 +22,7 @@ const FORWARD_TIMEOUT: Duration = Duration::from_millis(250);
 /// Timeouts grow by the time that the payload takes at this rate.
 const BYTES_PER_SECOND_MIN: u64 = 32 << 10;
 
-/// How much faster a payload travels within a datacenter: 1 MiB/s.
+/// Transfer times within a datacenter are divided by this factor, which assumes 1 MiB/s instead of `BYTES_PER_SECOND_MIN`.
 pub(super) const LOCAL_SPEEDUP: u32 = 32;
 
 impl PubSub {

@@ -26,16 +26,17 @@ use super::{PubSub, Route, State};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::overloaded;
 
-/// The bytes in one sender: as many as a subscriber may have queued.
+/// The limit on the outgoing bytes queued for one datacenter and keyspace. It equals the queue limit of a subscriber.
 const SENDER_BYTES_MAX: usize = 32 << 20;
 
-/// The bytes in all senders.
+/// The limit on the outgoing bytes queued for all datacenters and keyspaces together.
 const NODE_SENDER_BYTES_MAX: usize = 2 * SENDER_BYTES_MAX;
 
 /// A batch is sent again if a peer has had it for this time, plus the transfer time of its window, without an answer.
 const REPLY_TIMEOUT: Duration = DELIVERY_TIMEOUT.saturating_add(Duration::from_secs(1));
 
-/// A relay is replaced after this much silence: twice that of a recipient, because a mistake sends a window across again.
+/// A relay is replaced after this much silence. It is twice the limit for a recipient, because replacing a live relay needlessly
+/// resends all batches in flight to the other datacenter.
 const RELAY_SILENCE_MAX: Duration = Duration::from_millis(500);
 
 impl PubSub {
@@ -126,7 +127,8 @@ impl PubSub {
 
     fn start_transmission(self: &Arc<Self>, route: Route, sent: Transmission) {
         let mut call = Box::pin(self.clone().transmit(sent.clone()));
-        // Tasks start in any order, so the frame is queued here. On a slow link, an overtaken batch would be seconds late.
+        // Poll once to queue the frame now, because spawned tasks start in any order. On a slow link, a batch that was overtaken
+        // would arrive seconds late.
         let immediate = call.as_mut().now_or_never();
         if immediate == Some(Outcome::NotSent) {
             self.state.lock().with_sender(route, |sender, _| sender.on_blocked(&sent));

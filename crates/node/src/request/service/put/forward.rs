@@ -44,7 +44,7 @@ impl PutRouter {
         Box::new(move |result: Result<Acknowledged, Failure>| match result {
             Err(failure @ Failure::Storage { .. }) => {
                 let parts = router.parts.clone();
-                // Located again, so that successful puts do not pay for a copy.
+                // Locate the key again instead of capturing `target`, which would cost every successful put a clone.
                 let Ok(target) =
                     Target::locate(&parts.deps.cluster, &put.keyspace, put.key.clone())
                 else {

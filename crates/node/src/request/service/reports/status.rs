@@ -276,7 +276,7 @@ impl Shortening {
     }
 }
 
-/// Whether the full statuses of `up` nodes could fit one message. The estimate is low.
+/// Whether the full statuses of `up` nodes could fit one message. The size is underestimated, so only `false` is certain.
 fn may_fit(view: &View, up: usize) -> bool {
     let names = view.topology.node_indices().filter_map(|node| view.node_name(node));
     let peers: usize = names.map(|name| PEER_BYTES + name.as_str().len()).sum();

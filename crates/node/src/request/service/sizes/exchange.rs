@@ -1,4 +1,4 @@
-//! Fetches the sizes of keyspaces from the collector, which fetches the share of every node.
+//! Fetches the sizes of keyspaces from the *collector*: the one node that asks every node how much it stores.
 //!
 //! Invariant: a node collects at most twice per period, however many nodes ask. So messages grow linearly with the cluster.
 
@@ -21,7 +21,7 @@ use crate::request::service::ServiceParts;
 /// The time between measurements in a cluster of up to 100 nodes.
 const PERIOD_MIN: Duration = Duration::from_secs(1);
 
-/// Limits the collector of a larger cluster to 300 calls per second.
+/// The time between measurements grows by this much per node, which limits the collector to 300 calls per second.
 const PERIOD_PER_NODE: Duration = Duration::from_millis(10);
 
 /// How long the collector waits for a node. Other nodes wait twice as long for the collector.
@@ -31,16 +31,16 @@ const SHARE_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(in crate::request::service) enum PollSizes {
-    /// Of its own share.
+    /// Asks for changes in the sizes that the peer itself stores.
     Share(SizeCursor),
-    /// Of the cluster's totals.
+    /// Asks for changes in the cluster-wide totals.
     Totals(SizeCursor),
 }
 
 pub(in crate::request::service) struct Exchange {
     parts: Arc<ServiceParts>,
     local: Arc<Mutex<LocalSizes>>,
-    /// With the earliest time of its next round.
+    /// The state that this node uses as the collector, and the earliest time at which it may poll the nodes again.
     collector: Arc<Mutex<(Collector, MonoTime)>>,
 }
 
@@ -147,7 +147,7 @@ impl Exchange {
 
     async fn own_share(&self, known: SizeCursor) -> Option<SizeUpdate> {
         let (env, deps) = (&self.parts.deps.env, self.parts.deps.clone());
-        // Calls must not pile up behind a stalled disk.
+        // Wait for the lock with a timeout, so that calls do not pile up behind a stalled disk.
         let deadline: MonoTime = env.mono().after(SHARE_TIMEOUT);
         let mut local = env.until(deadline, self.local.clone().lock_owned()).await?;
         env.blocking(move || local.measure(&deps, known)).await

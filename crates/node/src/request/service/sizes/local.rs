@@ -9,7 +9,7 @@ use atoll_protocol::token::{Partitions, Token};
 
 use crate::deps::Deps;
 
-/// The presumed sizes that one measurement looks up, shared by the changed keyspaces: a few milliseconds.
+/// How many sampled keys one measurement reads to verify their sizes, over all changed keyspaces. This takes a few milliseconds.
 const LOOKUPS: usize = 256;
 
 pub(super) struct LocalSizes {
@@ -18,7 +18,7 @@ pub(super) struct LocalSizes {
     basis: Option<(Epoch, u64)>,
     /// By placement group: whether this node owns each partition, and how many it owns.
     owned: BTreeMap<u64, (Vec<bool>, u64)>,
-    /// The revisions of the samples before the last measurement.
+    /// The revision of each keyspace's key sample at the last measurement. Unchanged keyspaces are not measured again.
     revisions: BTreeMap<KeyspaceId, u64>,
     /// Counts the measurements.
     round: usize,

@@ -36,7 +36,7 @@ pub(super) struct Sizes {
     pub(super) exchange: Exchange,
     /// The cursor and the earliest time of the next fetch. Locked during a fetch.
     next_fetch: Mutex<(SizeCursor, MonoTime)>,
-    /// Replaced only during a fetch.
+    /// The last known size of each keyspace. It is replaced only during a fetch.
     known: ArcSwap<BTreeMap<KeyspaceId, Known>>,
 }
 
@@ -66,8 +66,8 @@ impl Sizes {
         let Some(size) = self.get(topology, keyspace.id).filter(|size| size.is_full) else {
             return Ok(());
         };
-        // A backup may be larger than its quota, which a resumed restore has already set.
-        // A client with the `administer` grant can add a marker, but loses its access if that is the only grant.
+        // A keyspace that is being restored is exempt: the backup may exceed the quota, which a resumed restore has already set.
+        // The restore marker must be the only grant, so a client that adds one to evade the quota loses its own access.
         let sole_grant = topology.grants_of(keyspace.id).filter(|grants| grants.len() == 1);
         if RestoreMarker::in_grants(sole_grant).is_some() {
             return Ok(());

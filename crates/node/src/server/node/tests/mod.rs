@@ -47,7 +47,7 @@ fn name(text: &str) -> Name {
     Name::new(text).unwrap()
 }
 
-/// A node that outlived its data directory would end the test process.
+/// Stops the nodes before their data directories are deleted. A node that lost its directory would exit the test process.
 impl Drop for Cluster {
     fn drop(&mut self) {
         let stops = self.nodes.iter_mut().filter_map(|node| Some(node.2.take()?.stop()));

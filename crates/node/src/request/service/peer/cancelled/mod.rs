@@ -34,7 +34,7 @@ impl Cancelled {
         let mut notes = self.notes.lock();
         notes.insert((from, request));
         if notes.len() > NOTES_MAX {
-            // The oldest request of the oldest link.
+            // Evict the oldest request of the oldest link.
             notes.pop_first();
         }
         self.count.store(notes.len(), Ordering::Relaxed);
