@@ -19,15 +19,16 @@ pub const SIBLINGS_WARN: usize = 8;
 /// Siblings beyond which a put must carry a context that covers some of them.
 pub const SIBLINGS_MAX: usize = 64;
 
-/// Incarnations in one record or context: every unclean stop of a replica that coordinates the key afterwards adds
-/// one, and nothing retires them (decision 0081). 9 replicas × 3 640 unclean stops; 16 bytes each keep a context within 512 KiB.
+/// The maximum number of incarnations in one record or context. Each unclean stop of a replica that later coordinates the key
+/// adds one, and none is ever removed (decision 0081). The limit allows 3,640 unclean stops for each of 9 replicas. At 16 bytes
+/// per entry, a context stays within 512 KiB.
 pub const VERSION_ENTRIES_MAX: usize = 32_768;
 
 /// Maximum keys per session. At about 100 bytes per key, a session token stays within a megabyte.
 pub const SESSION_KEYS_MAX: usize = 10_000;
 
-/// Largest frame payload, in bytes: 64 siblings of a full 1 MiB record would be 64 MiB, but siblings that large are
-/// refused before; 16 MiB holds 64 siblings of 256 KiB, or 16 of 1 MiB.
+/// The largest frame payload, in bytes. It holds 64 siblings of 256 KiB, or 16 of 1 MiB. Larger sets of siblings are refused
+/// before they reach a frame.
 pub const PAYLOAD_BYTES_MAX: usize = 16 * 1_024 * 1_024;
 
 /// Largest frame meta part, in bytes: a topology of 256 nodes with its tables (1 024 partitions × 9 replicas × 2
@@ -47,7 +48,7 @@ pub const NODE_NUMBERS_MAX: usize = 65_000;
 /// Most datacenters in a topology.
 pub const DCS_MAX: usize = 32;
 
-/// Highest partition count: 65 536 × RF 3 × 2 bytes = 384 KiB per datacenter's table.
+/// The highest partition count. At replication factor 3 and 2 bytes per replica, a datacenter's placement table takes 384 KiB.
 pub const PARTITIONS_MAX: u32 = 65_536;
 
 /// Highest replication factor per datacenter.

@@ -14,7 +14,7 @@ use std::time::Duration;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::time::MonoTime;
 
-/// The time that is attributed to one resource.
+/// The length of a sampling window. All shedding within one window is attributed to a single resource.
 const WINDOW: Duration = Duration::from_secs(1);
 
 /// The windows that are remembered, and how many of them make an overload.
@@ -30,7 +30,8 @@ const CPU_IDLE_PERCENT: u32 = 10;
 /// The mean timer delay of a process that waits for a CPU: one time slice. Timers have a resolution of 1 ms.
 const STARVED_DELAY: Duration = Duration::from_millis(3);
 
-/// Waiting for a CPU explains disk operations of up to this many timer delays, because each needs several wake-ups.
+/// A disk operation needs several thread wake-ups. If it takes at most this many times the timer delay, its latency is attributed
+/// to waiting for a CPU rather than to the disk.
 const DELAYS_PER_DISK_OPERATION: u32 = 8;
 
 /// The storage latency that indicates a queue. Group commit alone costs two syncs: 20 ms on a hard disk.
@@ -116,7 +117,7 @@ impl BottleneckDetector {
         Self { cpus: u32::try_from(cpus).unwrap_or(1), window, recent: [None; WINDOWS] }
     }
 
-    /// Whether requests were shed recently. Otherwise a sample needs no `link_delay`, which is costly to measure.
+    /// Whether requests were shed recently. If none were, the caller can skip the costly measurement of `Sample::link_delay`.
     pub fn is_shedding(&self, usage: &Usage) -> bool {
         self.window.has_shed(usage) || self.recent.iter().any(Option::is_some)
     }
@@ -145,7 +146,8 @@ impl Window {
         usage.shed > self.before.shed || usage.shed_by_clients > self.before.shed_by_clients
     }
 
-    /// The CPU comes first, because a lack of it also builds queues for the disk and the links.
+    /// Returns the resource that caused this window's shedding, if any. The CPU is checked first, because a lack of CPU time also
+    /// builds queues for the disk and the links.
     fn attribute(&self, now: MonoTime, usage: &Usage, cpus: u32) -> Option<Resource> {
         let added = |count: fn(&Usage) -> u64| count(usage).saturating_sub(count(&self.before));
         let shed: u64 = added(|of| of.shed);
@@ -172,12 +174,12 @@ impl Window {
     fn lacks_cpu(&self, span: Duration, usage: &Usage, cpus: u32) -> bool {
         let used: Duration = usage.cpu_time.saturating_sub(self.before.cpu_time);
         let delay: Duration = self.timer_delay / self.samples;
-        // Little's law.
+        // By Little's law, the mean latency of a disk operation is the mean number in flight divided by the completion rate.
         let disk_operation: Duration = mean(
             (span / self.samples).mul_f64(self.disk_in_flight as f64),
             usage.disk_operations.saturating_sub(self.before.disk_operations),
         );
-        // Very late timers indicate a small CPU quota.
+        // Very late timers indicate a small CPU quota, under which a process can be starved at a lower utilization.
         let idle_percent: u32 =
             if delay >= STARVED_DELAY * 2 { CPU_IDLE_PERCENT / 3 } else { CPU_IDLE_PERCENT };
         let is_starved: bool = used * 100 >= span * idle_percent

@@ -14,7 +14,7 @@ use crate::keyspace::KeyspaceMap;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::topology::{Edit, InternalEdit, Loss, Node, Placement, Refusal, Topology};
 
-/// The share of an ordinary node, in hundredths.
+/// The default weight of a node (1.0), in hundredths.
 const ORDINARY: u32 = 100;
 
 /// The maximum number of keyspaces named in a loss description, which must fit a health condition.
@@ -142,13 +142,14 @@ pub(super) fn remove_dc(
     Ok(plan)
 }
 
-/// The steps that are due for shrinking datacenters, and for those `departing` nodes that hold no data.
+/// Plans the remaining steps of removals: lowers the replication factors in shrinking datacenters, ends the shrinking once they
+/// fit, and removes the `departing` nodes that no longer hold data.
 pub fn due_steps(topology: &Topology, keyspaces: &KeyspaceMap, departing: &[NodeIndex]) -> Plan {
     let mut plan = Plan::default();
     let shrinking: Vec<DcIndex> =
         topology.dc_indices().filter(|dc| topology.is_shrinking(*dc)).collect();
     if !shrinking.is_empty() {
-        // A keyspace may have been created meanwhile, at a node with an older topology.
+        // Fit the factors again, because a node with an older topology may have created a keyspace in the meantime.
         fit_all(topology, keyspaces, &mut plan);
     }
     for dc in shrinking {

@@ -107,7 +107,7 @@ pub(super) fn check_enough_nodes(
         if left >= before.candidates(index).len() {
             continue;
         }
-        // In a shrinking datacenter the current factors are being lowered.
+        // In a shrinking datacenter the current factors are being lowered, so only the target factors must fit.
         let replicas = |keyspace: &Keyspace| match after.is_shrinking(index) {
             true => target(keyspace, after).get(&index).map_or(0, |factor| usize::from(*factor)),
             false => most_in(keyspace, before, index).max(most_in(keyspace, after, index)),

@@ -289,7 +289,8 @@ fn acknowledge_loss(topology: &Topology, keyspaces: &KeyspaceMap) -> Plan {
     Plan { edits: edit.into_iter().collect(), actions, ..Plan::default() }
 }
 
-/// The edit is proposed even if it changes nothing here: this node may have missed the password that is to be revoked.
+/// Plans a password edit. It is proposed even if it changes nothing in the local topology, because this node may not yet know the
+/// password that is to be revoked.
 fn change_passwords(edit: &PasswordEdit, topology: &Topology) -> Result<Plan, Rejection> {
     let (PasswordEdit::Create { name, .. } | PasswordEdit::Revoke { name, .. }) = edit;
     let edits = vec![Edit::Internal(InternalEdit::Password(edit.clone()))];
@@ -310,7 +311,7 @@ fn change_passwords(edit: &PasswordEdit, topology: &Topology) -> Result<Plan, Re
     Ok(Plan { edits, actions, ..Plan::default() })
 }
 
-/// The edit is always proposed, as for passwords.
+/// Plans a database edit. It is proposed even if it changes nothing in the local topology, which may be stale.
 fn change_databases(
     edit: DatabaseEdit,
     topology: &Topology,

@@ -27,7 +27,8 @@ const COUNTED_FOR: Duration = Duration::from_secs(95);
 /// Readings with a longer round trip are ignored once the anchor is confirmed.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
-/// How long a step stays in doubt if no peer answers. A node without peers must not refuse writes indefinitely.
+/// How long to wait for a peer's reading after the local clock has stepped (jumped). The node refuses writes while it waits, so
+/// the wait must end even if no peer answers.
 const DOUBT_MAX: Duration = Duration::from_secs(3);
 
 /// The pause between rounds while the readings contradict the anchor.
@@ -41,7 +42,7 @@ pub struct ClockAnchor {
     /// The offset of the machine's clock since its last step, which was noticed at `stepped_at`.
     machine: i64,
     stepped_at: MonoTime,
-    /// The machine's clock after the last step that is no longer in doubt.
+    /// The offset of the machine's clock after the last step that was compared with the peers, or that outlasted `DOUBT_MAX`.
     checked: i64,
     readings: BTreeMap<NodeIndex, Reading>,
     /// The peers whose reading may be outdated.
@@ -67,7 +68,7 @@ enum Status {
     Confirmed,
 }
 
-/// The bounds of a peer's clock, as bases.
+/// The earliest and latest possible value of a peer's clock, as offsets in microseconds from the local monotonic clock.
 #[derive(Clone, Copy, Debug)]
 struct Reading {
     earliest: i64,
@@ -76,7 +77,7 @@ struct Reading {
 }
 
 impl Reading {
-    /// The possible value that is nearest to `expected`. The delay of a reply is no evidence against a clock.
+    /// The value within this reading's bounds that is nearest to `expected`, so that a slow reply is not mistaken for clock skew.
     fn nearest(&self, expected: i64) -> i64 {
         expected.clamp(self.earliest, self.latest)
     }
@@ -119,8 +120,9 @@ impl ClockAnchor {
         self.base
     }
 
-    /// Whether the node has started among clocks that are evenly split between two times. The anchor is then the earlier
-    /// time, which expires nothing early but must not be used to compute an expiry.
+    /// Whether the cluster's time is unknown because, since this node started, half of the clocks have shown one time and half
+    /// another. The node then uses the earlier time, so that no value expires too soon. It must not compute the expiry of a new
+    /// write from that time.
     pub fn is_disputed(&self) -> bool {
         self.status == Status::Disputed
     }
@@ -218,14 +220,15 @@ impl ClockAnchor {
         !self.due.is_empty() || self.checked != self.machine || self.peer_stepped_at >= now
     }
 
-    /// Which of `peers` to ask now. Without evidence, all are asked once per `period`.
+    /// Returns the `peers` whose clocks should be queried now. Unless a clock seems wrong, all are queried once per `period`.
     pub fn take_due(
         &mut self,
         peers: impl Iterator<Item = NodeIndex>,
         period: Duration,
         now: MonoTime,
     ) -> Vec<NodeIndex> {
-        // Only fresh readings move the anchor, and clocks may be corrected minutes apart.
+        // While the readings contradict the anchor, query all peers more often. Only fresh readings can move the anchor, and the
+        // peers' clocks may be corrected minutes apart.
         let is_contradicted = self.is_disputed()
             || self.majority().is_some_and(|majority| !are_close(majority, self.base));
         let interval = if is_contradicted { RETRY_INTERVAL } else { period };
@@ -301,7 +304,7 @@ impl ClockAnchor {
         (is_half(earliest) && is_half(latest)).then_some(earliest)
     }
 
-    /// The time by the latest readings, however old they are.
+    /// The time on which most clocks agree, according to each peer's latest reading, however old it is.
     fn majority(&self) -> Option<i64> {
         agreed(&Vec::from_iter(self.clocks()))
     }
@@ -325,7 +328,7 @@ impl ClockAnchor {
     fn vote(&self, reading: &Reading, machine: i64, now: MonoTime) -> i64 {
         debug_assert!(reading.earliest <= reading.latest, "a later moment gives an earlier base");
         let is_confirmed = self.status == Status::Confirmed;
-        // The peer's clock may have been corrected since the reading.
+        // A stale reading counts as a vote for the current anchor, because the peer's clock may have been corrected since.
         let is_stale = reading.asked < self.stepped_at || now.since(reading.asked) > FRESH_FOR;
         if is_confirmed && is_stale {
             return self.base;

@@ -168,7 +168,8 @@ impl Remembered {
 impl Progress {
     /// Whether this is the same directory as `before`, and has lost no writes since.
     fn continues(&self, before: &Self) -> bool {
-        // Messages of one process may be reordered. Two processes with the same start count must be running on separate copies.
+        // Messages of one process may be reordered, so its sequence numbers are not compared. A different process with the same
+        // start count must be running on a copy of the directory.
         let is_same_process = self.starts == before.starts && self.boot == before.boot;
         let is_later = self.starts > before.starts && self.sequence >= before.sequence;
         self.directory == before.directory && (is_same_process || is_later)

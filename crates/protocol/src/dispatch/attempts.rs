@@ -19,7 +19,7 @@ use crate::wire::Failure;
 /// The pause before all nodes are asked again; it doubles each time.
 const PAUSE_FIRST: Duration = Duration::from_millis(10);
 
-/// Probes of one request. Each takes at most a quarter of the remaining time.
+/// The maximum number of liveness probes per request. Each takes at most a quarter of the remaining time.
 const PROBES_MAX: u32 = 2;
 
 /// Nodes that are farther away are not probed: an extra round trip to another region would slow every occasional write.
@@ -32,7 +32,7 @@ pub struct Dispatch {
     deadline: Duration,
     attempt_timeout: Duration,
     attempts_max: u32,
-    /// The nodes of this pass.
+    /// The nodes already chosen in the current pass. A pass tries each node at most once.
     asked: SmallVec<[NodeIndex; 4]>,
     /// Datacenters that cannot serve the request.
     excluded: Vec<DcIndex>,
@@ -58,7 +58,8 @@ pub struct Hedge {
 }
 
 impl Hedge {
-    /// The overdue attempt has succeeded. Its node was not dead, so the hedge has added load.
+    /// Handles the success of the original, overdue attempt. A hedge against a node that seemed dead was not charged to `budget`
+    /// when it began, so it is charged now.
     pub fn on_needless(&self, budget: &RetryBudget) {
         if self.cause == Cause::Silent {
             budget.charge_needless();
@@ -124,7 +125,7 @@ impl Dispatch {
         (!is_far && self.best(nodes, 0).is_some()).then_some(timeout)
     }
 
-    /// The probe has shown a problem, so the driver chooses again. The node remains a last resort.
+    /// Records that the chosen node failed its probe. The caller chooses again, and may still get this node as a last resort.
     pub fn on_probe_failed(&mut self) {
         assert!(self.probes < PROBES_MAX, "only a requested probe fails");
         self.probes += 1;
@@ -157,7 +158,7 @@ impl Dispatch {
         Some(Hedge { overdue, cause, hedged_before: self.hedged - 1 })
     }
 
-    /// Ends a hedge that has failed. The overdue attempt is the last one again.
+    /// Ends a hedge that has failed, and makes the original, overdue attempt the current attempt again.
     pub fn end_hedge(&mut self, hedge: &Hedge) {
         self.hedged = hedge.hedged_before;
         self.asked.retain(|node| *node != hedge.overdue);
@@ -236,7 +237,7 @@ impl Dispatch {
         {
             return false;
         }
-        // The last attempt is reserved for another datacenter, unless the node has blamed itself.
+        // The last attempt is reserved for another datacenter, unless the failing node has reported itself as impaired.
         let is_reserved = self.attempts + 1 == self.attempts_max
             && matches!(error, AttemptError::Failed(_))
             && routing::reachable_dcs(nodes).any(|other| {

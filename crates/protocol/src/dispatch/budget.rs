@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::mutants::{Mutant, seeded_bug};
 
-/// The cost of one retry, in thousandths.
+/// The cost of one retry. The balance is counted in thousandths of a retry.
 const RETRY_COST: u64 = 1_000;
 
 /// Maximum accumulated retries. Most are for refusals, which cost a node little.
@@ -21,7 +21,7 @@ const SLOW_BURST: u64 = 10;
 /// The retries that an overload cannot use up.
 const FAILOVER_RESERVE: u64 = 10;
 
-/// The balance that a hedge at a silent node needs.
+/// The minimum balance, in retries, for hedging a read whose node has stopped replying altogether.
 const SILENT_FLOOR: u64 = FAILOVER_RESERVE / 2;
 
 /// Retries and hedges that may still be made, shared by all requests of a client.
@@ -43,7 +43,7 @@ pub(super) enum Cause {
     Refused,
     /// The node has reported another failure.
     Failed,
-    /// The node does no work for the request, so the attempt adds no load. It needs a token, but spends none.
+    /// The request was not sent or its connection broke, so a retry adds no load. It needs a balance of one retry, but is free.
     Gone,
     /// The node replies to nothing, so it may be dead or slow. The attempt is charged later, if it turns out needless.
     Silent,

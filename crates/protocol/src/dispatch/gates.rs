@@ -13,10 +13,10 @@ use crate::time::MonoTime;
 use crate::topology::Right;
 use crate::wire::{Extensions, Failure, Request, TypedRead};
 
-/// The same pause as a node asks for.
+/// The retry delay after a refusal by the SDK. It equals the delay that an overloaded node asks for.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
-/// The gates of one connection.
+/// The admission gates of one connection. Each sheds one class of requests during an overload.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct LinkGates {
@@ -36,7 +36,7 @@ pub struct Pass {
     ticket: Ticket,
     access: Access,
     level: Level,
-    /// The refusals that the attempt reports to the node.
+    /// The number of requests that the SDK refused since the previous admitted one. This attempt reports it to the node.
     pub shed: Option<NonZeroU32>,
 }
 
@@ -59,7 +59,8 @@ impl LinkGates {
         let (deadline, cost) = (now.after(timeout), admission::cost(operations, bytes));
         let priority = || match access {
             _ if extensions.is_renewal => Priority::Exempt,
-            // A serial write may have another level than its read, which has then checked another gate.
+            // The write of a read-then-write operation has priority, because its read has already checked the write gate. Serial
+            // writes are excluded: their read may have had another level, and so checked another gate.
             Access::Write if extensions.is_step && !matches!(request, Request::Serial(_)) => {
                 Priority::Continuation
             }

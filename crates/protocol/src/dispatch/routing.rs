@@ -99,7 +99,7 @@ pub trait Nodes {
     fn condition(&self, node: NodeIndex) -> Condition;
     /// Starts to connect to `node` in the background.
     fn connect(&self, node: NodeIndex);
-    /// Some nodes of the client's datacenter that were recently connected. They spare a search of all nodes.
+    /// Some recently connected nodes of the client's datacenter. Trying these first avoids a search of all nodes.
     fn neighbours(&self) -> Vec<NodeIndex> {
         Vec::new()
     }
@@ -143,7 +143,8 @@ impl Reach {
 }
 
 impl Preference {
-    /// The preference of a request with a key. The keys of a batch share their first replica.
+    /// Chooses the preference for a request that has keys. Batches and serial writes go to the first replica, which is the same
+    /// for all keys of a batch. Other requests are balanced across the replicas.
     pub fn of(request: &Request, access: Access, is_serial: impl FnOnce() -> bool) -> Self {
         let is_batch = matches!(request, Request::Contexts(_) | Request::Puts(_));
         if is_batch || access == Access::Write && is_serial() {
@@ -160,7 +161,8 @@ impl Condition {
         self.rank().0 == 0
     }
 
-    /// Health and readiness. An avoided node forwards or rejects a request faster than an unknown one can be dialled.
+    /// The sort key (health, readiness); lower is better. An avoided node ranks before an unconnected one, because it forwards or
+    /// rejects a request in less time than a dial takes.
     fn rank(self) -> (u8, u8) {
         match self {
             Self::Up { .. } => (0, 0),
@@ -252,7 +254,7 @@ fn distance(nodes: &impl Nodes, dc: DcIndex, conditions: &[(NodeIndex, Condition
     measured.min().or_else(described).filter(|rtt| !rtt.is_zero()).unwrap_or(UNKNOWN_DISTANCE)
 }
 
-/// The least busy of `members` with an open burst, if two choices could have led to it.
+/// The least busy of `members` with an open burst. `None` if there is none, or if it is busier than every other member.
 fn join_burst(members: &[&Candidate]) -> Option<NodeIndex> {
     let is_open =
         |member: &&&Candidate| matches!(member.condition, Condition::Up { burst: 1.., .. });

@@ -16,7 +16,7 @@ pub struct Candidate {
     pub key: Bytes,
     /// The nodes that listed it.
     pub listers: SmallVec<[(NodeIndex, Revision); 3]>,
-    /// The other nodes that have the record of the first lister.
+    /// The nodes that did not list the key, but have the same record as those that did.
     agreeing: SmallVec<[NodeIndex; 3]>,
     /// The agreeing nodes that already had the record at their cursor positions.
     unchanged: SmallVec<[NodeIndex; 3]>,
@@ -33,7 +33,8 @@ pub enum Step {
     Reconcile,
 }
 
-/// The first `keys_max` keys that every list has reached, and the stored key at which the next page starts.
+/// Merges the nodes' lists of changed keys, up to the key at which the first of them was cut off. Returns at most `keys_max`
+/// candidates, and the stored key at which the next page starts.
 pub fn merge(
     lists: &BTreeMap<NodeIndex, List>,
     keys_max: usize,
@@ -44,7 +45,8 @@ pub fn merge(
         for (key, revision) in
             list.entries.iter().take_while(|(key, _)| end.is_none_or(|end| key < end))
         {
-            // A write during the pass hides the sequence number of an earlier write, so the key cannot be left to the next pass.
+            // Keep keys that were written during this pass. Such a write replaces the sequence number of an earlier write, which
+            // this pass may have to deliver.
             let is_later = revision.sequence > list.position.progress.sequence;
             if !(is_later && seeded_bug(Mutant::ListHasUpperBound)) {
                 listed.entry(key).or_default().push((*node, *revision));
@@ -90,7 +92,8 @@ impl Candidate {
     pub fn step(&self, is_quorum: impl Fn(&dyn Fn(NodeIndex) -> bool) -> bool) -> Step {
         assert!(!self.listers.is_empty(), "some node has listed it");
         let Some(digest) = self.digest() else { return Step::Reconcile };
-        // One old copy is not enough: a write may have reached only that node when the feed began.
+        // Skip the key only if a quorum already had the record. A write that had reached just one node when the feed began must
+        // still be delivered.
         if !self.unchanged.is_empty()
             && (is_quorum(&|node| self.unchanged.contains(&node))
                 || seeded_bug(Mutant::OneOldCopySuppresses))

@@ -50,7 +50,7 @@ pub struct Cursor {
     /// The nodes whose positions advanced fully in the last pass.
     current: BTreeSet<NodeIndex>,
     pass: Option<Pass>,
-    /// The ID of the last wait, which some nodes may still have.
+    /// The ID of the last long poll, which may still be pending on some nodes.
     pub wait: u64,
     /// Each node's position in its last list, unless the cursor already stores it elsewhere. Empty before cluster version 3.
     #[serde(skip)]
@@ -65,7 +65,7 @@ struct Pass {
     place: Bytes,
     /// The next positions of the nodes that have answered every page.
     next: BTreeMap<NodeIndex, Position>,
-    /// The nodes whose next position was lowered.
+    /// The nodes whose next position was lowered by `hold`, so that the next pass lists an undelivered write again.
     held: BTreeSet<NodeIndex>,
     /// The datacenters that every page has covered.
     covered: BTreeSet<DcIndex>,
@@ -207,7 +207,7 @@ impl Cursor {
         self.positions.values().chain(self.pass.iter().flat_map(|pass| pass.next.values()))
     }
 
-    /// Whether `node` lists only writes that the last pass may not have seen.
+    /// Whether the position of `node` advanced fully in the last pass, so that it lists only writes made since that pass began.
     pub fn is_current(&self, node: NodeIndex) -> bool {
         self.current.contains(&node)
     }
@@ -267,7 +267,8 @@ impl Cursor {
         }
     }
 
-    /// Ends the page before the stored key `next`. Without one, completes the pass, and returns the datacenters that it covers.
+    /// Finishes the current page. If `next` is a stored key, the following page starts there, and the result is `None`. If `next`
+    /// is `None`, the pass over the key range is complete, and the result is the datacenters that all its pages covered.
     pub fn advance(&mut self, next: Option<Bytes>) -> Option<BTreeSet<DcIndex>> {
         debug_assert!(self.pass.is_some(), "the page was noted first");
         let pass = self.pass.take()?;
@@ -282,7 +283,7 @@ impl Cursor {
         Some(pass.covered)
     }
 
-    /// Records how far the nodes were in `lists`, after their page has advanced this cursor from `before`.
+    /// Records the highest position of each node in `lists`, for detecting rollbacks. `before` is the cursor before this page.
     pub fn note_latest(
         &mut self,
         before: &Self,

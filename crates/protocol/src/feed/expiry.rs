@@ -13,7 +13,7 @@ use crate::clocks::APART_MAX_MICROS;
 use crate::ids::Epoch;
 use crate::time::WallTime;
 
-/// The clocks kept in a stamp: enough to outlast the restart of a rack.
+/// The maximum number of clock readings in a `Stamp`: enough for one to remain usable after a whole rack restarts.
 const CLOCKS_MAX: usize = 5;
 
 /// Monotonic clocks are assumed to agree within one part in this many.

@@ -13,7 +13,7 @@ use super::position::Position;
 use crate::directory::Progress;
 use crate::mutants::{Mutant, seeded_bug};
 
-/// The starts that are kept, with 36 bytes each: less than a page of the metadata.
+/// The maximum number of node starts in the history. At 36 bytes each, they fit in one page of the metadata.
 pub(super) const STARTS_MAX: usize = 100;
 
 /// The recent starts of one data directory, oldest first. Those of older releases are missing.
@@ -79,7 +79,7 @@ impl StartHistory {
         match self.start_of(seen) {
             Some((_, SyncMode::Always)) if is_behind => restored,
             _ if is_behind => Continuity::Doubtful,
-            // The start may have been forgotten.
+            // The history is full, so the position's start may have been evicted, and a rollback cannot be ruled out.
             None if self.starts.len() == STARTS_MAX => Continuity::Doubtful,
             _ => Continuity::Intact,
         }

@@ -41,16 +41,16 @@ pub enum Query {
         /// The maximum number of keys. 0 asks only for the node's current position.
         keys_max: u32,
     },
-    /// Looks up stored keys.
+    /// Looks up the revision (sequence number and digest) of each of these stored keys.
     Revisions {
         /// The node's position in its list. The request fails if the node has restarted or was refilled since.
         listed: Position,
         /// The keys.
         keys: Vec<Bytes>,
     },
-    /// Reads the records of the first of these stored keys.
+    /// Reads the records of these stored keys, in order. The reply may stop early, but covers at least one key.
     Records(Vec<Bytes>),
-    /// Waits until a list would have a key, or until the deadline.
+    /// Waits until a selected key has been written after the position `since`, or until the deadline.
     Wait {
         /// The keys.
         selection: Selection,
@@ -63,7 +63,7 @@ pub enum Query {
     },
     /// Checks a position of an earlier process. Needs [`Feature::FeedHistory`](crate::wire::Feature::FeedHistory).
     Continuity(Position),
-    /// Ends the wait with this ID. Needs the same feature.
+    /// Ends the `Wait` with this ID. Needs `Feature::FeedHistory`.
     EndWait(u64),
 }
 

@@ -17,8 +17,8 @@ pub struct Position {
 impl Position {
     /// Converts this position to a sequence number on a node whose process began at `start`. Later writes have higher numbers.
     ///
-    /// A crash may lose unsynced writes, whose numbers are then reused. `start` shows that only for the process before it, so an
-    /// older position counts as 0.
+    /// A crash may lose unsynced writes, whose numbers are then reused. `start` shows how many writes of the previous process
+    /// survived, but nothing about earlier processes. Their positions resolve to 0, so that all keys are listed again.
     pub fn resolve(&self, start: &Self) -> u64 {
         let Progress { directory, starts, boot, sequence } = self.progress;
         let is_same = directory == start.progress.directory && self.generation == start.generation;

@@ -201,7 +201,7 @@ fn history(mode: SyncMode, starts: impl IntoIterator<Item = (u64, u64)>) -> Star
 #[test]
 fn the_history_of_starts_tells_a_rollback_from_crashes_and_refills() {
     use Continuity::{Doubtful, Intact, RolledBack};
-    // An older release made the third start.
+    // Start 3 is missing from the history, as if it had run an older release that does not record starts.
     let starts = [(1, 0), (2, 50), (4, 70), (5, 90)];
     let current = position(5, 90);
     let check = |mode, seen: Position, generation| {

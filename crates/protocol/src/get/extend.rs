@@ -28,7 +28,7 @@ impl GetMachine {
         self.plan.extension.map(|extension| extension.now)
     }
 
-    /// The replicas that lack a later expiry which another replica has stored.
+    /// The replicas that have not stored the extended expiry. Empty unless at least one replica has stored it.
     pub fn missed_extension(&self) -> Vec<NodeIndex> {
         let holds = ReplicaState::Holds { digest: self.digest };
         if self.extended_before.is_none() || !self.states.contains(&holds) {

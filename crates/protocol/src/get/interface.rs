@@ -156,7 +156,8 @@ pub enum GetEffect {
         /// The reason for the read.
         reason: ReadReason,
     },
-    /// Request budget for speculative reads, and report `Granted` if it is available. Otherwise the request is repeated later.
+    /// Ask for budget for speculative reads, and report `Granted` if there is enough. Without a grant, the machine asks again
+    /// later.
     Speculate {
         /// Replicas whose answers are late.
         overdue: Vec<NodeIndex>,
@@ -187,7 +188,8 @@ pub enum ReadReason {
     Needed,
     /// Another read is overdue.
     Speculative,
-    /// The get is late, and reads every replica that helps, whatever the budget of speculative reads.
+    /// A third of the get's time has passed, so it reads every replica that helps meet the level, ignoring the speculation
+    /// budget.
     Late,
     /// The replicas read for the consistency level are behind the session.
     Session,

@@ -91,7 +91,7 @@ impl GetMachine {
         }
     }
 
-    /// Reads every idle replica that would add to `counted`, once the get is late.
+    /// Once a third of the get's time has passed, reads every idle replica that would bring `counted` closer to the level.
     pub(super) fn read_all_if_late(
         &mut self,
         now: MonoTime,

@@ -12,7 +12,7 @@ pub enum Contact {
     Direct,
     /// The peer does not respond, but another, responsive peer reports hearing it.
     Indirect,
-    /// No sign of isolation.
+    /// The peer gives no evidence that this node is isolated.
     None,
 }
 

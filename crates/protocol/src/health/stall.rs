@@ -7,16 +7,16 @@ use std::time::Duration;
 /// The time between samples.
 pub const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Samples without a completed operation that start a stall: one default request deadline.
+/// A disk is stalled after this many samples in which no pending operation completes: 1 s, the default request deadline.
 const STALL_SAMPLES: u32 = 10;
 
-/// Samples without a completed operation that prolong a stall, so that a very slow disk does not flap.
+/// While a disk is stalled, this many samples without a completion prolong the stall, so that a very slow disk does not flap.
 const SLOW_SAMPLES: u32 = 3;
 
-/// Samples without a slow operation that end a stall.
+/// A stall ends after this many samples without a slow operation.
 const RECOVERY_SAMPLES: u32 = 15;
 
-/// The length of a stall that counts as hung. A single pause of about a second does not reach it.
+/// A disk counts as hung once a stall has lasted this many samples. A single pause of about a second does not reach this.
 const HUNG_SAMPLES: u32 = 30;
 
 const _: () = assert!(SLOW_SAMPLES < STALL_SAMPLES && RECOVERY_SAMPLES < HUNG_SAMPLES);

@@ -11,12 +11,14 @@ use crate::limits::{KEYSPACES_MAX, RECORD_BYTES_MAX_CEILING, REPLICATION_FACTOR_
 use crate::topology::problem::{Problems, fix_for_unknown};
 use crate::topology::{Dc, Factors, Refusal, Topology};
 
-/// The limit on all encoded definitions: a 1 MiB message, less 1,024 nodes with the longest names and addresses.
+/// The maximum encoded size of all keyspace definitions. It leaves room in a 1 MiB message for 1,024 nodes with the longest names
+/// and addresses.
 const DEFINITIONS_BYTES_MAX: usize = 600 << 10;
 
 /// The encoded size of a definition without its name and datacenters.
 const DEFINITION_BYTES: usize = 53;
-/// The length prefix of a datacenter name, and its factor.
+/// The encoded size of one replication factor, excluding the datacenter's name: 8 bytes for the name's length, and 1 for the
+/// factor.
 const FACTOR_BYTES: usize = 9;
 
 impl KeyspaceMap {

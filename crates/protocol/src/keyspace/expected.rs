@@ -16,7 +16,7 @@ pub struct ExpectedKeyspace {
 }
 
 impl ExpectedKeyspace {
-    /// The expectation that `keyspace` meets.
+    /// Takes the ID and the conflict mode of `keyspace`.
     pub fn of(keyspace: &Keyspace) -> Self {
         Self { id: keyspace.id, conflict: keyspace.conflict }
     }

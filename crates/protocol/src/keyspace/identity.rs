@@ -15,7 +15,7 @@ use crate::limits::NAME_BYTES_MAX;
 use crate::token::Grouping;
 use crate::topology::digest::Canonical;
 
-/// Part of every derived id.
+/// A constant that is hashed into every derived keyspace id. Changing it would change all of them.
 const GENERATION: u64 = 0;
 
 /// The length of an alias's suffix: a dot and eight hexadecimal digits.

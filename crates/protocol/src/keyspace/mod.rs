@@ -159,7 +159,7 @@ impl Keyspace {
         }
     }
 
-    /// The current settings. The extended ones are in a node's topology only.
+    /// The current settings. Those other than the TTL and the size limit are available only in a node's topology, not a client's.
     #[doc(hidden)]
     pub fn settings(&self, topology: &Topology) -> KeyspaceSettings {
         KeyspaceSettings {

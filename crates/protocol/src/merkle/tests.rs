@@ -34,7 +34,7 @@ fn leaves_tile_every_partition() {
     }
 }
 
-/// Stored nowhere, but compared between versions of the binary. Computed with the reference library of xxHash.
+/// Nodes of different releases compare these hashes, so they must not change. The values are from the xxHash reference library.
 #[test]
 fn golden_hashes() {
     let mut hasher = LeafHasher::default();

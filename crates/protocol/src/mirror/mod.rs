@@ -24,7 +24,7 @@ mod tests;
 /// The approximate memory of a key or a value besides its bytes.
 const OVERHEAD_BYTES: usize = 128;
 
-/// Limits an idle mirror to 20 requests per second, whatever its staleness bound.
+/// The shortest long poll. It limits an idle mirror to 20 requests per second, whatever its staleness bound.
 const WAIT_MIN: Duration = Duration::from_millis(50);
 
 /// The time to replace a dead coordinator: up to 5 s until its request fails, and 3 s for a pass without it.
@@ -91,8 +91,8 @@ impl Mirror {
         &self.start
     }
 
-    /// How long the next request may wait for a change. The age spans two requests. A third of `max_staleness` is left for delays,
-    /// and if possible enough for a failover.
+    /// How long the next long poll may wait for a change. The copy can become as old as two polls, so each gets at most a third
+    /// of `max_staleness`. The rest is left for delays and, if possible, for a failover.
     pub fn wait(&self, now: MonoTime, max_staleness: Duration) -> Duration {
         if self.loading.is_some() || self.pass_sent.is_some() {
             return Duration::ZERO;
@@ -195,7 +195,7 @@ impl Contents {
         self.bytes =
             Some(self.bytes_with(&changes)).filter(|bytes| *bytes <= bytes_max).ok_or(TooLarge)?;
         for (key, state) in changes {
-            // Inserting alone would keep the old key's allocation too.
+            // Remove the entry first, because `insert` would keep the old key and its allocation.
             self.states.remove(&key);
             if !state.values.is_empty() {
                 self.states.insert(key, state);

@@ -52,7 +52,7 @@ fn age_counts_from_the_first_request_of_the_last_complete_pass() {
     mirror.on_page(partial(&[value("a", None)]), at(1), at(4)).unwrap();
     assert!(mirror.view(at(4), Duration::MAX).is_none());
     mirror.on_page(last(&[]), at(5), at(6)).unwrap();
-    // A write at second 2 may be missing.
+    // The pass began at second 1 and may have missed later writes, so at second 6 the copy is 5 s old.
     assert!(mirror.view(at(6), SECOND * 3).is_none());
     assert!(mirror.view(at(6), SECOND * 5).is_some());
     mirror.on_page(partial(&[]), at(7), at(8)).unwrap();

@@ -2,10 +2,10 @@
 
 #![expect(clippy::indexing_slicing, reason = "callers stay within the size that they asked for")]
 
-/// The numbers in one word of a mask.
+/// How many set members (bits) fit in one word of a mask.
 const WORD_BITS: usize = u64::BITS as usize;
 
-/// Numbered sets in one allocation.
+/// An array of equally sized bit sets, stored in one allocation.
 #[derive(Clone)]
 pub(super) struct Sets {
     words: Vec<u64>,

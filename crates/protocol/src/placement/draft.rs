@@ -27,21 +27,24 @@ use crate::ids::{Name, NodeIndex};
 use crate::limits::REPLICATION_FACTOR_MAX;
 use crate::token::{Partition, Partitions};
 
-/// Keeps products of weights within u64 (`target.rs`); far above 1 000.00 in hundredths.
+/// The cap on a node's weight, in hundredths. It is far above a weight of 1,000, and keeps the products in `target.rs` within
+/// u64.
 const WEIGHT_MAX: u32 = 1 << 24;
 
 /// How many nodes a partition initially considers besides its current owners, under [`Rule::Shortlist`].
 const BREADTH: usize = 32;
 
-/// Above every result of `Draft::rank`, which has 64 bits of hash and 16 of position.
+/// A sentinel that is greater than every result of `Draft::rank`, which has 64 bits of hash and 16 of position.
 const UNLISTED: Rank = 1 << 80;
 
 /// Which of the valid tables to compute.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Rule {
-    /// A partition chooses among its owners and the first nodes in its hash order: `BREADTH`, times four until that is enough.
+    /// A partition chooses among its current owners and the first `BREADTH` nodes in its hash order. That number is quadrupled
+    /// until all replicas can be placed.
     Shortlist(Handing),
-    /// A partition chooses among all nodes, and first places change in rows that move anyway, where possible.
+    /// A partition chooses among all nodes. Where possible, the first replica changes only in partitions whose owners change
+    /// anyway.
     FewestChanges,
 }
 
@@ -132,7 +135,7 @@ impl Draft {
         targets.into_iter().map(|target| u32::try_from(target).unwrap_or(u32::MAX)).collect()
     }
 
-    /// In how many rows a node with this load may be first.
+    /// The maximum number of partitions in which a node that holds `load` replicas may be the first replica.
     pub(super) fn first_places_max(&self, load: u32) -> u32 {
         load.div_ceil(u32::from(self.replication_factor_u8().max(1)))
     }
@@ -233,7 +236,7 @@ impl Draft {
             flow.offer_all();
             return Some(vec![UNLISTED; partitions.len()]);
         }
-        // With this margin, a partition rarely finds too few nodes and has to rank them all.
+        // Preselect about 1.5 times `breadth` nodes by hash, so that a partition rarely finds too few and has to rank all nodes.
         let limits = self.hash_limits(breadth + breadth / 2);
         let mut last_listed = Vec::with_capacity(partitions.len());
         let mut ranked = Vec::new();

@@ -27,7 +27,8 @@
 
 use super::bits::{self, Sets};
 
-/// A node by its position in the sorted candidates. Where a step starts, the position after the last node is the source.
+/// A node, identified by its position in the sorted candidates. In `Step::from`, the position after the last node stands for the
+/// source of the flow network.
 pub(super) type Member = usize;
 
 /// A row's preference between equally good nodes: lowest first, and distinct within the row.
@@ -36,13 +37,14 @@ pub(super) type Rank = u128;
 /// The cost of a path times `COST_UNIT`, plus its number of edges.
 type Distance = i64;
 
-/// More than the edges of any path, which has at most four for each of 2^16 nodes.
+/// The distance of one unit of cost. It exceeds the edge count of any path (at most 4 for each of 2^16 nodes), so the edge count
+/// only breaks ties between paths of equal cost.
 const COST_UNIT: Distance = 1 << 20;
 
 /// The possible costs of a step: the new node's cost minus the replaced node's.
 const STEP_COSTS: [Distance; 3] = [-COST_UNIT, 0, COST_UNIT];
 
-/// For each of `STEP_COSTS` and each start of a step, the nodes where it can end.
+/// Adjacency sets, indexed by the position in `STEP_COSTS` and then by node: the nodes that can replace that node at that cost.
 type Successors = [Sets; 3];
 
 /// Partly filled rows, and the rules for filling them.
@@ -58,9 +60,10 @@ pub(super) struct Flow {
     /// By row: the nodes of capped racks that have reached the cap.
     blocked: Sets,
     rack_cap: usize,
-    /// By node and for the source: its rack, if that is capped.
+    /// The rack of each node, if that rack has more nodes than `rack_cap`. The extra last entry is for the flow's source.
     racks: Vec<Option<usize>>,
-    /// By node and for the source: the nodes of its rack, if that is capped.
+    /// For each node whose rack has more nodes than `rack_cap`, all nodes of that rack. The extra last set is for the flow's
+    /// source.
     rack_mates: Sets,
 }
 
@@ -76,7 +79,7 @@ struct Step {
 struct Phase {
     /// The steps of shortest paths.
     successors: Successors,
-    /// By node and for the source: the rows still to try, last one first.
+    /// For each node, and for the flow's source, the rows in which a step has yet to be tried. Rows are taken from the end.
     untried: Vec<Vec<usize>>,
     /// The nodes that may still lead to the sink.
     alive: Vec<u64>,
@@ -214,7 +217,7 @@ impl Flow {
         Some(Phase { successors, untried, alive: bits::full(nodes), ends: bits::full(nodes) })
     }
 
-    /// The nodes that can replace `from` in `row`, word by word: the free ones and the others.
+    /// The nodes that can replace `from` in `row`, as pairs of bit mask words: (nodes of cost 0, nodes of cost 1).
     fn ends(&self, from: Member, row: usize) -> impl Iterator<Item = (u64, u64)> {
         let racks = self.blocked.get(row).iter().zip(self.rack_mates.get(from));
         let offers = self.offered.get(row).iter().zip(self.free.get(row));
@@ -224,7 +227,7 @@ impl Flow {
         })
     }
 
-    /// The position in `STEP_COSTS` of replacing `from` by a free node. Other nodes have the next position.
+    /// The index in `STEP_COSTS` for replacing `from` by a node of cost 0. For a node of cost 1, the index is one higher.
     fn free_step(&self, from: Member, row: usize) -> usize {
         usize::from(from == self.source() || bits::contains(self.free.get(row), from))
     }
@@ -265,7 +268,8 @@ impl Flow {
         }
     }
 
-    /// The number of edges in a step. Within a capped rack it passes only (row, rack).
+    /// The number of edges that a step takes in the flow network (see the module header). A step within one capped rack takes
+    /// only two, because it passes through the (row, rack) vertex alone.
     fn edges(&self, from: Member, to: Member) -> Distance {
         match (self.racks[from], self.racks[to]) {
             (from, to) if from == to => 2,
@@ -347,7 +351,7 @@ impl<F: Fn(usize, Member) -> Rank> Ranking<F> {
     /// Nodes are tried by rank, but those of a capped rack come together, at the lowest rank that was offered from that rack. The
     /// capped rack of `from` comes last.
     fn best(&mut self, flow: &Flow, from: Member, row: usize, ends: &[u64]) -> Member {
-        // A single node wins whatever the cached ranks are.
+        // Compute this row's ranks only if there are several candidates. A single one is chosen whatever ranks are cached.
         if self.row != Some(row) && ends.iter().map(|word| word.count_ones()).sum::<u32>() > 1 {
             self.load(flow, row);
         }

@@ -99,7 +99,8 @@ impl Racks {
         Self { members, limits, wanted }
     }
 
-    /// Which racks are full. A rack that overflows at one level also overflows at the final one, which is higher.
+    /// Finds the racks whose proportional share reaches their limit. Capping one rack only raises the shares of the others, so a
+    /// rack that is found full stays full.
     fn find_full(&self, nodes: &[Weighted], partitions: u64) -> Vec<bool> {
         let mut full = vec![false; self.members.len()];
         loop {
@@ -117,7 +118,8 @@ impl Racks {
         }
     }
 
-    /// Pours over the nodes of all open racks; nodes of full racks get 0 here.
+    /// Distributes the replicas that the `full` racks do not take among the other racks' nodes, by weight. Nodes of full racks
+    /// get 0.
     fn pour_open(&self, nodes: &[Weighted], partitions: u64, full: &[bool]) -> Shares {
         let taken: u64 = self.limits.iter().zip(full).map(|(l, &full)| l * u64::from(full)).sum();
         let open: Vec<usize> =

@@ -38,7 +38,7 @@ fn cap_of(nodes: &[Candidate], replication_factor: usize) -> usize {
         .unwrap()
 }
 
-/// Distinct nodes, the rack rule, targets met, first places spread: on every table that a test computes.
+/// Checks the invariants of a table: distinct nodes per row, the rack cap, the nodes' targets, and balanced first replicas.
 fn check(nodes: &[Candidate], table: &Table, previous: Option<&Table>) {
     let replication_factor = usize::from(table.replication_factor());
     let cap = cap_of(nodes, replication_factor);
@@ -97,7 +97,7 @@ fn movement_bound(nodes: &[Candidate], replication_factor: u8, previous: &Table)
     u32::try_from(gaps + displaced).unwrap()
 }
 
-/// Moves of the next table, which is checked, and their bound.
+/// Computes and checks the table after `previous`. Returns the number of moved replicas, and the lower bound for that number.
 fn checked_moves(nodes: &[Candidate], replication_factor: u8, previous: &Table) -> (u32, u32) {
     let table = assign(nodes, previous.partitions(), replication_factor, Some(previous));
     check(nodes, &table, Some(previous));
@@ -135,12 +135,12 @@ fn no_nodes() {
     assert!(table.row(Partition(8)).is_empty(), "no such partition");
 }
 
-/// Shares by hand: (racks and capacities, RF, partitions) → targets.
+/// Each row has the nodes as (rack, capacity), the replication factor, the partition count, and the expected replicas per node.
 #[test]
 fn targets_by_hand() {
     type Row = (&'static [(u8, u32)], u8, u32, &'static [u32]);
     let rows: [Row; 8] = [
-        // Equal nodes, one rack: 256 × 3 / 4.
+        // Four equal nodes in one rack share 256 partitions × 3 replicas evenly.
         (&[(0, 1), (0, 1), (0, 1), (0, 1)], 3, 256, &[192, 192, 192, 192]),
         // By capacity 1:1:2 at RF 1.
         (&[(0, 1), (0, 1), (0, 2)], 1, 64, &[16, 16, 32]),
@@ -289,7 +289,8 @@ fn a_grown_table_scatters() {
     }
 }
 
-/// With 50 nodes, rounding takes more first places from the new node's rack than the node may have.
+/// With 50 nodes, two rows are reordered without a move: due to rounding, the other nodes of the new node's rack must give up the
+/// first position in more rows than the new node may take.
 #[test]
 fn replanning_for_a_new_node_reorders_few_other_rows() {
     for (count, reordered) in [(6, 0), (12, 0), (50, 2)] {
@@ -353,7 +354,7 @@ fn released_tables_never_change() {
     assert_eq!((together, history_hash(scattered)), (0xbd71_31cd_5ca1_e7d7, 0x7100_e766_f9da_2ea0));
 }
 
-/// A different result needs a new cluster version.
+/// All nodes must compute the same tables, so a change of this hash needs a new cluster version.
 #[test]
 fn replanned_tables_never_change() {
     assert_eq!(history_hash(replan), 0x04a0_edf3_825f_cc18);
@@ -384,7 +385,7 @@ fn partitions_choose_among_some_of_many_nodes() {
     }
 }
 
-/// All tables of a tiny datacenter, to know the true optimum.
+/// Enumerates all tables of a tiny datacenter to find the true minimum number of moves.
 #[test]
 fn movement_is_the_least_possible() {
     let nodes = candidates(&[(0, 1), (0, 1), (1, 1), (1, 1)]);
@@ -460,7 +461,7 @@ proptest! {
         prop_assert_eq!(replan(fewer, rf, &table), replan(&fewer_shuffled, rf, &table));
     }
 
-    /// One change to a datacenter of equal nodes in equal racks: the usual case, within 10 %.
+    /// After one change to a datacenter of equal nodes and racks, the number of moves is within 10% of the lower bound.
     #[test]
     #[ignore = "slow"]
     fn one_change_moves_little(

@@ -8,7 +8,8 @@ use super::{Batch, Origin, Recipient};
 use crate::ids::{KeyspaceId, NodeIndex};
 use crate::mutants::{Mutant, seeded_bug};
 
-/// The processes of one node whose positions are remembered. A relayed batch can outlive its process, but only by seconds.
+/// For how many of a peer's latest processes the stream position is kept. A relayed batch can arrive after its sender has
+/// restarted, but only seconds later.
 const BOOTS_MAX: usize = 8;
 
 /// This node's position in every stream.

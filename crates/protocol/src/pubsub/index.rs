@@ -1,6 +1,6 @@
 //! The interest (subscriber counts) of all peers, indexed by topic, so that a publish looks only at the nodes with subscribers.
 //!
-//! Invariant: the index has exactly the counts of the copies.
+//! Invariant: the index by topic has exactly the same counts as the per-peer copies.
 
 use std::collections::BTreeMap;
 

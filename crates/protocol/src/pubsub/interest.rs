@@ -128,7 +128,7 @@ impl Interest {
         }
         match update.base {
             _ if update.version <= self.version => return true,
-            // Counts are absolute, so a delta may repeat changes that the copy has.
+            // Reject a delta only if it would leave a gap. An overlap is harmless, because the counts are absolute values.
             Some(base) if base > self.version => return false,
             Some(_) => {}
             None => self.counts.clear(),

@@ -13,7 +13,7 @@ use super::Publication;
 use crate::ids::{KeyspaceId, NodeIndex};
 use crate::wire::{Effect, Method, Rule};
 
-/// Batches in flight: one every 5 ms at a round trip of 160 ms.
+/// The maximum number of batches in flight. At a round trip of 160 ms, this allows one batch every 5 ms.
 pub const BATCHES_IN_FLIGHT_MAX: u32 = 32;
 
 /// No batch is formed while this many bytes are in flight: 25 MiB/s at a round trip of 160 ms.

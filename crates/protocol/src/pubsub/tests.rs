@@ -177,7 +177,8 @@ struct Model {
 }
 
 impl Model {
-    /// Node 1 has an older release.
+    /// Restarts a peer with empty state. Node 1 models an older release, so it joins no relay group and is always called
+    /// directly.
     fn restart(&mut self, node: NodeIndex) {
         self.peers.remove(&node);
         self.peers.entry(node).or_default().on_connected(ORIGIN.node, BOOT);

@@ -10,7 +10,7 @@ use crate::limits::KEY_BYTES_MAX;
 use crate::redis::glob_matches;
 use crate::wire::Invalid;
 
-/// The longest channel name or pattern. Matching takes the product of both lengths.
+/// The longest channel name or pattern. It bounds the time to match them, which is proportional to the product of their lengths.
 const NAME_BYTES_MAX: usize = KEY_BYTES_MAX;
 
 /// The largest message: a quarter of the replication queue to another datacenter.

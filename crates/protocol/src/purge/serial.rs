@@ -34,7 +34,8 @@ impl PurgeFrontier {
         accepted.map_or(Trimmed::Nothing, |_| Trimmed::Some)
     }
 
-    /// Drops a cell of an ended term if `own` has no cell: whatever replaced it was purged.
+    /// Drops the cell of `incoming` if this frontier covers its term and the local record `own` has no cell. Such a cell is
+    /// stale: the write that replaced it has been purged. Returns the dropped dots.
     pub(super) fn strip_serial(&self, incoming: &mut Record, own: &Record) -> Vec<Dot> {
         if own.accepted().is_some()
             || !self.concerns(incoming)

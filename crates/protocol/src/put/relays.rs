@@ -37,7 +37,7 @@ pub(super) struct Relay {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Transit {
-    /// The connection has no receipts.
+    /// The peer runs an older release that sends no delivery receipts, so the copy's progress is unknown.
     Untracked,
     Moving {
         queued: MonoTime,
@@ -93,8 +93,8 @@ impl PutMachine {
         }
     }
 
-    /// The replicas to probe: those of datacenters where the client waits for an overdue copy. If the deadline leaves no time for
-    /// that, they are probed from the start.
+    /// The replicas to probe for liveness: those of datacenters where the client waits for an overdue copy. If the deadline is
+    /// too short to wait until the copy is overdue, they are probed from the start.
     pub fn to_probe(&self, now: MonoTime) -> Vec<NodeIndex> {
         let timeout = self.plan.rerelay_after;
         let is_overdue = |relay: &&Relay| match relay.transit {

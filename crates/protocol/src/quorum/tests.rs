@@ -204,7 +204,8 @@ fn check_state(spec: &QuorumSpec, shape: &[u8], acked: &[u16], failed: &[u16]) {
         acked_more[index] += 1;
         left_then[index] -= 1;
         let then = distance(level, shape, local, &acked_more, &left_then);
-        // With all replicas alive the goal is one ack nearer; failures elsewhere never change what helps.
+        // The spec must want an ack exactly if it reduces the number of acks still needed. Failures of other replicas do not
+        // affect this.
         assert_eq!(spec.wants(&tally, dc(index)), then < least, "wants {index}: {}", what());
     }
 }

@@ -18,7 +18,7 @@ use crate::wire::{ErrorCode, Failure, Invalid};
 pub use sample::{Sample, SampleKey};
 pub use totals::{Collector, Share, SizeCursor, SizeTable, SizeUpdate};
 
-/// Status warns from this share of the quota.
+/// `atoll status` warns once a keyspace has used this percentage of its quota.
 pub const WARNING_PERCENT: u8 = 80;
 
 /// How the Redis error of a full keyspace starts.
@@ -27,7 +27,7 @@ pub const REDIS_ERROR: &str = "OOM storage quota exceeded";
 /// A full keyspace reopens below this share of its quota, so that estimation noise does not open and close it.
 const REOPEN_PERCENT: u8 = 95;
 
-/// The longest value that counts as a lease.
+/// A full keyspace still accepts lease renewals. A conditional put with a TTL counts as one if its value has at most this size.
 const LEASE_BYTES_MAX: usize = 1_024;
 
 /// Whether `bytes` are at least `percent` of `quota`.
@@ -44,7 +44,7 @@ pub fn is_full(bytes: u64, quota: u64, full_at: Option<u64>) -> bool {
 pub fn refuses(change: &Change, value_bytes: usize) -> bool {
     match (change.action, change.condition) {
         (Action::Read | Action::Delete | Action::Touch(_), _) => false,
-        // A lease renewal. It cannot add a key.
+        // A put with a TTL and a version condition cannot add a key. Accept it if it is small enough to be a lease renewal.
         (Action::Put(Some(_)), Precondition::Version(_)) => value_bytes > LEASE_BYTES_MAX,
         _ => true,
     }

@@ -10,13 +10,13 @@ use std::collections::BTreeMap;
 
 use crate::token::Token;
 
-/// Added to the size for the probability, so that small records are sampled often enough to be counted.
+/// Added to a record's size when its sampling probability is computed, so that small records are sampled often enough.
 const BIAS_BYTES: u64 = 256;
 
-/// One entry for 64 GiB.
+/// The highest sampling level. At this level the sample keeps about one entry per 2^36 bytes (64 GiB) of data.
 const LEVEL_MAX: u8 = 36;
 
-/// The fixed-point unit of weights.
+/// The fixed-point scale of an entry's weight, which is the number of records that the entry represents.
 const UNIT: u64 = 1_024;
 
 /// A record's token, and a hash of its whole key that clients cannot predict.
@@ -40,7 +40,7 @@ struct Entry {
     bytes: u32,
     level: u8,
     revision: u64,
-    /// The stored key, while `bytes` is only presumed.
+    /// The stored key to look up, as long as `bytes` has not been verified against the stored record.
     unverified: Option<Box<[u8]>>,
 }
 
@@ -121,7 +121,7 @@ impl Sample {
         self.revision += 1;
     }
 
-    /// The bytes and the number of the records with a token that `counts`.
+    /// Estimates the total bytes and the number of the records whose token satisfies `counts`.
     pub fn estimate(&self, counts: impl Fn(Token) -> bool) -> (u64, u64) {
         let (mut bytes, mut keys): (u64, u64) = (0, 0);
         for (key, entry) in &self.entries {
@@ -134,7 +134,8 @@ impl Sample {
         (bytes / UNIT, keys / UNIT)
     }
 
-    /// Spares most writes to a large keyspace the search: even the largest record would not be selected with this key.
+    /// A fast filter that saves most writes to a large keyspace a map lookup. It returns false if a key with this hash would not
+    /// be sampled even with the largest record seen so far.
     fn may_contain(&self, (_, hash): SampleKey) -> bool {
         hash % (1_u64 << self.level) < u64::from(self.bytes_max) + BIAS_BYTES
     }
@@ -157,7 +158,7 @@ impl Entry {
         u64::from(self.bytes) + BIAS_BYTES
     }
 
-    /// An entry that is selected at one level is also selected at all lower ones.
+    /// Whether a record with this hash is sampled at the entry's level. If it is, it is also sampled at all lower levels.
     fn is_selected(&self, (_, hash): SampleKey) -> bool {
         hash % (1_u64 << self.level) < self.biased_bytes()
     }

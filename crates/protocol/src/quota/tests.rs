@@ -20,7 +20,7 @@ fn key(number: u64) -> SampleKey {
 #[test]
 fn a_large_keyspace_is_estimated_and_is_exact_again_once_it_was_emptied() {
     let mut sample = Sample::default();
-    // Half of the bytes are in one of 1,000 records.
+    // Every 1,000th record is large, and these records hold half of all bytes.
     let size = |number: u64| if number.is_multiple_of(1_000) { 100_100 } else { 100 };
     for number in (0..30_000).chain(0..10_000) {
         sample.set(key(number), size(number), None, CAPACITY);

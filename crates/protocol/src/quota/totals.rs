@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{DcIndex, KeyspaceId, NodeIndex};
 use crate::token::Partitions;
 
-/// What some partitions hold of a keyspace.
+/// The amount of a keyspace's data in a set of partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Share {
@@ -144,7 +144,8 @@ impl Collector {
             }
         }
         let one_copy = |sum: Share| {
-            // Less than one copy is not extrapolated: one large key group would be multiplied.
+            // If the reports cover less than one full copy, do not scale them up: that would multiply the size of a large key
+            // group.
             let owned = u128::from(sum.partitions.max(partitions));
             let scale = |value: u64| {
                 let scaled: u128 = (u128::from(value) * u128::from(partitions)).div_ceil(owned);

@@ -13,7 +13,8 @@ use crate::limits::SIBLINGS_MAX;
 use crate::time::WallTime;
 use crate::version::{Context, Timestamp};
 
-/// Timestamps that the backfill of one key can use: one per sibling, including retries.
+/// The number of timestamps that an ordinary write to a missing key leaves free below its own, so that concurrent backfills lose
+/// to it. A backfill needs one per sibling, including retries.
 const RESERVED: u64 = SIBLINGS_MAX as u64;
 
 impl Record {
@@ -32,7 +33,8 @@ impl Record {
         let mut latest = floor;
         for (dot, cell) in self.cells() {
             let is_harmless = if !cell.is_visible(WallTime::from_micros(purged.0)) {
-                // The replicas that were read may have purged this cell.
+                // An old deletion or expired value is no conflict, even if the context lacks it: the replicas read may have
+                // purged it.
                 cell.timestamp <= floor
             } else if has_siblings {
                 let is_retry = cell.body.typed_value() == body.typed_value()

@@ -80,14 +80,14 @@ impl Lineage {
         next.is_some_and(|seen| seen.incarnation == dot.incarnation)
     }
 
-    /// Version 3: the context alone.
+    /// Encodes only the causal context, which is version 3 of the lineage format.
     pub(super) fn encode_context(&self) -> Bytes {
         let mut out = Vec::with_capacity(8 + DOT_BYTES * self.seen.len());
         self.put_context(&mut out);
         out.into()
     }
 
-    /// Whether `encoded` has version 3.
+    /// Whether `encoded` consists only of a causal context, which is version 3 of the lineage format.
     pub(super) fn is_context(mut encoded: &[u8]) -> bool {
         let length = encoded.try_get_u64_le().map(|dots| dots.saturating_mul(DOT_BYTES as u64));
         length.is_ok_and(|length| length == encoded.len() as u64)
@@ -154,7 +154,7 @@ impl Lineage {
 }
 
 impl FieldOrigins {
-    /// The index of the field at `position`.
+    /// The index into `writes` for the field at `position`; `u32::MAX`, which means the cell itself, if none is stored.
     pub(crate) fn index(&self, position: usize) -> u32 {
         self.indices
             .as_chunks()

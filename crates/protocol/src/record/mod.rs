@@ -103,7 +103,7 @@ impl Record {
     pub fn apply_put(&mut self, dot: Dot, mut cell: Cell, context: &Context) {
         let is_tombstone = cell.body.is_deletion();
         assert!(!is_tombstone || cell.expires_at.is_none(), "a tombstone never expires");
-        // An expiry time of 0 would be encoded as "never".
+        // Raise an expiry time of 0 to 1 µs, because the encoding uses 0 for "never".
         cell.expires_at = cell.expires_at.map(|at| at.max(WallTime::from_micros(1)));
         assert!(dot.counter > self.counter_max(dot.incarnation), "a dot is minted once");
         assert!(!context.covers(dot), "a context cannot cover a dot that is being minted");

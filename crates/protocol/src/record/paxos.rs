@@ -16,7 +16,7 @@ use crate::keyspace::Conflict;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::version::{Dot, Timestamp};
 
-/// Proposers whose last round a cell remembers.
+/// The maximum number of proposers whose last accept round is stored with a cell.
 pub const ROUNDS_MAX: usize = 8;
 
 /// Bytes of the state without its rounds: a time, a promise and a count.

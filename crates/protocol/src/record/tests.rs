@@ -165,7 +165,7 @@ impl History {
         let blind = (Context::new(TOKEN), BTreeSet::new());
         let (context, covers) = session.map_or(blind, |session| self.sessions[session].clone());
         let replica = &mut self.replicas[index];
-        // Counters belong to a partition: other keys leave gaps.
+        // Skip some counter values, as writes to other keys of the partition would.
         replica.counter += 1 + replica.counter % 3;
         let record = &replica.held.record;
         let incarnation = record.actor_of(replica.incarnation, &context).unwrap();
@@ -203,7 +203,7 @@ impl History {
         }
     }
 
-    /// The events whose writes are alive for a holder of `held`, from the truth alone.
+    /// The writes that must be live in `held`, computed from the model's event history instead of the record.
     fn alive(&self, held: &Held) -> BTreeSet<usize> {
         let is_covered = |event: &usize| {
             held.received.iter().any(|&later| self.events[later].covers.contains(event))
@@ -211,7 +211,7 @@ impl History {
         held.received.iter().copied().filter(|event| !is_covered(event)).collect()
     }
 
-    /// The dots that must be alive for a holder of `held`, from the truth alone.
+    /// The dots that must be live in `held`, computed from the model's event history instead of the record.
     fn expected(&self, held: &Held) -> Vec<Dot> {
         let mut dots: Vec<Dot> = match self.conflict {
             Conflict::Siblings => {
@@ -290,7 +290,7 @@ proptest! {
         prop_assert_eq!(bytes.len(), 1, "converged to identical bytes");
     }
 
-    /// The same where most puts have no context, and so share incarnations in the end.
+    /// No write is lost even if most puts have no context, which eventually forces them to reuse incarnations.
     #[test]
     #[ignore = "slow"]
     fn blind_puts_lose_nothing_either(

@@ -154,7 +154,8 @@ impl CellBody {
         self.lineage().history.copy_of.is_some()
     }
 
-    /// Without a stored lineage, a cell has seen nothing and has written all of its fields.
+    /// Decodes the cell's merge metadata. A cell without any counts as having seen no other write and as having written all its
+    /// fields.
     pub(crate) fn lineage(&self) -> Lineage {
         match self {
             Self::Typed(typed) => Lineage::decode(typed.lineage.clone()).unwrap_or_default(),
@@ -210,8 +211,8 @@ impl TypedBody {
 }
 
 impl Record {
-    /// Whether the record has a typed cell other than a [native deletion](CellBody::deletion_of). Then its deleted and expired
-    /// siblings still decide what the others show.
+    /// Whether the record has a typed cell other than a [native deletion](CellBody::deletion_of). In such a record, deleted and
+    /// expired siblings still affect the merged value.
     pub fn is_typed(&self) -> bool {
         self.cells().any(
             |(_, cell)| matches!(&cell.body, CellBody::Typed(typed) if !typed.is_native_deletion()),

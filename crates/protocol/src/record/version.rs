@@ -55,7 +55,7 @@ impl Record {
 
     /// True if joining this record into the one of `version` would change nothing.
     pub fn is_covered_by(&self, version: &RecordVersion) -> bool {
-        // A version does not have terms, so a serial record that differs is always sent.
+        // A `RecordVersion` omits the Paxos terms, so it never covers a serial record.
         if self.conflict != version.conflict || self.is_serial() {
             return false;
         }

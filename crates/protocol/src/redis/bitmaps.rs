@@ -159,7 +159,7 @@ impl Field {
         self.wrap(self.bits().fold(0, |value, offset| value << 1 | i128::from(bit(bytes, offset))))
     }
 
-    /// Returns what was stored.
+    /// Writes `value` to this bit field. Returns the stored value after overflow handling, or `None` if the write was refused.
     fn write(self, bytes: &mut [u8], value: i128, overflow: Overflow) -> Option<i128> {
         let stored = match overflow {
             Overflow::Wrap => self.wrap(value),
@@ -221,7 +221,7 @@ fn parse_offset(text: &[u8], scale: usize) -> Outcome<usize> {
         .ok_or_else(|| Reply::error("bit offset is not an integer or out of range"))
 }
 
-/// The bits per position of a range.
+/// Parses the `BYTE` or `BIT` option, and returns the number of bits in that unit.
 fn parse_unit(word: Option<&Bytes>) -> Outcome<usize> {
     match word.map(|word| word.to_ascii_lowercase()).as_deref() {
         None | Some(b"byte") => Ok(8),

@@ -104,7 +104,8 @@ impl CacheCommand {
             }
             Err(status) => {
                 assert_eq!(key.stamp(), before, "a failed command writes nothing");
-                // As in memcached: a client must not go on reading the value that it meant to replace.
+                // As in memcached, a `set` that is too large deletes the old value, so that clients do not keep reading stale
+                // data.
                 if let (ItemStatus::TooLarge, CacheAction::Store(StoreMode::Set, ..), None) =
                     (status, &self.action, self.cas)
                 {

@@ -38,13 +38,13 @@ pub enum KeyPositions {
 /// Which arguments are keys. Unless the command is split, they must all be the same key.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum KeyArguments {
-    /// The first N.
+    /// The first N arguments are keys.
     Leading(usize),
-    /// Every Nth.
+    /// Every Nth argument is a key.
     Every(usize),
     /// The first argument gives the count.
     Counted,
-    /// Every Nth, and a gateway sends one command for each.
+    /// Every Nth argument is a key, and the gateway sends a separate command for each key.
     Split(usize),
 }
 
@@ -89,7 +89,7 @@ impl Command {
             KeyArguments::Split(step) => return words.len() == 1 + step,
             KeyArguments::Leading(count) => (1, count),
             KeyArguments::Every(step) => (step, usize::MAX),
-            // The command itself reports an invalid number.
+            // An invalid key count is treated as 0 here, so that the command itself reports the error.
             KeyArguments::Counted => {
                 let count = words.get(1).and_then(|count| number::parse(count));
                 let others = usize::from(self.arity.unsigned_abs()) - 1;

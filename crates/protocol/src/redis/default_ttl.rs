@@ -7,12 +7,12 @@ use crate::time::WallTime;
 
 const LAST_MICROSECOND: u64 = 999;
 
-/// `at` as a default expiry, in the same millisecond.
+/// Marks the expiry `at` as coming from the default TTL, by moving it to the last microsecond of its millisecond.
 pub(super) fn as_default(at: WallTime) -> WallTime {
     WallTime::from_micros((at.as_micros() / 1_000 * 1_000).saturating_add(LAST_MICROSECOND))
 }
 
-/// `at` as the expiry of a native client, which is at most a microsecond later.
+/// Marks the expiry `at` as set by a client, by adding a microsecond if it would otherwise look like a default expiry.
 pub(crate) fn as_explicit(at: WallTime) -> WallTime {
     let explicit = WallTime::from_micros(at.as_micros() + u64::from(is_default(at)));
     debug_assert!(!is_default(explicit), "the two kinds are distinct");

@@ -9,7 +9,7 @@ use super::reply::Outcome;
 use super::{Key, Reply, number};
 use crate::record::ValueType;
 
-/// The most elements that a negative count may draw: 40 MiB of replies.
+/// The most elements that `SRANDMEMBER` and similar commands return for a negative count. Such a reply takes 40 MiB.
 const DRAWS_MAX: usize = 1 << 20;
 
 /// Two inclusive positions; negative ones count from the end.

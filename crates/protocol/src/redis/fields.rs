@@ -153,16 +153,18 @@ impl Layer {
     }
 }
 
-/// The least expiry of a layer that is part of the key's latest lifetime: for current layers, and for carried ones.
+/// Returns the earliest expiry that a layer can have and still belong to the key's latest lifetime: first for the siblings'
+/// current fields, then for the expired fields that they carry along.
 ///
-/// `layers` are sorted by descending expiry. A lifetime begins at a gap between them. A replica that has purged an expired cell
-/// writes without having seen it, but that write is later than the purge frontier, so it also leaves a gap.
+/// `layers` are sorted by descending expiry. A new lifetime begins where a layer expired before any of the later layers was
+/// written. A replica that has purged an expired cell writes without having seen it, but that write is later than the purge
+/// frontier, so it also begins a new lifetime.
 fn alive_until(layers: &[Layer]) -> [Option<WallTime>; 2] {
     debug_assert!(layers.is_sorted_by_key(|layer| Reverse(layer.end)));
     let mut current = None;
     let mut carried = None;
     let mut earliest = WallTime::MAX;
-    // A beginning after the end comes from a wrong clock, and proves no gap.
+    // A layer that was written after its own expiry shows a wrong clock, so its times cannot prove that the key had expired.
     let mut is_clock_wrong = false;
     for layer in layers {
         let overlaps = earliest < layer.end;

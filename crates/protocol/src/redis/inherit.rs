@@ -11,17 +11,19 @@ use crate::limits::RECORD_BYTES_MAX_CEILING;
 use crate::record::{ExpiredFields, FieldOrigins, INDEX_BYTES, ORIGIN_BYTES, Origin, ValueType};
 use crate::time::WallTime;
 
-/// How long expired fields are carried: the longest partition after which a renewal still restores them.
+/// How long new writes keep a copy of expired fields. A TTL renewal in another region restores these fields if the network
+/// partition between the regions lasts no longer than this.
 const CARRY_TIME_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
-/// The size of the fields that are carried from the latest expiry, with their origins. The cell must fit a piece of a record.
+/// The size limit for the most recently expired fields that a new cell keeps, including their origins. The cell must still fit in
+/// one piece of a record (`record/pieces.rs`).
 const LATEST_BYTES_MAX: usize = 2 * RECORD_BYTES_MAX_CEILING;
 
 /// The size limit for the fields of all earlier expiries together. It bounds the cost of a key that expires and is created again
 /// all the time.
 const EARLIER_BYTES_MAX: usize = 64 << 10;
 
-/// The index that means the new cell.
+/// The origin index of a field that is written by the new cell itself.
 const NEW_CELL: u32 = u32::MAX;
 
 impl MergedFields {
@@ -73,7 +75,8 @@ impl MergedFields {
     }
 }
 
-/// Copies the indices of unchanged fields run by run. `own` is the cell that `old` belongs to.
+/// Computes the field origins of `edited`: unchanged fields keep theirs from `old`, and the others originate in the new cell.
+/// `own` identifies the cell that `old` belongs to.
 fn inherit(
     old: &FieldOrigins,
     own: Option<Origin>,
@@ -108,7 +111,7 @@ fn inherit(
     }
     let mut hidden = old.hidden.clone();
     hidden.retain(|(field, ..)| !written.contains(field) && edited.position(field).is_some());
-    // Additions leave all writes in use, except for a cell that wrote no field.
+    // Drop the origins that no field refers to. If fields were only added, only the previous cell's own origin can be unused.
     if has_removed {
         writes = drop_unused(&writes, &mut indices, &mut hidden);
     } else if !indices

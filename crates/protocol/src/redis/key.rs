@@ -45,12 +45,13 @@ pub struct Key {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Written {
     Nothing,
-    /// These fields, where they are tracked. Others may have been removed.
+    /// These fields were written, and others may have been removed. The names are recorded only in an available database.
     Fields(ValueType, BTreeSet<Bytes>),
     Whole,
 }
 
-/// What `WATCH` compares: the version, and the expiry, which a touch changes and expiring clears.
+/// The version and the expiry of a key, which `WATCH` compares. The expiry is included to detect a touch or the value's
+/// expiration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stamp(u64, Option<WallTime>);
 
@@ -279,7 +280,7 @@ impl Key {
         assert!(self.exists() || self.expires_at.is_none(), "only a value expires");
     }
 
-    /// Sets the expiry as a write.
+    /// Sets the expiry like `touch`, but also raises the key's version.
     pub(super) fn expire(&mut self, expiry: Option<i64>) {
         self.touch(expiry);
         self.raise_version();
@@ -317,7 +318,8 @@ impl Key {
         }
     }
 
-    /// The error for a step that Redis would have run.
+    /// Records and returns the error for exceeding a limit that Redis does not have. It aborts the enclosing script or
+    /// transaction.
     pub(super) fn refuse(&mut self, message: impl Display) -> Reply {
         self.refusal.insert(Reply::error(message)).clone()
     }

@@ -191,7 +191,7 @@ fn position_of(list: &Collection, index: &[u8]) -> Outcome<Option<usize>> {
     Ok(range.next())
 }
 
-/// A negative count starts at the end.
+/// Splits a signed count into the end of the list to start from (the tail if it is negative) and its magnitude.
 fn directed(count: i64) -> (End, usize) {
     (
         if count < 0 { End::Last } else { End::First },

@@ -136,7 +136,7 @@ impl<'a> Merged<'a> {
         // A touch is lost to any write that replaces the cell. So write a copy of the value instead, if the format lets a merge
         // distinguish that copy from a new value.
         let touches = is_lww || version == LineageVersion::V1;
-        // Even a value that has expired here is deleted: another region may have renewed it.
+        // Skip a deletion only if no sibling holds data. Expired data counts, because another region may have renewed it.
         let is_deleted =
             |cell: &Cell| cell.body.is_deletion() && cell.body.lineage().history.expired.is_empty();
         match key.written() {
@@ -221,7 +221,7 @@ pub fn portable(record: &Record, now: WallTime) -> SmallVec<[(Dot, Cell); 1]> {
             };
             let hidden = values.filter(|(_, cell)| is_hidden(cell)).map(|(dot, cell)| {
                 let (timestamp, dot) = origin_of(dot, cell);
-                // A hidden string must not outlive the one that hides it.
+                // Cap the losing string's expiry at the winner's, or the loser would become visible when the winner expires.
                 let expires_at = cell.expires_at.into_iter().chain(shown.expires_at).min();
                 (dot, Cell { timestamp, expires_at, body: cell.body.clone() })
             });

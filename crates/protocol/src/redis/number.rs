@@ -54,7 +54,7 @@ pub(super) fn score_text(score: f64) -> Bytes {
 
 /// Parses a score that was validated when it was stored.
 pub(super) fn stored_score(text: &[u8]) -> f64 {
-    // Most scores are counts or timestamps, and 15 digits are exact.
+    // Fast path for integers, since most scores are counts or timestamps. An `f64` holds up to 15 digits exactly.
     if text.len() <= 15 && text.iter().all(u8::is_ascii_digit) {
         return text.iter().fold(0, |sum, digit| sum * 10 + i64::from(digit - b'0')) as f64;
     }

@@ -42,10 +42,10 @@ const NEVER_GROWING: &[&str] = &[
     "zremrangebyscore",
 ];
 
-/// The size of all replies in one round. Most of it is shared with the value.
+/// The limit on the total size of the replies in one round. Replies mostly share their memory with the stored value.
 const REPLY_BYTES_MAX: usize = 128 * RECORD_BYTES_MAX_CEILING;
 
-/// Replies below this size are never dropped: the error would be as long.
+/// Replies below this size are returned even beyond `REPLY_BYTES_MAX`, because an error in their place would be just as long.
 const SMALL_REPLY_BYTES: usize = 128;
 
 /// Steps that take effect together, with one reply.
@@ -53,11 +53,11 @@ const SMALL_REPLY_BYTES: usize = 128;
 pub enum Operation {
     /// One step.
     Single(Step),
-    /// The steps of an `EXEC`, which run only if the key still has the stamp.
+    /// The steps of an `EXEC`. With a `Stamp` from `WATCH`, they run only if the key has not changed since.
     Transaction(Option<Stamp>, Vec<Step>),
 }
 
-/// One function of a key.
+/// One command or script that runs on a single key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Step {
     /// A Redis command with its name and key.
@@ -285,7 +285,8 @@ impl Key {
         Ok(reply)
     }
 
-    /// Errors that Redis has too leave the other steps in effect. One of Atoll's own limits undoes them.
+    /// Runs the steps of an `EXEC`. As in Redis, a step that fails does not undo the others. But if a step exceeds a limit that
+    /// only Atoll has, the whole transaction is discarded.
     fn run_transaction(&mut self, steps: &[Step], engine: &dyn ScriptEngine) -> Outcome {
         let mut draft = self.clone();
         let mut replies = Vec::with_capacity(steps.len());

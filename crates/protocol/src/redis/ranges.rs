@@ -22,7 +22,7 @@ pub(super) enum By {
     Lex,
 }
 
-/// A member, or an end of all members.
+/// A bound of a lexicographic range: a member, or `-` or `+`, which sort before and after all members.
 #[derive(PartialEq, PartialOrd)]
 enum Lex<'a> {
     Least,
@@ -84,7 +84,7 @@ impl<'a> Bounds<'a> {
     }
 }
 
-/// The score and position of each member. These pairs compare as ranks do.
+/// The score and position of each member. Positions are in name order, so sorting these pairs gives Redis's rank order.
 pub(super) fn scores(set: &Collection) -> impl Iterator<Item = (f64, usize)> {
     set.iter().enumerate().map(|(position, [_, score])| (number::stored_score(score), position))
 }

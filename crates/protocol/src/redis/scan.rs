@@ -6,7 +6,7 @@ use super::reply::Outcome;
 use super::{Key, Reply, number};
 use crate::limits::KEY_BYTES_MAX;
 
-/// The longest pattern. Matching takes its length times that of the text.
+/// The longest `MATCH` pattern. It bounds the matching time, which is proportional to the pattern's length times the text's.
 const PATTERN_BYTES_MAX: usize = KEY_BYTES_MAX;
 
 /// A scan's cursor and options.
@@ -73,7 +73,7 @@ pub fn glob_matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
     pattern.iter().all(|byte| *byte == b'*')
 }
 
-/// The only page of a collection: all `entries` whose first element matches.
+/// Answers `HSCAN`, `SSCAN` or `ZSCAN` in a single page, with all `entries` whose first element matches the pattern.
 pub(super) fn scan_whole<const N: usize>(
     key: &Key,
     args: &[Bytes],

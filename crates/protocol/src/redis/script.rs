@@ -114,7 +114,7 @@ impl Script {
             self.call(&mut draft, words, right)
                 .unwrap_or_else(|refused| refusal.get_or_insert(refused).clone())
         });
-        // Redis would have run the rest, so half of the script must not stay.
+        // If Atoll refused a command that Redis would have run, discard all of the script's writes instead of applying only some.
         let result = result.and_then(|reply| refusal.map_or(Ok(reply), Err));
         let reply = result.inspect_err(|refusal| key.refusal = Some(refusal.clone()))?;
         assert!(

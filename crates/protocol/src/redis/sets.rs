@@ -47,7 +47,7 @@ pub(super) fn spop(key: &mut Key, args: &[Bytes]) -> Outcome {
     Ok(if args.is_empty() { members.pop().unwrap_or(Reply::Null) } else { Reply::Set(members) })
 }
 
-/// `others` can only repeat the key.
+/// `SDIFF`. Commands are limited to one key, so any `others` name that same key, and the difference is then empty.
 pub(super) fn sdiff(key: &mut Key, others: &[Bytes]) -> Outcome {
     if others.is_empty() {
         smembers(key, others)

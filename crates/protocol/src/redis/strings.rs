@@ -16,7 +16,7 @@ const REDIS_BYTES_MAX: usize = 512 << 20;
 /// The options of `SET` and `GETEX`.
 #[derive(Default)]
 struct Options<'a> {
-    /// `XX` or `NX`.
+    /// `Some(true)` for the option `XX`, and `Some(false)` for `NX`.
     must_exist: Option<bool>,
     returns_old: bool,
     ttl: Option<Ttl>,
@@ -169,7 +169,7 @@ pub(super) fn incrbyfloat(key: &mut Key, args: &[Bytes]) -> Outcome {
     get(key, &[])
 }
 
-/// `args` alternate values with repetitions of the key.
+/// `MSETNX` on a single key. Further key-value pairs in `args` can only repeat that key, so the last value is stored.
 pub(super) fn msetnx(key: &mut Key, args: &[Bytes]) -> Outcome {
     match args.last_chunk::<1>().filter(|_| args.len() % 2 == 1) {
         Some(value) => setnx(key, value),
@@ -210,7 +210,8 @@ pub(super) fn padded(key: &mut Key, length: usize) -> Outcome<Vec<u8>> {
     Ok(bytes)
 }
 
-/// A range of a string. Unlike in a list, an end before the beginning means the first position.
+/// Converts inclusive positions to a range within a string. Unlike for a list, a negative end that points before the start of the
+/// string is treated as position 0.
 pub(super) fn clamp(Positions(start, end): Positions, length: usize) -> Range<usize> {
     Positions(start, end.max(-i64::try_from(length).unwrap_or(i64::MAX))).within(length)
 }

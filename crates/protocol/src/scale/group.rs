@@ -10,7 +10,7 @@ use crate::mutants::{Mutant, seeded_bug};
 /// The percentage of the lead time available for copying data. New servers need the rest to start.
 const COPYING_PERCENT: u32 = 70;
 
-/// Scale-in tolerates one silent server in this many. A large datacenter is rarely without one.
+/// A scale-in may proceed if at most one in this many servers fails to report its load. A large datacenter usually has one.
 const SERVERS_PER_SILENT: usize = 40;
 
 /// The servers of a datacenter.

@@ -17,7 +17,8 @@ use crate::time::MonoTime;
 /// How long the capacity of the disks is remembered. It changes with the mix of requests.
 const REMEMBERED: Duration = Duration::from_hours(7 * 24);
 
-/// Servers stay while they use more than a third of that capacity, because one step may remove half of them.
+/// Scale-in is blocked while the request rate exceeds a third of the rate at which the disks were saturated, because one step may
+/// remove half of the servers.
 const SCALE_IN_DIVISOR: u64 = 3;
 
 /// What a datacenter's overloads have shown about its capacity.
@@ -41,7 +42,7 @@ impl Overloads {
         self.is_overloaded = !bottlenecks.is_empty();
         let at_disk =
             signals.iter().filter(|(node, _)| bottlenecks.get(*node) == Some(&Resource::Disk));
-        // A disk that serves nothing has failed.
+        // Ignore nodes that serve no requests: their disks have failed, and say nothing about saturation.
         let rates: Vec<u64> = at_disk.map(|(_, of)| of.served).filter(|rate| *rate > 0).collect();
         let is_saturated: bool = rates.len() > (servers / 2).max(1)
             || !rates.is_empty() && seeded_bug(Mutant::OneDiskScalesOut);
@@ -53,7 +54,8 @@ impl Overloads {
                 Some(Resource::Cpu) => {}
                 Some(Resource::Disk) if is_saturated => (of.processors, of.refused) = (SERVER, 0),
                 Some(_) => (of.refused, of.p99) = (0, Duration::ZERO),
-                // A short overload, a full queue or an older release.
+                // Refusals by a mostly idle node without a reported bottleneck do not count as demand. They come from a short
+                // overload, a full queue or an older release.
                 None if of.processors < LOAD_OF_IDLE => of.refused = 0,
                 None => {}
             }

@@ -22,7 +22,7 @@ const VERSION: u8 = 1;
 /// The size of the version, the query digest and the checksum.
 const HEAD_BYTES: usize = 1 + 8 + 8;
 
-/// Token, keyspace id, the longest key, and one more byte to point just past it.
+/// The maximum length of a resume position: a token (8 bytes), a keyspace id (8), the longest key, and one byte to point past it.
 const PLACE_BYTES_MAX: usize = 8 + 8 + KEY_BYTES_MAX + 1;
 
 /// The position at which a scan resumes.

@@ -43,7 +43,7 @@ impl KeyFilter {
     /// Whether `key` matches the filter.
     pub fn takes(&self, key: &[u8]) -> bool {
         let is_before_end = self.to.is_empty() || key < &self.to[..];
-        // `memcmp` is slow on the dangling pointer of an empty slice.
+        // Skip the comparison for empty bounds, because `memcmp` is slow on the dangling pointer of an empty slice.
         (self.prefix.is_empty() || key.starts_with(&self.prefix))
             && (self.from.is_empty() || key >= &self.from[..])
             && is_before_end

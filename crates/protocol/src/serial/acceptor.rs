@@ -29,7 +29,7 @@ pub struct Acceptor<'a> {
     pub stored: Option<&'a Record>,
     /// The state of its data directory.
     pub standing: ServingState,
-    /// Terms up to this time have ended.
+    /// Offers whose term (Paxos ballot) has a timestamp up to this one are rejected, because a purge has ended those terms.
     pub floor: Timestamp,
 }
 

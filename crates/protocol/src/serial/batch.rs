@@ -13,7 +13,7 @@ use crate::record::Cell;
 use crate::redis::{Key, Operation, Reply, ScriptEngine};
 use crate::time::WallTime;
 
-/// Bytes of a collection and its operations that a stripe handles itself, in some 50 µs.
+/// The largest combined size of a value and its Redis operations that a stripe processes inline, which takes about 50 µs.
 const LIGHT_BYTES: usize = 16 << 10;
 
 /// Changes in their order.

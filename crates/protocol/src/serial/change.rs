@@ -111,7 +111,7 @@ impl Change {
             return Outcome::ConditionFailed(current);
         }
         let timestamp = Timestamp(now.as_micros().max(cell.timestamp.0.saturating_add(1)));
-        // In a record, zero means no expiry.
+        // Raise an expiry time of 0 to 1 µs, because the record encoding uses 0 for "never".
         let written = |value: Bytes, expires_at: Option<WallTime>| Cell {
             timestamp,
             expires_at: expires_at.map(|at| at.max(WallTime::from_micros(1))),
@@ -135,7 +135,7 @@ impl Change {
                 let sum = before.checked_add(amount).filter(|sum| (min..=max).contains(sum));
                 let Some(sum) = sum else { return Outcome::OutOfBounds(before) };
                 let expires_at = if current.is_some() { cell.expires_at } else { ttl.map(expiry) };
-                // A memcached client needs its flags to decode the counter.
+                // Keep the value's type, which includes the flags that a memcached client needs to decode the counter.
                 let value_type =
                     cell.body.typed_value().map_or(ValueType::PLAIN, |(value_type, _)| value_type);
                 assert!(!value_type.is_collection(), "a collection is not an integer");
@@ -216,7 +216,7 @@ pub(super) fn tombstone(timestamp: Timestamp) -> Cell {
     Cell { timestamp, expires_at: None, body: CellBody::Tombstone }
 }
 
-/// Surrounding white space is allowed, because a shell adds a newline.
+/// Parses a counter; a missing value is 0. Surrounding white space is allowed, because values from a shell end in a newline.
 fn integer(body: &CellBody) -> Option<i64> {
     match body.typed_value() {
         None => Some(0),

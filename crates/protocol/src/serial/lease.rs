@@ -26,7 +26,8 @@ const RENEWALS: u32 = 3;
 /// The longest pause between two reads of a contender, or before a retry.
 const POLL_MAX: Duration = Duration::from_millis(250);
 
-/// A renewal attempt gets this fraction of the TTL, so that several fit between the first third and the last fifth.
+/// The TTL is divided by this to get the timeout of a renewal attempt, so that several attempts fit between 33% and 80% of the
+/// TTL.
 const ATTEMPT_SHARE: u32 = 10;
 
 /// The shortest timeout of an attempt: the SDK's default deadline.
@@ -79,7 +80,8 @@ pub struct LeaseMachine {
     failures: u32,
 }
 
-/// Whether the key has this machine's value. That is possible without a tenure, if a reply was lost or late.
+/// Whether the key currently stores this client's lease value. After a lost or late reply, it may do so although the client does
+/// not consider itself the holder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Ownership {
     No,

@@ -42,8 +42,9 @@ pub fn read_level(level: Level) -> Level {
     if matches!(level, Level::One | Level::LocalOne) { level } else { write_level(level) }
 }
 
-/// Whether `record`, which a majority holds, is the answer of a get. The holder of a promise may not have seen the cell, and an
-/// expiry has to be decided, because clocks differ.
+/// Whether a get may return `record`, which a majority holds, without a Paxos round. A round is needed if the record has a
+/// pending promise, whose proposer may not have seen the value. It is also needed to agree that a value has expired, because
+/// clocks differ.
 pub fn is_settled(record: &Record, now: WallTime) -> bool {
     let has_expired = record.cells().any(|(_, cell)| cell.expires_at.is_some_and(|at| at <= now));
     (record.promise().is_none() || seeded_bug(Mutant::GetIgnoresPromise)) && !has_expired

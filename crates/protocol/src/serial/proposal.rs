@@ -33,7 +33,7 @@ pub struct Proposer<'a> {
     pub now: WallTime,
     /// An unused dot.
     pub dot: Dot,
-    /// Terms up to this time have ended.
+    /// A purge has ended all terms (Paxos ballots) up to this timestamp, so the proposer needs a later one.
     pub floor: Timestamp,
     /// The time of its purge frontier.
     pub purged: Timestamp,
@@ -294,7 +294,7 @@ impl Proposal {
 
     /// The run of the changes on `base`; `None` if the driver must compute it first.
     fn run_changes(&mut self, base: Cell, own: Proposer<'_>) -> Option<Run> {
-        // Other replicas may have purged what had expired by the frontier's time.
+        // Run the changes at a time after the purge frontier, because other replicas may have purged values that expired by then.
         let earliest = WallTime::from_micros(own.purged.0.saturating_add(1));
         let now = own.now.max(earliest);
         if !self.changes.is_heavy(&base) {

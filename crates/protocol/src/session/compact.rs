@@ -16,7 +16,7 @@ pub(super) const VERSION: u8 = 2;
 /// The longest prefix that a key takes from the previous one.
 const SHARED_BYTES_MAX: u8 = 127;
 
-/// Replaces the prefix length of the first key of a keyspace.
+/// Marks the first key of a keyspace. It is written in place of the length of the prefix shared with the previous key.
 const NEW_KEYSPACE: u8 = 0xff;
 
 /// Whether this version can hold `keys`. An empty session would be shorter than the HTTP API allows for a token.

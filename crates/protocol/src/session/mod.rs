@@ -92,7 +92,8 @@ impl SessionPast {
         match conflict {
             Conflict::Siblings if is_same_key => known.join(seen),
             Conflict::Lww if is_same_key && newest(known) >= newest(seen) => {}
-            // A newer write, or the name now refers to a different keyspace.
+            // Replace the known context: either the reply has a newer `lww` write, or the name now refers to a different
+            // keyspace.
             Conflict::Siblings | Conflict::Lww => known.clone_from(seen),
         }
     }

@@ -20,12 +20,12 @@ impl TokenBucket {
         self.spent_until = self.spent_until.max(now).after(Duration::from_nanos(nanos));
     }
 
-    /// When a bucket that holds the tokens of `burst` is out of debt.
+    /// The time at which the balance stops being negative. `burst` is the bucket's capacity, expressed as the time to refill it.
     pub fn opens_at(&self, burst: Duration) -> MonoTime {
         MonoTime::ZERO.after(self.spent_until.since(MonoTime::ZERO.after(burst)))
     }
 
-    /// The time until such a bucket has one token.
+    /// The time until one token is available. `burst` is the bucket's capacity, expressed as the time to refill it.
     pub fn wait(mut self, now: MonoTime, per_second: u64, burst: Duration) -> Duration {
         self.charge(now, 1, per_second);
         self.opens_at(burst).since(now)

@@ -28,7 +28,7 @@ pub const FLOOD_MIN: usize = 1_024;
 /// A reply within one datacenter is slow after a fifth of the default deadline.
 pub const SLOW_LOCAL: Duration = Duration::from_millis(200);
 
-/// Remote nodes are allowed two additional round trips of 300 ms.
+/// A reply that needs another datacenter is slow after this time: `SLOW_LOCAL` plus two round trips of 300 ms.
 pub const SLOW_REMOTE: Duration = Duration::from_millis(800);
 
 /// An idle client may send the requests of this period at once.
@@ -105,7 +105,8 @@ impl RateLimiter {
             let left = self.promised.checked_sub(count).filter(|_| step == Step::Overwrite);
             self.promised = left.ok_or(Duration::from_millis(millis))?;
         }
-        // Operations in progress were admitted from the burst, or from the second in which they must complete.
+        // Each admitted read reserves one write. Reservations are capped at about two seconds' worth of requests: operations in
+        // progress were admitted either from the one-second burst, or during the second in which they must complete.
         if step == Step::Read {
             let promised: u32 = self.promised.min(rate.saturating_mul(2)).saturating_add(count);
             self.promised = self.promised.max(promised);

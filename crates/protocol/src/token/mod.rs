@@ -76,7 +76,7 @@ pub struct PartitionsError {
 }
 
 impl Partitions {
-    /// 1 024: at 9 nodes and RF 3 a node holds 341 partitions, so one partition is 0.3 % of its load.
+    /// The default partition count. With 9 nodes and 3 replicas, a node holds 341 partitions, so each is only 0.3% of its load.
     pub const DEFAULT: Self = Self(1_024);
 
     /// Checks `count`.
@@ -98,7 +98,7 @@ impl Partitions {
 
     /// The partition that `token` lies in.
     pub fn partition_of(self, token: Token) -> Partition {
-        // One partition has a shift of 64 bits, which `>>` does not allow.
+        // A cluster with a single partition needs a shift of 64 bits, which `>>` does not allow.
         let top_bits = token.0.checked_shr(self.shift()).unwrap_or(0);
         let partition = Partition(u32::try_from(top_bits).unwrap_or(u32::MAX));
         debug_assert!(self.contains(partition), "top bits are below the count");

@@ -63,7 +63,8 @@ impl Topology {
         if self.cluster_version() >= ClusterVersion::V3 {
             return Ok(());
         }
-        // Keeps the document small. Version 3 has placeholders instead.
+        // Clear the addresses and directories of removed nodes to keep the document small. Cluster version 3 uses placeholders
+        // instead.
         for (node, member) in self.nodes.iter_mut().zip(&mut self.membership.members) {
             if member.removed.is_some() {
                 (node.address, member.directory) = (None, None);

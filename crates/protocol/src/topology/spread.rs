@@ -29,9 +29,11 @@ impl Topology {
                 && self.member(node).directory.is_some()
                 && self.node(node).is_some_and(Node::holds_data)
         });
-        // With 3, 1 and 1 nodes, three voters survive the loss of any datacenter, and five do not.
+        // Also try just three voters. In datacenters of 3, 1 and 1 nodes, three voters survive the loss of any one, and five do
+        // not.
         let counts = [self.voters().len().min(3), self.voters().len()];
-        // With two datacenters, balancing the racks first can tolerate more. A tie goes to the last order.
+        // Try both orders of balancing, because with two datacenters, balancing racks first can tolerate more failures. On a tie,
+        // `max_by_key` takes the last, which balances datacenters first.
         [[Domain::Rack, Domain::Datacenter], [Domain::Datacenter, Domain::Rack]]
             .into_iter()
             .flat_map(|order| counts.map(|count| self.balanced_voters(&candidates, order, count)))

@@ -286,7 +286,7 @@ impl Context {
 }
 
 fn checksum(bytes: &[u8]) -> u32 {
-    // Truncation is the point: 32 bits of a good 64-bit hash.
+    // The checksum is deliberately truncated to the low 32 bits of the hash.
     #[expect(clippy::cast_possible_truncation, reason = "the low half is the checksum")]
     let sum = xxh3_64(bytes) as u32;
     sum

@@ -7,10 +7,10 @@ use std::time::Duration;
 use crate::sharing::TokenBucket;
 use crate::time::MonoTime;
 
-/// The demand of a node that its share does not satisfy.
+/// The demand that a node announces when the limit has delayed its traffic. It asks for as much bandwidth as possible.
 pub const UNMET_DEMAND: u64 = u64::MAX;
 
-/// The bucket holds the tokens of this time.
+/// The capacity of the token bucket, expressed as the time to refill it.
 const BURST: Duration = Duration::from_millis(100);
 
 /// The rate that a node may use of `limit`, given its last announced demand and those of its neighbours.
@@ -26,7 +26,8 @@ pub fn fair_share(limit: u64, own: u64, mut neighbours: Vec<u64>) -> u64 {
         left -= demand;
         nodes -= 1;
     }
-    // Otherwise idle nodes that start together would each take the whole limit.
+    // Cap the share at twice the node's own demand or an equal part, whichever is more. Without the cap, idle nodes that start
+    // sending together would each take the whole limit.
     let share = (left / nodes).min(own.saturating_mul(2).max(equal));
     assert!((equal..=limit).contains(&share), "every node can get an equal part");
     share.max(1)
@@ -59,7 +60,7 @@ impl Allowance {
         }
     }
 
-    /// When the debt is at most the tokens of `debt`.
+    /// The earliest time to send, for traffic that may overdraw the bucket by the tokens that accrue in `debt`.
     pub(super) fn opens_at(&self, debt: Duration) -> MonoTime {
         self.bucket.opens_at(BURST + debt)
     }

@@ -35,7 +35,7 @@ const _: () = assert!(BODY_BYTES_MAX < FRAME_BYTES_MAX && FRAME_BYTES_MAX < PART
 pub enum Channel {
     /// Records that a client waits for.
     Request,
-    /// The same for large records.
+    /// Large records that a client waits for. They have their own channel so that they do not delay small ones.
     LargeRequest,
     /// Replication and bulk data.
     Background,

@@ -15,7 +15,7 @@ const RATE_PERIOD: Duration = Duration::from_secs(10);
 /// The remote replica sets of the keys that a node coordinates. A former set is kept while it may lack a write.
 #[derive(Debug, Default)]
 pub struct ReplicaSets {
-    /// Each with the stamp of the last write that may have used it.
+    /// For each replica set, the timestamp of the last write that may have used it; `WallTime::MAX` for a current set.
     sets: BTreeMap<(DcIndex, Vec<NodeIndex>), WallTime>,
 }
 

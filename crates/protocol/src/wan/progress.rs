@@ -7,7 +7,7 @@ use crate::time::MonoTime;
 /// The minimum time between two probes of one peer.
 pub const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A peer has stalled if a neighbour was heard this much later: one and a half heartbeat intervals.
+/// A peer counts as stalled if it has been silent this much longer than another node of its datacenter (1.5 heartbeat intervals).
 const SILENCE_MAX: Duration = Duration::from_millis(1_500);
 
 /// What a node has observed of a peer in another datacenter.

@@ -48,7 +48,7 @@ pub use datagram::{DATAGRAM_HEADER_BYTES, DATAGRAM_VERSION, Datagram, DatagramEr
 pub use extensions::{ErrorCode, Extended, Extensions, WanGossip};
 pub use hello::{Growth, Hello, Incompatible};
 pub use introduction::{Feature, Features, Introduction};
-// The module is frozen, so this publishes nothing by accident.
+// A glob export is safe here: `released` is frozen, so it gains no items that could become public by accident.
 pub use released::*;
 pub use view_update::ViewUpdate;
 

@@ -21,7 +21,7 @@ const DCS: [&str; 3] = ["eu", "us", "ap"];
 
 type Step = fn(&mut History);
 
-/// In the order of the document versions that they need, so that each version is written.
+/// The phases of a history, ordered by the document version that their edits need, so that every version gets written.
 const STEPS: [(&str, Step); 8] = [
     ("nodes", History::change_nodes),
     ("factors", History::change_factors),
@@ -36,7 +36,7 @@ const STEPS: [(&str, Step); 8] = [
 struct History {
     topology: Topology,
     random: u64,
-    /// Covers all documents so far.
+    /// A running hash of all topology documents produced so far.
     digest: u64,
     applied: usize,
     refused: usize,

@@ -56,7 +56,7 @@ fn better_classes_come_first() {
         (&[(REPLICA, Condition::Dialing), (REPLICA, IDLE)], &[0]),
         (&[(REPLICA, IDLE), (NEIGHBOUR, up(1, 0))], &[0]),
         (&[(REPLICA, SUSPECT), (NEIGHBOUR, up(1, 0))], &[1]),
-        // All replicas that the client knows of may have been removed since.
+        // A connected non-replica beats disconnected replicas, which may all have been removed from the cluster.
         (&[(REPLICA, AWAY), (REPLICA, AWAY), (NEIGHBOUR, up(1, 0))], &[2]),
         (&[(REPLICA, AWAY), (NEIGHBOUR, AWAY)], &[0]),
         (&[(REPLICA, SUSPECT), (REPLICA, DOWN)], &[0]),
@@ -84,7 +84,7 @@ fn a_burst_stays_together_unless_its_node_is_the_busiest_without_it() {
         (&[(REPLICA, up(1, 0)), (REPLICA, open(9, 4)), (REPLICA, up(1, 6))], &[1]),
         (&[(REPLICA, up(1, 2)), (REPLICA, open(9, 4)), (REPLICA, up(1, 2))], &[0, 2]),
         (&[(REPLICA, open(9, 4)), (REPLICA, open(9, 8)), (REPLICA, up(1, 6))], &[1]),
-        // Its replies have come already.
+        // A burst stays open even if all its requests have already been answered.
         (&[(REPLICA, open(0, 3)), (REPLICA, up(1, 0))], &[0]),
         (&[(NEIGHBOUR, open(1, 1)), (REPLICA, up(1, 9))], &[1]),
         (&[(REPLICA, open(9, 4))], &[0]),

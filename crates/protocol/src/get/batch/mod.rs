@@ -44,7 +44,7 @@ pub enum Form {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Held {
-    /// The replica cannot answer immediately. A single read returns the record or the error.
+    /// The replica cannot answer immediately. The key must be read on its own, which returns the record or the error.
     Unknown,
     /// The replica has no record.
     Absent,

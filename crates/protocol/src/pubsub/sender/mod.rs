@@ -27,7 +27,8 @@ use crate::time::MonoTime;
 /// How long a recipient is called directly after a failure: longer than the 4 s in which a dead node's connection times out.
 const DIRECT_FOR: Duration = Duration::from_secs(5);
 
-/// A backlog is merged into batches of this size, so that its recipient catches up. The copies take up to 2 MiB per window.
+/// The maximum size to which a slow recipient's backlog is merged into one batch, so that it catches up. Merging copies the
+/// messages, which takes up to 2 MiB for a full window of 32 batches.
 const MERGED_BYTES_MAX: usize = 64 << 10;
 
 /// The messages that are queued or unconfirmed.
@@ -35,11 +36,12 @@ const MERGED_BYTES_MAX: usize = 64 << 10;
 pub struct Sender {
     origin: Origin,
     outbox: Outbox,
-    /// The charged bytes of the messages that are in no chunk yet.
+    /// The bytes that the messages still queued in `outbox` count against memory limits.
     queued_bytes: usize,
     chunks: Chunks,
     relay: Option<NodeIndex>,
-    /// The batches in the outbox's window. Each consists of the chunk with its number.
+    /// The state of each batch that is sent through the relay, by sequence number. Its messages are in `chunks` under the same
+    /// number.
     relayed: BTreeMap<u64, Stage>,
     lanes: BTreeMap<NodeIndex, Lane>,
     /// The recipients that may need a direct call.

@@ -1,4 +1,4 @@
-//! Copies on connections with receipts.
+//! Tests when a put is resent to another datacenter, on connections that report delivery receipts.
 
 use super::*;
 use crate::wan::{Class, PeerProgress};

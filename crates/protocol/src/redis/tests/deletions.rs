@@ -63,7 +63,7 @@ fn a_purged_deletion_returns_with_a_late_change_of_expiry() {
 }
 
 proptest! {
-    /// Replica 0 writes the values, with either protocol.
+    /// The last value disappears if and only if a deletion has seen it. Only replica 0 writes values, natively or through Redis.
     #[test]
     fn the_last_value_is_gone_exactly_if_a_deletion_saw_it(
         events in prop::collection::vec((0..3_usize, 0..13_usize), 1..25),

@@ -24,7 +24,7 @@ enum Event {
 /// An observed-remove map made of sets that only grow. It has no contexts and never purges. Events are named by their numbers.
 #[derive(Clone, Default)]
 struct Model {
-    /// Event, type and field. The value is the number of the event.
+    /// The added fields, as (event number, type, field). The event number also serves as the field's value.
     added: BTreeSet<(usize, ValueType, u8)>,
     removed: BTreeSet<usize>,
     /// Event, type, the event that wrote the value, and the expiry.
@@ -46,7 +46,7 @@ impl Model {
         self.outdated.extend(other.outdated);
     }
 
-    /// The writes that count, the newest value first.
+    /// The writes that have not been superseded, with the newest value first.
     fn latest(&self) -> Vec<(usize, ValueType, usize, u64)> {
         let mut latest = Vec::from_iter(self.writes.iter().copied());
         latest.retain(|(id, kind, value, _)| {

@@ -1,4 +1,5 @@
-//! What a comparison with a real Redis cannot show. The fixture is one key at three replicas, with each message delivered by hand.
+//! Tests of behaviour that cannot be compared with a real Redis server. They use one key on three replicas, and deliver each
+//! message explicitly.
 
 mod collection;
 mod deletions;
@@ -25,7 +26,7 @@ const AVAILABLE: Rules =
 struct Replicas {
     stored: [Record; 3],
     frontier: PurgeFrontier,
-    /// The time in milliseconds, and the last counter.
+    /// The time in milliseconds, which also serves as the counter of the last dot.
     clock: u64,
     version: LineageVersion,
 }
@@ -75,7 +76,8 @@ impl Replicas {
         Merged::new(&self.stored[replica], at(self.clock)).cell
     }
 
-    /// The first half of a round, for commands that are separated by semicolons.
+    /// Runs the semicolon-separated commands in `lines` on a replica's record, and returns the resulting update without storing
+    /// it.
     fn prepare(&self, replica: usize, lines: &str) -> (Update, Context) {
         let merged = Merged::new(&self.stored[replica], at(self.clock));
         let mut key = Key::new(&merged.cell, AVAILABLE, at(self.clock));

@@ -8,7 +8,8 @@ use crate::topology::Right;
 
 const SERIAL: Rules = Rules { kind: Kind::Serial, ..AVAILABLE };
 
-/// Runs commands that are separated by semicolons, and ignores their errors. `spin` reaches a limit.
+/// A mock script engine that runs semicolon-separated commands and ignores their errors. `spin` simulates exceeding a script
+/// limit.
 struct Lines;
 
 impl ScriptEngine for Lines {
@@ -173,7 +174,7 @@ fn a_transaction_is_undone_only_at_a_limit_of_atoll() {
         (Operation::Transaction(None, with_script.concat()), true, "set a"),
         (transaction("sadd k b; incr k"), false, "set a b"),
     ] {
-        // The refusal of an earlier command does not count.
+        // The second `sadd` exceeds the size limit. That refusal must not abort the operation that follows it.
         let (error, cell) = run(rules, &[command("sadd k a"), command("sadd k x y z"), operation]);
         assert_eq!(
             (error.starts_with("EXECABORT"), &*describe(&cell)),

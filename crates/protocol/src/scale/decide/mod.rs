@@ -53,7 +53,8 @@ const SCALE_IN_DIVISOR: usize = 8;
 /// Maximum scale-outs per hour. A steep rise takes three in its first minutes, before its trend is clear.
 const OUTS_MAX: usize = 6;
 
-/// The cap on extrapolated demand, as a percentage of current demand. Tenfold growth in half an hour is fourfold in ten minutes.
+/// The cap on extrapolated demand, as a percentage of current demand. Traffic that grows linearly to tenfold in half an hour
+/// reaches 400% after ten minutes.
 const TREND_PERCENT_MAX: u64 = 400;
 
 /// The maximum projected disk usage after a scale-in, in thousandths.
@@ -278,7 +279,7 @@ fn servers_to_add(rules: &Rules, group: &Group, needed: u64) -> u16 {
     let wanted = wanted.clamp((servers * 5).div_ceil(4), servers * 2);
     assert!(wanted >= servers, "more servers are not fewer");
     let per_rack = (wanted - servers).div_ceil(racks);
-    // A rack that reaches the limit gets fewer.
+    // Limit the step by the room left in the smallest rack. Larger racks get fewer servers if they reach `per_rack_max`.
     let smallest = group.racks.values().map(Vec::len).min().unwrap_or(0) as u64;
     let per_rack = per_rack.min(u64::from(rules.per_rack_max).saturating_sub(smallest));
     u16::try_from(per_rack).unwrap_or(u16::MAX)
@@ -303,8 +304,8 @@ fn decide_scale_in(rules: &Rules, group: &Group, moment: &Moment<'_>) -> Decisio
         return stay("racks have as few as the rules allow");
     }
     let kept = kept.and_then(|name| group.racks.get(name)).map_or(&[][..], Vec::as_slice);
-    // Each rack gets the same traffic. At half the size of the rack that keeps its servers, the other racks are 60% busy when a
-    // scale-out begins.
+    // Keep at least half as many autoscaled servers as the rack that cannot shrink. Each rack gets the same traffic, so at that
+    // ratio the smaller racks are already 60% busy when the average load triggers a scale-out.
     let lowest =
         most.saturating_sub((size / SCALE_IN_DIVISOR).max(1)).max(elastic(kept).count() / 2);
     let mut refusal = Why::Unrest(

@@ -216,7 +216,8 @@ fn one_server_is_a_spare() {
 
 #[test]
 fn the_floor_leaves_servers_time_to_start() {
-    // A server copies 21 000 MiB in seven minutes, and takes half of the data of another one.
+    // In the seven minutes available, a new server copies 21,000 MiB, and it needs half of an existing server's data. Three
+    // servers can therefore hold at most 3 × 42,000 MiB.
     let floor =
         |mebibytes: u64| Group { data: mebibytes << 20, ..group(0, 100) }.floor(&Rules::default());
     assert_eq!([floor(126_000), floor(126_001)], [3, 4]);

@@ -5,7 +5,7 @@ use crate::codec;
 use crate::redis::{Kind, Operation, Reply, Rules, Script, ScriptEngine, Step};
 use crate::topology::{IfAbsent, Right};
 
-/// Every script is an `INCR`.
+/// A mock script engine that runs `INCR` for every script.
 struct Increments;
 
 impl ScriptEngine for Increments {
@@ -39,7 +39,8 @@ fn script() -> Proposal {
 }
 
 impl Key {
-    /// A script of replica 0 that has run on the value 7, which expires at 200, and is not offered yet.
+    /// Stores the value 7 with an expiry at 200 µs. Returns a proposal of replica 0 whose script has run on that value, but whose
+    /// result has not been sent to the replicas yet.
     fn computed(&mut self) -> Proposal {
         self.run(0, Change::always(Action::PutUntil(WallTime::from_micros(200))));
         let mut proposal = script();

@@ -23,7 +23,7 @@ use crate::ids::DcIndex;
 use crate::limits::REPLICATION_FACTOR_MAX;
 use crate::mutants::{Mutant, seeded_bug};
 
-/// Tables up to this factor are always open.
+/// Placement tables up to this replication factor are always maintained, so a new keyspace can use them without a vote.
 pub(super) const COMMON_FACTOR_MAX: u8 = 3;
 
 /// A placement table: a datacenter and a replication factor.
@@ -62,7 +62,8 @@ impl AgreedTables {
 }
 
 impl Topology {
-    /// Whether data follows the owners of `table` when nodes change. Before version 3, that holds for every table.
+    /// Whether the topology maintains this placement table, so that data is moved to its new owners when nodes change. Before
+    /// cluster version 3, every table is maintained.
     #[doc(hidden)]
     pub fn is_agreed(&self, table: TableId) -> bool {
         self.table_state(table).is_some()

@@ -18,10 +18,10 @@ use super::DocumentError;
 use crate::ids::Epoch;
 use crate::limits::PAYLOAD_BYTES_MAX;
 
-/// No document has this version.
+/// The first byte of an update that is a difference. A whole document starts with its version, which is never this value.
 const DIFFERENCE: u8 = 0xff;
 
-/// The window holds two documents of the largest size. zstd reduces it for smaller ones.
+/// The base-2 logarithm of zstd's window size, which fits two documents of the largest size. zstd reduces it for smaller ones.
 const WINDOW_LOG: u32 = PAYLOAD_BYTES_MAX.ilog2() + 1;
 
 /// Identifies the topology document and keyspaces that the sender of a request already has.
@@ -71,7 +71,7 @@ pub fn apply(base: &Bytes, update: &Bytes) -> Result<Bytes, DocumentError> {
 
 /// `None` if the frame would be longer than `target`.
 fn compress(base: &[u8], target: &[u8]) -> Option<Vec<u8>> {
-    // zstd's output depends on whether prefix and input are adjacent in memory. This keeps it deterministic.
+    // Copy both into one buffer to make the result deterministic: zstd's output depends on whether they are adjacent in memory.
     let both = [base, target].concat();
     let (base, target) = both.split_at(base.len());
     let mut context = CCtx::try_create()?;

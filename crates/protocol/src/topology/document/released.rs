@@ -1,7 +1,9 @@
-//! Topology documents 1 to 7, which are positional. **This module is frozen**: new state gets a section (`sections.rs`).
+//! Encodes and decodes versions 1 to 7 of the topology document, whose fields have no tags and are identified by their order.
+//! **This module is frozen**: store new state in a tagged section of version 8 (`sections.rs`).
 //!
-//! The body of version 1 is the nodes. Later versions have a length (4 bytes), that many bytes of parts, and then the owners
-//! (`owners/encoding.rs`). Each version appends parts to those of the previous one.
+//! The body of version 1 contains only the nodes and their membership. Later versions have a 4-byte length, then that many bytes
+//! of encoded fields, and then the partition owners (`owners/encoding.rs`). Each version appends fields to those of the previous
+//! one.
 
 use std::sync::Arc;
 

@@ -125,7 +125,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Topology, DocumentError> {
     Ok(topology)
 }
 
-/// Writes a positional section, unless it is empty.
+/// Writes `part` as a section in the binary codec, unless it has its default value.
 fn put<T: Serialize + Default + PartialEq>(
     sections: &mut Writer,
     tag: u16,

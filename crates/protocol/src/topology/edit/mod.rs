@@ -201,7 +201,7 @@ impl Topology {
             );
             return Err(Refusal::new(found, "repeat this in some seconds, while all nodes run"));
         }
-        // After a restart no node could load an invalid topology, not even the voters that chose it.
+        // Refuse an invalid result now. Once it was stored, no node could load it after a restart.
         if let Some(rule) = broken_rule(&next) {
             return Err(Refusal::new(
                 format!("the topology would break a rule: {rule}"),

@@ -9,10 +9,12 @@ use super::{ClusterVersion, Topology};
 use crate::ids::{DcIndex, NodeIndex};
 use crate::token::Partition;
 
-/// The fallbacks of a partition in a datacenter, unless it has more replicas there: one for each of three replicas, and a spare.
+/// The number of fallback nodes per partition in a large datacenter: one for each of three replicas, and a spare. A partition
+/// with more replicas than this gets one fallback per replica.
 const FALLBACKS: usize = 4;
 
-/// The largest datacenter without a limit. At three replicas, each of its nodes is an owner or a fallback anyway.
+/// Datacenters up to this size do not restrict which nodes can be fallbacks. With three replicas, each of their nodes is an owner
+/// or a fallback anyway.
 const UNLIMITED_NODES_MAX: usize = 3 + FALLBACKS;
 
 impl Topology {

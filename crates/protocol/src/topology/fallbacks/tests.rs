@@ -18,7 +18,7 @@ enum Role {
     Unrelated,
 }
 
-/// A part of the rule that can be left out.
+/// A safeguard of the purge protocol. Tests omit one at a time to show that each is needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Safeguard {
     WaitForFallbacks,

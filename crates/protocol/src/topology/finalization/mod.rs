@@ -153,7 +153,8 @@ impl Topology {
         self.finalization.iter().flat_map(|section| &section.first_addresses)
     }
 
-    /// Called before `node` moves to `new`. A founder can still be reinstalled at the address in its topology file.
+    /// Records a founder's original address before it changes to `new`, because the node can still be reinstalled at the address
+    /// in its topology file.
     pub(super) fn keep_first_address(&mut self, node: NodeIndex, new: &str) {
         let old = self.node(node).and_then(|node| node.address.clone());
         if let Some(old) = old.filter(|old| old != new && self.member(node).added.is_none())

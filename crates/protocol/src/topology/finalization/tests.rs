@@ -117,7 +117,8 @@ fn the_spread_of_voters_does_not_depend_on_the_order_of_changes() {
         ("eu/b eu/c eu/d eu/e us/a us/b ap/a", 2),
         ("eu/b us/a ap/a", 1),
         ("eu/b eu/c us/a ap/a", 1),
-        // Two datacenters tolerate the loss of neither, but five racks tolerate the loss of two.
+        // With two datacenters, no choice of voters survives the loss of each, but voters in five racks survive the loss of two
+        // racks.
         ("eu/a eu/a eu/a eu/a us/a us/b us/c us/d", 1),
     ] {
         let mut places = Vec::from_iter(places.split(' '));

@@ -69,7 +69,8 @@ pub enum KeyspaceEdit {
 }
 
 impl KeyspaceEdit {
-    /// The edits that close a keyspace and keep its grants, in every release: a grant to a placeholder, and its revocation.
+    /// The edits that make a keyspace require grants, without changing its existing grants. They grant access to a placeholder
+    /// client and revoke it again, which works in every release.
     #[doc(hidden)]
     pub fn closing() -> [Self; 2] {
         let placeholder: Name = Name::new("atoll.placeholder-for-closing").expect("a legal name");

@@ -245,7 +245,8 @@ impl Topology {
             next.joint = next.joint.filter(|_| next.rows.len() == rows);
             !next.rows.is_empty()
         });
-        // A node that the same change declares lost owns no recorded row yet.
+        // Update the holders only if a table was dropped. The update clears the lost mark of nodes without recorded partitions,
+        // and a node that this same change declares lost may have none recorded yet.
         if owners.tables.len() < self.owners.tables.len() {
             owners.update_holders();
             self.owners = Arc::new(owners);
@@ -292,7 +293,8 @@ impl Topology {
             return true;
         }
         debug_assert!(sealed.is_none_or(|since| since <= self.epoch), "a seal names a known epoch");
-        // A cluster-wide quorum may have counted a lost owner in another datacenter.
+        // Check the minimum epochs of all datacenters, because a cluster-wide quorum may have counted a lost owner in any of
+        // them.
         let mut floors = self.dc_indices().filter_map(|dc| self.owners.floors.get(&(dc, place.1)));
         if floors.any(|floor| planned < *floor) {
             return false;
@@ -358,7 +360,8 @@ impl Topology {
     pub(super) fn join_owners(&mut self, places: &[DcPartition]) {
         let epoch = self.epoch;
         assert!(epoch > Epoch(1), "the founding file has no moves");
-        // A request can count at most two replica sets. The edit will be retried shortly.
+        // Do nothing while a keyspace has joint quorums, because a request can count at most two replica sets. The edit is
+        // retried.
         if self.is_keyspace_joint() {
             return;
         }

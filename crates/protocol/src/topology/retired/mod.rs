@@ -18,7 +18,7 @@ use crate::limits::{NODE_NUMBERS_MAX, NODES_MAX};
 /// How many removals keep their names, for messages and the audit log.
 const NAMED_MIN: usize = 128;
 
-/// No real node was added or removed in epoch 0.
+/// The membership record of a placeholder. It is unambiguous, because no real node is added or removed in epoch 0.
 const PLACEHOLDER: Member =
     Member { directory: None, added: Some(Epoch(0)), removed: Some(Epoch(0)) };
 
@@ -69,7 +69,7 @@ impl Topology {
         full.map(|(node, member)| (node.clone(), *member)).unzip()
     }
 
-    /// One byte for each node index.
+    /// Encodes one byte per node index: the datacenter of a placeholder, or `FULL_ENTRY` for any other node.
     pub(super) fn placeholder_map(&self) -> Vec<u8> {
         let entries = self.nodes.iter().zip(&self.membership.members);
         entries.map(|(node, of)| if of.is_placeholder() { node.dc.0 } else { FULL_ENTRY }).collect()

@@ -44,7 +44,8 @@ impl Topology {
                     let coming = |name| Server { name, kind: Kind::Coming, told: None };
                     racks.entry(server.rack.clone()).or_default().extend(name.map(coming));
                 }
-                // A drained server may wait long to deliver its hints to a dead node.
+                // A server blocks scale-in only until it is drained. After that, it may still wait long to deliver hints to a
+                // dead node.
                 Stage::Leaving(node) => leaving |= self.holds_data(node),
                 Stage::Joined(_) | Stage::Unwanted => {}
             }
@@ -55,7 +56,7 @@ impl Topology {
         let mean = rates.iter().sum::<u64>().checked_div(rates.len() as u64);
         let moves = !waiting.is_empty() || self.factor_changes().next().is_some();
         let is_drained = |index| self.node(index).is_some_and(|node| !node.holds_data());
-        // Clients keep sending requests to a server for a few seconds after it has been drained.
+        // Count the load of drained servers too, because clients keep sending them requests for a few seconds.
         let leaves = |index| self.holds_data(index) || agreed.server_of(index).is_some();
         let of_leaving = signals.iter().filter(|(index, _)| is_drained(**index) && leaves(**index));
         Group {

@@ -21,7 +21,7 @@ pub(super) use stored::StoredSettings;
 /// The longest comment. Those of 1,024 keyspaces fit one message, even if every byte is escaped.
 const COMMENT_BYTES_MAX: usize = 256;
 
-/// Leaves room for 2^62 writes of a key within a signed 64-bit integer.
+/// The highest allowed `version_floor`. A key's version still fits a signed 64-bit integer after about 2^62 further writes.
 const VERSION_FLOOR_MAX: u64 = 1 << 62;
 
 /// The longest retention of deletions: a year.

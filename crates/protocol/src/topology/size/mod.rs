@@ -12,10 +12,10 @@ use crate::codec;
 use crate::ids::DcIndex;
 use crate::limits::{META_BYTES_MAX, NODES_MAX, PAYLOAD_BYTES_MAX};
 
-/// The longest document that releases without version 3 can store: a message, less its length prefix.
+/// The longest topology document that releases before cluster version 3 can store: the message limit, less an 8-byte length.
 const RELEASED_BYTES_MAX: usize = META_BYTES_MAX - 8;
 
-/// The longest document: a payload, less the keyspaces that accompany it to a client.
+/// The longest topology document. It leaves room in a frame's payload for the keyspace definitions that clients get with it.
 const DOCUMENT_BYTES_MAX: usize = PAYLOAD_BYTES_MAX - META_BYTES_MAX;
 
 /// The size limit of the encoded placement. The rest of a document is for nodes, grants, passwords and settings.
@@ -24,16 +24,16 @@ const PLACEMENT_BYTES_MAX: usize = 12 << 20;
 /// Space that a change of nodes must leave for small changes, such as new passwords.
 const HEADROOM_BYTES: usize = 16 << 10;
 
-/// The longest DNS name, and a port.
+/// The longest node address: a DNS name of 253 bytes, a colon, and a five-digit port.
 const ADDRESS_BYTES_MAX: usize = 253 + 6;
 
 /// An encoded node index (`owners/encoding.rs`).
 const INDEX_BYTES: usize = 2;
-/// A move without its rows: datacenter, partition, epoch and count.
+/// The encoded size of a move without its rows: datacenter (1 byte), partition (4), epoch (8) and row count (1).
 const MOVE_BYTES: usize = 14;
-/// A floor: datacenter, partition and epoch.
+/// The encoded size of a partition's minimum request epoch (its floor): datacenter (1 byte), partition (4) and epoch (8).
 const FLOOR_BYTES: usize = 13;
-/// A data directory: ID and generation.
+/// The encoded size of a node's data directory entry: ID (8 bytes) and generation (8).
 const DIRECTORY_BYTES: usize = 16;
 
 impl Topology {
@@ -74,7 +74,8 @@ impl Topology {
         }
         let (bytes, bytes_before) = (self.eventual_bytes(), before.eventual_bytes());
         let adds_nodes = self.nodes.len() > before.nodes.len();
-        // A cluster that was blocked cannot roll back anyway, and may need changes before it can be finalized.
+        // Use the higher limit if the document is already too large for older releases. Such a cluster cannot roll back anyway,
+        // and may need further changes before it can be finalized.
         let was_oversized = bytes_before > RELEASED_BYTES_MAX && !adds_nodes;
         let limit =
             if is_compact || was_oversized { DOCUMENT_BYTES_MAX } else { RELEASED_BYTES_MAX };
@@ -120,7 +121,8 @@ impl Topology {
         Err(Refusal::new(found, fix))
     }
 
-    /// An upper bound for the tables that `counts` selects and the floors, while all partitions of one datacenter move.
+    /// An upper bound for the encoded size of the placement while all partitions of one datacenter move. `counts` selects which
+    /// of the optional tables are included.
     fn placement_bytes(&self, counts: fn(&Self, TableId) -> bool) -> usize {
         let (mut settled, mut moving) = (0, 0);
         for dc in self.populated_dcs() {

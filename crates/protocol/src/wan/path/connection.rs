@@ -12,18 +12,18 @@ use crate::wan::{BODY_BYTES_MAX, Bundle, Channel, Class};
 /// Congestion windows in flight per channel: one on the wire, one behind a lost packet, and one for the window to grow.
 const WINDOWS_IN_FLIGHT: usize = 3;
 
-/// The smallest size limit of a bundle, which still compresses well.
+/// The lower bound for a bundle's size limit. Bundles of this size still compress well.
 pub(super) const BODY_BYTES_MIN: usize = 12 * 1_024;
 
 /// A receipt is sent immediately after this many bytes.
 const RECEIPT_BYTES: usize = 10 * 1_024;
 
-/// Three receipts per window, so that a sender never waits for the receipt timer.
+/// The smallest flow control window. It is large enough to trigger three receipts, so a sender never waits for the receipt timer.
 const WINDOW_BYTES_MIN: usize = 3 * RECEIPT_BYTES;
 
-/// The transport's outbox takes this much for each channel.
+/// The largest flow control window, which is the capacity of the transport's outbox for one channel.
 const WINDOW_BYTES_MAX: usize = 8 * 1_024 * 1_024;
-/// The same limit in bundles, at 4 KiB each.
+/// The maximum number of unconfirmed bundles per channel: `WINDOW_BYTES_MAX` at 4 KiB per bundle.
 const WINDOW_BUNDLES_MAX: usize = 2_048;
 
 const _: () = assert!(RECEIPT_BYTES < BODY_BYTES_MIN && BODY_BYTES_MIN < WINDOW_BYTES_MIN);
@@ -54,7 +54,7 @@ pub(super) struct Connection {
 struct Window {
     bundles: VecDeque<InFlight>,
     bytes: usize,
-    /// When one was last sent or confirmed.
+    /// When a bundle of this channel was last sent or confirmed.
     active: MonoTime,
 }
 

@@ -20,10 +20,10 @@ const SIGNAL_BYTES: usize = 512;
 /// How long a write that no client waits for is held for batching.
 const REPLICATION_DELAY: Duration = Duration::from_millis(5);
 
-/// The same for its acknowledgement.
+/// How long the acknowledgement of a write that no client waits for is held for batching.
 pub(super) const ACK_DELAY: Duration = Duration::from_millis(60);
 
-/// A flow of this size does not wait for more.
+/// Once this many bytes are queued, they are sent without waiting for the batching delay.
 const BATCH_BYTES: usize = 8 * 1_024;
 
 /// The kinds of queues, in priority order.
@@ -43,7 +43,8 @@ pub(super) enum Queue {
 pub(super) struct FlowKey {
     pub(super) queue: Queue,
     pub(super) scope: Scope,
-    /// Separates offers and digests from records, so that the next page is negotiated while one is sent.
+    /// Frames without a payload, such as digests, get their own queue, so that the next page of a transfer can be negotiated
+    /// while the records of the current one are sent.
     has_payload: bool,
 }
 

@@ -29,7 +29,7 @@ use flow::{FlowKey, Queue};
 /// The bytes that a class sends for each byte of a lower class that waits.
 const PRIORITY_WEIGHT: usize = 8;
 
-/// Requests may exceed the bandwidth limit by the tokens of this time. Background traffic repays them.
+/// Client requests may overdraw the bandwidth limit by this much sending time. Background traffic is delayed to make up for it.
 const REQUEST_DEBT_MAX: Duration = Duration::from_secs(1);
 
 /// A connection whose oldest queued write is this old takes no more. Later writes become hints, which merge the writes of a key.
@@ -326,7 +326,8 @@ impl Path {
     fn take(&mut self, now: MonoTime, id: u64, key: FlowKey) -> Option<Outgoing> {
         let mut bundle = self.empty_bundle(now, id, key.queue.channel())?.bundle;
         let connection = self.connections.get_mut(&id)?;
-        // Under a limit, a bundle takes about 50 ms of tokens.
+        // Under a bandwidth limit, cap a bundle at the bytes allowed in 50 ms (1/20 s), so that it delays other traffic only
+        // briefly.
         let paced = self.bucket.rate().and_then(|rate| usize::try_from(rate / 20).ok());
         let limit =
             connection.body_bytes_max().min(paced.unwrap_or(usize::MAX).max(BODY_BYTES_MIN));

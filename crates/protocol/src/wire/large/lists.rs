@@ -8,22 +8,24 @@ use crate::topology::Topology;
 use crate::wire::methods::ReplicationLink;
 use crate::wire::{HintsStatus, HintsWaiting, NodeStatus};
 
-/// The most hint targets per node: 1,024 nodes × 64 × 84 bytes are a third of a payload.
+/// The maximum number of hint targets that one node reports. At 84 bytes per target, 1,024 nodes fill a third of a frame's
+/// payload.
 pub const HINT_TARGETS_MAX: usize = 64;
 
 /// The target of the entry that sums up the hints for unlisted nodes.
 const OTHER_TARGETS: &str = "other-nodes";
 
-/// The most peers in a short status, besides the coordinator: 2 KiB.
+/// The maximum number of peers, besides the coordinator, in a shortened node status. They take about 2 KiB.
 const PEERS_MAX: usize = 16;
 
-/// The most suspicions in a short status: 2 KiB.
+/// The maximum number of suspected nodes in a shortened node status. They take about 2 KiB.
 const SUSPICIONS_MAX: usize = 4;
 
 /// The most unreachable nodes that one node names, over all its links: four for each of 32 datacenters.
 const UNREACHABLE_MAX: usize = 128;
 
-/// Keeps the connection to `coordinator`, and those that contradict its view, in which exactly the nodes in `down` are unreachable.
+/// Shortens a node's status to what the coordinator does not already know. It keeps the connection to `coordinator`, and the
+/// peers and suspicions that disagree with `down`, the set of nodes that the coordinator cannot reach.
 pub fn shorten_status(status: &mut NodeStatus, coordinator: &Name, down: &BTreeSet<Name>) {
     let peers = &mut status.peers;
     peers.retain(|of| of.node == *coordinator || of.rtt.is_some() == down.contains(&of.node));
@@ -51,7 +53,8 @@ pub fn shorten_hints(status: &mut HintsStatus, targets_max: usize) {
     });
 }
 
-/// Counts the reachable nodes of each link, and truncates its names. Only the coordinator's `reachable_elsewhere` is needed.
+/// Records the number of reachable nodes of each link, and then truncates the list of unreachable ones. `reachable_elsewhere` is
+/// cleared, because only the coordinator's list is needed.
 pub fn shorten_links(links: &mut [ReplicationLink], topology: &Topology) {
     for link in links {
         if link.reachable_nodes.is_none() {

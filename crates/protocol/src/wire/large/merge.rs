@@ -98,7 +98,7 @@ pub fn merge_replication(
         }
         shorten_links(links, topology);
         for link in take(links) {
-            // An upper bound must not hide a measured lag.
+            // Merge links whose lag is only an upper bound separately, so that such a bound cannot hide a measured lag.
             let key = (reply.dc.clone(), link.peer_dc.clone(), link.is_upper_bound);
             sums.entry(key).and_modify(|(_, sum)| add_link(sum, &link)).or_insert((position, link));
         }

@@ -146,7 +146,7 @@ fn truncate_status(report: &mut NodeReport, items: usize) {
         NodeState::Up(status) => {
             status.peers.sort_by_key(|peer| peer.rtt.is_some());
             status.peers.truncate(items);
-            // With its observers, a suspicion is four times as large as a peer.
+            // Keep a quarter as many suspicions as peers, because a suspicion with its observers is four times as large.
             status.suspicions.truncate(items / 4);
         }
         NodeState::Down { reason, .. } => *reason = cut_reason(std::mem::take(reason)),
@@ -164,7 +164,8 @@ fn truncate_conditions(conditions: &mut Vec<Condition>, items: usize) {
     }
 }
 
-/// Replaces the results of half of the nodes with an error. A missing counter would be read as zero, so none is truncated.
+/// Shrinks the reply by replacing half of the nodes' reports with an error. Individual reports are not truncated, because clients
+/// would read a missing counter as zero.
 fn omit_activity(reports: &mut [ActivityReport]) {
     let mut answered = Vec::from_iter(reports.iter_mut().filter(|report| report.told.is_ok()));
     answered.sort_by_cached_key(|report| {

@@ -734,7 +734,8 @@ fn golden_bytes_of_a_storage_report() {
     let spans = [1, 2, 3, 4].map(number).concat();
     let expected = ["04000000", &spans, &spans].concat();
     assert_eq!(hex(codec::encode(&sync).unwrap()), expected);
-    // Levels, syncs and 36 numbers beside them, each of 8 bytes.
+    // The expected size is the list of levels (16 bytes each), the list of 5 sync reports (68 bytes each), and 36 numbers of 8
+    // bytes. Each list has an 8-byte length.
     let status = codec::encode(&storage()).unwrap();
     assert_eq!(status.len(), (8 + LEVELS_MAX * 16) + (8 + 5 * 68) + 36 * 8);
 }
@@ -784,7 +785,7 @@ fn what_does_not_fit_a_frame_is_an_error_and_no_panic() {
     assert!(matches!(error, CodecError::TooLarge { part: "meta", .. }), "{error}");
 }
 
-/// What a client may conclude from a failure: P11 in one table.
+/// Checks for every failure whether the write may have been applied, and whether it can be retried (promise P11).
 #[test]
 fn failures_say_what_may_have_happened() {
     for failure in failures() {
@@ -845,7 +846,7 @@ proptest! {
         }
     }
 
-    /// Damaged real messages reach deeper than random bytes.
+    /// Corrupts one byte of each valid message, which exercises more of the decoder than random input does.
     #[test]
     #[ignore = "slow"]
     fn damaged_messages_never_panic(at in any::<prop::sample::Index>(), with in any::<u8>()) {

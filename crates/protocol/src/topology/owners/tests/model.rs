@@ -53,13 +53,14 @@ enum Step {
 /// A deliberately injected protocol bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mistake {
-    /// A new owner copies before the old one refuses older plans.
+    /// The new owner copies the data while the old owner still accepts writes that were planned before the move's joint phase.
+    /// The copy can miss those writes.
     CopiedBeforeSeal,
     /// A new owner replaces the old one in quorums before its copy is complete.
     SettledIncomplete,
     /// During the joint phase, requests of this kind ignore the new owners.
     OldOwnersSuffice(Kind),
-    /// Replicas serve every plan.
+    /// Replicas accept a request however outdated the topology is with which its coordinator planned it.
     StalePlanServed,
     /// A request carries the newest epoch instead of the epoch of its plan.
     NewestEpochSent,
@@ -91,7 +92,7 @@ impl Nodes {
 struct Replica {
     /// The epoch that it knows.
     known: Time,
-    /// The joint epoch since which it refuses older plans; 0 for none, as the first is not joint.
+    /// The replica rejects requests planned before this epoch, in which the move became joint. 0 means that it rejects none.
     sealed: Time,
     /// The nodes from which it has completed a copy in its current epoch.
     copied: Nodes,
@@ -210,7 +211,7 @@ impl Model {
             steps.extend((0..).take(views.len()).map(|time| Step::Plan(kind, time)));
             steps.extend(NODES.map(|node| Step::Ask(kind, node)));
         }
-        // The other nodes stay in the first epoch, in which they accept every plan.
+        // Only the nodes that send or receive a copy learn of new epochs. The others stay in the first, and accept every request.
         for copy in views.iter().flat_map(|view| &view.copies) {
             steps.push(Step::Copy(*copy));
             for node in [copy.from, copy.to] {
@@ -321,7 +322,7 @@ impl Model {
         seats.iter().filter(|seat| done.has_all(**seat)).count() > seats.len() / 2
     }
 
-    /// The number of states, or the steps to a get that misses what it must find.
+    /// Explores all states. Returns their number, or else the steps that lead to a get that misses an acknowledged write.
     fn explore(&self) -> Result<usize, Vec<Step>> {
         let misses = |get: Request| get.must_find && get.holding == Nodes::default();
         let mut seen = HashSet::from([State::default()]);

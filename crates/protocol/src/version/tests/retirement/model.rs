@@ -8,7 +8,8 @@ type Writes = u8;
 
 const WRITES_MAX: usize = Writes::BITS as usize;
 
-/// A *covered* floor is below the purge frontier. A *stable* floor was on every replica at the end of a purge round.
+/// A candidate rule for removing old incarnations from records and contexts. A floor is *covered* if it is below the purge
+/// frontier, and *stable* if every replica had it at the end of a purge round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rule {
     /// Atoll's rule: nothing is retired.
@@ -30,7 +31,7 @@ pub(super) enum Rule {
     OmitAll,
 }
 
-/// The first field is the replica that acts.
+/// A transition of the model. The first field of a variant is the replica that acts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     Get(usize),
@@ -48,7 +49,7 @@ pub(super) enum Step {
     Round,
     /// Is replaced by a complete copy, which has not adopted a frontier yet.
     Move(usize),
-    /// Starts on a disk from the time of a put, and reaches no peer that could tell.
+    /// The replica restarts from an old disk image, taken at the given put, and reaches no peer that could detect the rollback.
     OldDisk(usize, usize),
 }
 
@@ -70,7 +71,7 @@ pub(super) enum Violation {
 struct Record {
     live: Writes,
     floors: Writes,
-    /// The writes before a timestamp, so this takes constant space.
+    /// The writes superseded under `Rule::Cutoff`. A real record would store them in constant space, as a single timestamp.
     cutoff: Writes,
 }
 
@@ -262,7 +263,7 @@ impl Model {
 
     fn receive(&mut self, at: usize, mut incoming: Record) {
         let replica = &mut self.replicas[at];
-        // As in `PurgeFrontier::strip`.
+        // Drop incoming writes that are purged or retired here and no longer live, as `PurgeFrontier::strip` does.
         incoming.live &= !(replica.frontier | replica.retired) | replica.record.live;
         replica.record = replica.record.join(incoming);
         if matches!(self.rule, Rule::DropCovered | Rule::DropStable) {
