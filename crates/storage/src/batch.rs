@@ -25,7 +25,7 @@ const OPERATION_OVERHEAD_BYTES_MAX: usize = 1 + 5 + 5;
 /// Operations that are applied atomically by [`Engine::write`](crate::Engine::write).
 #[derive(Clone, Debug, Default)]
 pub struct Batch {
-    /// Empty, or [`HEADROOM_BYTES`] and the operations.
+    /// [`HEADROOM_BYTES`] of space for the log record's header, followed by the encoded operations. Empty in a new batch.
     record: Vec<u8>,
     /// The digest of each operation's value, computed on insertion while the value is still in the CPU cache.
     digests: Vec<u64>,
@@ -37,8 +37,8 @@ pub struct Batch {
     deleted: Vec<Bytes>,
 }
 
-/// Why a batch is written, in ascending order of priority: it decides how little free disk space the batch is still accepted
-/// with. All but `Store` may also use the reserve.
+/// Why a batch is written, in ascending order of priority. The higher the priority, the less free disk space the batch needs to
+/// be accepted. All but `Store` may also use the reserve, which is disk space set aside for when the disk fills up.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Purpose {
     /// New data. Refused below [`free_bytes_min`](crate::Options::free_bytes_min).
@@ -184,7 +184,7 @@ impl Batch {
 #[derive(Clone, Debug)]
 pub(crate) struct EncodedBatch {
     pub(crate) needs_sync: bool,
-    /// [`HEADROOM_BYTES`] and the operations in the log's format.
+    /// [`HEADROOM_BYTES`] of space for the log record's header, followed by the operations in the log's format.
     record: Vec<u8>,
     /// The digest of each operation's value.
     pub(crate) digests: Vec<u64>,
@@ -361,7 +361,7 @@ mod tests {
             batch.into_encoded()
         };
         assert!(part(&[1_000]).take_long_record().is_none());
-        // The second value doubles the buffer's capacity.
+        // The second value doubles the buffer's capacity, which leaves too much of it unused for the buffer to be taken.
         assert!(part(&[5_000, 1]).take_long_record().is_none());
         let (mut long, same) = (part(&[5_000]), part(&[5_000]));
         let record = long.take_long_record().unwrap();

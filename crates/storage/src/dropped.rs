@@ -10,10 +10,10 @@
 
 use bytes::Bytes;
 
-/// A dropped range.
+/// A key range whose entries up to a sequence number have been deleted at once (a range tombstone).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DroppedRange {
-    /// Allocated from the file id counter at the time of the drop.
+    /// Allocated from the file id counter at the time of the drop, so files with a higher id contain no dropped entries.
     pub(crate) id: u64,
     /// Start key (inclusive).
     pub(crate) start: Bytes,

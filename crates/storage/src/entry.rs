@@ -73,7 +73,7 @@ impl Pointer {
     }
 }
 
-/// Reads separated values.
+/// Reads values that are stored in value files instead of in tables.
 pub(crate) trait Fetch {
     /// Reads the value at `pointer`. A digest mismatch is reported as corruption.
     fn fetch(&self, pointer: &Pointer) -> Result<Bytes, Error>;

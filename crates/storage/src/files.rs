@@ -20,10 +20,10 @@ use crate::mutants::{Mutant, seeded_bug};
 /// The directory of the store: the disk's root.
 pub(crate) const ROOT: &str = "";
 
-/// Held while the engine is open.
+/// The name of the lock file, which is locked while the engine is open.
 pub(crate) const LOCK: &str = "LOCK";
 
-/// Names the live manifest.
+/// The name of the file that identifies the live manifest.
 pub(crate) const CURRENT: &str = "CURRENT";
 
 /// The placeholder file that reserves disk space.

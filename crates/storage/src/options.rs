@@ -35,8 +35,9 @@ pub struct Options {
     /// A memtable is also sealed when its log segment reaches this size. Keep it above `memtable_bytes_max`, or that limit has no
     /// effect. Even overwrites of one key fill the memtable as fast as the log, so twice the memtable size is ample.
     pub wal_segment_bytes_max: u64,
-    /// Tables point to values of at least this many bytes: first in the log, later in a sorted and compressed
-    /// file. Smaller ones lie in tables. 512: a pointer takes about 20 bytes, a read of a separated value one read more
+    /// Values of at least this size are separated: tables only point to them, first in the log and later in a sorted, compressed
+    /// file. Smaller values are stored inline.
+    /// The default of 512 is a compromise: a separated value costs a pointer of about 20 bytes and one more read
     /// than an inline one, and an inline value is written again by every compaction (docs/internals/decisions/0005).
     pub value_separation_bytes: u64,
     /// Bytes of blocks and values kept in memory for reads; 0 caches nothing.

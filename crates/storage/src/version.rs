@@ -58,7 +58,8 @@ impl LiveTable {
         self.key_first().as_ref() <= key && key <= self.key_last().as_ref()
     }
 
-    /// Whether this table predates `dropped` and may contain keys in that range.
+    /// Whether this table may still contain entries that the range deletion `dropped` has deleted. That requires overlapping keys
+    /// and a table created before the deletion, which their ids show because both come from the same counter.
     pub(crate) fn may_hold(&self, dropped: &DroppedRange) -> bool {
         self.file_id() < dropped.id
             && self.key_last() >= &dropped.start
@@ -192,8 +193,8 @@ impl Version {
         &self.dropped
     }
 
-    /// Number of salvages, which discard unreadable entries, since the store was opened. Nothing else can change the join of an
-    /// entry with its older entries: a range drop also removes the newest entry of each key.
+    /// The number of salvages, which discard unreadable entries, since the store was opened. Cached joins are valid only while it
+    /// is unchanged. Range drops need no such counter, because they also remove the newest entry, under which a join is cached.
     pub(crate) fn losses(&self) -> u64 {
         self.losses
     }
@@ -219,7 +220,7 @@ impl Version {
         overlapping.chain(deeper).map(|live| &live.table)
     }
 
-    /// The runs over `start..end`, newest first: one per level-0 table, and one per deeper level.
+    /// Opens sorted cursors (runs) over `start..end`, newest first: one per level-0 table, and one per deeper level.
     pub(crate) fn runs(&self, start: &[u8], end: Option<&[u8]>) -> Result<Vec<Run>, Error> {
         self.runs_after(0, start, end)
     }

@@ -16,8 +16,8 @@
 
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 
-/// Cache bytes per slot. This gives about one slot per small value, and covers a few turnovers of a cache of larger values. At
-/// two bytes each, the slots take 0.2 % of the cache size.
+/// The admission filter has one slot per this many bytes of cache capacity. That is about one slot per small cached value, and
+/// several per larger value. At two bytes each, the slots take 0.2 % of the cache size.
 const BYTES_PER_SLOT: u64 = 1_024;
 
 /// The admission filter of one cache.
@@ -25,7 +25,7 @@ pub(super) struct Admission {
     /// The cache's capacity. Nothing is rejected until this much was inserted, so that the cache fills up.
     room_bytes: u64,
     taken_bytes: AtomicU64,
-    /// The tag of the last key rejected in each slot, or 0. The length is a power of two.
+    /// For each slot, the tag (part of the hash) of the last key rejected there, or 0. The length is a power of two.
     slots: Box<[AtomicU16]>,
 }
 

@@ -61,7 +61,7 @@ mod tests {
                         1;
                 });
             }
-            // 256 expected in each, standard deviation 15.5.
+            // With a uniform hash, each count has a mean of 256 and a standard deviation of 15.5.
             assert!(counts.iter().all(|count| (180..340).contains(count)), "{shift}: {counts:?}");
         }
     }

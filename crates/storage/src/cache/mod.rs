@@ -51,7 +51,8 @@ const SHARDS: usize = 16;
 /// for the header of the shared bytes and the allocator's rounding.
 const OVERHEAD_BYTES: u64 = 128;
 
-/// Set in the `file_id` of a [`CacheKey`] that names a join. No file has such an id: they are minted from 1 on.
+/// The bit in the `file_id` of a [`CacheKey`] that marks a cached join (the result of merging a key's operands). Real file ids
+/// count up from 1, so they never have this bit.
 const JOINS: u64 = 1 << 63;
 
 /// Assumed entry weight when estimating the number of entries: a block of the default size.
@@ -133,7 +134,8 @@ impl CacheKey {
         CacheKey { file_id, offset }
     }
 
-    /// The key for the join of entry `sequence` with all older entries. `losses` is the number of salvages so far.
+    /// The cache key for the join of entry `sequence` with all older entries. `losses` counts the salvages of damaged files. A
+    /// salvage can discard entries, so including the count invalidates the joins cached before it.
     fn of_join(losses: u64, sequence: u64) -> CacheKey {
         CacheKey { file_id: JOINS | losses, offset: sequence }
     }

@@ -17,21 +17,21 @@ use crate::mutants::{Mutant, seeded_bug};
 
 use super::{Cache, CacheKey, Cached};
 
-/// The `file_id` of rows. No file or join has it.
+/// The `file_id` in the cache key of every row. It collides with neither a real file nor a cached join.
 const ROWS: u64 = u64::MAX;
 
-/// Cache bytes per slot of 8 bytes: about one slot per row.
+/// The invalidation table (`RowValidity`) has one 8-byte slot per this many bytes of cache, or about one per cached row.
 const BYTES_PER_SLOT: u64 = 1_024;
 
 /// Bytes of a row before its key: generation, sequence number, key length and digest.
 const HEAD_BYTES: usize = 4 * size_of::<u64>();
 
-/// Longer values are not copied into a row; the lookup is a small part of reading them.
+/// The largest value that the row cache stores. For longer values, the lookup that it would save is a small part of the read.
 const VALUE_BYTES_MAX: usize = 16 << 10;
 
 /// Tells which rows are stale.
 pub(super) struct RowValidity {
-    /// The last write to any key of each slot; a power of two of them.
+    /// For each slot, the sequence number of the last write to any key that hashes to it. The length is a power of two.
     written: Box<[AtomicU64]>,
     generation: AtomicU64,
 }
@@ -97,14 +97,14 @@ impl Cache {
         RowStamp { generation: self.rows.generation.load(Ordering::Acquire), sequence }
     }
 
-    /// Keeps the result of a read, as [`offer`](Cache::offer) keeps a value.
+    /// Caches the result of a point read, with the same admission policy as [`offer`](Cache::offer).
     pub(crate) fn offer_row(&self, stamp: RowStamp, key: &[u8], value: &[u8]) {
         if value.len() <= VALUE_BYTES_MAX {
             self.offer_parts(stamp, key, || digest(value), value);
         }
     }
 
-    /// Keeps a row without a value.
+    /// Offers the cache a row that holds only the digest of the value of `key`.
     pub(crate) fn offer_digest(&self, stamp: RowStamp, key: &[u8], digest: u64) {
         self.offer_parts(stamp, key, || digest, &[]);
     }

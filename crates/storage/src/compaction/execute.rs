@@ -69,7 +69,7 @@ pub(crate) struct Outcome {
     pub(crate) counts: Counts,
 }
 
-/// A table of a version, and the level that it is in.
+/// Identifies a live table by its level and file id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TableAt {
     /// The level.

@@ -68,7 +68,7 @@ pub(crate) struct OutputContext<'a> {
     pub(crate) values: &'a dyn Values,
 }
 
-/// The value files that inputs point into.
+/// Read access to the value files that the input tables point into.
 pub(crate) trait Values: Fetch {
     /// The kind of value file `file_id`.
     fn kind(&self, file_id: u64) -> ValueKind;
@@ -110,7 +110,7 @@ pub(crate) struct Outputs<'a> {
 
 /// The new value file.
 enum ValueOutput {
-    /// Joined values are recent and often overwritten again, so they are not compressed yet.
+    /// An uncompressed file for the results of merging operands. They are recent and often overwritten, so compression waits.
     Joined(ValueWriter),
     Sorted(Box<SortedWriter>),
 }

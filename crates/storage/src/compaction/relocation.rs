@@ -18,20 +18,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Garbage at which emptying begins while nothing is written. With it and the tables (about 4 % at 1 KiB), disk use at rest
-/// stays below 1.2 times the live bytes.
+/// The percentage of garbage in value files at which an idle store starts to empty them. Together with the tables (about 4 % with
+/// 1 KiB values), this keeps disk use below 1.2 times the live bytes.
 const GARBAGE_PERCENT_CALM: u64 = 12;
 
-/// Garbage at which emptying begins under load: disk use stays below about 1.5 times the live bytes.
+/// The percentage of garbage in value files at which a store under write load starts to empty them. This keeps disk use below
+/// about 1.5 times the live bytes.
 const GARBAGE_PERCENT_BUSY: u64 = 30;
 
 /// Minimum garbage percentage for a file to be worth emptying. At 10 %, nine bytes are copied to free one.
 const GARBAGE_PERCENT_OF_FILE: u64 = 10;
 
-/// Garbage at which emptying begins after many deletions.
+/// The percentage of garbage in value files at which a reclamation pass, which follows many deletions, empties them.
 const GARBAGE_PERCENT_RECLAIM: u64 = 2;
 
-/// The same minimum on a full disk. A newly relocated file has far less garbage, so it is not chosen again.
+/// Minimum garbage percentage for a file to be worth emptying when the disk is full. A newly relocated file has far less garbage,
+/// so it is not chosen again.
 const GARBAGE_PERCENT_OF_FILE_FULL: u64 = 2;
 
 /// Fixed overhead that does not count as garbage: the file header and one record header.
@@ -66,7 +68,7 @@ pub(crate) enum Demand {
 pub(crate) enum Urgency {
     /// Ordinary maintenance.
     Routine(Demand),
-    /// Much was deleted.
+    /// A reclamation pass is freeing the space of deleted data.
     Reclaim,
     /// The disk is full, or nearly so.
     Full,
@@ -120,7 +122,7 @@ pub(crate) fn limit_files(
 mod tests {
     use super::{Demand, FileShape, Urgency, choose_files};
 
-    /// (bytes, live bytes) in KiB, by id from 1.
+    /// Returns the ids of the files chosen from `files`, which are pairs of total and live size in KiB, numbered from 1.
     fn choose(files: &[(u64, u64)], demand: Demand) -> Vec<u64> {
         let shapes = files
             .iter()

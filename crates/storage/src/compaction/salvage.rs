@@ -81,7 +81,7 @@ fn copy_between(
         let mut merged = MergedRuns::new(vec![run], Arc::clone(job.dropped));
         let mut stack = Stack::default();
         while let Some(key_bytes) = merged.next_key(&mut stack)? {
-            // Deeper levels were not checked for older entries.
+            // Deeper levels were not checked for older entries, so tombstones must be kept (`Floor::Maybe`).
             let fold = stack.fold(merged.key(), Floor::Maybe, job.merge, job.context.values)?;
             outputs.add(merged.key(), fold)?;
             taken_bytes += key_bytes;

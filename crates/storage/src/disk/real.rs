@@ -90,7 +90,7 @@ impl Disk for RealDisk {
             if entry.file_type()?.is_dir() {
                 continue;
             }
-            // A name that is not UTF-8 is not ours.
+            // Skip names that are not UTF-8, because the engine never creates them.
             if let Ok(name) = entry.file_name().into_string() {
                 names.push(name);
             }
@@ -177,7 +177,8 @@ impl DiskFile for RealFile {
     }
 
     fn prefetch(&self, offset: u64, bytes: u64) {
-        // A length of 0 would mean the whole file. If the hint fails, the read takes longer.
+        // Skip empty ranges, because the system call takes a length of 0 to mean the whole file. A failed hint only slows the
+        // read.
         if let Some(bytes) = std::num::NonZeroU64::new(bytes) {
             atoll_platform::prefetch(&self.file, offset, bytes);
         }

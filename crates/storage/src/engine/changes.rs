@@ -62,7 +62,7 @@ impl Engine {
         if range.is_empty() {
             return Ok(ChangePage::default());
         }
-        // Read before the tree, which then holds everything up to it.
+        // Read the sequence number before loading the tree, so that the tree contains every write up to that number.
         let visible = self.sequence();
         let tree = self.store.tree.load_full();
         let view = self.store.view(&tree);
@@ -98,7 +98,7 @@ impl View<'_> {
         limit: ScanLimit,
         takes: &dyn Fn(&[u8]) -> bool,
     ) -> Result<Page<Revision>, Error> {
-        // One key more than a page holds, to know where the next page starts.
+        // Collect one key more than the page holds, because that key is the start of the next page.
         let wanted = limit.entries_max.max(1);
         let mut keys = BTreeSet::new();
         for key in commits.iter().flat_map(|commit| commit.keys()) {
@@ -152,7 +152,8 @@ impl View<'_> {
         Ok(page)
     }
 
-    /// Caches the key's join, because the feed reads the value next, and the join of the next write can start from it.
+    /// Returns the revision of `key`. If operands have to be joined, the result is cached: the change feed reads the value next,
+    /// and the join for the key's next write can start from it.
     fn revision(&self, key: &[u8]) -> Result<Option<Revision>, Error> {
         let stack = self.entries_to_join(key)?;
         if stack.payloads().count() > 1
@@ -164,7 +165,7 @@ impl View<'_> {
         self.revision_of(key, &stack)
     }
 
-    /// The entries of `key` down to its base, or to the cached join of its previous write.
+    /// Collects the entries of `key`, newest first, until a put, a delete, or a cached result for its previous write is found.
     fn entries_to_join(&self, key: &[u8]) -> Result<Stack, Error> {
         let mut stack = Stack::default();
         stack.begin(floor_of(self.tree.version.dropped(), key));
@@ -184,7 +185,7 @@ impl View<'_> {
         Ok(stack)
     }
 
-    /// Returns whether `stack` needs no older entries.
+    /// Replaces all but the newest entry of `stack` with their cached join, if any. Returns whether no older entries are needed.
     fn settle_from_cache(&self, stack: &mut Stack) -> bool {
         if let Some((sequence, operand)) = stack.previous_operand()
             && let Some(value) = self.cache.joined(self.tree.version.losses(), sequence, operand)

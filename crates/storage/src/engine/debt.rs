@@ -17,7 +17,7 @@ const PAUSE_NANOS_PER_BYTE: u64 = 4;
 /// Number of throttling steps before level 0 is full. Each doubles the pause, and the last limits a writer to 4 MB/s.
 const PAUSE_STEPS: usize = 7;
 
-/// The backlog of the rewrite, as a percentage of its limit, from which it is overdue.
+/// Sorting and compressing values is overdue once its backlog reaches this percentage of the size that throttles writers.
 const OVERDUE_PERCENT: u64 = 50;
 
 /// The flush and compaction backlog. Writers stall when it reaches its limits.
@@ -50,7 +50,8 @@ impl Engine {
     }
 }
 
-/// The pause starts at the limit of the backlog, and doubles with each further tenth.
+/// The pause after a write of `bytes` while the backlog of unsorted values is at `percent` of its limit. Pauses start at 100 %,
+/// and double with every further 10 %.
 fn backlog_pause(percent: u64, bytes: u64) -> Duration {
     let Some(excess) = percent.checked_sub(100) else { return Duration::ZERO };
     let step = (excess / 10).min(PAUSE_STEPS as u64 - 1);
@@ -60,7 +61,8 @@ fn backlog_pause(percent: u64, bytes: u64) -> Duration {
 fn write_pause(options: &Options, tables_l0: usize, bytes: u64) -> Duration {
     let full = options.tables_l0_max;
     let first = options.tables_l0_near_max().max(options.tables_l0_trigger);
-    // A full level 0 stalls writers anyway, unless a table is damaged. Then no pause would help.
+    // Pause only while level 0 is nearly full. Once it is full, writers stall anyway, unless a damaged table blocks compaction,
+    // and then a pause would not help.
     if !(first..full).contains(&tables_l0) {
         return Duration::ZERO;
     }

@@ -10,19 +10,20 @@ use crate::compaction::Demand;
 /// Consecutive maintenance calls without a write before the store counts as calm. This tolerates a briefly preempted writer.
 const CALM_CALLS: u64 = 4;
 
-/// About ten seconds' worth of calls on a node with idle maintenance.
+/// The store counts as idle after this many maintenance calls without a write, and as lightly loaded after this many without a
+/// flush. That is about ten seconds on a node whose maintenance has nothing to do.
 const QUIET_CALLS: u64 = 200;
 
 /// How eagerly values are rewritten in key order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rewriting {
-    /// Not at all, because the caller's requests come first.
+    /// Values are not rewritten, because the caller's requests take priority.
     Paused,
-    /// Under heavy writes: when much has accumulated.
+    /// Under heavy writes, values are rewritten only once a large batch has accumulated.
     InBatches,
-    /// Under light writes: when a small share of the data is unsorted.
+    /// Under light writes, values are rewritten as soon as a small share of the data is unsorted.
     Early,
-    /// Without writes.
+    /// While there are no writes, unsorted values are rewritten however few they are.
     Everything,
 }
 

@@ -1,6 +1,7 @@
 //! Reads the separated values of a scan page in file order. Neighbours share one read, and all reads share one buffer.
 //!
-//! Invariant: a value that an extent does not deliver is read alone, so damage between two values fails no scan.
+//! Invariant: if a value cannot be obtained from the shared read (an extent), it is read again individually. Damage between two
+//! values therefore does not fail a scan.
 
 use bytes::Bytes;
 
@@ -10,14 +11,14 @@ use crate::files::ReadSource;
 use crate::value_log::Packer;
 use crate::version::Version;
 
-/// Unwanted bytes between two values of an extent; copying them costs less than a system call.
+/// The largest gap between two values that are fetched with one read. Copying the gap costs less than another system call.
 const GAP_BYTES_MAX: u64 = 1_024;
 
-/// Bytes of values in a page from which the scan is expected to continue, so that reading ahead pays.
+/// If the values of a page total at least this many bytes, the scan is expected to continue, so it reads ahead.
 const LONG_SCAN_BYTES: u64 = 16 << 10;
 
 /// Sorts `wanted` by file position, and reads each value into the slot paired with its pointer. With a `packer`, the values are
-/// packed.
+/// encoded for transfer to another store, and stay compressed where possible.
 pub(super) fn read_values(
     version: &Version,
     wanted: &mut [(Pointer, &mut Bytes)],
@@ -34,7 +35,7 @@ pub(super) fn read_values(
             version.value_file(extent),
             rest.split_off_mut(..extent.bytes as usize).unwrap_or_default(),
         );
-        // The device gets all requests at once.
+        // Prefetch every extent that is not in the page cache before waiting for any, so that the device reads them in parallel.
         if !file.read_unchecked(extent.offset, part, ReadSource::Memory) {
             if is_long {
                 file.read_ahead(extent);
@@ -47,7 +48,7 @@ pub(super) fn read_values(
     assert!(rest.is_empty(), "the extents fill the buffer");
     for (file, offset, part) in cold {
         if !file.read_unchecked(offset, part, ReadSource::Disk) {
-            // Values that were read in part must not be packed.
+            // Erase the partial read, because the packer does not verify values. They are read again individually below.
             part.fill(0);
         }
     }
@@ -69,7 +70,7 @@ pub(super) fn read_values(
     Ok(())
 }
 
-/// The extents that cover `sorted`, and the position of each value in their concatenation.
+/// Groups nearby pointers into extents (file ranges to read at once). Also returns each value's offset in their concatenation.
 fn plan(sorted: impl Iterator<Item = Pointer>) -> (Vec<Pointer>, Vec<usize>) {
     let (mut extents, mut positions, mut total) = (Vec::<Pointer>::new(), Vec::new(), 0);
     for pointer in sorted {

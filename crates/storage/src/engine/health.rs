@@ -56,7 +56,7 @@ impl Health {
     }
 
     pub(super) fn poison(&self, cause: &str) {
-        // A later cause is a consequence; the first one is kept.
+        // Keep only the first cause, because later failures are consequences of it.
         let _ = self.poison.set(cause.to_owned());
     }
 

@@ -26,25 +26,27 @@ use crate::value_log::{Effort, SortedWriter, Unpacked, ValueWriter};
 use super::store::{Removal, Store};
 use super::{Budget, Engine};
 
-/// Sequence numbers that are left for writes between preparation and commit: several seconds at the highest rate.
+/// The number of sequence numbers left free for ordinary writes between the preparation and the commit of an ingestion. They last
+/// several seconds at the highest write rate.
 pub const INGEST_SEQUENCE_GAP: u64 = 1 << 21;
 
-/// A memtable above this size is flushed before writes are stopped. A smaller one takes about a millisecond.
+/// A memtable above this size is flushed ahead of the commit, which blocks writes. Flushing a smaller one takes about 1 ms.
 const EARLY_FLUSH_BYTES: u64 = 2 << 20;
 
 /// Bytes between two checks of the free disk space.
 const FREE_SPACE_EVERY_BYTES: u64 = 1 << 20;
 
-/// The value files of one ingestion, so that their runs average at least 8 MiB. Values with further dictionaries are recompressed.
+/// Maximum number of value files per ingestion, so that they average at least 8 MiB. Each has one compression dictionary, so
+/// values that arrive with yet another dictionary are recompressed.
 const VALUE_FILES_MAX: usize = 8;
 
-/// Merge operands that are being collected.
+/// A bulk ingestion in progress, which collects merge operands in key order.
 pub struct Ingest {
     store: Arc<Store>,
     entries: Vec<(Box<[u8]>, Payload)>,
-    /// One for each dictionary.
+    /// The value files being written, one for each compression dictionary.
     values: Vec<SortedWriter>,
-    /// Their ids, until a table refers to them.
+    /// The ids of the value files that no table refers to yet. They are removed if the ingestion is dropped.
     value_files: Vec<u64>,
     bytes: u64,
     memory_bytes: u64,
@@ -104,7 +106,8 @@ impl Ingest {
         self.store.health.settle(self.values.iter_mut().try_for_each(SortedWriter::sync_records))
     }
 
-    /// Whether it should be committed: it has the size of a log segment, or the memory of a quarter of a memtable.
+    /// Whether the ingestion should be committed: its data is as large as a log segment, or it uses more than a quarter of a
+    /// memtable's memory.
     pub fn is_full(&self) -> bool {
         self.bytes >= self.store.options.wal_segment_bytes_max
             || self.memory_bytes > self.store.options.memtable_bytes_max / 4
@@ -122,7 +125,7 @@ impl Ingest {
         }
         if self.bytes >= self.next_space_check {
             let limit = reserve.limit(options, Purpose::Store);
-            // Entries in memory will need space in the table.
+            // The entries buffered in memory will be written to a table, so count their size as already used.
             if self.store.free_bytes().saturating_sub(self.memory_bytes) < limit {
                 return Err(Error::Overloaded { what: Limit::DiskFreeBytes, limit });
             }
@@ -131,7 +134,8 @@ impl Ingest {
         Ok(())
     }
 
-    /// Values that came with a dictionary go to its file. Others are compressed with the dictionary of the first file.
+    /// Writes `operand` to a value file. If it is already compressed, it goes to the file with the same dictionary where
+    /// possible. Other values are compressed into the first file.
     fn append(&mut self, operand: &Unpacked) -> Result<Pointer, Error> {
         let found = self.values.iter().position(|file| file.suits(operand));
         let index = found.unwrap_or(self.values.len() % VALUE_FILES_MAX);
@@ -196,7 +200,7 @@ impl Engine {
         let store = &self.store;
         assert!(Arc::ptr_eq(store, &ingest.store), "it was begun by this engine");
         store.health.check_writable()?;
-        // The ingestion adds up to two flushes and its own table.
+        // Make room for three tables in level 0: the ingested one, and up to two from the flushes that it causes.
         while store.tree.load().version.level(0).len() + 3 >= store.options.tables_l0_near_max()
             && self.compactor.compact(Budget::default(), Demand::Busy)?.is_some()
         {}

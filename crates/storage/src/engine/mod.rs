@@ -117,7 +117,7 @@ use store::Store;
 use warm::Warmer;
 use writer::{Writer, WriterDeps};
 
-/// An idle store flushes a memtable of more than this fraction of its limit, so that its values are compressed too.
+/// An idle store flushes its memtable if it is more than 1/32 full, so that those values are compressed too.
 const IDLE_FLUSH_FRACTION: u64 = 32;
 
 /// A key-value store in one directory.
@@ -129,7 +129,7 @@ pub struct Engine {
     warmer: Warmer,
     demand: DemandMeter,
     reclaimer: Reclaimer,
-    /// Released last.
+    /// The lock on the store's directory. It is the last field, so that it is released after all others are dropped.
     _lock: Box<dyn Lock>,
 }
 

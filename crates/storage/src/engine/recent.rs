@@ -15,7 +15,7 @@ use crate::mutants::{Mutant, seeded_bug};
 /// The size of the ring: about 80,000 keys of 40 bytes.
 const RING_BYTES: usize = 4 * 1_024 * 1_024;
 
-/// Recording stops when this much was added since the last read.
+/// The ring stops recording keys once this many bytes have been added without anyone reading it.
 const UNREAD_BYTES_MAX: usize = 4 * RING_BYTES;
 
 /// The keys of one commit, in sequence order.
@@ -25,10 +25,10 @@ pub(super) struct Commit {
     ends: Vec<usize>,
 }
 
-/// The ring. It is empty and costs nothing until it is first read.
+/// A ring buffer of recently written keys. It stays empty and costs nothing until a change feed first reads it.
 #[derive(Default)]
 pub(super) struct RecentKeys {
-    /// The bytes that will be recorded without another read.
+    /// The bytes that may still be added before recording stops. Each read of the ring resets it to `UNREAD_BYTES_MAX`.
     credit: AtomicUsize,
     ring: Mutex<Ring>,
 }

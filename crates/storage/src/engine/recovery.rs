@@ -146,7 +146,8 @@ impl Relog<'_> {
         let dropped: Vec<DroppedRange> = self.state.dropped.values().cloned().collect();
         let replayed = replay(self.disk, &live, flushed, |record: Record| {
             let malformed = || Error::corrupt("the log", 0, "a record that checks is malformed");
-            // A draft ignores the durable length passed here, because all of it is synced before it is published.
+            // The last argument, the durable length, is ignored here because the new segment is synced in full before it is
+            // published.
             let again =
                 draft.append(std::iter::once(record.encoded.as_ref()), record.operations, 0)?;
             assert!(again.sequence_first == record.sequence_first, "replay keeps sequence numbers");
@@ -174,7 +175,8 @@ impl Relog<'_> {
     }
 }
 
-/// Ids of the segments to replay. They start at the last relog above the low-water mark, or at the mark if there is none.
+/// Ids of the log segments to replay. They start at the manifest's low-water mark (the first segment still needed), or at the
+/// newest relog above it, which is a copy of the log made by an earlier recovery.
 pub(crate) fn live_segments(
     disk: &dyn Disk,
     state: &State,
@@ -209,7 +211,8 @@ pub(crate) fn live_segments(
     Ok(live.into_iter().collect())
 }
 
-/// The newest relog above the low-water mark, which the manifest does not refer to yet.
+/// Finds the newest relog (a copy of the log made by recovery) with an id above `low_water`. The manifest does not refer to it
+/// yet.
 fn last_relog(disk: &dyn Disk, low_water: u64, live: &BTreeSet<u64>) -> Result<Option<u64>, Error> {
     for segment_id in live.iter().rev().filter(|id| **id > low_water) {
         if read_header(disk, *segment_id)?.origin == Origin::Relog {

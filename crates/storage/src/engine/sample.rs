@@ -20,13 +20,15 @@ use crate::sstable::KeyHash;
 use super::shrinks::WrittenKeys;
 use super::tree::Tree;
 
-/// Keys in a sample. At least half as many are kept, which puts the error near 10 % for values of varying size.
+/// Maximum number of deleted keys in a sample. A full sample is halved, which gives an error near 10 % for values of varying
+/// size.
 const SAMPLES_MAX: usize = 256;
 
-/// Bytes of tables that are searched for deletions after a restart: a second or two of reading.
+/// Maximum bytes of tables that are searched for deletions after a restart. Reading them takes a second or two.
 const REBUILD_BYTES_MAX: u64 = 256 * 1_024 * 1_024;
 
-/// After a restart, a value up to this size may be a tombstone of the caller's; the engine cannot tell.
+/// When the sample is rebuilt after a restart, values up to this size count as possible deletions. The caller stores its
+/// tombstones as ordinary values, so the engine cannot recognize them.
 const TOMBSTONE_BYTES_MAX: u64 = 256;
 
 /// A sample of the keys that were deleted since it was last taken.
@@ -43,7 +45,7 @@ struct Window {
     seen: u64,
 }
 
-/// The deletions since the last pass that still hide something.
+/// A sample of the keys deleted since the last reclamation pass whose older entries still take up space.
 #[derive(Default)]
 pub(super) struct Estimate {
     samples: Vec<Sample>,
@@ -53,7 +55,7 @@ struct Sample {
     key: Bytes,
     /// The number of deleted keys that this sample represents.
     weight: u64,
-    /// Garbage of this key at the last lookup; never 0.
+    /// The size of this key's obsolete entries at the last lookup; never 0.
     bytes: u64,
 }
 

@@ -24,7 +24,7 @@ pub struct ScanLimit {
 /// Some entries of a range, in key order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ScanPage {
-    /// Keys and values. May be fewer than the limit, even none, although `next` is set: deleted keys cost work too.
+    /// Keys and values. Deleted keys count towards a page's work limit, so it may be short or empty even though `next` is set.
     pub entries: Vec<(Bytes, Bytes)>,
     /// Start of the next page; `None` when the range is exhausted.
     pub next: Option<Vec<u8>>,

@@ -1,4 +1,4 @@
-//! Estimates the bytes that are hidden by much shorter values of the same keys.
+//! Estimates the garbage that arises when values are overwritten by much shorter ones.
 //!
 //! A writer does not know the size of what it replaces, so all written keys are sampled. They are selected by hash, so that a hot
 //! key counts once. Overwrites of a similar size are ignored: their own bytes drive flush and compaction.
@@ -9,32 +9,33 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Keys looked up per interval. Every write load pays for these, so they are few: the error is near 15 %.
+/// Maximum number of written keys that each call of `plan_reclaim` looks up. Every workload with writes pays for these lookups,
+/// so the sample is small, and its error is near 15 %.
 const WRITTEN_MAX: usize = 64;
 
-/// Shrunk keys that are remembered between two passes.
+/// Maximum number of keys in the sample of values that have shrunk since the last reclamation pass.
 const SHRUNK_MAX: usize = 256;
 
 /// A value has shrunk if an older entry of its key is more than this many times as long.
 const SHRINK_FACTOR: u64 = 2;
 
-/// One in 2^`level` of the distinct keys that were written.
+/// A sample of the written keys: those whose hash has at least `level` trailing zero bits, or one in 2^`level`.
 #[derive(Default)]
 pub(super) struct WrittenKeys {
     keys: BTreeSet<Vec<u8>>,
     level: u32,
 }
 
-/// A sample of the keys that have shrunk since the last pass.
+/// A sample of the keys whose values were replaced by much shorter ones since the last reclamation pass.
 #[derive(Default)]
 pub(super) struct Shrinks {
     samples: BTreeMap<Vec<u8>, Sample>,
-    /// Keys of a lower level were discarded.
+    /// To bound the sample, keys whose hash has fewer trailing zero bits than this were discarded.
     level: u32,
 }
 
 struct Sample {
-    /// The level of the [`WrittenKeys`] that it came from.
+    /// The sampling level of the [`WrittenKeys`] that this key came from: it stands for 2^`level` keys.
     level: u32,
     bytes: u64,
 }
@@ -92,8 +93,8 @@ fn level_of(key: &[u8]) -> u32 {
     xxh3_64(key).trailing_zeros()
 }
 
-/// The bytes of the longest entry, if it is much longer than the first. Not their sum: one hot key of varying size would be
-/// multiplied by its sample weight, and start passes that free little.
+/// Given the sizes of a key's entries, newest first, returns the largest if it far exceeds the newest, or else 0. The sizes are
+/// not summed, because one hot key of varying size, multiplied by its sample weight, would start passes that free little.
 fn hidden_bytes(sizes: &[u64]) -> u64 {
     let limit: u64 = sizes.first().map_or(0, |newest| newest.saturating_mul(SHRINK_FACTOR));
     sizes.iter().copied().filter(|bytes| *bytes > limit).max().unwrap_or(0)

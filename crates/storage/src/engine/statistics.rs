@@ -13,7 +13,7 @@ use crate::version::Version;
 
 use super::health::Status;
 
-/// At least this fraction of the referenced bytes counts as live, because a smaller one is within the sampling error.
+/// The estimate of live bytes is at least 1/10 of the referenced bytes, because a smaller result is within the sampling error.
 const LIVE_FRACTION_MIN: u64 = 10;
 
 /// An engine's statistics since it was opened.
@@ -40,9 +40,9 @@ pub struct Statistics {
     pub value_file_bytes: u64,
     /// Bytes of values that tables point to, including values shadowed by newer tables.
     pub value_live_bytes: u64,
-    /// How much of that is sorted and compressed.
+    /// How much of the live value data is sorted and compressed.
     pub values: ValueSizes,
-    /// Estimated bytes of tables and live values that deletions and much shorter values hide.
+    /// Estimated bytes of tables and referenced values that are obsolete because of deletions or much shorter overwrites.
     pub hidden_bytes: u64,
     /// Estimated bytes of all memtables.
     pub memtable_bytes: u64,
@@ -92,7 +92,7 @@ pub struct Statistics {
     pub cache: CacheStatistics,
 }
 
-/// The live values in value files, by their form. Short values are in tables, and are not counted.
+/// The sizes of the sorted and the unsorted live values in value files. Short values are stored in tables, and are not counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ValueSizes {

@@ -228,7 +228,7 @@ impl<'a> Lookup<'a> {
         Lookup { view, key, reading, stack, join: CachedJoin::Unchecked }
     }
 
-    /// Breaks with the value if no older entries are needed: a base was found, or the join for the newest entry is cached.
+    /// Breaks with the value if no older entries are needed: a put or delete was found, or the merged result is cached.
     fn settle(&mut self) -> Result<ControlFlow<Option<Payload>>, Error> {
         if self.join == CachedJoin::Unchecked
             && let Some((sequence, operand)) = self.stack.newest_operand()

@@ -21,7 +21,7 @@ use crate::sstable::Table;
 use super::progress::Work;
 use super::store::Store;
 
-/// Bytes per entry up to which a table counts as a part of the key tree: a pointer, and a key of some length.
+/// A table is preloaded only if its entries average at most this size, which is enough for a key and a pointer to its value.
 const ENTRY_BYTES_MAX: u64 = 128;
 
 /// Tracks which tables have been loaded into the cache.

@@ -47,9 +47,9 @@ pub(crate) enum Floor {
 pub(crate) enum Resolved {
     /// The key does not exist.
     Absent,
-    /// The payload of one entry.
+    /// The value is the payload of a single entry, so no join was needed.
     StackShape(Bytes),
-    /// Operands that were joined.
+    /// The value was computed by joining merge operands.
     Joined(Join),
 }
 
@@ -58,7 +58,7 @@ pub(crate) enum Resolved {
 pub(crate) struct Join {
     /// The newest entry's sequence number.
     pub(crate) sequence: u64,
-    /// Their join.
+    /// The value that results from joining the entries.
     pub(crate) value: Bytes,
     /// Whether the join equals the newest operand, which means that it subsumes the older entries.
     pub(crate) is_newest: bool,
@@ -99,7 +99,7 @@ impl Stack {
         self.floor = floor;
     }
 
-    /// Whether a base was pushed, or a dropped entry, so that older entries do not matter.
+    /// Whether older entries no longer matter, because a put, a delete or an entry of a dropped range has been reached.
     pub(crate) fn is_settled(&self) -> bool {
         self.reached_floor || self.entries.last().is_some_and(|oldest| oldest.value.is_base())
     }
@@ -150,7 +150,7 @@ impl Stack {
         self.entries.push(Entry { sequence, value: Value::Put(value) });
     }
 
-    /// Where the value is, if it is separated and needs no join.
+    /// The pointer to the key's value, if that is stored in a value file and needs no join.
     pub(crate) fn lone_pointer(&self) -> Option<Pointer> {
         let StackShape::Payload(Payload::Stored(pointer)) = self.lone() else { return None };
         Some(*pointer)
@@ -226,7 +226,7 @@ impl Stack {
             ([Entry { value: Value::Put(_) | Value::Delete, .. }], _)
             | ([Entry { value: Value::Merge(_), .. }], Floor::Maybe) => Fold::One(newest.clone()),
             ([Entry { value: Value::Merge(operand), .. }], Floor::Bottom) => {
-                // A lone operand is the value (the operator's law of identity).
+                // Merging a single operand onto nothing yields that operand (see `MergeOperator`), so store it as a put.
                 Fold::One(Entry { sequence, value: Value::Put(operand.clone()) })
             }
             (
@@ -275,7 +275,7 @@ enum StackShape<'a> {
     Several,
 }
 
-/// Joins operands (newest first) onto the base at the end, or onto nothing.
+/// Joins the operands in `entries` (newest first) onto the last entry if that is a put, or else onto no existing value.
 fn join(
     entries: &[Entry],
     key: &[u8],

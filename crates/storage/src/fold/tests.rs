@@ -36,7 +36,7 @@ impl Fetch for Digits {
     }
 }
 
-/// `=a` and `+a` are inline; `=@7` and `+@7` point to the file of digits.
+/// Parses the test notation: `=a` is a put and `+a` a merge operand. `=@7` and `+@7` point to offset 7 of `Digits` instead.
 fn value(text: &str) -> Value {
     let payload = match text.split_once('@') {
         Some((_, offset)) => Payload::Stored(Pointer {
@@ -80,7 +80,7 @@ fn table_of_folds() {
         (&["+@7"], Some("7"), one(1, "+@7"), one(1, "=@7")),
         (&["-", "+@7"], Some("7"), one(2, "=@7"), one(2, "=@7")),
         (&["=@7", "+b", "+@8"], Some("7b8"), one(3, "=7b8"), one(3, "=7b8")),
-        // The older entries add nothing, so that the pointer is kept.
+        // The older entry is empty, so the join equals the newest operand and reuses its pointer.
         (&["=", "+@7"], Some("7"), one(2, "=@7"), one(2, "=@7")),
         (&["+", "+@7"], Some("7"), one(2, "+@7"), one(2, "=@7")),
     ];

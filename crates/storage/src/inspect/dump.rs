@@ -25,7 +25,7 @@ use super::error::InspectError;
 /// Length of a log segment's header through the file id: 8 magic + 4 version and flags + 8 id.
 const HEAD_BYTES: u64 = 20;
 
-/// Length of a table's footer, in bytes: 8 magic + 4 version + 4 blocks + 8 id, and more.
+/// Length of a table's footer. It begins with the magic (8 bytes), version (4), block count (4) and file id (8).
 const FOOTER_BYTES: u64 = 96;
 
 /// The format of a store file.

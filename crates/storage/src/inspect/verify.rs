@@ -100,17 +100,17 @@ struct Inspection<'a> {
     names: Vec<String>,
     report: StoreReport,
     on_damage: &'a mut dyn FnMut(&Damage),
-    /// Names that are accounted for.
+    /// The names of the files that are known to belong to the store. Any other file gets a note in the report.
     live: BTreeSet<String>,
     /// The value files that tables reference.
     value_files: BTreeMap<u64, ValueKind>,
-    /// Tables whose references are not known.
+    /// Tables that could not be read, so it is unknown which value files they reference.
     unread: Vec<String>,
 }
 
 impl Inspection<'_> {
     fn damaged(&mut self, damage: Damage) {
-        // Several tables may miss the same value file.
+        // Report each damage only once: several tables may refer to the same missing value file.
         if !self.report.damages.contains(&damage) {
             (self.on_damage)(&damage);
             self.report.damages.push(damage);

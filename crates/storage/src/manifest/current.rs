@@ -14,7 +14,7 @@ const MAGIC: [u8; 8] = *b"ATOLLCUR";
 
 const VERSION: u8 = 1;
 
-/// 8 magic + 1 version + 3 zero + 8 manifest id + 4 CRC.
+/// The size of the `CURRENT` file: 8 magic + 1 version + 3 zero + 8 manifest id + 4 CRC.
 pub(super) const CURRENT_BYTES: usize = 24;
 
 /// Length of the checksum at the end, in bytes: a CRC32C.

@@ -28,13 +28,13 @@ use super::edit::{Edit, TableRecord};
 
 const MAGIC: [u8; 8] = *b"ATOLLMAN";
 
-/// Version 1 was that of edits without dropped ranges, and was never released.
+/// The manifest's format version. Version 1 had no dropped ranges, and was never released.
 const VERSION: u8 = 2;
 
-/// 8 magic + 1 version + 3 zero + 8 file id + 4 CRC.
+/// The size of the manifest's file header: 8 magic + 1 version + 3 zero + 8 file id + 4 CRC.
 pub(super) const HEADER_BYTES: usize = 24;
 
-/// 4 length + 8 ordinal + 4 CRC.
+/// The size of a record's header: 4 length + 8 ordinal + 4 CRC.
 const RECORD_HEADER_BYTES: usize = 16;
 
 /// Length of a record's checksum, in bytes: a CRC32C.
@@ -214,7 +214,7 @@ fn is_of_version_1(bytes: &[u8]) -> bool {
 }
 
 pub(super) fn is_header_valid(bytes: &[u8], file_id: u64) -> bool {
-    // The header depends only on the file id.
+    // The header depends only on the file id, so it can be checked by comparing it with a freshly encoded one.
     bytes.starts_with(&encode_header(file_id))
 }
 

@@ -12,7 +12,8 @@ use crate::error::Error;
 use crate::fold::{Floor, Fold, Stack};
 use crate::merge::MergeOperator;
 
-/// Operands after which a chain stores their join: a read joins at most 17, and joins cost 1/16 of a write each.
+/// A key's chain stores the merged result after every this many operands. A read then joins at most 17 entries, and only one
+/// write in 16 pays for a join.
 const CHAIN_FOLD_LENGTH: usize = 16;
 
 /// Initial capacity of a chain when it gets its second entry.
@@ -26,10 +27,10 @@ pub(super) enum Chain {
     Many(Vec<Link>),
 }
 
-/// An entry of a longer chain.
+/// One entry of a key that has several in the memtable.
 pub(super) struct Link {
     entry: Entry,
-    /// The join of this entry and all older ones down to the base or the start of the chain.
+    /// The precomputed join of this entry with the older ones, back to the last put or delete or the start of the chain.
     folded: Option<Value>,
 }
 
@@ -85,7 +86,7 @@ pub(super) fn append(
     bytes
 }
 
-/// Pushes the entries of a chain that a reader at `sequence` needs, until the stack is settled.
+/// Pushes the entries that are visible at `sequence` onto `stack`, newest first, until older ones cannot affect the value.
 pub(super) fn push_visible(chain: &Chain, sequence: u64, stack: &mut Stack) {
     for entry in visible(chain, sequence) {
         if stack.is_settled() {
@@ -95,7 +96,7 @@ pub(super) fn push_visible(chain: &Chain, sequence: u64, stack: &mut Stack) {
     }
 }
 
-/// The entries of a chain that a reader at `sequence` needs, newest first: down to a base or a stored join.
+/// The entries of a chain that a reader at `sequence` needs, newest first, ending with a put, a delete or a precomputed join.
 pub(super) fn visible(chain: &Chain, sequence: u64) -> impl Iterator<Item = Entry> {
     let (one, many) = match chain {
         Chain::One(entry) => (Some(entry), &[][..]),

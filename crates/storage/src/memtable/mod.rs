@@ -98,7 +98,7 @@ impl Memtable {
         self.sequence_last.store(sequence_last, Ordering::Relaxed);
     }
 
-    /// Pushes the entries of `key` up to `sequence` on `stack`, newest first, until it is settled.
+    /// Pushes the entries of `key` up to `sequence` on `stack`, newest first, until older ones cannot affect the value.
     pub(crate) fn gather(&self, key: &[u8], sequence: u64, stack: &mut Stack) {
         let chains = self.shard(key).read();
         if let Some(chain) = chains.get(Probe::new(key).view()) {

@@ -24,7 +24,7 @@ impl MergeOperator for Concat {
     }
 }
 
-/// A memtable has no pointers.
+/// A stub for reading value files. It is never called, because a memtable holds all its values in memory.
 struct Nowhere;
 
 impl Fetch for Nowhere {

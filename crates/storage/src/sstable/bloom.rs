@@ -42,7 +42,7 @@ impl KeyHash {
 
     fn block(self, blocks: u64) -> usize {
         let upper = self.0 >> 32;
-        // upper < 2^32 scales to [0, blocks) without a division.
+        // `upper` is below 2^32, so multiplying and shifting maps it to `0..blocks` without a division.
         usize::try_from((upper * blocks) >> 32).unwrap_or(usize::MAX)
     }
 

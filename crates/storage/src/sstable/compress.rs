@@ -140,7 +140,7 @@ pub(crate) fn decompress(compression: Compression, stored: Bytes) -> Option<Byte
 
 fn zstd_decompress(body: &[u8], raw: &mut [u8]) -> Option<usize> {
     thread_local! {
-        /// A context is about 100 KiB, too much to allocate for every block.
+        /// Each thread reuses one decompression context, because at about 100 KiB it is too large to allocate for every block.
         static CONTEXT: RefCell<Option<zstd::bulk::Decompressor<'static>>> = const { RefCell::new(None) };
     }
     CONTEXT.with_borrow_mut(|context| {

@@ -27,7 +27,7 @@ const END_BYTES: usize = 8;
 /// Length of the offset where a key ends, in bytes; keys of one index block are far below 4 GiB.
 const KEY_END_BYTES: usize = 4;
 
-/// Length of a handle without its key, in bytes.
+/// The size of one index entry (`Handle`) without its key, in bytes.
 const HANDLE_BYTES: usize = PREFIX_BYTES + END_BYTES + KEY_END_BYTES;
 
 /// An index entry: the location and last key of a block.
@@ -123,7 +123,7 @@ impl IndexBuilder {
     }
 }
 
-/// The handles of adjacent blocks, in key order.
+/// An encoded index block, which lists the location and last key of consecutive blocks.
 #[derive(Clone, Debug)]
 pub(crate) struct IndexBlock {
     bytes: Bytes,

@@ -26,7 +26,7 @@ struct PrefixRun {
 /// The set of prefixes of a table's keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PrefixFilter {
-    /// Ascending, and never adjacent.
+    /// The ranges of prefixes that are present, in ascending order and with gaps between them.
     runs: Vec<PrefixRun>,
 }
 

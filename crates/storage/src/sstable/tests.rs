@@ -22,7 +22,7 @@ use crate::value_log::{ValueFiles, ValueKind};
 /// Keys, and several entries for some of them.
 type Entries = Vec<(Vec<u8>, Entry)>;
 
-/// Tables are file 3 of a temporary directory; value files 1 (a segment) and 2 are there for them to point into.
+/// A test fixture in a temporary directory. The table has file id 3, and may point into value files 1 (a log segment) and 2.
 struct Bench {
     _dir: tempfile::TempDir,
     disk: RealDisk,
@@ -87,7 +87,7 @@ fn sample(count: u64) -> Entries {
     let mut entries = Vec::new();
     for index in 0..count {
         let key = format!("key{:04}", index * 2).into_bytes();
-        // Every seventh key has a long stack that crosses blocks.
+        // Every seventh key has so many entries that they span several blocks.
         let copies = if index % 7 == 3 { 15 } else { 1 };
         for copy in 0..copies {
             let payload = Payload::Inline(Bytes::from(format!("v{index}-{copy}")));

@@ -10,7 +10,7 @@ use super::dictionary::Dictionary;
 /// The first bytes of every Zstandard frame.
 const FRAME_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 
-/// Longer values are stored raw. This bounds what a malformed pointer can make a read allocate.
+/// The largest value that is compressed. The limit bounds how much memory a malformed pointer can make a read allocate.
 pub(super) const COMPRESSED_BYTES_MAX: usize = 64 << 20;
 
 /// The largest frame buffer that a thread keeps between reads.
@@ -19,7 +19,7 @@ const FRAME_BUFFER_BYTES_MAX: usize = 64 << 10;
 /// After this many incompressible values in a row, only every [`RETRY_INTERVAL`]th is tried.
 const FAILURES_MAX: u64 = 64;
 
-/// At 1 KiB per value, compression resumes within 32 KiB.
+/// While values are incompressible, only one in this many is tried. With 1 KiB values, compression can resume within 32 KiB.
 const RETRY_INTERVAL: u64 = 32;
 
 /// How a value is stored. The discriminant is its tag.
@@ -52,9 +52,9 @@ impl Encoding {
 pub(crate) enum Effort {
     /// No compression.
     Off = 0,
-    /// For bulk transfers.
+    /// The faster level, used for bulk ingestion.
     Fast = 1,
-    /// On JSON, 5% smaller for a third more time.
+    /// On JSON, the output is 5% smaller than with `Fast`, and takes a third more time.
     Normal = 3,
 }
 
@@ -70,11 +70,12 @@ pub(super) struct Encoder {
 }
 
 impl Encoder {
-    /// An empty `dictionary` means none.
+    /// Creates an encoder. If `dictionary` is empty, values are compressed without one.
     pub(super) fn new(effort: Effort, dictionary: &[u8]) -> Self {
         let compressor =
             Compressor::with_dictionary(effort as i32, dictionary).and_then(|mut zstd| {
-                // The pointer has the length, and the file has only one dictionary.
+                // Omit the length and dictionary id from each frame: the pointer stores the length, and a file has one
+                // dictionary.
                 zstd.include_contentsize(false)?;
                 zstd.include_dictid(false)?;
                 Ok(zstd)
@@ -121,7 +122,7 @@ pub(super) fn decompress(
     bytes: usize,
 ) -> Option<Vec<u8>> {
     thread_local! {
-        /// A context takes about 100 KiB, too much to allocate for each value.
+        /// Each thread reuses one decompression context, because at about 100 KiB it is too large to allocate for each value.
         static CONTEXT: RefCell<(DCtx<'static>, Vec<u8>)> = RefCell::new((DCtx::create(), Vec::new()));
     }
     if bytes > COMPRESSED_BYTES_MAX {

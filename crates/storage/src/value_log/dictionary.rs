@@ -11,10 +11,11 @@ use zstd::zstd_safe::DDict;
 
 use crate::entry::digest;
 
-/// Smaller dictionaries are plain sample text, because trained entropy tables would take much of their space.
+/// The minimum size of a trained dictionary. Smaller ones are just concatenated samples, because the entropy tables that training
+/// adds would take much of their space.
 const TRAINED_BYTES_MIN: usize = 4 << 10;
 
-/// Files that use a dictionary before it is trained again: about 1 GiB of values. Training takes 0.15 s.
+/// The number of files (about 1 GiB of values) that may reuse a dictionary before a new one is trained, which takes 0.15 s.
 const FILES_PER_DICTIONARY: u32 = 32;
 
 /// A dictionary that is ready for decompression.
@@ -38,9 +39,9 @@ impl Dictionary {
 /// The dictionaries of one store.
 #[derive(Default)]
 pub(crate) struct Dictionaries {
-    /// By digest.
+    /// The dictionaries in memory, keyed by their digest so that files can share them.
     loaded: Mutex<BTreeMap<u64, Weak<Dictionary>>>,
-    /// The last one trained, and the number of files that it was offered to.
+    /// The most recently trained dictionary, and the number of new files that it has been offered to for reuse.
     latest: Mutex<Option<(Trained, u32)>>,
 }
 

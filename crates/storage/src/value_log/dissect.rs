@@ -79,7 +79,7 @@ fn dissect_record(
     sink(item)?;
     let begin = offset + record_header_bytes();
     let mut at = begin;
-    // Recognize a sorted file by its missing keys, because its footer may be damaged.
+    // Recognize a sorted value file by the empty keys of its values rather than by its footer, which may be damaged.
     let is_sorted = has_no_keys(&encoded);
     for (number, operation) in (0u64..).zip(operations(encoded)) {
         let Some(operation) = operation else {

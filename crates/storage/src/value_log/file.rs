@@ -21,7 +21,7 @@ use super::footer::Footer;
 /// The largest value that a non-blocking read decompresses. It takes about 0.1 ms.
 const MEMORY_VALUE_BYTES_MAX: u32 = 64 << 10;
 
-/// The footer of a sorted file, and the framing of the footer and the dictionary.
+/// The fixed overhead of a sorted file: its footer, plus the headers and keys of the operations that hold footer and dictionary.
 const SORTED_FRAMING_BYTES: u64 = 52;
 
 /// The type of a value file.
@@ -73,7 +73,7 @@ pub(crate) struct ValueFile {
     bytes: u64,
     /// Size of the dictionary and footer, which are live although no pointer refers to them.
     overhead_bytes: u64,
-    /// Loaded when the file is opened. If that fails, reads that need it try again.
+    /// The compression dictionary, loaded when the file is opened. If that fails, reads that need it try again.
     dictionary: OnceLock<Arc<Dictionary>>,
     dictionaries: Arc<Dictionaries>,
 }
@@ -100,7 +100,7 @@ impl ValueFile {
             dictionary: OnceLock::new(),
             dictionaries,
         };
-        // Damage here fails the reads of this file, not the opening of the store.
+        // Ignore a damaged footer or dictionary here, so that the store still opens. Reads that need them will fail.
         if kind == ValueKind::Sorted
             && let Ok(footer) = Footer::read(&opened.file, bytes)
         {
@@ -126,7 +126,7 @@ impl ValueFile {
         self.decode(pointer, self.file.read(pointer.offset, count, source)?, source)
     }
 
-    /// The checked value of `pointer`, given its `stored` bytes.
+    /// Decompresses the `stored` bytes of `pointer` if necessary, and verifies the value's digest.
     pub(crate) fn decode(
         &self,
         pointer: &Pointer,
@@ -173,7 +173,8 @@ impl ValueFile {
             .ok_or_else(malformed)
     }
 
-    /// Prefers the copy of another open file, which saves a read and survives damage to this one.
+    /// Loads the file's dictionary. If another open file has the same one, it is shared, which saves a read and works even if
+    /// this file's copy is damaged.
     fn load_dictionary(&self, footer: Footer) -> Result<&Arc<Dictionary>, Error> {
         let mut dictionary = self.dictionaries.find(footer.digest);
         if dictionary.is_none() {

@@ -10,7 +10,7 @@ pub(super) const DICTIONARY_KEY: &[u8] = b"dictionary";
 /// The key of the operation that holds the footer.
 pub(super) const FOOTER_KEY: &[u8] = b"footer";
 
-/// 8 offset + 4 length + 8 digest + 8 magic.
+/// The size of the footer: the dictionary's offset (8 bytes), length (4) and digest (8), and the magic (8).
 const FOOTER_BYTES: usize = 28;
 
 /// The last bytes of the file. The digit is the format version.

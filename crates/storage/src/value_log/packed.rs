@@ -16,22 +16,22 @@ use crate::codec::{Reader, put_prefixed};
 use crate::entry::{Pointer, digest};
 use crate::mutants::{Mutant, seeded_bug};
 
-/// The first byte of a request.
+/// The format version, which is the first byte of the receiver's request.
 const VERSION: u8 = 1;
 
 /// The tag of an uncompressed value. Other tags are dictionary numbers, from 1.
 const PLAIN: u8 = 0;
 
-/// The dictionaries of one transfer, at 160 KiB of memory each. Values with further ones are sent uncompressed.
+/// Maximum number of dictionaries per transfer, at 160 KiB of memory each. Values that need another one are sent uncompressed.
 const DICTIONARIES_MAX: usize = 32;
 
-/// The sending side, for one reply.
+/// Encodes the values of one reply to another store, and collects the compression dictionaries that the receiver lacks.
 pub struct Packer {
     digests: Vec<u64>,
     header: Vec<u8>,
 }
 
-/// The receiving side. Cheap to clone.
+/// Decodes the values from a `Packer`, and keeps their dictionaries between replies. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Unpacker {
     /// The received dictionaries, each with the number of the last reply that used it.
@@ -52,7 +52,7 @@ pub(super) struct Compressed {
 }
 
 impl Packer {
-    /// A page has at most this many times its limit in unpacked bytes, plus one value.
+    /// After decompression, a scan page is at most this many times as large as its byte limit, plus one value.
     pub const EXPANSION_MAX: u32 = 4;
 
     /// The size that a packed value counts towards a page's limit.
@@ -117,7 +117,8 @@ impl Packer {
 }
 
 impl Unpacker {
-    /// The next request. If there is no room for a new dictionary, it forgets those that the last reply did not use.
+    /// Builds the next request, which lists the dictionaries that this side has. If there is no room for another, first forgets
+    /// those that the last reply did not use.
     pub fn request(&mut self) -> Bytes {
         if self.dictionaries.len() == DICTIONARIES_MAX {
             self.dictionaries.retain(|(_, used)| *used == self.replies);
@@ -127,7 +128,8 @@ impl Unpacker {
         std::iter::once(VERSION).chain(digests).collect()
     }
 
-    /// Takes the `header` of a reply with these packed `values`. Returns `None` if they are malformed.
+    /// Loads the new dictionaries in a reply's `header`, and notes which ones its `values` use. Returns `None` if either is
+    /// malformed.
     pub fn accept<'a>(
         &mut self,
         header: &[u8],

@@ -25,13 +25,13 @@ const DICTIONARY_BYTES_MAX: u64 = 64 << 10;
 /// The size of a dictionary in stores with tiny files.
 const DICTIONARY_BYTES_MIN: u64 = 16;
 
-/// Sample bytes per dictionary byte for training. Three times as many gain less than 1%.
+/// A dictionary is trained once the samples reach this multiple of its size. Three times as many samples gain less than 1%.
 const TRAINING_FACTOR: usize = 16;
 
-/// Only the start of a long value is sampled. The rest finds its matches within the value.
+/// Maximum bytes sampled from the start of a value. The rest of a long value compresses against its own earlier bytes.
 const SAMPLE_BYTES_MAX: usize = 8 << 10;
 
-/// A dictionary is reused unless its results are larger than this percentage of those for its training samples.
+/// A dictionary is reused if, per input byte, new samples compress to at most this percentage of what its training samples did.
 const REUSE_PERCENT_MAX: usize = 130;
 
 /// Writes one sorted value file.
@@ -41,7 +41,7 @@ pub(crate) struct SortedWriter {
     encoder: Encoder,
     dictionaries: Arc<Dictionaries>,
     dictionary_bytes: usize,
-    /// `None` once the file has a dictionary.
+    /// The values sampled for choosing or training a dictionary. `None` once the file has one.
     samples: Option<Vec<Vec<u8>>>,
     sampled_bytes: usize,
     footer: Footer,

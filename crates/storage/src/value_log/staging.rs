@@ -23,26 +23,28 @@ use crate::files::{FileKind, READ_AHEAD_BYTES, ReadSource, StoreFile, temporary}
 use crate::mutants::{Mutant, seeded_bug};
 use crate::wal::record_header_bytes;
 
-/// Longer values are read from their segment, because throughput limits such reads more than IOPS do.
+/// The largest value that is staged. Longer ones are read directly from their segment, because such reads are limited by
+/// throughput rather than IOPS.
 const VALUE_BYTES_MAX: u64 = READ_AHEAD_BYTES / 2;
 
 /// Keys in the block index are truncated to this length, which bounds its memory.
 const INDEX_KEY_BYTES: usize = 32;
 
-/// Places at which a file is looked up in the page cache.
+/// The number of offsets that are probed to guess whether a whole file is in the page cache.
 const PROBES: u64 = 8;
 
 /// The size of the reads that load a file into the page cache.
 const LOAD_BYTES: usize = 128 << 10;
 
-/// Bytes read per step. A volume of 125 MiB/s delivers them in 32 ms, so the pacer can keep it from being throttled.
+/// Bytes of a segment that are read per maintenance step. That takes only 32 ms at 125 MiB/s, so the node can pace the steps to
+/// keep the volume from being throttled.
 const STEP_BYTES: u64 = 4 << 20;
 
 /// Sorted copies of log segments.
 pub(crate) struct Staging {
     file: StoreFile,
     end: u64,
-    /// By the id of the segment.
+    /// The sorted copy of each segment, keyed by the segment's file id.
     runs: BTreeMap<u64, Run>,
 }
 
@@ -60,7 +62,7 @@ struct BlockHandle {
 
 struct Block {
     number: usize,
-    /// By their offset in the segment.
+    /// The values in this block, keyed by their offset in the original log segment.
     values: BTreeMap<u64, Bytes>,
 }
 
@@ -96,7 +98,7 @@ impl Staging {
         Ok(self.end - start)
     }
 
-    /// The checked value of `key` that `pointer` names, if it is here.
+    /// Returns the staged copy of the value of `key` at `pointer`; `None` if there is none or its digest does not match.
     pub(crate) fn get(&self, key: &[u8], pointer: &Pointer) -> Option<Bytes> {
         let run = self
             .runs
@@ -105,7 +107,7 @@ impl Staging {
         let mut current = run.current.borrow_mut();
         if current.as_ref().is_none_or(|block| !block.values.contains_key(&pointer.offset)) {
             let key = index_key(key);
-            // Keys with a long common prefix can span several blocks.
+            // The block index holds truncated keys, so keys with a long common prefix can match several consecutive blocks.
             let continues = |block: &&Block| {
                 run.blocks.get(block.number).is_some_and(|handle| *handle.key_last == *key)
             };
@@ -171,7 +173,8 @@ impl SegmentReader {
         self.offset = end;
     }
 
-    /// Collects the values of the next part that have at least `value_bytes_min`. An error ends the segment.
+    /// Reads the next part of the segment, and collects its values of at least `value_bytes_min`. After an error, the rest is
+    /// skipped.
     pub(crate) fn collect(&mut self, value_bytes_min: u64) {
         let segment = &self.segment;
         let mut walk = RecordWalk::new(segment.file(), segment.file_id(), segment.bytes());

@@ -96,7 +96,8 @@ impl ValueFile {
             }
         }
         assert!(tally.bytes == bytes, "header and records tile the file");
-        // Only the missing footer reveals a truncation at a record boundary.
+        // Check the footer too: a file truncated at a record boundary has only valid records, so nothing else would reveal the
+        // loss.
         if self.kind() == ValueKind::Sorted
             && damages.len() == before
             && let Err(error) = Footer::read(self.file(), bytes)

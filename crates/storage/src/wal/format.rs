@@ -23,10 +23,10 @@ pub(crate) const PADDING: u8 = 0xa5;
 /// The format version. Version 1, which was never released, also stored `sequence_before` for fresh segments.
 pub(crate) const VERSION: u8 = 2;
 
-/// 8 magic + 1 version + 1 origin + 2 zero + 8 file id + 8 sequence + 4 CRC.
+/// The size of a segment's header: 8 magic + 1 version + 1 origin + 2 zero + 8 file id + 8 sequence + 4 CRC.
 pub(crate) const SEGMENT_HEADER_BYTES: usize = 32;
 
-/// 4 magic + 4 payload bytes + 4 operations + 8 first sequence + 8 durable bytes + 4 CRC.
+/// The size of a record's header: 4 magic + 4 payload bytes + 4 operations + 8 first sequence + 8 durable bytes + 4 CRC.
 pub(crate) const RECORD_HEADER_BYTES: usize = 32;
 
 const _: () = assert!(RECORD_HEADER_BYTES == HEADROOM_BYTES, "batches leave room for the header");
@@ -50,7 +50,8 @@ pub(crate) struct SegmentHeader {
     pub(crate) file_id: u64,
     /// Why it was created.
     pub(crate) origin: Origin,
-    /// For a relog, the sequence number before its first record. 0 for a fresh segment, which is created in advance.
+    /// For a segment written by recovery, the sequence number before its first record. 0 for others, which are created in
+    /// advance.
     pub(crate) sequence_before: u64,
 }
 

@@ -25,8 +25,8 @@ use crate::mutants::{Mutant, seeded_bug};
 
 use super::segment::{Appended, Segment};
 
-/// Preallocate only if the padding fits this many records of the last one's size. For larger records, writing the bytes twice
-/// costs more than it saves.
+/// The log is preallocated with padding only if the padding can hold this many records as large as the last one. For larger
+/// records, writing every byte twice costs more than preallocation saves.
 const RECORDS_PER_PADDING_MIN: usize = 8;
 
 /// The log of a running engine.
@@ -121,7 +121,8 @@ impl Log {
         Ok(())
     }
 
-    /// Continues after `sequence`. The active segment is empty, and the manifest says that the log begins there.
+    /// Makes the next record follow `sequence`. The active segment must be empty, and the manifest must name it as the log's
+    /// start.
     pub(crate) fn skip_to(&mut self, sequence: u64) {
         self.active.skip_to(sequence);
     }

@@ -71,7 +71,8 @@ impl RecordPosition {
 }
 
 impl Segment {
-    /// Creates segment `file_id` under a temporary name. `sequence_before` is for a relog; a fresh segment gets it on activation.
+    /// Creates segment `file_id` under a temporary name. Only recovery passes `sequence_before`; other segments get their
+    /// starting sequence number when they become active.
     pub(crate) fn draft(
         disk: &dyn Disk,
         file_id: u64,

@@ -164,7 +164,7 @@ fn unsynced_records_vouch_for_nothing() {
     hole[SEGMENT_HEADER_BYTES + record..SEGMENT_HEADER_BYTES + 2 * record].fill(0);
     written.overwrite(ID, &hole);
     assert_eq!(written.replay().unwrap().0, [101]);
-    // Record 0 was durable when record 1 was written.
+    // Record 0 was durable when record 1 was written, so damage to it is corruption rather than a torn tail.
     let mut rotten = bytes;
     rotten[SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES] ^= 1;
     written.overwrite(ID, &rotten);
@@ -193,7 +193,7 @@ fn a_torn_segment_ends_the_log_unless_a_later_one_vouches_for_it() {
 
 #[test]
 fn a_record_vouches_for_earlier_segments_only_once_all_are_durable() {
-    // The second segment's record 1 is synced, with the first segment before it: record 2 vouches for both.
+    // Record 2 is written after both segments were synced. It proves that record 0 was durable, so losing that is corruption.
     let written = Written::new(&[After::Roll, After::Sync, After::Nothing]);
     written.overwrite(ID, &written.bytes(ID)[..SEGMENT_HEADER_BYTES]);
     assert!(matches!(written.replay(), Err(Error::Corrupt { .. })));
@@ -289,7 +289,7 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Otherwise a crash could restore the padding, and recovery would take it for damage.
+/// Without the second sync, a crash could restore the removed padding, and recovery would mistake it for damage.
 #[test]
 fn a_sealed_segment_is_synced_again_after_its_padding_is_removed() {
     for (padding_bytes, syncs) in [(0, 0), (4_096, 1)] {

@@ -85,7 +85,7 @@ fn a_group_is_found_whole_or_not_at_all() {
     }
     engine.write(batch).unwrap();
     let name = before.named(".wal").pop().unwrap();
-    // The first record ends with its value; padding follows.
+    // Find the end of the first record by the last byte of its value, because the file continues with padding.
     let old = before.bytes(&name).iter().rposition(|byte| *byte == b'1').unwrap() + 1;
     let new = disk.bytes(&name);
     for cut in (old..new.len()).step_by(13) {

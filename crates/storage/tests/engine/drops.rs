@@ -57,7 +57,7 @@ fn the_drop_is_retired_when_nothing_of_it_is_left() {
     fill(&engine, &["aa", "bb"], "y");
     engine.drop_range(b"bb"..b"bc").unwrap();
     assert_eq!(engine.statistics().dropped_ranges, 1);
-    // Memtables with dropped keys have to be flushed first.
+    // Closing flushes the memtables. The drop cannot be retired while one of them still holds dropped keys.
     engine.close().unwrap();
     drop(engine);
     let engine = open_with(&disk, options()).unwrap();
@@ -66,7 +66,8 @@ fn the_drop_is_retired_when_nothing_of_it_is_left() {
     let statistics = engine.statistics();
     assert_eq!(statistics.dropped_ranges, 0, "{statistics:?}");
     assert_eq!(count(&engine, "bb"), 0);
-    // Values of 52 to 160 bytes of two partitions, with 4 bytes of key and 5 of lengths.
+    // Only the separated values (52 to 160 bytes) of the two remaining partitions may be live. Allow 10 bytes of overhead for
+    // each, for its key and lengths.
     let live: u64 = (12..40).map(|index| 2 * (4 + 4 * index + 10)).sum();
     assert!(statistics.value_live_bytes <= live, "the values are gone, too: {statistics:?}");
     drop(engine);

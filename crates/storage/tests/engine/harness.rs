@@ -115,7 +115,7 @@ pub(crate) fn settle(engine: &Engine) -> usize {
     settle_by(|| engine.maintain(Budget { bytes: 1 }))
 }
 
-/// The same, but values stay in the log unless their segment is mostly garbage.
+/// Like `settle`, but does not sort values: they stay in their log segment unless it is mostly garbage.
 pub(crate) fn settle_unsorted(engine: &Engine) -> usize {
     settle_by(|| engine.maintain_without_rewrite(Budget { bytes: 1 }))
 }

@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex};
 
 use atoll_storage::{Disk, DiskFile, Lock, LockError, OpenHow, SyncError};
 
-/// Bytes per transfer: an odd number, so that structures are split.
+/// Maximum bytes per read or write call. It is odd, so that short transfers end in the middle of on-disk structures.
 const TRANSFER_BYTES: usize = 1_021;
 
 /// The effect of a crash on unsynced writes.
@@ -178,7 +178,7 @@ impl Shared {
             *plan = None;
             return Err(io::Error::other("injected"));
         }
-        // "Space" fails writes too, but as a full disk.
+        // A planned `Call::Space` failure also applies to writes, which then report a full disk.
         let hit = *planned == call || (*planned == Call::Space && call == Call::Write);
         if !hit || !name.contains(part.as_str()) {
             return Ok(());

@@ -19,7 +19,7 @@ const ALL: ScanLimit = ScanLimit { entries_max: 1 << 20, bytes_max: 1 << 30 };
 
 type Rows = Vec<(Bytes, Bytes)>;
 
-/// Large enough for trained dictionaries.
+/// Options with files large enough that compression dictionaries are trained for them.
 fn options() -> Options {
     Options {
         memtable_bytes_max: 100_000,
@@ -325,7 +325,7 @@ fn a_damaged_value_dictionary_or_footer_is_found_and_salvaged() {
 
 #[test]
 fn packed_values_reach_another_store_with_any_number_of_dictionaries() {
-    // Each start trains its own dictionary.
+    // The store is reopened for each chunk of rows, and trains a new compression dictionary each time.
     let small = Options { table_bytes: 8_000, ..options() };
     let rows = json(0..400);
     let disk = MemDisk::default();

@@ -5,7 +5,7 @@ use atoll_storage::{Batch, Budget, Options, Pending, Progress, Work};
 use crate::harness::{content, delete, open, open_with, put, settle, tiny};
 use crate::mem_disk::MemDisk;
 
-/// A full cycle over the key space in an order that is not sorted.
+/// Maps `index` to one of 2 003 keys. Consecutive indexes visit every key once, in scattered order.
 fn scattered(index: usize) -> String {
     format!("key{:05}", index * 7_919 % 2_003)
 }
@@ -25,11 +25,11 @@ fn maintenance_bounds_the_number_of_tables() {
     let statistics = engine.statistics();
     assert_eq!(content(&engine.snapshot(), 500).len(), 2_003);
     assert!(statistics.tables_l0 < 3, "level 0 is below its trigger");
-    // About 2 003 × 20 live bytes in tables of 2 000, some of them partly dead.
+    // The bound allows for 2 003 live entries of about 20 bytes in tables of 2 000 bytes, plus obsolete entries.
     assert!(statistics.tables < 120, "{statistics:?}");
     assert!(statistics.flushes > 100 && statistics.compactions > 100);
     assert_eq!(disk.named(".sst").len() as u64, statistics.tables);
-    // The active segment, and perhaps one that was prepared ahead.
+    // Only the active log segment remains, and perhaps a spare one that was created in advance.
     assert!(disk.named(".wal").len() <= 2);
 }
 
@@ -58,7 +58,7 @@ fn a_unit_is_bounded_by_its_budget() {
         let before = engine.statistics();
         let progress = engine.maintain(Budget { bytes: 3_000 }).unwrap();
         let taken = engine.statistics().compaction_bytes - before.compaction_bytes;
-        // One key beyond the budget, at most 3 + 6 entries of 20 bytes each from overlapping tables.
+        // A unit may exceed its budget by one key, which has an entry of about 20 bytes in each overlapping table.
         assert!(taken <= 3_000 + 100 * 20, "{taken}");
         match progress {
             Progress::Worked { did: Work::Compaction, pending: Pending::Nothing } => break,

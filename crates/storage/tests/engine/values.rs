@@ -83,7 +83,7 @@ fn overwritten_values_are_collected_until_little_garbage_is_left() {
     assert_round(&reopened, 100, 11);
 }
 
-/// The active segment, and perhaps one that was prepared ahead.
+/// The number of log segments that are not value files: the active one, and a spare if one was created in advance.
 fn disk_log_segments(engine: &Engine) -> u64 {
     let statistics = engine.statistics();
     1 + u64::from(statistics.spare_segments)

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use crate::fold::Floor;
 use crate::mutants::{Mutant, seeded_bug};
 
-/// A score at which a level is full.
+/// The score of a level that has reached its size limit. Scores are in thousandths of that limit.
 const FULL: u64 = 1_000;
 
 /// How much larger each level is than the one above.
@@ -49,18 +49,18 @@ pub(crate) enum TableProgress {
 /// The size limits that trigger compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Allowance {
-    /// Tables of level 0 that make it full.
+    /// The number of tables at which level 0 counts as full.
     pub(crate) tables_l0: usize,
-    /// Bytes that make level 1 full.
+    /// The size at which level 1 counts as full.
     pub(crate) level_bytes_base: u64,
 }
 
 /// The picker's decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Choice {
-    /// Every level is within its allowance.
+    /// No level has reached its size limit.
     Nothing,
-    /// Merge these.
+    /// Merge these tables into the next level.
     Merge(Inputs),
 }
 
@@ -104,8 +104,8 @@ pub(crate) fn move_down(levels: &[Vec<Shape>], number: usize, at: usize) -> Inpu
     inputs(levels, number, uppers.unwrap_or_default())
 }
 
-/// Limits a merge of level 0 to its oldest tables of at most `bytes_max` in all, or to one. The inputs of such a merge stay on
-/// the disk until it has passed their last key, so it needs as much free space as they take.
+/// Limits a merge of level 0 to the oldest tables that together fit in `bytes_max`, but at least one. An input stays on disk
+/// until the merge has passed its last key, so the merge needs as much free space as its inputs occupy.
 pub(crate) fn limit_level_0(levels: &[Vec<Shape>], chosen: Inputs, bytes_max: u64) -> Inputs {
     let Some(level) = levels.first().filter(|_| chosen.level == 0) else {
         return chosen;
@@ -164,7 +164,7 @@ fn inputs(levels: &[Vec<Shape>], number: usize, uppers: &[Shape]) -> Inputs {
     let mut span = uppers.iter().fold(None, widen);
     let below = levels.get(number + 1).map_or(&[][..], Vec::as_slice);
     let lowers: Vec<_> = span.iter().flat_map(|span| overlapping(below, span)).collect();
-    // The outputs also carry the keys of the lower tables.
+    // The output also contains the keys of the lower tables, so include their ranges when checking deeper levels for overlap.
     span = lowers.iter().copied().fold(span, widen);
     let mut deeper = levels.iter().skip(number + 2).flatten();
     let covered = deeper.any(|table| span.as_ref().is_none_or(|span| touches(table, span)));

@@ -40,7 +40,7 @@ fn table_of_choices() {
     let cases = [
         ("", "nothing"),
         ("||", "nothing"),
-        // Below the trigger; at the trigger, newest first; only overlapping tables of level 1.
+        // Level 0 is merged only once it has three tables. They are listed newest first, with the level 1 tables that overlap.
         ("2:a-z*9 1:a-z*9||", "nothing"),
         ("3:b-c*9 2:c-d*9 1:b-b*9|4:a-a*9 5:c-e*9 6:f-g*9|", "0 [3, 2, 1] [5] bottom"),
         // A partial compaction is finished first, with the oldest tables only.
@@ -49,7 +49,7 @@ fn table_of_choices() {
         // In a full deeper level, a trimmed table is preferred, then the one with the least overlap per byte.
         ("|1:a-c*60 2:d-f*60|3:a-b*50 4:e-e*20|", "1 [2] [4] bottom"),
         ("|1/:b-c*60 2:d-f*60|3:a-b*50 4:e-e*20|", "1 [1] [3] bottom"),
-        // The higher score wins.
+        // If two levels are full, the one that exceeds its limit by the larger factor is compacted.
         ("3:a-z*9 2:a-z*9 1:a-z*9|4:a-c*500|", "1 [4] [] bottom"),
         // A merge is not bottommost if a deeper table overlaps the key range of the upper and lower inputs.
         ("3:d-e*9 2:d-e*9 1:d-e*9|4:a-d*9|5:a-b*9|", "0 [3, 2, 1] [4]"),

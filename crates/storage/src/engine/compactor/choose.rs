@@ -61,12 +61,13 @@ pub(super) struct Situation {
 }
 
 impl Situation {
-    /// Bytes of files that one pass of the rewrite may take on. It may need twice as much space, for staging and for its output.
+    /// The maximum total size of the value files that one pass may sort and compress. The pass can need twice this much disk
+    /// space: once for a temporary sorted copy, and once for its output.
     pub(super) fn rewrite_room(self) -> u64 {
         self.free_bytes.saturating_sub(self.free_bytes_min.saturating_mul(2)) / 4
     }
 
-    /// Whether the free space is less than twice the limit of ordinary writes.
+    /// Whether disk space is short: less than twice the threshold below which ordinary writes are refused.
     pub(super) fn is_short(self) -> bool {
         self.free_bytes / 2 < self.free_bytes_min
     }
@@ -109,7 +110,8 @@ pub(super) fn choose_unit(
     if !situation.is_short() {
         return unit;
     }
-    // A merge that ends inside a table leaves it trimmed, with dead bytes. These must not add up when space is short.
+    // A merge that stops inside a table leaves the already merged part in its file. Space is short, so first rewrite any such
+    // table that `unit` does not continue with.
     let is_continued = |file_id: u64| match &unit {
         Some(Unit::Merge(inputs)) => {
             inputs.uppers.contains(&file_id) || inputs.lowers.contains(&file_id)
@@ -143,7 +145,7 @@ fn choose_next(
         if let Some((level, at)) = (0..version.level_deepest()).find_map(find) {
             return Some(merge(move_down(&levels, level, at)));
         }
-        // A trimmed table still holds the entries below its bound, and their values count as live.
+        // A partly merged (trimmed) table still contains the merged entries, whose values count as live. Rewrite it to free them.
         let is_trimmed = |live: &LiveTable| live.trimmed_to.is_some() && is_old(live);
         if let Some(table) = find_below_level_0(version, is_trimmed) {
             return Some(Unit::Relocate(table));
@@ -198,7 +200,8 @@ fn choose_rewrite(
     next_relocation(version, &rewrite.pass).map(Unit::Rewrite)
 }
 
-/// A reclamation pass stays urgent until free space is twice the write threshold, so that writes are not soon refused again.
+/// Decides how aggressively value files are garbage collected. A reclamation pass treats the disk as full until free space is
+/// twice the threshold for refusing writes, so that they are not soon refused again.
 fn urgency(situation: Situation, reclaiming: Option<u64>) -> Urgency {
     let Situation { demand, free_bytes, free_bytes_min, .. } = situation;
     match reclaiming {

@@ -54,20 +54,20 @@ use choose::{RelocationState, Situation, Unit, choose_unit};
 use share::SharedUnit;
 use stage::StagedReading;
 
-/// A unit writes at most about this fraction of the free disk space, because its inputs are freed only after it.
+/// A unit of compaction writes at most about 1/8 of the free disk space, because its inputs are freed only when it ends.
 const UNIT_FRACTION_OF_FREE: u64 = 8;
 
 /// Merges tables downwards and empties value files.
 pub(super) struct Compactor {
-    /// Held while a unit runs.
+    /// Locked while a unit of compaction or relocation runs, so that only one runs at a time.
     running: Mutex<RelocationState>,
     /// The sequence number up to which a reclamation pass merges tables down, while one runs.
     reclaiming: Mutex<Option<u64>>,
-    /// A unit with pieces that other threads may take.
+    /// The running merge, if it is split into key ranges (pieces) that other threads may work on.
     offered: Mutex<Option<Arc<SharedUnit>>>,
     /// Maintenance calls that found a unit running since the last merge began. Estimates the number of available threads.
     helpers_seen: AtomicUsize,
-    /// The backlog of the rewrite, as a percentage of its limit.
+    /// The size of the values waiting to be sorted and compressed, as a percentage of the size at which writers are throttled.
     pub(super) backlog_percent: AtomicU64,
     pub(super) expires_soon: Mutex<Option<Arc<ExpiresSoon>>>,
     store: Arc<Store>,
@@ -147,7 +147,7 @@ impl Compactor {
         let drops: Vec<DroppedRange> = dropped.collect();
         let version = self.store.tree.version();
         let is_whole = |live: &LiveTable| {
-            // A table may have been added since the drop took its sequence number.
+            // A table added since the drop took its sequence number may hold newer writes, so it must not be removed.
             live.table.meta().sequence_max <= sequence
                 && drops.iter().any(|dropped| dropped.covers(live.key_first(), live.key_last()))
         };
@@ -183,12 +183,12 @@ impl Compactor {
         let Store { options, tree, .. } = &*self.store;
         let mut reclaiming = self.reclaiming.lock();
         let tree = tree.load_full();
-        // A pass waits for the flush of the memtables that it covers.
+        // Postpone the reclamation pass until the memtables that it covers have been flushed.
         let oldest = tree.sealed.last().map(|memtable| memtable.sequence_last());
         let waits = oldest.is_some() && oldest <= *reclaiming;
         let pass = if waits { &mut None } else { &mut *reclaiming };
         let backlog = emptying.rewrite.update(options, &tree.version, &emptying.damaged);
-        // Slowing writers down does not help a rewrite that has no room.
+        // Report no backlog if the disk has no room for sorting values, because throttling writers would not help then.
         let has_room = situation.rewrite_room() >= options.wal_segment_bytes_max;
         self.backlog_percent.store(if has_room { backlog } else { 0 }, Ordering::Relaxed);
         let unit = choose_unit(options, emptying, pass, &tree.version, situation)?;
@@ -198,13 +198,13 @@ impl Compactor {
     /// Gives up the plans that would make the next unit fail with `error` again.
     fn replan(&self, emptying: &mut RelocationState, error: &Error) {
         match error {
-            // The files were chosen when the disk had more room.
+            // The files to relocate were chosen when the disk had more room, so forget them and choose again.
             Error::Overloaded { .. } => {
                 emptying.files_to_empty.clear();
                 emptying.rewrite.pass.clear();
                 emptying.stage.release_unless(|_| false);
             }
-            // A pass cannot merge a damaged table, so it continues with the value files.
+            // A damaged table cannot be merged, so a reclamation pass skips its remaining merges and only empties value files.
             Error::Corrupt { file, .. } => {
                 emptying.rewrite.damaged_table = FileKind::parse(file).map(|(_, id)| id);
                 let mut reclaiming = self.reclaiming.lock();
@@ -244,14 +244,15 @@ impl Compactor {
                 let RelocationState { files_to_empty, rewrite, stage, .. } = &mut *emptying;
                 let files_to_empty =
                     if matches!(unit, Unit::Rewrite(_)) { &rewrite.pass } else { &*files_to_empty };
-                // Staging leaves room for the output.
+                // Subtract the expected size of the output from the disk space that staging (a temporary sorted copy) may use.
                 let output: u64 = files_to_empty
                     .iter()
                     .filter_map(|id| version.values().get(id))
                     .map(|live| live.live_bytes)
                     .sum();
                 let room = (3 * situation.rewrite_room()).saturating_sub(output);
-                // While space is short, each choice releases the stage, so it would never finish.
+                // Skip staging while space is short: `choose_unit` then discards the staged data on every call, so it would never
+                // finish.
                 if !situation.is_short() && stage.step(store, &version, files_to_empty, room) {
                     return Ok(Some(Work::Relocation));
                 }

@@ -17,30 +17,32 @@ use crate::version::{LiveTable, LiveValues, Version};
 
 use super::choose::Situation;
 
-/// Files in one pass. Staging takes about 100 KiB of memory for each.
+/// Maximum number of value files that one pass rewrites. Staging (`stage.rs`) takes about 100 KiB of memory for each.
 pub(super) const PASS_FILES_MAX: usize = 512;
 
-/// Under heavy writes, a pass starts when this many memtables of live values wait. That is four times the size of level 1, which
-/// each pass rewrites.
+/// Under heavy writes, a pass starts when the unsorted live values exceed the size of this many memtables. That is four times the
+/// size of level 1, which each pass rewrites.
 const BATCH_MEMTABLES: u64 = 16;
 
-/// Under light writes, it also starts when this fraction of all values waits.
+/// Under light writes, a pass also starts when more than 1/50 of all value bytes are waiting to be sorted.
 const LIGHT_FRACTION: u64 = 50;
 
-/// The backlog may reach the larger of this many memtables and [`BACKLOG_FRACTION`] of all values before writers slow down.
+/// Writers are throttled once the unsorted values reach both the size of this many memtables and 1/[`BACKLOG_FRACTION`] of all
+/// values.
 const BACKLOG_MEMTABLES: u64 = 128;
 const BACKLOG_FRACTION: u64 = 8;
 
-/// A file is skipped if more than this fraction of its live values is about to expire.
+/// A value file is not rewritten if more than 1/4 of its live bytes are about to expire.
 pub(super) const EXPIRING_FRACTION: u64 = 4;
 
-/// A pass over a single file leaves this fraction of the free space for tables, even if its values do not compress.
+/// A pass over a single file leaves 1/4 of the free disk space for tables, even if its values do not compress.
 const SPARE_FRACTION: u64 = 4;
 
-/// Short runs that one table may point into. A scan reads ahead in each.
+/// Maximum number of short runs (sorted value files that hold little of a table's data) per table before they are merged. The
+/// number is limited because a scan reads ahead in each of them.
 const SHORT_RUNS_MAX: usize = 32;
 
-/// The state of the rewrite.
+/// The state of the background rewrite, which sorts and compresses value files.
 #[derive(Default)]
 pub(super) struct Rewrite {
     /// The files of the current pass.
@@ -51,16 +53,17 @@ pub(super) struct Rewrite {
     waiting: BTreeMap<u64, u64>,
     /// The uncompressed size of all values.
     total_bytes: u64,
-    /// The least that has waited since the store was opened. Converting it must not slow down writers.
+    /// The smallest size of the unsorted values since the store was opened. It is subtracted from the backlog, so that writers
+    /// are not throttled for data that was already unsorted at startup.
     inherited_bytes: Option<u64>,
     /// A table that could not be read. No pass can finish until it is salvaged.
     pub(super) damaged_table: Option<u64>,
 }
 
-/// The next step towards a pass.
+/// What to do next in order to start a pass that sorts and compresses value files.
 pub(super) enum Plan {
     Nothing,
-    /// Relocation cannot rewrite tables of level 0.
+    /// Merge level 0 down first: its tables point into the chosen files, and relocation cannot rewrite tables of level 0.
     MergeLevel0,
     /// Find out how much of this file is about to expire.
     Sample(u64),
@@ -95,7 +98,8 @@ impl Rewrite {
         (waiting - inherited) * 100 / limit.max(self.total_bytes / BACKLOG_FRACTION)
     }
 
-    /// Plans a pass over unsorted files that fit its room, or else over one file whose copy fits the free space.
+    /// Plans a pass over as many unsorted files as fit in `rewrite_room`. If space is so short that none does, plans one over a
+    /// single file whose live values fit in the free space.
     pub(super) fn plan(&self, options: &Options, version: &Version, situation: Situation) -> Plan {
         let Situation { rewriting, free_bytes, .. } = situation;
         let room: u64 = situation.rewrite_room();
@@ -136,7 +140,8 @@ impl Rewrite {
         }
     }
 
-    /// Once the expired values are purged, only lasting ones are live, and the file is no longer skipped.
+    /// Whether so much of the file is about to expire that it is not worth rewriting. This becomes false again once the expired
+    /// values have been purged, because they no longer count as live.
     fn is_expiring(&self, live: &LiveValues) -> bool {
         let live_bytes = live.live_bytes.min(live.file.bytes());
         let lasting = self.lasting_bytes.get(&live.file.file_id());
@@ -146,14 +151,15 @@ impl Rewrite {
     }
 }
 
-/// The short runs of the first table that has too many, if their files fit into `room` bytes.
+/// Finds a table that points into too many short runs (sorted value files that hold little of its data), and returns those files
+/// so that they can be merged. They must fit in `room` bytes.
 pub(super) fn short_runs(
     options: &Options,
     version: &Version,
     damaged: &BTreeSet<u64>,
     room: u64,
 ) -> Option<BTreeSet<u64>> {
-    // With less room, units are so small that they would write short runs again.
+    // With room for fewer than two tables, each unit of work would be so small that its output would be a short run again.
     if room / 2 < options.table_bytes {
         return None;
     }

@@ -20,7 +20,7 @@ use crate::engine::progress::Budget;
 use crate::error::Error;
 use crate::version::Version;
 
-/// A unit whose pieces several threads may take.
+/// A compaction that is split into key ranges (pieces), which several threads can merge in parallel.
 pub(super) struct SharedUnit {
     pub(super) version: Arc<Version>,
     inputs: Inputs,

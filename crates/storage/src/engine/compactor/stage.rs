@@ -17,17 +17,19 @@ use crate::error::Error;
 use crate::value_log::{SegmentReader, Staging, ValueKind};
 use crate::version::{LiveValues, Version};
 
-/// A segment is staged only if this fraction of it is live. Below that, random reads of 1 KiB are faster on a cloud volume.
+/// A log segment is read in advance only if at least 1/16 of it is live. Below that, random reads of 1 KiB are faster on a cloud
+/// volume.
 const LIVE_FRACTION: u64 = 16;
 
-/// The largest pass, in files, that the page cache is expected to hold: 4 GiB with default options.
+/// The number of log segments that the page cache is expected to hold: 4 GiB with default options. Larger passes use staging.
 const CACHED_FILES_MAX: usize = 128;
 
-/// The staged segments.
+/// The log segments that were prepared for a relocation: either loaded into the page cache, or staged, which means copied in key
+/// order to a temporary file.
 #[derive(Default)]
 pub(super) struct Stage {
     staging: Option<Staging>,
-    /// Includes the segments that could not be staged. They are read directly.
+    /// The segments for which staging was attempted. If it failed, their values are read directly from the segment.
     tried: BTreeSet<u64>,
     /// The segments that were read into the page cache, and how often one of them had to be read again.
     loaded: BTreeSet<u64>,
@@ -101,7 +103,7 @@ impl Stage {
     }
 }
 
-/// Reads staged values from their runs, and others from their files.
+/// Reads a value from the temporary sorted copy of its segment if there is one, and otherwise from its value file.
 pub(super) struct StagedReading<'a> {
     pub(super) stage: &'a Stage,
     pub(super) reading: ValueReader<'a>,

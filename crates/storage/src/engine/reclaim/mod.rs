@@ -34,13 +34,13 @@ use super::tree::Tree;
 
 use policy::Evidence;
 
-/// Intervals from the start of one pass to that of the next, at least, unless the disk is full.
+/// Minimum number of intervals (calls of `plan_reclaim`) between the starts of two reclamation passes, unless the disk is full.
 const INTERVALS_BETWEEN_PASSES: u64 = 3;
 
-/// Each interval, this fraction of the recently deleted bytes stops counting as recent.
+/// The count of recently deleted bytes decays by 1/16 with each call of `plan_reclaim`.
 const RECENT_DECAY: u64 = 16;
 
-/// A pass that is due.
+/// The kind of reclamation pass that is needed to free the disk space of deleted data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reclaim {
     /// Flush, merge all levels, then empty value files.
@@ -49,12 +49,12 @@ pub enum Reclaim {
     ValueFiles,
 }
 
-/// The reclamation state that is kept between intervals.
+/// The reclamation state that is kept between calls of `plan_reclaim`. The time between two calls is called an interval.
 pub(super) struct Reclaimer {
     state: Mutex<State>,
     /// Whether all new garbage in value files counts as deleted data: after a range drop, and in the first interval.
     counts_all: AtomicBool,
-    /// Locked separately, so that statistics do not wait for lookups.
+    /// The latest estimate. It has its own lock, so that reading statistics does not wait for the key lookups of `plan_reclaim`.
     published: Mutex<Published>,
 }
 
@@ -62,26 +62,26 @@ pub(super) struct Reclaimer {
 #[derive(Clone, Copy, Default)]
 struct Published {
     hidden_bytes: u64,
-    /// The bytes of all tables and of the values that they pointed to, at that time.
+    /// The size of all tables and of the values that they pointed to when the estimate was made.
     referenced_bytes: u64,
 }
 
 #[derive(Default)]
 struct State {
-    /// `None` until the tree has been sampled once.
+    /// The estimate of the data that deletions have made obsolete. `None` until the first call of `plan_reclaim`.
     estimate: Option<Estimate>,
     shrinks: Shrinks,
-    /// Bytes hidden by the deletions of the last intervals.
+    /// The bytes that recent deletions have made obsolete, as a decaying sum.
     recent_bytes: u64,
     /// Recently deleted bytes that compaction has already turned into garbage in value files.
     exposed_bytes: u64,
-    /// Garbage in value files at the last call.
+    /// The bytes of garbage in value files at the last call of `plan_reclaim`.
     value_garbage_bytes: u64,
-    /// The counter of written bytes at the last call.
+    /// The store's total of written bytes at the last call of `plan_reclaim`.
     written_bytes: u64,
-    /// The number of flushes, compactions and relocations at the last call.
+    /// The total number of flushes, compactions and relocations at the last call of `plan_reclaim`.
     units: u64,
-    /// Intervals before another pass may start.
+    /// The remaining calls of `plan_reclaim` before another pass may start.
     intervals_left: u64,
 }
 
@@ -109,7 +109,7 @@ impl Engine {
         });
         let (keys, hidden) = estimate.add(&store.deletions, &tree);
         let deleted_bytes: u64 = estimate.bytes();
-        // A tombstone is in both samples, so the estimates are not added up.
+        // A tombstone counts both as a deletion and as a value that has shrunk, so take the larger estimate instead of the sum.
         let hidden: u64 = hidden.max(state.shrinks.add(written_keys, sizes));
         let garbage_bytes: u64 = deleted_bytes.max(state.shrinks.bytes());
         state.recent_bytes = decayed(state.recent_bytes).saturating_add(hidden);
@@ -133,14 +133,14 @@ impl Engine {
             return None;
         }
         *self.reclaimer.published.lock() = Published {
-            // The reported sizes omit memtables, which may hold some of the garbage.
+            // Some of the garbage may be in memtables, which the reported disk sizes omit, so subtract their size.
             hidden_bytes: garbage_bytes.saturating_sub(memtable_bytes),
             referenced_bytes: referenced_bytes(&tree.version),
         };
         if state.intervals_left > 0 && !evidence.is_full {
             return None;
         }
-        // The garbage may have changed since it was sampled.
+        // The estimate may be outdated, so look the sampled keys up again before starting a pass.
         let garbage_bytes: u64 = if evidence.is_due() { state.refresh(&tree) } else { 0 };
         if (Evidence { garbage_bytes, ..evidence }).is_due() {
             return Some(Reclaim::Everything);
@@ -194,7 +194,7 @@ impl Engine {
 }
 
 impl Reclaimer {
-    /// For a store that was opened with `version`.
+    /// Creates the state for a newly opened store whose live tables are `version`.
     pub(super) fn new(version: &Version) -> Reclaimer {
         let state = State { value_garbage_bytes: value_garbage(version), ..State::default() };
         Reclaimer {
@@ -204,7 +204,8 @@ impl Reclaimer {
         }
     }
 
-    /// The latest estimate of the hidden bytes, less what compaction has removed since.
+    /// The latest estimate of the bytes that deletions and much shorter values made obsolete, less what compaction has removed
+    /// since.
     pub(super) fn hidden_bytes(&self, version: &Version) -> u64 {
         let published: Published = *self.published.lock();
         let removed: u64 = published.referenced_bytes.saturating_sub(referenced_bytes(version));
@@ -224,8 +225,8 @@ impl State {
         deleted.max(self.shrinks.refresh(|key| entry_sizes(tree, key)))
     }
 
-    /// Counts the new garbage in value files, as far as recent deletions and `deleted_keys` more explain it; `None` counts
-    /// all of it. The rest comes from overwrites, which ordinary relocation handles.
+    /// Adds the new garbage in value files to `exposed_bytes`, up to what recent deletions plus `deleted_keys` values of average
+    /// size can explain. The rest comes from overwrites, which ordinary relocation handles. With `None`, all of it is added.
     fn note_exposed(&mut self, version: &Version, deleted_keys: Option<u64>) {
         let garbage = value_garbage(version);
         let growth = garbage.saturating_sub(self.value_garbage_bytes);

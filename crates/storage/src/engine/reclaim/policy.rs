@@ -8,30 +8,32 @@
 //!
 //! Invariant: a steady load that deletes as much as it writes does not meet the third condition.
 
-/// Garbage below this fraction of a memtable (1 MiB by default) starts no pass unless the disk is full.
+/// Unless the disk is full, a reclamation pass needs more garbage than 1/32 of the memtable size (1 MiB by default).
 pub(super) const MEMTABLE_FRACTION: u64 = 32;
 
 /// Bytes of tables that a pass may rewrite per byte of garbage on a full disk.
 const COST_MAX_FULL: u64 = 1_024;
 
-/// The same after a burst of deletions: about the write amplification of leveled compaction in a large store.
+/// Bytes of tables that a pass may rewrite per byte of garbage after a burst of deletions. This is about the write amplification
+/// of leveled compaction in a large store.
 const COST_MAX_BURST: u64 = 32;
 
-/// A pass is due under any load once this fraction of the store is garbage. A leveled tree of several levels has less.
+/// A pass is due under any load once 1/3 of the store is garbage. Ordinary compaction over several levels leaves less than that.
 const DATA_FRACTION: u64 = 3;
 
-/// Deletions are a burst if they hide as much as this many intervals of writes. A steady load reaches 16 (the decay of
-/// recent bytes), or about 32 if it is purged every 24 intervals.
+/// Deletions count as a burst if the recently deleted bytes are at least this many times the bytes written in the last interval.
+/// A steady load that deletes as much as it writes reaches a ratio of only 16 (`RECENT_DECAY`), or about 32 if it is purged every
+/// 24 intervals.
 const BURST_INTERVALS: u64 = 64;
 
-/// The inputs of the decision.
+/// The sizes that determine whether a reclamation pass is worth its cost.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Evidence {
     /// Estimated bytes that a pass would free.
     pub(super) garbage_bytes: u64,
-    /// Estimated bytes that the deletions of the last intervals hid.
+    /// Estimated bytes that recent deletions have made obsolete.
     pub(super) recent_bytes: u64,
-    /// Bytes written in the last interval.
+    /// Bytes written since the previous call of `plan_reclaim`.
     pub(super) written_bytes: u64,
     /// Bytes of all tables.
     pub(super) table_bytes: u64,
@@ -63,7 +65,8 @@ mod tests {
 
     #[test]
     fn a_pass_is_due_when_the_gain_justifies_it() {
-        // Garbage, recently deleted and written bytes, in a store of 100 000 bytes of tables.
+        // Each case has a name, the (garbage, recently deleted, written) bytes, whether the disk is full, and whether a pass is
+        // due. The store has 100 000 bytes of tables.
         let cases = [
             ("no garbage on a full disk", (0, 0, 0), true, false),
             ("little garbage on a full disk", (100, 0, 50), true, true),

@@ -15,7 +15,7 @@ use crate::options::{Compression, Options};
 
 const KIB: u64 = 1_024;
 
-/// One size that stays in tables, and one that is separated.
+/// One value size that is stored inline in tables, and one that goes to value files.
 const VALUE_SIZES: [usize; 2] = [300, 1_000];
 
 struct Rig {
@@ -66,7 +66,7 @@ impl Rig {
         rig
     }
 
-    /// A disk of 2 MiB that refuses ordinary writes.
+    /// Creates a store on a 2 MiB disk, and fills it until ordinary writes are refused.
     fn full(value_bytes: usize) -> Rig {
         let mut rig = Rig::new(2_048 * KIB, value_bytes);
         loop {
@@ -115,7 +115,7 @@ impl Rig {
         assert!((0..10_000).any(|unit| is_idle(&unit)), "maintenance ends");
     }
 
-    /// Four intervals with one write in each.
+    /// Simulates a light load: four ticks of the reclamation timer, with one write before each.
     fn trickle(&mut self) {
         for _ in 0..4 {
             self.store().unwrap();

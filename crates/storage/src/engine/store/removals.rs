@@ -71,7 +71,7 @@ impl Removals {
         let before = waiting.len();
         waiting.retain(|removal| !removal.is_free() || !unlink(disk, &removal.name));
         if waiting.len() < before {
-            // Dropping a table may have released the last reference to a value file.
+            // Sweep again, because dropping a table may have released the last reference to a value file.
             waiting.retain(|removal| !removal.is_free() || !unlink(disk, &removal.name));
         }
     }

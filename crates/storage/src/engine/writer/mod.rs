@@ -196,7 +196,8 @@ impl Writer {
         Ok(open.log.active().sequence_last())
     }
 
-    /// Takes `table` and adds it as the newest one, unless the log has reached its sequence numbers.
+    /// Takes the ingested `table` and adds it to level 0 as the newest table. If other writes have already reached the sequence
+    /// numbers that it uses, does nothing and leaves `table` with the caller.
     pub(super) fn add_table(&self, table: &mut Option<Arc<Table>>) -> Result<(), Error> {
         let mut open = self.log.lock();
         let _guard = PoisonOnPanic(&self.store.health);
@@ -307,7 +308,7 @@ impl Writer {
         let sequence_last = appended.sequence_first + u64::from(count) - 1;
         let digests = batches.iter().flat_map(|batch| batch.digests.iter().copied());
         let mut recent = store.recent.begin(appended.sequence_first);
-        // Held during the insert, so that a sampled key is not looked up before its entry exists.
+        // Hold this lock during the insert, so that `plan_reclaim` cannot look up a sampled key before it is in the memtable.
         let mut written_keys = store.written_keys.lock();
         let written = operations(appended.operations).zip(digests).map(|(operation, digest)| {
             let operation = operation.expect("a batch encodes what it decodes");
@@ -362,7 +363,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Refuses `batch` if the disk has too little free space for its purpose, after releasing the reserve if it may use that.
+    /// Refuses `batch` if the disk has too little free space for its purpose. Releases the reserved space first if the purpose
+    /// allows.
     fn check_free_space(&self, batch: &Batch) -> Result<(), Error> {
         let Store { disk, options, reserve, .. } = &*self.store;
         let (unchecked, bytes) = (&self.unchecked_bytes_left, batch.encoded_len() as u64);

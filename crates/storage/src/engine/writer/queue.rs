@@ -31,7 +31,7 @@ const GROUP_BYTES_MAX: usize = 1_024 * 1_024;
 pub(super) struct CommitQueue {
     state: Mutex<State>,
     waiting_max: usize,
-    /// Writers in the queue, and those that commit alone.
+    /// The number of writers that are queued or are committing without a group.
     waiting: AtomicUsize,
     health: Arc<Health>,
 }

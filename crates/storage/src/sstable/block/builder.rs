@@ -30,7 +30,7 @@ pub(crate) struct BlockBuilder {
 }
 
 impl BlockBuilder {
-    /// Appends an entry whose key is not below the last one; counts its pointer, if it has one.
+    /// Appends an entry whose key is not below the previous one. A pointer to a value file is also counted in `references`.
     pub(crate) fn add(&mut self, key: &[u8], entry: &Entry, references: &mut ReferenceCounter) {
         debug_assert!(self.count == 0 || key >= self.key_last.as_slice(), "keys ascend");
         let shared = if self.wants_restart() {

@@ -21,7 +21,7 @@ use super::entry::EntryHead;
 use super::{Block, Malformed};
 
 impl Block {
-    /// Pushes the entries of `key` on `stack`, newest first, until it is settled.
+    /// Pushes the entries of `key` on `stack`, newest first, until older ones cannot affect the value.
     ///
     /// An entry that is not older than what is on the stack, from this block or from newer ones, is malformed.
     pub(crate) fn gather(
@@ -74,7 +74,8 @@ impl Block {
             let head = EntryHead::decode(body, self.restart_offset(at)?)?;
             (head.shared == 0).then(|| head.suffix(body))
         };
-        // Strictly below: entries of one key may cross a restart.
+        // Start at a restart point with a strictly smaller key, because the entries of `key` may begin before one with an equal
+        // key.
         let below = count_below(self.restart_prefixes(), key, key_at).ok_or(Malformed)?;
         debug_assert!(below <= self.restarts);
         self.restart_offset(below.saturating_sub(1)).ok_or(Malformed)

@@ -156,7 +156,7 @@ impl Table {
     ) -> Result<Bytes, Error> {
         let (file_id, offset) = (self.meta.file_id, block.offset);
         self.cache.get_or_read(CacheClass::Block, file_id, offset, || {
-            // A scan that crosses a read-ahead boundary is likely to continue.
+            // A scan whose block crosses a multiple of `READ_AHEAD_BYTES` is likely to continue, so prefetch the following bytes.
             let end = offset + u64::from(block.bytes);
             if fill == CacheUse::Bypass && offset / READ_AHEAD_BYTES < end / READ_AHEAD_BYTES {
                 self.file.read_ahead(offset, block.bytes.into());
@@ -182,7 +182,7 @@ impl Table {
 }
 
 impl TableHead {
-    /// Reads the parts from disk and compares them with `meta`.
+    /// Reads the footer, filters, references and top index from disk, and checks them against the manifest's `meta`.
     fn read(file: &StoreFile, meta: &TableMeta) -> Result<TableHead, Error> {
         let bytes = file.len()?;
         let footer_offset = bytes

@@ -29,7 +29,7 @@ pub(super) struct IndexWalk {
 }
 
 impl Table {
-    /// Pushes the entries of `key` on `stack`, newest first, until it is settled.
+    /// Pushes the entries of `key` on `stack`, newest first, until older ones cannot affect the value.
     pub(crate) fn gather(
         &self,
         key: &[u8],
