@@ -26,9 +26,9 @@ use crate::close::CloseCode;
 pub enum Alpn {
     /// Applications and operators to a node.
     Client,
-    /// Node to node, foreground.
+    /// Foreground traffic between nodes: replication and membership.
     Peer,
-    /// Node to node, background bulk.
+    /// Background traffic between nodes: repair, hints and streaming.
     Bulk,
 }
 

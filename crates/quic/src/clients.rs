@@ -39,7 +39,7 @@ impl Default for ClientLimits {
     }
 }
 
-/// The connections of clients. Cheap to clone.
+/// Tracks a listener's client connections and enforces their limits. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Clients {
     limits: ClientLimits,
@@ -120,7 +120,7 @@ impl Clients {
 }
 
 impl ClientSlot {
-    /// Names the connection to close if this slot is given to another client.
+    /// Registers the slot's connection, so that it can be closed if the slot is evicted. Closes it now if that already happened.
     pub(crate) fn evictable(self, connection: quinn::Connection) -> Self {
         match self
             .open

@@ -39,7 +39,8 @@ pub const OUTBOX_FRAMES: usize = 4_096;
 
 /// Maximum connection attempts that quinn queues for `accept.rs`.
 const INCOMING_MAX: usize = 1_024;
-/// Bytes that quinn keeps for one such attempt: a first flight with a long certificate chain is below 16 KiB.
+/// Maximum bytes that quinn buffers per pending connection attempt. The first packets of a handshake total less than 16 KiB, even
+/// with a long certificate chain.
 const INCOMING_BYTES: u64 = 64 * 1_024;
 const INCOMING_BYTES_TOTAL: u64 = 8 * 1_024 * 1_024;
 
@@ -55,14 +56,14 @@ pub struct EndpointConfig {
     pub credentials: Credentials,
     /// Protocols that a listener speaks.
     pub alpns: Vec<Alpn>,
-    /// The kind of path that connections take.
+    /// The kind of network that connections cross, which selects their congestion controller.
     pub profile: Profile,
     /// Whether to send several datagrams per system call. The environment variable `ATOLL_SEGMENTATION_OFFLOAD=off` overrides
     /// [`Offload::On`], except in a simulated `environment`.
     pub segmentation_offload: Offload,
-    /// Lanes that this side opens per connection, 1 to [`crate::LANES_MAX`].
+    /// The number of lanes (one-way streams of frames) that this side opens per connection, 1 to [`crate::LANES_MAX`].
     pub lanes: u8,
-    /// Frames that each outbox holds.
+    /// The capacity of each outbox (send queue), in frames.
     pub outbox_frames: usize,
     /// Limits on client connections to a listener.
     pub clients: ClientLimits,

@@ -49,7 +49,7 @@ pub enum ExpectedPeer {
         /// Its name.
         node: Name,
     },
-    /// Any node of the cluster: seeds, load balancers.
+    /// Any node of the cluster. Used for addresses of seeds and load balancers.
     AnyNode {
         /// The cluster.
         cluster: Name,
@@ -133,7 +133,7 @@ pub(crate) struct Dialer<'a> {
     pub(crate) endpoint: &'a quinn::Endpoint,
     pub(crate) config: quinn::ClientConfig,
     pub(crate) runtime: &'a SpawnerRuntime,
-    /// The generation of the credentials in `config`.
+    /// Identifies our certificate in `config`, so that the connection can later tell whether it has been replaced.
     pub(crate) local_generation: Generation,
 }
 

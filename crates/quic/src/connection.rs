@@ -83,7 +83,7 @@ pub enum SendError {
     Closed,
 }
 
-/// How many lanes a side opens, and how much each of its outboxes may hold.
+/// How many lanes (one-way streams of frames) this side opens, and how many frames each send queue may hold.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LaneOptions {
     pub(crate) lanes: u8,
@@ -101,7 +101,7 @@ pub(crate) struct Established {
     pub(crate) sending: Option<SendStream>,
     /// The peer's first lane, if its version byte has been read.
     pub(crate) receiving: Option<RecvStream>,
-    /// The connection's slot, if it was accepted from a client.
+    /// The connection's place in the listener's limit on client connections, if it was accepted from a client.
     pub(crate) slot: Option<ClientSlot>,
 }
 
@@ -116,11 +116,11 @@ pub(crate) struct Handle {
     outbox_frames: usize,
     spawner: Spawner,
     small: Outbox,
-    /// Started with the first large frame: most connections never see one.
+    /// The send queue for large frames. It is created on first use, because most connections never need it.
     large: OnceLock<Outbox>,
-    /// Each is started with its first frame.
+    /// The send queue of each ordered channel, created on first use.
     channels: [OnceLock<Outbox>; CHANNELS],
-    /// Meters the channels of a WAN connection.
+    /// On a WAN connection, holds back the channels' data until the congestion window has room.
     gate: Option<Arc<Gate>>,
     inbound: Mutex<Inbound>,
     _slot: Option<ClientSlot>,

@@ -25,10 +25,10 @@ use tokio::sync::mpsc;
 use crate::environment::connection_id_key;
 use crate::transport::PACKET_BYTES_MAX;
 
-/// Capacity of an inbox: 512 × 6,400 bytes = 3.3 MB, about the size of a socket's receive buffer.
+/// Maximum forwarded packets queued for one socket. At 6,400 bytes each that is 3.3 MB, about the size of its receive buffer.
 const INBOX_PACKETS: usize = 512;
 
-/// The header form bit. Handshake packets have it set, and cannot migrate.
+/// The bit of a QUIC packet's first byte that marks a long header. Such packets belong to handshakes, which cannot migrate.
 const LONG_HEADER: u8 = 0x80;
 
 type Packet = (RecvMeta, Vec<u8>);
@@ -38,11 +38,12 @@ struct ForwardingSocket {
     inner: Arc<dyn AsyncUdpSocket>,
     id_key: u64,
     inbox: Mutex<mpsc::Receiver<Packet>>,
-    /// The key and inbox of every socket of the listener.
+    /// For every socket of the listener, the key that signs its connection ids and its queue of forwarded packets.
     group: Vec<(u64, mpsc::Sender<Packet>)>,
 }
 
-/// Joins `sockets`, whose connection ids are derived from `secret`. A single socket is returned unchanged.
+/// Wraps `sockets` so that they forward packets to each other. The keys that sign their connection ids are derived from `secret`.
+/// A single socket is returned unchanged.
 pub(crate) fn join_sockets(
     sockets: Vec<Arc<dyn AsyncUdpSocket>>,
     secret: &[u8; 32],
@@ -113,7 +114,8 @@ impl AsyncUdpSocket for ForwardingSocket {
 }
 
 impl ForwardingSocket {
-    /// Fills at most half of the buffers, so that the kernel socket is not starved. Returns how many.
+    /// Moves forwarded packets into `bufs`, and returns their number. Uses at most half, so that the kernel socket is not
+    /// starved.
     fn read_inbox(
         &self,
         cx: &mut Context<'_>,
@@ -132,7 +134,8 @@ impl ForwardingSocket {
         filled
     }
 
-    /// Checks every packet of `batch`: receive offload can join packets of different connections.
+    /// Forwards the packets in `batch` that belong to other sockets. Each is checked separately, because receive offload can
+    /// combine packets of different connections.
     fn forward(&self, batch: &[u8], meta: &RecvMeta) {
         for packet in batch.chunks(meta.stride.max(1)) {
             if !is_signed_with(self.id_key, packet)

@@ -2,7 +2,7 @@
 
 use rustls::pki_types::pem::Error;
 
-/// The library prints the offending line as a list of numbers.
+/// Returns a readable message for `error`. The library's own message prints the offending line as a list of numbers.
 pub(crate) fn describe(error: &Error) -> String {
     match error {
         Error::MissingSectionEnd { .. } | Error::IllegalSectionStart { .. } => {

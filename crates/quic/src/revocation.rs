@@ -79,7 +79,7 @@ pub enum RevocationError {
 #[derive(Clone, Debug)]
 pub(crate) struct Revocations {
     current: Arc<RwLock<Revoked>>,
-    /// The trusted roots, which chains do not contain.
+    /// The trusted root certificates. They are needed to verify the lists' signatures, because peers' chains omit the root.
     roots: Arc<Vec<CertificateDer<'static>>>,
 }
 
@@ -260,7 +260,7 @@ impl Revocations {
         Self { current: Arc::new(RwLock::new(revoked.clone())), roots: Arc::default() }
     }
 
-    /// The same lists, verified against `roots`.
+    /// Returns a handle that shares these lists, but uses `roots` to verify their signatures.
     pub(crate) fn trusting(&self, roots: Arc<Vec<CertificateDer<'static>>>) -> Self {
         Self { current: Arc::clone(&self.current), roots }
     }

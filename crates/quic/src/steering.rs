@@ -56,7 +56,7 @@ pub(crate) fn steer(first: &UdpSocket, sockets: u8) -> io::Result<()> {
     Ok(setsockopt(first, AttachReusePortCbpf, &sock_fprog { len, filter: program.as_mut_ptr() })?)
 }
 
-/// Other systems cannot steer packets.
+/// Always fails, because steering packets to a particular socket is supported only on Linux.
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn steer(_first: &UdpSocket, _sockets: u8) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())

@@ -26,13 +26,13 @@ const IDLE_TIMEOUT_MILLIS: u32 = 4_000;
 /// Interval of pings on a silent connection: a quarter of [`IDLE_TIMEOUT`].
 pub const KEEP_ALIVE: Duration = Duration::from_secs(1);
 
-/// Bytes that a peer may have sent before we read them, per connection: 2 × 1 Gbit/s × 60 ms = 15 MB.
+/// The receive window per connection. It covers twice the bandwidth-delay product of 1 Gbit/s and 60 ms, which is 15 MB.
 pub(crate) const RECEIVE_WINDOW_BYTES: u32 = 16 * 1_024 * 1_024;
 
 /// The receive window per stream: half of the connection's, so that one lane cannot use all of it.
 pub(crate) const STREAM_RECEIVE_WINDOW_BYTES: u32 = RECEIVE_WINDOW_BYTES / 2;
 
-/// Bytes that QUIC holds for us until the peer acknowledges them, per connection: like the receive window.
+/// Maximum bytes per connection that QUIC buffers until the peer acknowledges them. Equal to the receive window.
 pub(crate) const SEND_WINDOW_BYTES: u64 = 16 * 1_024 * 1_024;
 
 /// Maximum number of lanes that each side may open.

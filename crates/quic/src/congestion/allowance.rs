@@ -1,4 +1,4 @@
-//! The bytes that the channels of a WAN connection may hand to quinn, refilled by ACKs.
+//! The allowance: how many bytes the channels (ordered bulk streams) of a WAN connection may pass to quinn. ACKs refill it.
 //!
 //! quinn sends no ACKs while its window holds data back. If both peers have a backlog, each delays the other's ACKs and both windows
 //! collapse. So channel data waits outside quinn until the WAN window has room, and quinn gets a slightly larger window. ACKs,
@@ -12,10 +12,10 @@ use tokio::sync::Notify;
 /// Bytes of a packet that carry no stream data: header (11), AEAD tag (16), STREAM header (8) and an ACK frame (15).
 const PACKET_OVERHEAD: u64 = 50;
 
-/// The largest grant, after which the next channel has its turn: one segmented send.
+/// Maximum packets that one channel may send before the next has its turn. quinn sends this many in one system call.
 const GRANT_PACKETS_MAX: u64 = 10;
 
-/// Shared by the controller of one path and the writers of the channels.
+/// The send budget of a connection's channels. The congestion controller refills it, and the channels' writers draw from it.
 #[derive(Debug)]
 pub(crate) struct Allowance {
     state: Mutex<State>,
@@ -26,7 +26,7 @@ pub(crate) struct Allowance {
 struct State {
     mtu: u64,
     available: u64,
-    /// Granted, but not yet in flight.
+    /// Bytes that were granted to writers, but that quinn has not sent yet.
     unsent: u64,
 }
 
@@ -58,7 +58,7 @@ impl Allowance {
         fits
     }
 
-    /// Waits for the next ACK. For one caller at a time.
+    /// Waits until an ACK refills the allowance. Only one task may wait at a time.
     pub(crate) async fn refilled(&self) {
         self.refilled.notified().await;
     }
@@ -68,7 +68,7 @@ impl Allowance {
         state.unsent = state.unsent.saturating_sub(bytes);
     }
 
-    /// An ACK of `acked` bytes has left `in_flight` bytes outstanding.
+    /// Refills the allowance after an ACK of `acked` bytes, which has left `in_flight` bytes of the `window` outstanding.
     pub(super) fn on_ack(&self, window: u64, in_flight: u64, acked: u64) {
         let mut state = self.state.lock();
         let guaranteed = (state.available + acked / 4).min(window);

@@ -9,35 +9,38 @@ use std::time::Duration;
 
 use crate::congestion::loss::Recent;
 
-/// The window is capped if every RTT of a round exceeds the base RTT by this much. Ordinary buffers overflow earlier.
+/// The congestion window is capped if queueing adds more than this to every RTT in a measurement round. Network buffers of
+/// ordinary size overflow before they cause such a delay.
 const DELAY_MAX: Duration = Duration::from_millis(250);
 
-/// The queue that a capped window leaves.
+/// The queueing delay that the cap on the congestion window aims for.
 const DELAY_TARGET: Duration = Duration::from_millis(150);
 
-/// A round lasts one round trip, and at least this long.
+/// The minimum length of a round, the period over which delay and delivery rate are measured. On slower paths it is one RTT.
 const ROUND_MIN: Duration = Duration::from_millis(400);
 
-/// The delivery rate is the highest of the last one to two such periods, so that one slow round does not lower it.
+/// The period for tracking the highest delivery rate. The current and the previous period count, so that one slow round does not
+/// lower the estimate.
 const RATE_PERIOD: Duration = Duration::from_secs(5);
 
-/// Our own queue drains within this many rounds. A delay that lasts longer has another cause.
+/// The number of rounds in which capping the window drains a queue that we caused. A delay that lasts longer has another cause,
+/// so the cap is lifted.
 const DRAIN_ROUNDS: u32 = 8;
 
-/// How long such a delay is ignored, unless it ends.
+/// How long the window stays uncapped after capping has failed to reduce the delay. It ends early if the delay disappears.
 const IGNORE_PERIOD: Duration = Duration::from_secs(60);
 
-/// The lowest ceiling: three packets of the usual size.
+/// The lowest cap on the congestion window: three packets of the usual size.
 const BYTES_MIN: u64 = 4_500;
 
 /// Added to the ceiling in each round without a long delay, so that small windows catch up with large ones.
 const GROWTH_BYTES: u64 = 300;
 
-/// The upper bound of one path's window.
+/// An upper limit on one path's congestion window, imposed while the queueing delay is high.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Ceiling {
     bytes: Option<u64>,
-    /// The lowest RTT ever. A recent minimum would include the standing queue, and rise with it.
+    /// The lowest RTT ever seen, taken as the RTT without queueing. A recent minimum would rise along with a persistent queue.
     base_rtt: Option<Duration>,
     round: Option<Round>,
     /// The window that sustains the delivery rate with a queue of [`DELAY_TARGET`].
@@ -74,19 +77,20 @@ impl Ceiling {
 
     fn on_round(&mut self, now: Duration, round: Round, base: Duration) {
         let target = base + DELAY_TARGET;
-        // While a queue drains, ACKs can arrive faster than the data was sent.
+        // While a queue drains, ACKs can arrive faster than the data was sent. Add the drop in RTT to avoid overestimating the
+        // rate.
         let elapsed = now - round.since + (round.first_rtt - round.lowest_rtt);
         let needed = scale(round.acked, target, elapsed);
         let best = self.needed.lowest().0;
         self.needed.record(now, RATE_PERIOD, Reverse(needed));
         let delay = round.lowest_rtt - base;
         if delay < DELAY_TARGET / 2 {
-            // The queue is gone, or was jitter.
+            // The queue has drained, or the delay was only jitter. Raise the cap, and stop ignoring long delays.
             self.ignored_until = now;
             self.bytes = self.bytes.map(|bytes| bytes.max(2 * best));
         }
         if needed > best + best / 32 {
-            // The rate still rises, so this direction is not full.
+            // The delivery rate is still rising, so the link is not saturated in this direction. Raise the cap.
             self.bytes = self.bytes.map(|bytes| bytes.max(2 * needed));
         } else if delay <= DELAY_MAX || now < self.ignored_until {
             self.delayed_rounds = 0;
@@ -96,7 +100,7 @@ impl Ceiling {
             });
         } else if self.delayed_rounds < DRAIN_ROUNDS {
             self.delayed_rounds += 1;
-            // The best rate is too high if the link has slowed down or is shared.
+            // Lower the cap. `best` is too high if the link has slowed down or is shared, so also bound it by this round's rate.
             self.bytes = Some(best.min(2 * needed).min(self.bytes() / 8 * 7).max(BYTES_MIN));
         } else {
             self.bytes = None;

@@ -9,19 +9,21 @@ use std::time::Duration;
 /// The smallest delay that counts as a queue: twice the peer's ACK delay, which RTT samples include.
 const QUEUE_DELAY_MIN: Duration = Duration::from_millis(20);
 
-/// On longer paths a queue starts at a quarter of the base RTT. Cubic's backoff then leaves 1.25 × 0.7 = 0.88 of the link in use.
+/// On long paths, an RTT more than 1/4 above the base RTT indicates a queue. Cubic's backoff to 70% then still leaves 1.25 × 0.7
+/// = 0.88 of the link in use.
 const QUEUE_DELAY_DIVISOR: u32 = 4;
 
-/// A queue must last one to two such periods. Cubic's own queues do, unlike most jitter and the stalls of a busy process.
+/// A raised RTT counts as a queue only if it lasts through the current and the previous period of this length. Queues that Cubic
+/// builds last that long, unlike most jitter and the stalls of a busy process.
 const QUEUE_PERIOD: Duration = Duration::from_secs(1);
 
-/// The base RTT is the lowest of the last one to two such periods, so that it follows a change of route.
+/// The base RTT (without queueing) is the lowest in the current and previous period of this length, so it follows route changes.
 const BASE_PERIOD: Duration = Duration::from_secs(30);
 
-/// Acknowledged bytes that offset one lost byte: about 5% of random loss is tolerated.
+/// One lost byte is tolerated per this many acknowledged bytes, so about 5% of random loss does not count as congestion.
 const TOLERATED_LOSS_INVERSE: u64 = 20;
 
-/// Losses beyond the tolerated rate that count as congestion. Random loss of 2% rarely accumulates as many.
+/// Loss counts as congestion once it exceeds the tolerated rate by this many packets. Random loss of 2% rarely does.
 const EXCESS_LOSS_PACKETS: u64 = 8;
 
 /// The recent delay and loss of one path.
@@ -52,7 +54,8 @@ impl LossFilter {
         let limit = (window / 2).min(EXCESS_LOSS_PACKETS * mtu);
         let is_congestion = self.excess_loss > limit || self.has_queue();
         if is_congestion {
-            // Continued heavy loss soon counts again, but the next random loss does not.
+            // Reduce the count to half the limit, so that continued heavy loss soon exceeds it again, but one random loss does
+            // not.
             self.excess_loss = self.excess_loss.min(limit / 2);
         }
         is_congestion

@@ -30,11 +30,11 @@ use crate::congestion::allowance::Allowance;
 use crate::congestion::ceiling::Ceiling;
 use crate::congestion::loss::{LossFilter, Recent};
 
-/// The least room for ACKs, requests and retransmissions. With four packets, a connection on a crowded link can stay blocked after a
-/// few losses until it times out.
+/// The minimum part of the congestion window, in packets, that channels leave free for ACKs, requests and retransmissions. With
+/// only four, a connection on a crowded link can stay blocked after a few losses until it times out.
 const HEADROOM_PACKETS: u64 = 6;
 
-/// What kind of path a connection takes.
+/// The kind of network that a connection crosses, which selects its congestion controller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Profile {
     /// Within a datacenter or on one machine: plain Cubic.
@@ -62,16 +62,16 @@ impl Profile {
 #[derive(Debug)]
 pub(crate) struct Factory(pub(crate) Profile);
 
-/// Passes quinn's events to Cubic, unchanged once [`Profile::Lan`] is chosen.
+/// A congestion controller that wraps Cubic with the WAN adaptations, or is plain Cubic once [`Profile::Lan`] is chosen.
 struct Selectable {
-    /// Shared by all clones, because quinn exposes only clones.
+    /// The profile, once it is known. All clones share it, because quinn gives `choose` access only to a clone of the controller.
     chosen: Arc<OnceLock<Profile>>,
     cubic: Box<dyn Controller>,
     losses: LossFilter,
     ceiling: Ceiling,
     allowance: Arc<Allowance>,
     origin: Instant,
-    /// Packets sent until this time say nothing about the current window.
+    /// When the window was last reduced. Losses of packets sent before then do not reduce it again.
     backed_off: Instant,
     mtu: u64,
     /// The most bytes in flight during the last round trip or two.
@@ -95,7 +95,7 @@ pub(crate) fn profile_of(connection: &quinn::Connection) -> Profile {
     if allowance_of(connection).is_some() { Profile::Wan } else { Profile::Lan }
 }
 
-/// The allowance of the current path, if `connection` uses the WAN controller.
+/// The send budget of the channels on the current path; `None` unless `connection` uses the WAN controller.
 pub(crate) fn allowance_of(connection: &quinn::Connection) -> Option<Arc<Allowance>> {
     let controller = connection.congestion_state().into_any().downcast::<Selectable>().ok()?;
     (!controller.is_lan()).then_some(controller.allowance)
@@ -138,12 +138,12 @@ impl Selectable {
         self.cubic.window().min(self.ceiling.bytes().max(2 * self.mtu))
     }
 
-    /// The bytes in flight up to which channels may send.
+    /// The congestion window for channels (ordered bulk streams): they may send only while fewer bytes are in flight.
     fn channel_window(&self) -> u64 {
         self.capped_window() + self.deferred
     }
 
-    /// Bytes by which traffic outside the channels may exceed their window.
+    /// The extra window, on top of `channel_window`, that is left for ACKs, requests and retransmissions.
     fn headroom(&self) -> u64 {
         self.capped_window() / 8 + HEADROOM_PACKETS * self.mtu
     }
@@ -168,10 +168,11 @@ impl Controller for Selectable {
         if self.is_lan() {
             self.cubic.on_ack(now, sent, bytes, app_limited, rtt);
         } else if sent >= self.origin {
-            // Older packets took the previous path.
+            // Only packets sent since this controller was created count. Older ones took the path from before a migration.
             let (newest, total) = self.acked.unwrap_or((sent, 0));
             self.acked = Some((newest.max(sent), total + bytes));
-            // quinn does not see the data that waits for the allowance, so its `app_limited` is wrong.
+            // quinn does not see the data that channels hold back, so its `app_limited` is wrong. Instead, treat the window as
+            // unused if less than half of it was recently in flight.
             let is_unused = self.cubic.window() > 2 * (self.in_flight_max().max(total) + self.mtu);
             self.cubic.on_ack(now, sent, bytes, is_unused, rtt);
         }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 /// Queueing delay beyond which datagrams are dropped.
 const QUEUE_DELAY_MAX: Duration = Duration::from_millis(100);
 
-/// Capacity of the queue on slow links: four Ethernet packets.
+/// The minimum capacity of the queue, which matters on slow links: four Ethernet packets.
 const QUEUE_BYTES_MIN: u64 = 4 * 1_500;
 
 /// IP and UDP headers of a datagram.
@@ -41,7 +41,7 @@ impl Bottleneck {
         self.busy_until
     }
 
-    /// `None` at a rate of zero.
+    /// The time that it takes to send `bytes` at the link's rate; `None` if the rate is zero.
     fn transmission_time(&self, bytes: u64) -> Option<Duration> {
         (bytes * 1_000_000_000).checked_div(self.bytes_per_second).map(Duration::from_nanos)
     }

@@ -20,7 +20,7 @@ use std::time::Instant;
 
 use quinn::udp::{EcnCodepoint, Transmit};
 
-/// Maximum bytes queued per link: 1 Gbit/s × 100 ms = 12.5 MB.
+/// Maximum bytes queued per link. It exceeds the 12.5 MB that are in transit at 1 Gbit/s with a delay of 100 ms.
 pub(crate) const LINK_BYTES_MAX: usize = 16 * 1_024 * 1_024;
 
 /// Maximum batches queued per link: 16 MiB in 1 KiB packets.

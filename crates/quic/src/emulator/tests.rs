@@ -97,7 +97,7 @@ fn losses_follow_from_the_seed() {
     assert_ne!(draws(7, 100).0, draws(8, 100).0);
     assert_eq!(draws(7, 0).1, 0);
     assert_eq!(draws(7, 1_000).1, 20_000);
-    // 20 000 × 0.1 = 2 000, standard deviation 42.
+    // At a loss rate of 10%, 2 000 of 20 000 datagrams are expected to be lost. Allow five standard deviations of 42.
     assert!((1_790..2_210).contains(&draws(7, 100).1));
 }
 
@@ -105,7 +105,7 @@ fn losses_follow_from_the_seed() {
 fn addresses_share_a_rate_and_a_drop_tail_queue() {
     let now = now();
     let emulator = LinkEmulator::new(1);
-    // 972 bytes of payload are 1,000 bytes of IP.
+    // With 28 bytes of IP and UDP headers, each 972-byte payload takes 1,000 bytes of the link.
     let send =
         |at, port| emulator.bottleneck(addr(port)).unwrap().lock().enqueue(at, addr(port), 972);
     emulator.set_rate(&[addr(1), addr(2)], Some(100_000));

@@ -15,7 +15,7 @@ use crate::runtime::{SpawnerRuntime, timeout};
 /// How often a waiting writer checks whether the connection has closed, or has migrated and so has a new allowance.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Shared by the writers of a connection's channels.
+/// Makes the writers of a WAN connection's channels wait, in turn, until the congestion window has room.
 #[derive(Debug)]
 pub(crate) struct Gate {
     runtime: Arc<SpawnerRuntime>,
@@ -55,7 +55,7 @@ impl Gate {
         Ok(())
     }
 
-    /// Waits for a grant of 1 to `wanted` bytes.
+    /// Waits until the congestion window has room, and returns how many bytes may be written: 1 to `wanted`.
     async fn acquire(&self, quinn: &quinn::Connection, wanted: u64) -> Result<u64, WriteError> {
         let _turn = self.turn.lock().await;
         while let Some(allowance) = allowance_of(quinn) {

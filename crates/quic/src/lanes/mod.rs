@@ -38,7 +38,7 @@ pub(crate) mod writer;
 #[cfg(test)]
 mod tests;
 
-/// First byte of every lane.
+/// The format version, sent as the first byte of every lane.
 pub(crate) const LANE_VERSION: u8 = 1;
 
 /// Memory limit for partly received frames, per connection: one frame of the maximum size, plus 15 MiB.

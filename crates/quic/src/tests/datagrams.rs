@@ -55,7 +55,7 @@ async fn datagrams_that_are_not_taken_are_lost_and_harm_nothing() {
     while within(theirs.recv_datagram()).await.unwrap() != b"last"[..] {
         taken += 1;
     }
-    // Both the sender and the receiver buffer datagrams.
+    // Both the sender and the receiver buffer datagrams, so up to two buffers' worth can arrive.
     assert!(taken <= 2 * DATAGRAM_BUFFER_BYTES / DATAGRAM_BYTES_MAX, "{taken} had waited");
 }
 

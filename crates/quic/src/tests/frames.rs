@@ -14,7 +14,7 @@ use crate::tests::{
 };
 use crate::{CloseCode, ClosedBy, Connection, Endpoint, EndpointConfig, SendError};
 
-/// Both endpoints live as long as the connection is used.
+/// Both ends of a connection, with their endpoints, which must be kept because dropping them would close it.
 struct Setup {
     _dialer: Endpoint,
     _listener: Endpoint,
@@ -139,7 +139,7 @@ async fn full_outbox_is_an_answer() {
     let config = EndpointConfig { outbox_frames: 5, lanes: 1, ..client_config(&authority) };
     let dialer = bind(config);
     let (ours, theirs) = pair(&dialer, &listener).await;
-    // The runtime has one thread: no writer runs between these sends.
+    // The runtime has one thread, so the writer task cannot drain the outbox between these sends.
     for request in 0..5 {
         ours.send(frame(request, "x")).unwrap();
     }
@@ -167,7 +167,7 @@ async fn outbox_is_bounded_in_bytes_too() {
 async fn slow_receiver_fills_the_sender_and_loses_nothing() {
     let setup = setup().await;
     let payload = Bytes::from(vec![1; 256 * 1_024]);
-    // The capacity is QUIC's 16 MiB window, plus the 32 MiB outbox, plus QUIC's buffers.
+    // Send until it blocks. That happens once QUIC's 16 MiB window, the 32 MiB outbox and QUIC's buffers are full.
     let mut sent = 0;
     while let Ok(Ok(())) = tokio::time::timeout(
         std::time::Duration::from_millis(500),

@@ -266,7 +266,7 @@ async fn a_crowd_beyond_the_soft_cap_is_asked_to_retry_and_let_in() {
     for _ in 0..crowd {
         let dialer = dialer.clone();
         dials.spawn(async move {
-            // On a busy machine, this many concurrent handshakes can exceed the deadline.
+            // Retry timeouts, because this many concurrent handshakes can exceed the deadline on a busy machine.
             loop {
                 match dialer.connect(addr, Alpn::Client, any_node()).await {
                     Err(ConnectError::Unreachable { .. }) => {}

@@ -15,7 +15,7 @@ use crate::{Alpn, ClientLimits, Connection, Endpoint, EndpointConfig, Profile};
 
 const SOCKETS: u8 = 3;
 
-/// Only Linux has more than one loopback address by default.
+/// The IP address that the NAT moves to. It differs from 127.0.0.1 only on Linux, which has more loopback addresses by default.
 const OTHER_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, if cfg!(target_os = "linux") { 2 } else { 1 });
 
 struct Nat {
@@ -102,7 +102,7 @@ async fn a_migrated_wan_connection_keeps_the_wan_controller() {
     let dialer = bind(EndpointConfig::node(any_port(), credentials, spawner()));
     let mut nat = Nat::between(&dialer, &listener).await;
     let (ours, theirs) = nat.connect(&dialer, &listener, Alpn::Peer).await;
-    // The channel's writer waits for the window of the old path.
+    // Send more than the congestion window holds, so that the channel's writer is waiting when the path changes.
     theirs.send_on(0, frame(1, vec![7; 500_000])).unwrap();
     nat.rebind(OTHER_IP).await;
     ours.send(frame(2, "moved")).unwrap();

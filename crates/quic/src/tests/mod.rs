@@ -47,7 +47,7 @@ const NODE: &str = "atoll://reef/node/eu/a/n1";
 /// The application of most tests.
 const CLIENT: &str = "atoll://reef/client/app";
 
-/// An operator.
+/// The certificate identity of an administrator.
 const ADMIN: &str = "atoll://reef/admin/ops";
 
 /// The timeout that detects a hung test. A passing test never reaches it.

@@ -18,7 +18,7 @@ pub(super) async fn dial(addr: SocketAddr, credentials: &Credentials) -> quinn::
     let none = Revocations::of(&Revoked::default());
     let config = tls::client_config((credentials, &none), Alpn::Client, &Sources::Machine).unwrap();
     let connection = connect(addr, config).await.unwrap();
-    // The server's first lane: it has admitted us.
+    // Wait for the server to open its first stream, which signals that it has admitted us.
     connection.accept_uni().await.unwrap();
     connection
 }

@@ -37,7 +37,7 @@ fn the_kernel_takes_the_socket_that_a_dial_takes() {
             sender.send_to(b"a packet", target).unwrap();
             let expected = &sockets[socket_of(sender.local_addr().unwrap(), sockets.len())];
             expected.set_read_timeout(Some(PATIENCE)).unwrap();
-            // Late packets for an earlier owner of the port may come first.
+            // Skip packets from other senders: late ones meant for an earlier user of this port may arrive first.
             let mut senders = std::iter::from_fn(|| Some(expected.recv_from(&mut [0; 8]).ok()?.1));
             let port = sender.local_addr().unwrap().port();
             assert!(senders.any(|from| from.port() == port), "{source} to {listen}");
@@ -112,7 +112,7 @@ async fn a_packet_replayed_to_another_socket_reveals_no_reset_token() {
         other = open().await;
     }
     other.send_to(&packet, server).await.unwrap();
-    // A packet of an unknown version is always answered, after the one before it.
+    // The server always answers a packet with an unknown QUIC version. If that answer comes first, the replayed packet got none.
     let mut unknown = vec![0xc0, 0x1a, 0x2a, 0x3a, 0x4a, 8];
     unknown.resize(1_200, 0);
     other.send_to(&unknown, server).await.unwrap();

@@ -28,7 +28,7 @@ const DEEP: Link = Link { kbit: 2_000, buffer_millis: 1_000, ..STEADY };
 const STEP_MILLIS: u64 = 20;
 const STEPS_PER_REQUEST: u64 = 5;
 
-/// A load that builds up a backlog, in percent of the link.
+/// An offered load that saturates the link and builds up a backlog, as a percentage of the link's bandwidth.
 const FULL: u64 = 150;
 
 /// Two endpoints, and both ends of the connections between them.
@@ -42,7 +42,7 @@ struct Sites {
 
 #[derive(Debug, Default)]
 struct Outcome {
-    /// The payload that each side delivered, in percent of the link.
+    /// The payload throughput of each side, as a percentage of the link's bandwidth.
     percent: [u64; 2],
     /// The longest one-way delay of a small frame.
     request_millis: u64,
@@ -72,7 +72,7 @@ impl Sites {
         self.network.set_link(link);
     }
 
-    /// Each side offers its `load` on a channel, and ten small frames a second beside it.
+    /// For `seconds`, each side sends its `load` (a percentage of the bandwidth) on a channel, plus ten small frames a second.
     async fn offer(&mut self, load: [u64; 2], seconds: u64) -> Outcome {
         let bytes_per_step = self.link.kbit * STEP_MILLIS / 8;
         let payloads = load.map(|percent| {
@@ -86,7 +86,7 @@ impl Sites {
         for step in self.step..self.step + steps {
             for (side, end) in self.connections.iter().flat_map(|ends| ends.iter().enumerate()) {
                 if load[side] > 0 {
-                    // A full outbox is backlog enough.
+                    // Ignore a full outbox: it means that the link is already saturated.
                     let _ = end.send_on(0, frame(step, payloads[side].clone()));
                 }
                 if step.is_multiple_of(STEPS_PER_REQUEST) {
@@ -115,7 +115,7 @@ impl Sites {
     }
 }
 
-/// The outcome of 15 s, after slow start.
+/// Runs `load` for 4 s to get past slow start, and then measures it for 15 s.
 fn measure(link: Link, profile: Profile, connections: usize, load: [u64; 2]) -> Outcome {
     run(Link { rtt_millis: link.rtt_millis, ..STEADY }, async |network, spawner| {
         let mut sites = Sites::new(network, spawner, profile, connections).await;

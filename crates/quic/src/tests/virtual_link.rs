@@ -18,7 +18,7 @@ use quinn::{AsyncTimer, AsyncUdpSocket, Runtime, UdpPoller};
 use super::pki;
 use crate::{BoxFuture, Environment, Spawner};
 
-/// The resolution of the clock, as of tokio's timers.
+/// The resolution of the virtual clock, which matches that of tokio's timers.
 const TICK: Duration = Duration::from_millis(1);
 const JITTER_PERIOD_MILLIS: u128 = 200;
 const REORDERING_DELAY: Duration = Duration::from_millis(10);
@@ -30,10 +30,10 @@ const MTU: u64 = 1_500;
 pub(super) struct Link {
     pub(super) kbit: u64,
     pub(super) rtt_millis: u64,
-    /// The round trip is longer by up to this much.
+    /// The maximum delay that jitter adds to a round trip.
     pub(super) jitter_millis: u64,
     pub(super) buffer_millis: u64,
-    /// The buffer is a token bucket, which adds no delay.
+    /// Whether the link drops excess packets using a token bucket, instead of delaying them in a queue.
     pub(super) is_policer: bool,
     pub(super) loss_percent: u64,
     pub(super) reordered_percent: u64,
@@ -50,7 +50,7 @@ struct State {
     prng: SplitMix64,
     timers: BTreeMap<(Instant, u64), Waker>,
     sequence: u64,
-    /// Indexed by the receiving side.
+    /// The two directions of the link, indexed by the side that receives.
     directions: [Direction; 2],
 }
 
