@@ -41,7 +41,7 @@ use std::process::ExitCode;
 
 use mimalloc::MiMalloc;
 
-/// Each request makes dozens of small allocations across several threads, mostly in the SDK.
+/// Uses mimalloc, because each request makes dozens of small allocations across several threads, mostly in the SDK.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 

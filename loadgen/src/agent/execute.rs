@@ -76,7 +76,7 @@ impl Executor {
     pub(crate) fn new(plan: &Plan, agent: u64, spaces: Vec<Keyspace>, timeline: Timeline) -> Self {
         let watched = plan.workload.check == Check::Values && !plan.deletes();
         let process = u16::try_from(agent).unwrap_or(u16::MAX);
-        // Only puts and deletes use the contexts of earlier answers.
+        // Only puts and deletes use the contexts of earlier replies, so without them no contexts need to be cached.
         let has_writes = plan.workload.mix.has(Op::Put) || plan.deletes();
         Self {
             spaces,
@@ -108,7 +108,7 @@ impl Executor {
         self.shards.begun(phase, (waited, wait), TOLERANCE_NS);
         let mut state =
             RequestState { request, key: keys::text(request.key), begun, facts: Facts::default() };
-        // Large futures are boxed, so that gets and puts do not copy them.
+        // Box the large futures of the other operations, so that they do not enlarge the future that every get and put moves.
         let outcome = match (self.spaces.get(usize::from(request.client)), request.op) {
             (None, _) if self.answers == Answers::Generator => {
                 self.dry_run(&mut state).await;
@@ -212,7 +212,8 @@ impl Executor {
             given.store(sequence, Ordering::Relaxed);
             executor.value(request, sequence)
         };
-        // All attempts of the update count as one write, whose sequence number is below those of the attempts.
+        // For stale-read detection, all attempts of the update count as one write. It is registered first, so its sequence number
+        // is lower than that of any value that they send.
         let write = self.begin_write(request.key);
         let result = space.update(&state.key, resolve).level(request.level).await;
         self.end_write(request, write, result.is_err().then(|| last.load(Ordering::Relaxed)));

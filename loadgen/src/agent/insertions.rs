@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-/// Insertions of one process.
+/// Tracks which inserts of this process have completed.
 #[derive(Debug, Default)]
 pub(crate) struct Insertions {
     contiguous: AtomicU64,

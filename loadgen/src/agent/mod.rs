@@ -143,7 +143,7 @@ impl Agent {
         let (done_sender, ended) = oneshot::channel();
         let run = move || {
             pacer.run();
-            // The receiver is gone only when the process ends.
+            // Ignore a failed send: the receiver is dropped only when the process is exiting.
             let _ = done_sender.send(());
         };
         start_thread("pacer", run)?;

@@ -167,7 +167,7 @@ fn draft(options: &PlanOptions<'_>, profile: PathBuf, level: Option<Level>) -> R
     })
 }
 
-/// The processes to watch.
+/// The local node processes whose CPU and memory usage is sampled during the run.
 pub(super) fn nodes(args: &WatchArgs) -> Result<Vec<NodeSource>, Error> {
     let mut sources: Vec<NodeSource> =
         args.node_pids.iter().map(|pid| NodeSource::Pid(*pid)).collect();

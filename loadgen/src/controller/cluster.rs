@@ -34,7 +34,7 @@ pub(super) fn compare(
         }
         let then = before.iter().find(|other| other.node == report.node);
         let then = then.and_then(|report| match &report.state {
-            // A restart resets the node's counters.
+            // Use the earlier counters as a baseline only if the node has not restarted, which resets them.
             NodeState::Up(then) if then.incarnation == now.incarnation => Some(then),
             NodeState::Up(_) | NodeState::Down { .. } => None,
         });

@@ -197,7 +197,7 @@ async fn run_in_process(
     };
     let (ended, ()) = tokio::join!(agent.run(go.start, sink), forward);
     let line = ended.map_or_else(|error| Line::Failed(error.to_failure()), |()| Line::Done);
-    // The receiver is dropped if the run was aborted.
+    // Ignore a failed send, which means that the run was aborted.
     let _ = sender.send((0, line)).await;
 }
 

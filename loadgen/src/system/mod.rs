@@ -60,7 +60,7 @@ fn parse_ps(line: &str) -> Option<Usage> {
 
 /// Parses `stat` and `statm`, given the clock ticks per second and the page size in bytes.
 fn parse_usage(stat: &str, statm: &str, (ticks, page): (u64, u64)) -> Option<Usage> {
-    // The name is in parentheses and may hold anything, parentheses too.
+    // Skip the process name, which is in parentheses. It may itself contain parentheses, so split at the last one.
     let (_, rest) = stat.rsplit_once(')')?;
     let fields: Vec<&str> = rest.split_whitespace().collect();
     let field = |place: usize| fields.get(place)?.parse::<u64>().ok();

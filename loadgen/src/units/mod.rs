@@ -124,7 +124,7 @@ fn scaled(text: &str, scale: impl Fn(&str) -> Option<f64>) -> Option<f64> {
     let end = text.find(|c: char| !(c.is_ascii_digit() || c == '.')).unwrap_or(text.len());
     let (number, suffix) = text.split_at_checked(end)?;
     let value: f64 = number.parse().ok()?;
-    // 1.1k is 1100.0000000000002 in floating point.
+    // Round results that are almost whole numbers: in floating point, `1.1k` comes out as 1100.0000000000002.
     let scaled = value * scale(suffix.trim())?;
     let rounded = scaled.round();
     Some(if (scaled - rounded).abs() < 1e-6 { rounded } else { scaled })

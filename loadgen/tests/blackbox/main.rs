@@ -101,7 +101,7 @@ fn load(cluster: &Cluster) {
     assert_eq!(fact(&summary, "missing"), 0, "every key is there");
 }
 
-/// Two processes, all operations but deletes; returns the summary.
+/// Runs a closed-loop benchmark with two processes and a mix of operations without deletes, and returns its summary.
 fn closed_loop_of_two_processes(cluster: &Cluster) -> Value {
     let run = cluster.loadgen(&[
         "run",
@@ -266,7 +266,7 @@ fn sweep(cluster: &Cluster) {
         "-o",
         "json",
     ]);
-    // No cluster answers within a microsecond.
+    // No cluster can meet an SLO of one microsecond, so the sweep finds no passing rate and exits with code 8.
     let sweep = sweep.expect(8).json();
     assert_eq!(sweep["knee"], Value::Null);
     assert_eq!(sweep["steps"].as_array().map(Vec::len), Some(2), "one retry: {sweep}");

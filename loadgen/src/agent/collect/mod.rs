@@ -80,7 +80,7 @@ impl Collector {
             if left == 0 && !takes_rest {
                 return true;
             }
-            // The end of the run unparks this thread.
+            // A long timeout cannot delay the last interval, because the end of the run unparks this thread.
             let left = if takes_rest { INTERVAL_NS } else { left };
             thread::park_timeout(Duration::from_nanos(left));
         }

@@ -25,7 +25,7 @@ const KEYS_MAX: usize = 500_000;
 /// Number of lock shards: enough to make contention rare on a busy machine.
 const SHARDS: usize = 64;
 
-/// Maximum (level, client) pairs tracked per key. The oldest is evicted first.
+/// Maximum acknowledged puts remembered per key, one for each pair of consistency level and client. The oldest is evicted first.
 const ACKNOWLEDGED_MAX: usize = 8;
 
 /// The result of looking up the context for a put.
@@ -39,7 +39,7 @@ pub(crate) enum Known {
     Siblings,
 }
 
-/// The last acknowledged put of one level and client.
+/// The last acknowledged put of a key for one combination of consistency level and client.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Acknowledged {
     at: At,
@@ -62,7 +62,7 @@ enum Siblings {
     Seen,
 }
 
-/// All known keys.
+/// A sharded cache of each key's last context and acknowledged puts.
 #[derive(Debug)]
 pub(crate) struct Memory {
     shards: Vec<Mutex<BTreeMap<u64, Entry>>>,
@@ -134,8 +134,8 @@ impl Memory {
         });
     }
 
-    /// Returns the highest floor among the acknowledged puts of `key` that a get at `at` must see, and the highest
-    /// overall.
+    /// Returns two floors (sequence numbers below which values of `key` are superseded): the highest among the acknowledged puts
+    /// that a get at the level and datacenter `at` must see, and the highest among all acknowledged puts.
     pub(crate) fn to_see(&self, key: u64, at: At) -> (Option<u64>, Option<u64>) {
         self.with(key, |shard| {
             let puts = shard.get(&key).map_or(&[][..], |entry| &entry.acknowledged);

@@ -38,7 +38,7 @@ impl WriteOrder {
         PendingWrite { sequence, floor: oldest.map_or(sequence, |(_, oldest)| *oldest) }
     }
 
-    /// Ends `write`. If it failed, `failed` is the sequence number of the value that it sent last.
+    /// Records that `write` is no longer in flight. If it failed, `failed` is the sequence number of the last value that it sent.
     pub(super) fn end(&mut self, key: u64, write: PendingWrite, failed: Option<u64>) {
         self.in_flight.remove(&(key, write.sequence));
         self.failed.extend(failed);

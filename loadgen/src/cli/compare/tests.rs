@@ -4,7 +4,7 @@ use super::{more_failures, rows};
 use crate::measure::{Interval, Phase, Sample, Tally, Usage};
 use crate::report::{Report, SCHEMA, Verdict};
 
-/// Twenty seconds with 40 gets each, around `micros`, of which `failed` fail.
+/// Builds a 20-second report. Each second has 40 successful gets with latencies around `micros`, plus `failed` failures.
 fn report(micros: u64, failed: u64) -> Report {
     let mut total = Sample::default();
     let mut intervals = Vec::new();

@@ -106,7 +106,7 @@ impl Histo {
 
     fn to_text(&self) -> String {
         let mut bytes = Vec::new();
-        // Writing to memory fails only beyond 2^31 counters; a range of one hour at three digits needs 24 576.
+        // Cannot fail: serializing to memory fails only beyond 2^31 counters, and our range and precision need at most 24 576.
         let _ = V2DeflateSerializer::new().serialize(&self.0, &mut bytes);
         STANDARD.encode(bytes)
     }

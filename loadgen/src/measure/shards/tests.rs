@@ -1,4 +1,4 @@
-//! Every request counts once, in its phase, with or without a wait.
+//! Every request is counted exactly once, in the phase in which it was scheduled, whether or not it was queued.
 
 use super::{Shards, Wait};
 use crate::measure::Phase;

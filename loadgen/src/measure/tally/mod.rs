@@ -22,7 +22,7 @@ pub(crate) struct Series {
     pub(crate) dc: String,
 }
 
-/// The statistics of one series.
+/// The statistics of one series: a combination of operation, consistency level and client datacenter.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Tally {
     /// Time from the scheduled start to the reply, for successful requests.
@@ -55,7 +55,7 @@ pub(crate) struct Facts {
     pub(crate) behind: u64,
     /// Gets with bytes that were not written for the key.
     pub(crate) corrupt: u64,
-    /// Gets that were made for a put without a known context.
+    /// Extra gets that fetched the context for a put, because none was cached or the key had siblings.
     pub(crate) context_reads: u64,
 }
 

@@ -21,7 +21,7 @@ const TEMPLATE: &str = include_str!("../../../assets/report.html");
 const STYLE: &str = include_str!("../../../assets/report.css");
 const SCRIPT: &str = include_str!("../../../assets/report.js");
 
-/// Rows of the heatmap for each doubling of latency: 19 % each.
+/// The number of heatmap rows per doubling of latency, so each row starts 19 % higher than the previous one.
 const ROWS_PER_DOUBLING: f64 = 4.0;
 
 /// Bottom of the heatmap, in nanoseconds: 50 µs.
@@ -172,7 +172,7 @@ fn percentiles(report: &Report) -> Vec<Value> {
     report.total.ops().into_iter().map(curve).collect()
 }
 
-/// The series over time, the warm-up included.
+/// The per-second data for the charts over time, including the warm-up.
 fn seconds(report: &Report) -> Vec<Value> {
     let second = |interval: &Interval| {
         let sum = interval.sample.sum(None);

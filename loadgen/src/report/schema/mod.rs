@@ -27,7 +27,7 @@ const LATE_SHARE: f64 = 0.01;
 /// Everything about one run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Report {
-    /// [`SCHEMA`].
+    /// The identifier of the report's format, which must equal [`SCHEMA`].
     pub(crate) schema: String,
     /// Version of the load generator.
     pub(crate) version: String,
@@ -130,7 +130,7 @@ pub(crate) struct LinkTime {
     pub(crate) pairs: usize,
 }
 
-/// A search for the highest rate.
+/// The content of `sweep.json`: the result of a search for the highest rate that meets the SLOs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Sweep {
     pub(crate) schema: String,

@@ -26,7 +26,7 @@ use crate::units;
 #[cfg(test)]
 mod tests;
 
-/// The skew of `latest`.
+/// The Zipf exponent with which the `latest` distribution favours recently inserted keys.
 const LATEST_EXPONENT: f64 = 0.99;
 
 /// The largest accepted exponent: at 10, one key gets 99.9% of all operations.
@@ -115,7 +115,7 @@ pub(crate) fn share(count: u64, (agent, agents): (u64, u64)) -> u64 {
 
 /// Formats a key number as 16 bytes, the length of YCSB's shortest key.
 pub(crate) fn text(key: u64) -> String {
-    // `format!` pads one character at a time, which takes 2% of the CPU time of a get.
+    // Pad by hand, because `format!` pads one character at a time, which would take 2% of the CPU time of a get.
     const ZERO: &str = "user000000000000";
     let digits: String = key.to_string();
     let (prefix, _) = ZERO.split_at(ZERO.len().saturating_sub(digits.len()).max("user".len()));

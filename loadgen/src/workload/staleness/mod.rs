@@ -42,7 +42,8 @@ pub(crate) enum Freshness {
     Stale,
 }
 
-/// Checks the origins of a reply's values against the `floor` of an acknowledged write of `writer`.
+/// Decides whether a reply is stale, given the origins of its values. An acknowledged write by `writer` has superseded that
+/// writer's values with sequence numbers below `floor`.
 pub(crate) fn judge(seen: &[Origin], writer: Writer, floor: u64) -> Freshness {
     let may_supersede = |origin: &Origin| {
         let Writer { run, process } = origin.writer;

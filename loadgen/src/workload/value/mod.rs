@@ -32,10 +32,10 @@ mod tests;
 /// The first bytes of a self-verifying value.
 const MAGIC: &[u8; 4] = b"ALG1";
 
-/// Bytes before the filler: 4 + 4 + 8 + 8 + 8.
+/// The size of a self-verifying value's header: 4 magic + 4 run + 8 key + 6 sequence number + 2 process + 8 checksum.
 pub(crate) const HEADER_BYTES: usize = 32;
 
-/// Bits of a sequence number: 281 trillion writes of one process.
+/// The width of a write's sequence number, which is enough for 281 trillion writes per process.
 const SEQUENCE_BITS: u32 = 48;
 
 /// The offset of the checksum.
