@@ -28,7 +28,7 @@ impl Default for Clocks {
 }
 
 impl Clocks {
-    /// Starts at the `machine`'s clock.
+    /// Starts by trusting the local clock. `machine` is the offset of the machine's wall clock from the monotonic clock.
     pub(crate) fn new(machine: i64) -> Self {
         Self { anchor: Mutex::new(ClockAnchor::new(machine)), names: Mutex::default() }
     }

@@ -15,7 +15,7 @@ use crate::healing::data_dir::Directory;
 /// The name of the call. Only peers make it.
 pub(crate) const HANDOVER_METHOD: &str = "node.handover";
 
-/// The parameters and the reply, both without members.
+/// Both the request and the reply of the handover call. Neither carries any data.
 #[derive(Serialize, Deserialize)]
 struct Handover {}
 

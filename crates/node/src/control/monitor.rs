@@ -17,7 +17,7 @@ use crate::telemetry::conditions::ConditionKind;
 /// The silence after which a peer is probed. Gossip and heartbeats arrive once a second.
 const PROBE_AFTER: Duration = Duration::from_millis(1_100);
 
-/// Never returns.
+/// Periodically checks for overload, a stalled disk and isolation from the peers, and updates the node's health. Never returns.
 pub(crate) async fn monitor_health(deps: Deps) {
     let mut detectors =
         [IoKind::Read, IoKind::Write, IoKind::Sync].map(|kind| (kind, StallDetector::default()));

@@ -59,7 +59,7 @@ pub(super) fn sample_overload(deps: &Deps, detector: &mut BottleneckDetector, du
     if detector.is_shedding(&sample.usage) {
         sample.link_delay = link_delay(deps, now);
     }
-    // A hung disk is a fault, and has its own condition.
+    // Report no overload while the disk hangs, because that is a fault with its own condition.
     let found: Option<Resource> =
         detector.sample(now, &sample).filter(|_| !deps.conditions.has(ConditionKind::DiskStalled));
     for Bottleneck { resource, condition, detail, .. } in BOTTLENECKS {
@@ -70,7 +70,7 @@ pub(super) fn sample_overload(deps: &Deps, detector: &mut BottleneckDetector, du
     }
 }
 
-/// The bottleneck that a node's `conditions` name. A node with a hung disk depends on the other replicas.
+/// The bottleneck that a node's `conditions` name. A hung disk counts as `Replicas`, because the node then relies on the others.
 pub(super) fn bottleneck_in(conditions: &[Condition]) -> Option<Resource> {
     let is_raised = |kind: ConditionKind| conditions.iter().any(|of| of.code == kind.code());
     let named = BOTTLENECKS.iter().find(|of| is_raised(of.condition)).map(|of| of.resource);

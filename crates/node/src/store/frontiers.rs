@@ -117,7 +117,7 @@ impl FrontierStore {
         is_true()?;
         self.env.blocking(store).await?;
         stored.adopt(joined);
-        // Records may have been lost meanwhile.
+        // Check again, because records may have been lost while the frontiers were being stored.
         match is_true() {
             Ok(()) => Ok(()),
             Err(reason) => {
@@ -127,7 +127,8 @@ impl FrontierStore {
         }
     }
 
-    /// Removes the given frontiers and all cuts after a loss of records.
+    /// After a loss of records, removes the given frontiers and all cuts (the counter snapshots on which new frontiers are
+    /// based).
     ///
     /// # Errors
     /// A description of the failure. The frontiers are removed from memory, but may return at the next start.

@@ -1,4 +1,4 @@
-//! Bounds the lists in gossip. With a rack down, a list of its nodes for every peer would be quadratic in bytes.
+//! Limits the node lists in gossip. With a rack down, sending the full list to every peer would take quadratic traffic.
 //!
 //! A long silence report goes to a few peers, its *witnesses*, and the others get its digest. Nodes that miss the same peers
 //! have the same report, so a receiver usually knows the list from another sender (`net/wan/announcements`).
@@ -10,12 +10,12 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::cluster::size::SMALL_NODES_MAX;
 
-/// The longest list that every peer of a large cluster gets. It is about as large as the extension with a digest.
+/// The maximum length of a node list that a large cluster gossips to every peer. Up to this length, a digest would save no space.
 pub(crate) const LISTED_MAX: usize = 8;
 
-/// The witnesses of `own` among the nodes that it has `heard`, which are in order and include itself. They are evenly spaced, and
-/// thereby spread over the datacenters. Each `turn` has different witnesses, so that even a rare report reaches all nodes in the
-/// end.
+/// Chooses the peers (witnesses) that get this node's full silence report. `heard` lists the nodes that it hears, in order and
+/// including `own`. The witnesses are evenly spaced in that list, which spreads them over the datacenters. Each `turn` selects
+/// different ones, so that even a report that no other node shares eventually reaches all nodes.
 pub(super) fn witnesses(own: NodeIndex, heard: &[NodeIndex], turn: usize) -> Vec<NodeIndex> {
     let stride = heard.len().div_ceil(SMALL_NODES_MAX).max(1);
     let next = heard.partition_point(|node| *node <= own) + turn % stride;

@@ -144,7 +144,7 @@ impl Membership {
 
     /// Makes one attempt, and records its failure.
     async fn dial(&self, peer: NodeIndex, pacer: &DialPacer, attempt: Attempt) {
-        // Boxed, so that the task of a connected peer is small.
+        // The future is boxed, so that it takes no memory in the dial task while the peer is connected.
         let dial = Box::pin(async {
             let Some(address) = self.address_of(peer) else { return };
             let outcome = match pacer.is_active() && !self.peers.needs_renewal(peer) {
@@ -165,8 +165,8 @@ impl Membership {
         self.links.open_peer(self.open_link(address, DIAL_DEADLINE).await?).await
     }
 
-    /// Like `connect`, but yields to a connection from `peer`, since a second one would double the idle traffic. Both sides
-    /// cannot yield: only the higher index does so before the other connection has passed its handshake.
+    /// Like `connect`, but gives up if `peer` connects first, because a second connection would double the idle traffic. Only the
+    /// node with the higher index gives way to a connection that is still in its handshake, so they never both give up.
     async fn connect_unless_called(
         &self,
         peer: NodeIndex,
@@ -186,15 +186,15 @@ impl Membership {
         let greeted = self.env.mono();
         self.links.open_peer(link).await?;
         if self.peers.wan.path_to(peer).is_none() {
-            // Cap the sample at four times the hello, which is about a quarter of a handshake. The total may include waiting for
-            // a peer that was not listening yet.
+            // Report how long connecting took. That may include waiting for the peer to start listening, so cap it at four times
+            // the hello exchange, which is about a quarter of a handshake.
             let now = self.env.mono();
             pacer.note_handshake(now.since(began).min(now.since(greeted) * 4));
         }
         Ok(())
     }
 
-    /// Waits as long as the transport does. Restarting a handshake that lacks CPU time would only add work.
+    /// Opens a link with the transport's own, longer timeout. Restarting a handshake that lacks CPU time would only add work.
     async fn open_link_patiently(
         &self,
         peer: NodeIndex,
@@ -206,7 +206,7 @@ impl Membership {
         {
             return opened;
         }
-        // A starting node stops waiting for this peer's verdict on its data directory.
+        // Record the peer as unreachable for now, so that a starting node stops waiting for it to check the data directory.
         if !self.peers.was_tried(peer) {
             self.peers.note_trouble(peer, &no_answer(address, DIAL_DEADLINE));
         }

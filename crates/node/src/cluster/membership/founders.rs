@@ -19,7 +19,8 @@ use crate::cluster::net::{LinkClose, PeerAddress};
 use crate::cluster::state::removal_reason;
 use crate::mutants::{Mutant, seeded_bug};
 
-/// The pause between rounds. With a dial deadline of 2 s, an attempt starts within 3 s of a founder's wait of 5 s.
+/// The pause between dialling rounds. With the 2 s dial timeout, an attempt starts at least every 3 s, and so falls within the 5
+/// s for which a reinstalled founder waits to be contacted.
 const PAUSE: Duration = Duration::from_secs(1);
 
 impl Membership {
@@ -75,8 +76,8 @@ impl Membership {
         members
     }
 
-    /// Whether none of the `members` at the address of `founder` answers, and the ordinary dialling would not reach the founder
-    /// there.
+    /// Whether the address of `founder` needs its own dial: none of the `members` that now have this address is this node, is
+    /// connected, or has the founder's name (the regular dialling would then reach it).
     fn is_vacant(&self, topology: &Topology, members: &[NodeIndex], founder: &PeerAddress) -> bool {
         !members.iter().any(|&member| {
             member == self.cluster.own()
@@ -94,7 +95,7 @@ impl Membership {
         let attempt = async {
             let link = self.transport.connect(founder.clone()).await.ok()?;
             let epoch = link.recv().await?.epoch;
-            // Only a node at epoch 1 accepts a removal in epoch 2.
+            // Claim a removal in epoch 2. A reinstalled founder is at epoch 1 and believes it; any later node ignores it.
             link.close(LinkClose::Denied(removal_reason(founder.identity.role.name(), Epoch(2))));
             (epoch > Epoch(1)).then(|| founder.address.clone())
         };

@@ -27,7 +27,7 @@ const GOSSIP_PERIOD: Duration = Duration::from_secs(1);
 /// Pause between gossip rounds under a bandwidth limit.
 const SHARING_PERIOD: Duration = Duration::from_millis(200);
 
-/// Rounds in which a remote peer is sent changed gossip, so that a failed fetch is retried.
+/// How many times changed gossip is sent to a peer in another datacenter. The repeats make it retry a failed fetch of the change.
 const REPEATS: u32 = 4;
 
 /// The longest time without gossip for a remote peer.
@@ -57,7 +57,7 @@ impl Gossiper {
         Self { membership, announced, remote: BTreeMap::new(), rests_until: MonoTime::ZERO }
     }
 
-    /// Applies the link settings, and returns this node's demands on the limited links.
+    /// Applies the link settings. Returns the bytes per second that this node wants on each link that has a bandwidth limit.
     fn configure_paths(&self, topology: &Topology) -> Vec<(DcIndex, u64)> {
         let Membership { cluster, peers, .. } = &self.membership;
         let here = cluster.own_dc();
@@ -104,11 +104,11 @@ impl Gossiper {
         [full, abridged]
     }
 
-    /// The peers that get the report `silent` itself; `None` if all do.
+    /// The peers that get the full list of `silent` nodes rather than its digest; `None` if all peers get the list.
     fn witnesses(&self, topology: &Topology, silent: &[NodeIndex]) -> Option<Vec<NodeIndex>> {
         (silent.len() > LISTED_MAX && is_large(topology)).then(|| {
             let heard = topology.node_indices().filter(|node| silent.binary_search(node).is_err());
-            // The wall clock keeps the turns of all nodes aligned, so that each receives as many reports.
+            // Use the wall clock, so that all nodes rotate their recipients together and each receives equally many lists.
             let turn =
                 u128::from(self.membership.env.wall().as_micros()) / REFRESH_PERIOD.as_micros();
             witnesses(

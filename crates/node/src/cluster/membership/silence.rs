@@ -17,7 +17,7 @@ use crate::cluster::net::QUIET_AFTER;
 /// The number of observers needed to mark a node down, if the cluster is large enough.
 const OBSERVERS_NEEDED: usize = 2;
 
-/// The most observers that are listed for one node: as many as status shows.
+/// The maximum number of observers listed for one silent node. `atoll status` shows no more than this.
 const OBSERVERS_MAX: usize = 8;
 
 /// The number of observers needed in a cluster of `nodes`. With two nodes, one must suffice.
@@ -35,7 +35,7 @@ pub(super) struct SilenceReports {
     silent: BTreeMap<NodeIndex, Duration>,
     /// The latest report of each peer.
     reports: BTreeMap<NodeIndex, BTreeSet<NodeIndex>>,
-    /// The same reports as pairs of silent node and reporter.
+    /// An index of `reports`, as (silent node, reporter) pairs.
     reported: BTreeSet<(NodeIndex, NodeIndex)>,
 }
 

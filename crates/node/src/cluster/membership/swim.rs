@@ -38,7 +38,7 @@ const INDIRECT_PROBES: NonZeroUsize = NonZeroUsize::new(3).expect("it is 3");
 /// How often an update is transmitted. With a fan-out of three, this is more than two rounds in a small pool.
 const TRANSMISSIONS_MAX: NonZeroU8 = NonZeroU8::new(8).expect("it is 8");
 
-/// Suspects that are notified at once. Each answers with several packets, which must not add much to an overload.
+/// The maximum number of suspects notified at once. It is low because each replies with several packets, even during an overload.
 const NOTIFIED_MAX: usize = 4;
 
 /// The maximum packet size.
@@ -56,7 +56,8 @@ pub(super) struct Timing {
     suspicion: Duration,
     /// The interval between gossip rounds while updates are pending.
     pub(super) gossip: Duration,
-    /// The silence after which a node that no peer hears is down: the promised time, less a check interval and some slack.
+    /// A node that no peer has heard for this long is marked down. This is the promised detection time, minus one check interval
+    /// and some slack.
     pub(super) unheard: Duration,
 }
 
@@ -70,8 +71,9 @@ const LAN: Timing = Timing {
     unheard: Duration::from_secs(4),
 };
 
-/// Detection between datacenters: 1.5 + 1.5 + 4 + 1 = 8 s of the promised 15 s. The direct probe gets 600 ms, twice a 300 ms
-/// round trip. The indirect probe needs two round trips and gets the remaining 900 ms.
+/// Detection between datacenters: 1.5 s until some node probes, 1.5 s for the probe, 4 s of suspicion and 1 s to spread the
+/// result. That is 8 s of the promised 15 s. The direct probe gets 600 ms, twice a 300 ms round trip. The indirect probe needs
+/// two round trips and gets the remaining 900 ms.
 const WAN: Timing = Timing {
     probe_period: Duration::from_millis(1_500),
     probe_rtt: Duration::from_millis(600),
@@ -221,7 +223,7 @@ impl Swim {
             // Zero never overrides the incarnation that the receiver has for us.
             src_incarnation: 0,
             dst: suspect.member,
-            // The reply carries the refutation. The suspect's gossip would rarely reach this node in a large pool.
+            // Send a ping, so that the reply carries the refutation. In a large pool, gossip would rarely bring it here.
             message: Message::Ping(0),
         };
         let update = foca::Member::new(suspect.member, suspect.incarnation, State::Suspect);

@@ -387,7 +387,7 @@ fn who_stood_still_judges_no_node_and_returns() {
     cluster.marked_down_after(0, Duration::from_secs(6));
     cluster.run(Duration::from_secs(10));
     cluster.nodes.get_mut(&index(0)).unwrap().is_paused = false;
-    // It hears the others again a second later.
+    // The paused node hears the others again a second later, and must not suspect any of them meanwhile.
     let end = cluster.now.after(Duration::from_secs(10));
     while cluster.now < end {
         cluster.step();
@@ -442,7 +442,7 @@ fn two_observers_do_not_mark_down_a_node_that_many_hear() {
     let mut cluster = Cluster::start(&[20]);
     (1..3).for_each(|other| cluster.cut_both(0, other));
     for _ in 0..600 {
-        // It gossips, but answers no probe and refutes nothing.
+        // Drop the datagrams of node 0: it still gossips, but answers no probe and refutes no suspicion.
         cluster.flying.retain(|(from, ..)| *from != index(0));
         cluster.step();
     }

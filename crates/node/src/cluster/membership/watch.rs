@@ -52,7 +52,7 @@ impl Detection {
             if !silent.is_empty() {
                 reporters.insert(*from);
             } else if !reporters.remove(from) {
-                // The gossip of a healthy cluster does not wake the detector.
+                // The report is still empty, as usual in a healthy cluster, so there is no need to wake the detector.
                 return;
             }
         }
@@ -96,7 +96,7 @@ impl Membership {
             let now = self.env.mono();
             let mut effects = Vec::new();
             detector.guard(now);
-            // Before the input, which may come from a new member.
+            // Update the members before handling the input, which may come from a new member.
             let view = self.cluster.view();
             if view.topology.epoch() != topology.epoch() {
                 topology = view.topology.clone();

@@ -65,7 +65,8 @@ impl SlotState {
 }
 
 impl Peers {
-    /// Whether `peer` has a link on trial. Frames arrive on that link, while outgoing ones may still go to a dead process.
+    /// Whether `peer` has a new link that has not passed the duplicate process check yet. Frames arrive on that link, while
+    /// outgoing ones may still go to a dead process.
     pub(crate) fn is_contested(&self, peer: NodeIndex) -> bool {
         self.slots[peer].state.read().links.iter().any(|open| open.trial != Trial::Over)
     }

@@ -19,7 +19,8 @@ use atoll_protocol::wire::{FaultCommand, LinkFault};
 use atoll_quic::{Blocked, LinkEmulator, LinkRule};
 use parking_lot::Mutex;
 
-/// 100 kbit/s, or about one packet per 100 ms. At lower rates, queued packets would block the link long after it is healed.
+/// The lowest rate that can be emulated: 100 kbit/s, or about one packet per 100 ms. At lower rates, queued packets would block
+/// the link long after it is healed.
 const BYTES_PER_SECOND_MIN: u64 = 100_000 / 8;
 
 const NOT_ALLOWED: &str = "this node was not started with --allow-faults";
@@ -46,7 +47,7 @@ pub trait Faults: Send + Sync + 'static {
 pub enum FaultPolicy {
     /// Started with `--allow-faults`.
     Allowed,
-    /// The default.
+    /// Fault commands are rejected. This is the default.
     Refused,
 }
 
@@ -55,7 +56,7 @@ pub struct EmulatedLinks {
     policy: FaultPolicy,
     emulator: Arc<LinkEmulator>,
     links: Mutex<BTreeMap<Name, (Peer, LinkRule)>>,
-    /// Each peer is behind at most one. Locked after `links`.
+    /// The emulated rate limits; each peer is subject to at most one. Lock `links` before this mutex.
     bottlenecks: Mutex<Vec<Bottleneck>>,
 }
 

@@ -29,7 +29,8 @@ use crate::runtime::tasks::Tasks;
 /// Frames received per batch. A burst needs one wake-up, and blocks other tasks for less than a millisecond.
 const BATCH_FRAMES: NonZeroUsize = NonZeroUsize::new(64).expect("64 is not zero");
 
-/// Request threads for each reader of a peer. With two peers, each one's frames take a sixth of a node's CPU time.
+/// Each peer link gets one reader task per this many request threads. One task may not keep up on a large machine: with two
+/// peers, handling the frames of each takes a sixth of the node's CPU time.
 const THREADS_PER_READER: usize = 4;
 
 /// Serves one node's links.
@@ -108,7 +109,7 @@ impl LinkServer {
         if let Some(calling) = calling {
             calling.fetch_sub(1, Ordering::Relaxed);
         }
-        // A caller withdraws its connection if this node has dialled at the same time.
+        // `REPLACED` is not an error: the peer withdrew its connection because this node dialled it at the same time.
         if let Some(reason) = opened.err().filter(|reason| !reason.contains(REPLACED)) {
             tracing::warn!(remote = link.remote(), reason, "peer refused");
             self.handler.on_peer_closed(&reason);
@@ -198,7 +199,7 @@ impl LinkServer {
         }
         let (link, stopped) = (Arc::new(at_node), self.tasks.cancelled());
         self.serve_client(link.clone());
-        // The transport closes only its own links when the node stops.
+        // Close this link when the node stops. The transport does not know it, and so would leave it open.
         self.tasks.spawn("local-link", async move {
             tokio::select! {
                 biased;
@@ -271,7 +272,7 @@ impl LinkServer {
 
     fn on_peer_frame(&self, from: &PeerLink, frame: Frame) -> Result<(), String> {
         let kind = Kind::from_byte(frame.kind);
-        // A request has the epoch of its plan, not that of its sender.
+        // Requests are skipped here, because they carry the epoch in which they were planned, not their sender's current one.
         if kind != Some(Kind::PeerRequest) && self.peers.hear_epoch(frame.epoch) {
             self.handler.on_later_epoch(from.peer, frame.epoch);
         }

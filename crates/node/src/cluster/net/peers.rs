@@ -110,7 +110,7 @@ pub(super) struct OpenLink {
 pub(super) enum Trial {
     /// The link is usable.
     Over,
-    /// The peer has another open link, which may belong to a different process.
+    /// The link is not used for sending yet, because the peer has another open link that may belong to a different process.
     Open,
     /// The older process is being probed.
     Probing,
@@ -357,7 +357,7 @@ impl Peers {
         // Nothing is sent on a link before its other end has identified itself and passed the duplicate node check.
         let is_unused = state.links.iter().any(|open| open.id == id && open.trial != Trial::Over);
         state.links.retain(|open| open.id != id);
-        // No other link is left that could contest the newest one.
+        // If all remaining links were waiting for the duplicate node check, the newest has no rival left and becomes usable.
         if state.links.iter().all(|open| open.trial != Trial::Over)
             && let Some(open) = state.links.last_mut()
         {

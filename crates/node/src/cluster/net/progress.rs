@@ -14,10 +14,11 @@ use super::peer_state::QUIET_AFTER;
 use super::peers::Peers;
 use super::wan::{HeardBy, OutageBacklog};
 
-/// After an outage, the nodes of a datacenter reconnect within this time: a dial that times out, the pause, and a round of gossip.
+/// The time within which all nodes of a datacenter reconnect after an outage. It covers a dial that times out, the pause before
+/// the next dial, and a round of gossip.
 const RECONNECT_SPREAD: Duration = Duration::from_secs(6);
 
-/// The time for a probe, in addition to two round trips: a retransmission on a busy machine.
+/// A probe is overdue after two round trips plus this time, which allows for a retransmission on a busy machine.
 const PROBE_SLACK: Duration = Duration::from_millis(300);
 
 impl Peers {

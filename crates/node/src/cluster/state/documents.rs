@@ -15,12 +15,13 @@ use parking_lot::Mutex;
 use super::{Cluster, View};
 use crate::runtime::env::Env;
 
-/// The size of each cache: a dozen epochs of 1,000 nodes. While data moves, clients are about five epochs behind.
+/// The size limit of each document cache. It holds a dozen epochs of a 1,000-node topology, which is enough for clients: they are
+/// about five epochs behind while data moves.
 const CACHE_BYTES_MAX: usize = 16 << 20;
-/// The bound for small documents: five seconds at the fastest rate of epochs.
+/// The maximum number of entries in each cache. At the fastest rate of topology changes, they cover five seconds.
 const CACHE_ENTRIES_MAX: usize = 64;
 
-/// A document of up to this size is encoded or compared in well under a millisecond.
+/// Documents up to this size are encoded and compared without a blocking thread, because that takes well under a millisecond.
 const INLINE_BYTES_MAX: usize = 32 << 10;
 
 /// The forms of the topology that leave a node.
@@ -46,9 +47,9 @@ pub(crate) enum Audience {
 #[derive(Default)]
 pub(crate) struct Documents {
     history: Cache<Epoch>,
-    /// By epoch, form, and the keyspaces whose replication factors are hidden.
+    /// Encoded documents, keyed by epoch, form, and the keyspaces whose replication factors are hidden.
     forms: Cache<(Epoch, DocumentForm, Vec<KeyspaceId>)>,
-    /// By the checksums of base and target.
+    /// Encoded differences, keyed by the checksums of the old and the new document.
     differences: Cache<(u64, u64)>,
     peer_turn: tokio::sync::Mutex<()>,
     client_turn: tokio::sync::Mutex<()>,
@@ -82,7 +83,7 @@ impl Documents {
         self.history.insert(view.topology.epoch(), view.document().clone());
     }
 
-    /// The update for a peer.
+    /// The difference between a peer's `known` topology and the current one, or the whole document if the former is not cached.
     pub(crate) fn for_peer(&self, view: &View, known: KnownTopology) -> Bytes {
         self.update(known, view.document(), || self.history.with_checksum(known.checksum))
     }
@@ -98,7 +99,7 @@ impl Documents {
     ) -> Result<Bytes, DocumentError> {
         let target = self.encode(topology, form, is_hidden)?;
         let Some(known) = known else { return Ok(target) };
-        // The client may have its document from another node.
+        // The client's document may come from another node and be missing from the cache. It is then rebuilt from the history.
         let rebuild = || {
             let earlier = Topology::from_document(&self.history.get(&known.epoch)?).ok()?;
             let forms = [DocumentForm::Client, DocumentForm::Holders].into_iter();
@@ -172,7 +173,8 @@ impl<K: PartialEq> Cache<K> {
             .cloned()
     }
 
-    /// Keeps at least two entries, which a difference needs.
+    /// Adds an entry, and evicts the oldest ones that exceed the limits. Two always stay, because a difference needs two
+    /// documents.
     fn insert(&self, key: K, bytes: Bytes) {
         let mut entries = self.0.lock();
         entries.push_back((key, bytes));
@@ -208,7 +210,7 @@ mod tests {
         assert!(update.len() * 5 < after.document().len());
         assert_eq!(difference::apply(before.document(), &update).as_ref(), Ok(after.document()));
 
-        // This node has not sent the client's document.
+        // The client's document is not cached, as if the client had got it from another node.
         let [base, target] =
             [&before, &after].map(|view| view.topology.to_client_document().unwrap());
         let update = |base: &Bytes| {

@@ -51,7 +51,7 @@ pub struct Cluster {
     meta: Arc<Meta>,
     view: ArcSwap<View>,
     documents: Documents,
-    /// See [`Self::take_replaced_views`].
+    /// Earlier views with a different placement, kept until cleanup fetches them with [`Self::take_replaced_views`].
     replaced: Mutex<Vec<Arc<View>>>,
     /// The topology epoch, for outgoing frames. Updated before waiters are notified.
     epoch: Arc<AtomicU64>,

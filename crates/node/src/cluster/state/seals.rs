@@ -17,7 +17,7 @@ use parking_lot::RwLock;
 pub(super) struct Seals {
     pub(super) partitions: Sealed<Partition>,
     pub(super) keyspaces: Sealed<KeyspaceId>,
-    /// Partitions that replace a lost owner in another datacenter.
+    /// The oldest epoch whose requests are accepted, for each partition that has had a lost owner replaced in another datacenter.
     pub(super) floors: Sealed<Partition>,
 }
 

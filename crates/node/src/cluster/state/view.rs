@@ -37,12 +37,12 @@ pub struct View {
     /// The first epoch in which this node had the current placement.
     placed_in: Epoch,
     stable_since: Epoch,
-    /// The current tables of each keyspace. Omits IDs that different definitions share.
+    /// The placement tables (datacenter and replication factor) of each keyspace. Omits IDs that conflicting definitions share.
     tables: BTreeMap<KeyspaceId, Vec<TableId>>,
     tables_in_use: BTreeSet<TableId>,
-    /// The tables whose owners this node can rely on.
+    /// The placement tables whose owners are known to be current. Keyspaces that use any other table are hidden from clients.
     tables_served: BTreeSet<TableId>,
-    /// The partitions of the default keyspace, by node index.
+    /// The number of partitions that each node replicates in the default keyspace, by node index.
     loads: Arc<[u32]>,
     keyspaces_digest: u64,
     encoded: EncodedTopology,
@@ -88,8 +88,8 @@ impl View {
             },
         };
         let placed = before.filter(|view| view.topology.has_same_placement(&topology));
-        // If this node has ever confirmed that a closed table is unused, the table may have been dropped and opened with other
-        // owners.
+        // Serve a closed placement table only if the previous view did. Otherwise this node may have confirmed that it is unused,
+        // and it may since have been dropped and reopened with other owners.
         let is_served = |table: &TableId| {
             let was_served = before.is_some_and(|view| view.tables_served.contains(table));
             topology.is_open(*table) || (was_served && topology.is_agreed(*table))
@@ -126,7 +126,8 @@ impl View {
         view
     }
 
-    /// Whether some keyspace is hidden from clients until its tables are open. Its owners in this view may be wrong.
+    /// Whether some keyspace is hidden from clients because the topology that opens its placement tables has not arrived. This
+    /// view may then have the wrong owners for that keyspace.
     pub(crate) fn awaits_tables(&self) -> bool {
         self.tables_served != self.tables_in_use && !seeded_bug(Mutant::KeyspaceBeforeItsTable)
     }
@@ -157,12 +158,12 @@ impl View {
         self.topology.prevents_rollback(self.document().len())
     }
 
-    /// [`Topology::digest`].
+    /// The cached [`Topology::digest`] of this view's topology.
     pub fn topology_digest(&self) -> u64 {
         self.encoded.digest
     }
 
-    /// [`Topology::founding_digest`].
+    /// The cached [`Topology::founding_digest`] of this view's topology.
     pub fn founding_digest(&self) -> u64 {
         self.encoded.founding_digest
     }

@@ -6,18 +6,19 @@ use atoll_protocol::sharing::TokenBucket;
 use atoll_protocol::time::MonoTime;
 use parking_lot::Mutex;
 
-/// The unused capacity that is saved. If a node or a client is starved of CPU time, several seconds of requests arrive at once,
-/// although their rate is below the cap.
+/// How many seconds of unused capacity can be saved for a burst. If a node or a client is starved of CPU time, several seconds of
+/// requests arrive at once, although their rate is below the cap.
 const BURST: Duration = Duration::from_secs(5);
 
-/// How far the writes of admitted operations may overdraw the cap. Otherwise their reads would take every token.
+/// The extra capacity for the write of a read-then-write operation. Without it, new reads would take every token, and the
+/// operations that were already admitted could not finish.
 const OVERDRAFT: Duration = Duration::from_secs(1);
 
 /// Limits a node's requests per second, to emulate a smaller machine.
 #[derive(Debug)]
 pub struct RequestCap {
     per_second: u32,
-    /// Created by the first request, with the tokens of one second.
+    /// The token bucket. The first request creates it, filled with one second's worth of tokens.
     bucket: Mutex<Option<TokenBucket>>,
 }
 
@@ -32,7 +33,7 @@ impl RequestCap {
         self.take(now, BURST)
     }
 
-    /// The same for a write that follows a read.
+    /// Whether a write whose preceding read was admitted is admitted at `now`. It may exceed the cap by `OVERDRAFT`.
     pub(super) fn admits_overwrite(&self, now: MonoTime) -> bool {
         self.take(now, BURST + OVERDRAFT)
     }

@@ -83,7 +83,7 @@ impl LoadMeter {
         let free = self.data_dir.as_deref().and_then(DiskSpace::of).map(|room| room.free);
         let disk = free.and_then(|free| (data * 1_000).checked_div(data + free));
         let signals = self.measure();
-        // The rate is measured in uncompressed bytes, but compared with `data`.
+        // The copy rate is measured in uncompressed bytes. Convert it to stored bytes, the unit of `data`.
         let stored_per_mille = (data * 1_000).checked_div(data + stored.values.saved_bytes());
         let copy_rate = signals.copy_rate * stored_per_mille.unwrap_or(1_000).max(1) / 1_000;
         Signals { data, disk: disk.unwrap_or(0), copy_rate, ..signals }
@@ -115,7 +115,7 @@ impl LoadMeter {
             copied: counters.get(Counter::RepairBytes),
             shed_by_clients: counters.get(Counter::ShedByClients),
         };
-        // Unless this node is overloaded, clients shed because of their own machine or link.
+        // Ignore the requests that clients shed unless this node is overloaded: the cause is then their own machine or link.
         if bottleneck_in(&self.deps.conditions.list()).is_none() {
             state.before.shed_by_clients = now.shed_by_clients;
         }
@@ -159,7 +159,7 @@ impl State {
     }
 }
 
-/// In bytes per second; 0 if it is unknown.
+/// The copy rate in bytes per second; 0 if too little was copied to measure it.
 fn copy_rate(bytes: u64, millis: u64) -> u64 {
     (bytes * 1_000).checked_div(millis).filter(|_| bytes >= COPIED_MIN).unwrap_or(0)
 }

@@ -53,7 +53,7 @@ pub use provider::{
 /// The number of nodes per datacenter that keep a load history, so that one can take over if the first dies.
 const WATCHERS: usize = 3;
 
-/// The maximum wait for the voters.
+/// How long to wait for the voters to commit a scaling change.
 const DECISION_MAX: Duration = Duration::from_secs(5);
 
 /// The node-specific inputs of autoscaling.
@@ -118,7 +118,7 @@ impl Scaling {
         self.inner.cap.as_ref().is_none_or(|cap| cap.admits(at))
     }
 
-    /// The same for a write whose read was admitted.
+    /// Whether the request cap admits a write whose preceding read was admitted. Such a write may exceed the cap slightly.
     pub(crate) fn admits_overwrite(&self, at: MonoTime) -> bool {
         self.inner.cap.as_ref().is_none_or(|cap| cap.admits_overwrite(at))
     }

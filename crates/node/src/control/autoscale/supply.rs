@@ -99,7 +99,7 @@ impl Worker for Supplier {
         if let Some(trouble) = &*self.scaling.inner.trouble.lock() {
             report.error(trouble);
         }
-        // The provider may take seconds, and changes for an earlier epoch would be dropped.
+        // Read the topology again: the provider call may take seconds, and changes based on an earlier epoch would be dropped.
         let topology = self.scaling.inner.deps.cluster.view().topology.clone();
         let due = topology.due_changes(&dc, self.reported.as_deref(), env.wall());
         let waits =

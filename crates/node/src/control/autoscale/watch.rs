@@ -22,7 +22,7 @@ use crate::runtime::workers::{Next, Report, Worker};
 /// How often the nodes are polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The minimum poll interval under any `haste`, because a load measurement covers at least a second.
+/// The minimum poll interval, however much the `haste` setting speeds scaling up. A load measurement covers at least a second.
 const POLL_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// How often the topology is checked while it has no rules for this datacenter.
@@ -37,7 +37,7 @@ const CLOCK_OFFSET: Duration = Duration::from_hours(48);
 /// Watches one datacenter.
 pub(super) struct Watcher {
     scaling: Scaling,
-    /// The load history and the `haste` that it was built for. Another `haste` changes the window lengths, and so resets it.
+    /// The load history, and the `haste` (speed-up factor) that sets its window lengths. It is reset when that setting changes.
     history: Option<(u32, History)>,
     /// The times of past scale-outs and scale-ins.
     moments: EventTimes,
@@ -98,7 +98,7 @@ impl Watcher {
         });
         let mut found: BTreeMap<NodeIndex, Resource> =
             join_all(asked).await.into_iter().flatten().collect();
-        // The refusals of one node can be enough to hold all disks at their capacity.
+        // One node's refusals can hold all disks just at their capacity, so also count the nodes that only queue for the disk.
         if found.values().any(|resource| *resource == Resource::Disk) {
             for node in self.with_disk_queue(reported.keys().copied().collect()).await {
                 found.entry(node).or_insert(Resource::Disk);
@@ -195,7 +195,7 @@ impl Worker for Watcher {
         };
         let reported = self.ask(topology).await;
         let bottlenecks = self.bottlenecks(&reported).await;
-        // A slow node delays the poll, and a decision for an earlier epoch would be dropped.
+        // Read the view again: a slow node delays the poll, and a decision based on an earlier epoch would be dropped.
         let view = deps.cluster.view();
         let topology = &view.topology;
         let Some(agreed) = self.scaling.agreed(topology) else { return Next::Step };

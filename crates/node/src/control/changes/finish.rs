@@ -19,7 +19,7 @@ use crate::telemetry::conditions::ConditionKind;
 /// How often to check for due steps. This is short compared with the duration of a move.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The maximum wait for the voters.
+/// How long to wait for the voters to commit the next step of a removal.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The timeout for querying the hints of a departing node. A node that does not answer cannot deliver its hints either.

@@ -12,7 +12,7 @@ use crate::runtime::workers::{Next, Report, Worker};
 /// How often the retention periods of dropped keyspaces are checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The maximum wait for the voters.
+/// How long to wait for the voters to commit the erasure of a keyspace.
 const DECISION_MAX: Duration = Duration::from_secs(5);
 
 /// The worker that proposes erasures to the voters.

@@ -165,14 +165,14 @@ impl Moves {
             .with_transfers(move |moves, of| {
                 let mut progress: MoveProgress = moves.inner.taken_over.progress(dc, &of.incoming);
                 if moves.inner.deps.replica.is_refusing() {
-                    // A full node would fail the writes of a joint partition. Moves for unused factors continue.
+                    // With a full disk this node would fail writes as a new owner, so report only the moves that carry no data.
                     let unused = of.incoming.iter().filter(|of| of.trees.is_empty());
                     progress.copied = unused.map(|of| of.partition).collect();
                 }
                 progress
             })
             .await;
-        // A keyspace that was created meanwhile may not be copied.
+        // Report no progress if the keyspaces have changed meanwhile, because a new one may not have been copied.
         if cluster.view().sets_digest() == keyspaces { progress } else { MoveProgress::default() }
     }
 }

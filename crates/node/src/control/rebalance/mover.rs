@@ -19,15 +19,18 @@ use crate::runtime::workers::{Next, Report, Worker};
 /// How often the topology is checked for moves. Their progress is polled more often.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The bounds of [`joint_limit`]. Requests for a joint partition involve an extra replica, and are more exposed to a node failure.
+/// The lower bound of [`joint_limit`], the number of partitions that may be joint at once. They are limited because their
+/// requests involve an extra replica, and are more exposed to a node failure.
 const JOINT_LIMIT_MIN: usize = 256;
-/// With this many joint partitions, a vote has about 50 kB.
+/// The upper bound on the number of partitions that may be joint at once. With this many, a topology vote takes about 50 kB.
 const JOINT_LIMIT_MAX: usize = 4_096;
 
-/// Every node fetches and syncs each epoch. This limits the cluster to 250 fetches per second.
+/// The minimum time between the mover's topology changes, per node of the cluster. Every node fetches and syncs each new
+/// topology, so this limits the cluster to 250 fetches per second.
 const PAUSE_PER_NODE: Duration = Duration::from_millis(4);
 
-/// Every poll and every epoch visits all moves, at a few microseconds each.
+/// The minimum time between the mover's topology changes, per pending move. Every poll and every change visits all moves, which
+/// takes a few microseconds each.
 const PAUSE_PER_MOVE: Duration = Duration::from_micros(10);
 
 /// How long a partition may stay joint if an owner is down. It is then rolled back, so that requests need only its old owners.
@@ -117,7 +120,8 @@ impl StepPlanner {
     }
 }
 
-/// The maximum number of joint partitions: an eighth of a datacenter's, so that the number of epochs does not grow with them.
+/// How many partitions may be joint at once: an eighth of all partitions, so that a rebalance with more partitions does not need
+/// more epochs.
 fn joint_limit(topology: &Topology) -> usize {
     (topology.partitions().count() as usize / 8).clamp(JOINT_LIMIT_MIN, JOINT_LIMIT_MAX)
 }
@@ -159,7 +163,7 @@ impl Observations {
             topology.moves().map(|(place, _)| topology.newcomers(place).len()).sum();
         let is_missing = |node, place| readiness.is_missing(view, node, place);
         let edits = planner.next_steps(topology, &reported, is_missing, now);
-        // At the end of a change, each wait delays its completion.
+        // Poll faster once everything is copied, because from then on each pause delays the end of the change.
         let is_copied = reported.values().map(|of| of.copied.len()).sum::<usize>() >= copies;
         (edits, epoch_interval(topology).max(POLL_INTERVAL / if is_copied { 10 } else { 4 }))
     }

@@ -14,7 +14,7 @@ const KEPT_FOR: Duration = Duration::from_secs(10);
 /// The maximum wait for more partitions to drop together. A drop costs a flush and a compaction, however few partitions it has.
 const BATCH_WAIT_MAX: Duration = Duration::from_secs(300);
 
-/// The maximum wait for the next partition: a move may be stuck, for example while its new owner is down.
+/// A batch is dropped once no partition has joined it for this long, because the next move may be stuck on a node that is down.
 const NEXT_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// The partitions that a node owns or is taking over, by keyspace. Keyspaces with the same replicas share one set.

@@ -154,8 +154,9 @@ pub(super) fn near_first(
     }
 }
 
-/// The first `at_once` trees of each source in `left`, but no partition from two sources: a partition is repaired with one node at a
-/// time, and the other copy would wait. The partitions of a lost owner have several sources; one that is down reserves none of them.
+/// Selects up to `at_once` trees to copy from each source in `left`. No partition is assigned to two live sources, because it is
+/// repaired with one node at a time and the second copy would only wait. This matters when replacing a lost owner, whose
+/// partitions have several sources.
 pub(super) fn next_copies(
     mut left: BTreeMap<NodeIndex, Vec<MerkleTreeId>>,
     at_once: usize,

@@ -23,10 +23,11 @@ use crate::mutants::{Mutant, seeded_bug};
 /// Longest wait for all nodes to hear a new owner: several connection attempts. One broken link must not stop a scale-out.
 const CONNECT_MAX: Duration = Duration::from_secs(30);
 
-/// Shortest wait in a large cluster, which paces its dials: a node reports a new member as silent only after some seconds.
+/// In a large cluster, the minimum wait for all nodes to connect to a new owner. Connection attempts are paced there, and a node
+/// that has not connected yet takes some seconds to report the new owner as silent.
 const CONNECT_MIN: Duration = Duration::from_secs(4);
 
-/// The maximum wait for a replica that takes no part in a move.
+/// How long a move waits for a replica that is down, if that replica neither sends nor receives the data.
 const RESTART_MAX: Duration = Duration::from_secs(60);
 
 /// What the mover has observed of the nodes since data began to move.

@@ -31,7 +31,7 @@ use crate::telemetry::conditions::ConditionKind;
 /// How often ownership and the cleanup queue are checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A step cleans one in this many queued partitions key by key, so that a long queue is not searched once for each.
+/// Each step of the key-by-key cleanup handles 1/256 of the due partitions, so that a long queue is not searched for each one.
 const QUEUED_PER_CLEANED: usize = 256;
 
 /// The worker that drops data which this node no longer owns.
@@ -52,8 +52,8 @@ impl Releaser {
         let Deps { env, replica, frontiers, .. } = &self.moves.inner.deps;
         let mut received = self.moves.inner.repair.take_received();
         let current = view.placement_version();
-        // Records can arrive before their keyspace definition, and the keyspace may already be erased when the definition
-        // arrives.
+        // Clean all partitions if a new keyspace is already erased, because its records may have arrived before its definition
+        // did.
         let is_missed = |id| view.topology.is_erased(id) && !self.leftovers.knows(id);
         if view.keyspaces.iter().any(|keyspace| is_missed(keyspace.id)) {
             received = view.topology.partitions().iter().collect();

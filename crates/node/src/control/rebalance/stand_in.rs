@@ -1,7 +1,7 @@
 //! Completes moves for a new owner that is down and has nothing to copy, because no keyspace uses those replication factors.
 //!
-//! Keyspaces are created without a vote, so the mover's own list proves nothing. It takes the new owner's steps instead: each old
-//! owner seals the partition, and then confirms that it has no keyspace for the table.
+//! Keyspaces are created without a vote, so the node that coordinates the moves may not know them all. It therefore acts for the
+//! new owner: it asks each old owner to seal the partition, and to confirm that no keyspace uses that replication factor.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -16,10 +16,10 @@ pub(super) struct StepSize {
 }
 
 impl StepSize {
-    /// The step size for partition moves. Four sources can fill the limit of joint partitions.
+    /// The step size for partition moves. At the maximum, one step from four sources copies the 256 partitions that may be joint.
     pub(super) const MOVES: Self = Self { partitions: 1, min: 1, max: 64 };
 
-    /// The step size for replication factor changes: at most one comparison of 64 partitions in each of three streams.
+    /// The step size for replication factor changes. The maximum gives each of three transfer streams one batch of 64 partitions.
     pub(super) const FACTORS: Self = Self { partitions: 16, min: 16, max: 192 };
 
     /// Adapts to the duration of the last step, which is `None` if it copied nothing.

@@ -22,17 +22,19 @@ use crate::runtime::workers::{Next, Report, Worker};
 /// How often an idle worker checks for incoming partitions.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The first wait of the copier. A new node connects to its sources within milliseconds.
+/// The initial retry delay when nothing could be copied. It is short, because a new node connects within milliseconds.
 const RETRY_MIN: Duration = Duration::from_millis(20);
 
 /// The longest time that a partition is joint before its old owner refuses older requests. By then most coordinators know the
 /// epoch, and their earlier requests have ended. Safety does not depend on it: a refused request is planned again.
 pub(super) const SPREAD: Duration = Duration::from_secs(1);
 
-/// The part of the seal delay that does not depend on distance: coordinators sync the new topology, and replicas their puts.
+/// The fixed part of the delay before a joint partition is sealed (closed to older requests). It gives coordinators time to sync
+/// the new topology, and replicas time to sync their puts.
 const SPREAD_MIN: Duration = Duration::from_millis(100);
 
-/// The rest of the seal delay, in round trips: one to hear of the epoch, one to fetch the topology, and two for a forwarded put.
+/// The round trips that are added to the delay before a partition is sealed: one for a coordinator to hear of the epoch, one to
+/// fetch the topology, and two for a forwarded put.
 const SPREAD_ROUND_TRIPS: u32 = 4;
 
 /// The timeout of a seal request. The old owner syncs its log before it replies.

@@ -87,7 +87,7 @@ fn a_joint_partition_is_taken_back_if_an_owner_stays_away() {
     assert_eq!(steps(5, Some(NEWCOMER)), [Edit::TakeBack(vec![(place, joint.epoch())])]);
 }
 
-/// The second addition assigns owners for four replicas. They include `eu-4`, although it has copied nothing.
+/// Adding a second node assigns owners for the unused replication factor of four. They include `eu-4`, which never started.
 #[tokio::test]
 async fn no_move_waits_for_a_node_that_never_started_and_is_to_leave() {
     let folder = tempfile::TempDir::new().unwrap();
@@ -140,7 +140,7 @@ async fn a_new_owner_reports_no_progress_until_its_directory_is_confirmed() {
     let deps = first_of_three(&folder);
     let repair = Repair::new(&deps, RepairPacing { cycle: Duration::MAX });
     let moves = Moves::new(&deps, repair, Epochs::start(&deps, serving(&deps)), serving(&deps));
-    // Only unused factors move, so there is nothing to copy.
+    // This changes owners only for replication factors that no keyspace uses, so there is nothing to copy.
     let weigh = Edit::Weigh { node: "eu-1".parse().unwrap(), capacity: 200 };
     deps.cluster.change_topology(deps.cluster.view().topology.after(&[weigh]).unwrap()).unwrap();
     assert_ne!(moves.progress().await.copied, []);

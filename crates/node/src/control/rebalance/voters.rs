@@ -72,8 +72,9 @@ impl Moves {
     }
 }
 
-/// Whether `step` concerns the same owners in `current` as in `planned`. Adding nodes reassigns the moves that are not joint yet,
-/// and requests for a joint partition need its new owners, which may not have started. Later steps name their epoch.
+/// Whether `step` concerns the same owners in `current` as in `planned`. Adding nodes can reassign a move to an owner that has
+/// not started, and making it joint would then fail requests. Other steps need no check, because they name the epoch they apply
+/// to.
 pub(super) fn is_still_valid(step: &Edit, planned: &Topology, current: &Topology) -> bool {
     match step {
         _ if seeded_bug(Mutant::StaleStepProposed) => true,

@@ -84,7 +84,7 @@ struct Inner {
     heard: Notify,
     /// The last decided epoch that this node failed to apply.
     unapplied: AtomicU64,
-    /// The era of the topology, and when this node first saw it.
+    /// The topology's era, which changes when voters are replaced by force, and when this node first saw that era.
     era: Mutex<(u64, MonoTime)>,
     /// The hello of each peer's last admitted link.
     hellos: Mutex<BTreeMap<NodeIndex, Hello>>,
@@ -139,7 +139,7 @@ impl Epochs {
             env.exit(if is_renumbered { RENUMBERED } else { ADDED_AGAIN });
         }
         if is_added_again || topology.member(cluster.own()).is_placeholder() {
-            // With this topology stored, the next start could serve the removed node's data as a new member.
+            // Do not store this topology: the next start could then serve the removed node's data as a new member.
             cluster.note_foreign(epoch);
             self.report_removal();
             return Ok(current);

@@ -1,4 +1,5 @@
-//! Opens placement tables for new keyspaces, and drops unused ones. `protocol::topology::agreed` has the rules.
+//! Opens placement tables for new keyspaces, and drops unused ones. A table lists the partition owners for one datacenter and
+//! replication factor. `protocol::topology::agreed` has the rules.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,7 +25,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout for the members' confirmations, and for a decision.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long an open table must be unused before it is closed: the longest deadline of a request that has just opened it.
+/// How long a placement table must be unused before it is closed. This is the longest request timeout, so a request that has just
+/// opened the table can still create its keyspace.
 const UNUSED_MIN: Duration = Duration::from_secs(60);
 
 /// The worker by which the first live voter keeps the agreed tables equal to those in use.
@@ -88,7 +90,8 @@ impl Epochs {
         keyspace: &Keyspace,
         topology: &Topology,
     ) -> BTreeSet<TableId> {
-        // A new cluster drops the other tables in its first decision, without asking the members.
+        // The first decision of a new cluster drops unused tables without asking the members, so rely only on those that it
+        // keeps.
         let is_founding = topology.epoch() == Epoch(1)
             && self.inner.deps.env.features().has(Feature::LargeClusters)
             && self.is_founding(topology);

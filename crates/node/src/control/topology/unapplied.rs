@@ -1,4 +1,4 @@
-//! Decided changes that this node cannot apply. No later change succeeds through it, so they are a health problem.
+//! Reports decided topology changes that this node cannot apply. Until it has applied them, it cannot commit any later change.
 //!
 //! Older releases vote for topologies that they cannot store. Such a change is applied once all nodes are upgraded; until then
 //! any node can still be rolled back.

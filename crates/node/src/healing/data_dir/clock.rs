@@ -16,10 +16,10 @@ use crate::cluster::state::Impairment;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::env::PeerClocks;
 
-/// How soon a node notices a step of its machine's clock if no request does.
+/// The interval between checks for a jump of the machine's clock. A request may notice a jump sooner.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The shortest pause between checks, each of which visits every clock.
+/// The minimum pause between clock checks. It limits their cost, because each check examines the readings of all peers.
 const CHECK_PAUSE: Duration = Duration::from_millis(5);
 
 impl Directory {
@@ -28,7 +28,7 @@ impl Directory {
         let deps = &self.inner.deps;
         let period = self.introduction_period();
         let mut quiet = BTreeSet::new();
-        // Bounded by the reply timeout. A silent peer must not delay the next clock request to the other peers.
+        // Clock requests run concurrently, so that a silent peer does not delay the others. Each ends by its reply timeout.
         let mut questions = FuturesUnordered::new();
         loop {
             let replies = async {
@@ -57,8 +57,8 @@ impl Directory {
         }
     }
 
-    /// Finds the peers that are no longer `quiet`. In an overloaded large cluster that would add quadratic traffic, so it relies
-    /// on the introductions of new connections.
+    /// Reports the peers that were `quiet` and are heard again, so that their clocks are read again. A large cluster skips this,
+    /// because under overload the traffic would be quadratic. It relies on the introductions on new connections instead.
     fn note_returned_peers(&self, quiet: &mut BTreeSet<NodeIndex>) {
         if self.is_large() {
             return;
@@ -72,7 +72,8 @@ impl Directory {
         *quiet = current;
     }
 
-    /// Random in a large cluster, whose nodes would otherwise all introduce themselves at once after starting together.
+    /// The interval between introductions to each peer. It is randomized in a large cluster, so that nodes that started together
+    /// do not all send theirs at once.
     fn introduction_period(&self) -> Duration {
         if self.is_large() {
             self.inner.deps.env.jitter(INTRODUCE_EVERY * 2 / 3)
@@ -88,7 +89,7 @@ impl Directory {
             self.inner.clocks.note_reply(&deps.env, peer, name, theirs.wall, asked);
             self.inner.clocks.anchor().on_boot(peer, theirs.directory.progress.boot);
         }
-        // Both calls visit every clock, so a large cluster leaves them to the periodic checks.
+        // Both calls examine the readings of all peers, so a large cluster leaves them to the periodic checks.
         if !self.is_large() {
             self.update_clock();
             self.report_clocks();
@@ -114,7 +115,7 @@ impl Directory {
         let mut anchor = self.inner.clocks.anchor();
         let now = deps.env.mono();
         let machine = base(deps.env.machine_wall(), now);
-        // Fewer than three clocks have no majority.
+        // With fewer than three nodes, no majority can outvote a wrong clock, so the node follows its machine's clock.
         let has_majority = deps.cluster.view().topology.node_indices().count() >= 3;
         if has_majority {
             anchor.update(machine, now);

@@ -22,7 +22,8 @@ use super::{Directory, INTRODUCE_EVERY, POLL_UNDECIDED, REPLY_TIMEOUT};
 use crate::healing::repair::Transfer;
 use crate::mutants::{Mutant, seeded_bug};
 
-/// The features that change the messages to a peer without a check of that peer's own features.
+/// The features that change message formats. Once the cluster allows them, they are used without checking the receiver's
+/// features.
 const MESSAGE_FORMATS: Features = Features::NONE
     .with(Feature::Traces)
     .with(Feature::Extensions)
@@ -30,15 +31,17 @@ const MESSAGE_FORMATS: Features = Features::NONE
     .with(Feature::Health)
     .with(Feature::ReadBatches);
 
-/// A reply lists every node, so a large cluster asks only this many peers at a time.
+/// How many peers a node in a large cluster asks at once for the features of other nodes. Replies are large: they list every
+/// node.
 const ASKED_MAX: usize = 2;
-/// A large cluster asks at most one new peer in this time.
+/// The minimum interval between requests for the features of other nodes in a large cluster.
 const ASK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How long after its start a node expects to learn the features of all peers, also on a busy machine.
 const LEARNING_PERIOD: Duration = Duration::from_secs(15);
 
-/// The features that each peer allows, counted so that one peer's change does not visit the others.
+/// The features that each peer allows, and the number of peers per feature set. The counts let the cluster's common features be
+/// updated after one peer's change without visiting every peer.
 #[derive(Default)]
 pub(super) struct FeatureTally {
     /// The epoch whose members are counted.
@@ -80,7 +83,7 @@ impl Directory {
         known.map(|node| (node, others.features(node))).collect()
     }
 
-    /// The nodes that may not support `feature`, and still count once `edits` are applied.
+    /// The nodes that may not support `feature`, except those that are lost, or that `edits` remove or declare lost.
     pub fn lacking(&self, feature: Feature, edits: &[Edit]) -> Vec<NodeIndex> {
         let cluster = &self.inner.deps.cluster;
         if !self.inner.deps.env.features().has(feature) {
@@ -186,7 +189,7 @@ impl Directory {
             self.inner.others.note_reported(node, features);
         }
         self.note_features();
-        // A connected node is about to introduce itself.
+        // Store only the reports about disconnected nodes. A connected node is about to announce its features itself.
         let absent = reports.into_iter().filter(|(node, _)| !deps.peers.is_connected(*node));
         let stores =
             Vec::from_iter(absent.map(|(node, _)| self.inner.others.store_reported(deps, node)));

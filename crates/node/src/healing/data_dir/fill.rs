@@ -30,7 +30,7 @@ const PUT_MAX: Duration = Duration::from_secs(60);
 /// How long after the start the bulk copy waits for all possible sources to connect.
 const CONNECT_WAIT: Duration = Duration::from_secs(2);
 
-/// Comparisons of a partition with one owner before that owner counts as a source.
+/// How many times a refill must compare a partition with an owner before it counts as caught up with that owner.
 const PASSES: u8 = 2;
 
 /// The delay before retrying an incomplete step.
@@ -248,7 +248,7 @@ impl Directory {
 
 /// The progress of a refill.
 struct FillProgress {
-    /// The minimum over all partitions.
+    /// How far the least complete partition has caught up.
     reached: CaughtUp,
     partitions: usize,
     done: usize,

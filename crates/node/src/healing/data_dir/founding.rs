@@ -33,7 +33,7 @@ pub(super) enum Hold {
 }
 
 impl Hold {
-    /// The hold of a node whose data directory is stored as `stored`.
+    /// The initial hold: a founder with a new data directory waits to be contacted if the cluster may already exist.
     pub(super) fn at_start(deps: &Deps, stored: ServingState, start: Option<FirstStart>) -> Self {
         let topology = &deps.cluster.view().topology;
         let may_exist =
@@ -109,8 +109,8 @@ impl Directory {
             *hold = Hold::Rejoining;
             replica.set_standing(ServingState::Undecided);
         }
-        // After a crash from here on, the node waits for the verdict of a peer. After a failure the hold lasts until the next
-        // call.
+        // Store the directory as unconfirmed, so that after a crash the node waits for a peer's verdict. If a step below fails,
+        // the node stays on hold until `rejoin` is called again.
         let mut directory = self.inner.own.lock().directory;
         directory.standing = ServingState::Unconfirmed;
         if !self.has_stored(move |meta| meta.store_directory(&directory)).await {

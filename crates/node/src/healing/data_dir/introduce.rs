@@ -13,7 +13,7 @@ use crate::telemetry::conditions::ConditionKind;
 impl Directory {
     /// Sends this node's introduction on a new connection, and records the verdict.
     pub async fn introduce(&self, to: &PeerLink) {
-        // A peer that was left out of feature negotiation until now may run an older release.
+        // Recompute the cluster's features: this peer was ignored if it had never started, and it may run an older release.
         self.note_features_of(to.peer);
         while !to.link.is_closed() {
             let request = PeerRequest::Introduce(self.introduction());

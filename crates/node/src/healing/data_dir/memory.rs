@@ -31,7 +31,7 @@ pub(super) struct Others {
 }
 
 struct Other {
-    /// `None` for this node itself.
+    /// The peer's name; `None` in the entry for this node itself.
     name: Option<Name>,
     known: KnownNode,
     /// The peer's features according to another node. Used until the peer introduces itself.

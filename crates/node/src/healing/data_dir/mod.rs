@@ -56,7 +56,7 @@ pub use founding::FOUNDING_WAIT;
 use founding::Hold;
 use memory::Others;
 
-/// The timeout for a verdict, which the peer must first persist on a possibly busy disk.
+/// The timeout for a peer's reply to an introduction. The peer must first persist this node's state on a possibly busy disk.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The poll intervals while the node waits for verdicts, and afterwards.
@@ -100,7 +100,7 @@ struct Inner {
     boot: u64,
     started: MonoTime,
     history: StartHistory,
-    /// Withholds reads regardless of the verdicts (`founding.rs`).
+    /// While this hold is active, the node serves no reads, even if its peers have confirmed its directory (`founding.rs`).
     hold: Mutex<Hold>,
     first_start: Mutex<Option<FirstStart>>,
     own: Mutex<Own>,
@@ -116,8 +116,8 @@ struct Inner {
 
 struct Own {
     directory: OwnDirectory,
-    /// `Blank` only until every peer has accepted the directory. Otherwise a peer that later loses its metadata would mistake
-    /// blank directories for wiped ones, and make all nodes that were never restarted refill at once.
+    /// Whether the directory is announced as new (`Blank`). That ends once every peer has accepted it. If it did not, a peer that
+    /// later loses its metadata would take such directories for wiped ones, and all nodes that were never restarted would refill.
     origin: Origin,
     resumable: Option<(Incarnation, BTreeMap<Partition, u64>)>,
     /// When a peer last reported that another process claims to be this node.
@@ -335,11 +335,11 @@ impl Directory {
                 deps.conditions.clear(ConditionKind::Filling, "")
             }
         }
-        // `fill.rs` persists the state before the refill starts. After an earlier crash, the directory is simply checked again.
+        // This sets the state only in memory; `fill.rs` persists it before a refill. A crash before that just repeats the check.
         deps.replica.set_standing(next);
     }
 
-    /// The verdicts of all others; a node that cannot be reached has none.
+    /// Each peer's verdict on this node's data directory, or `Unreachable` if it has sent none and cannot be reached.
     fn opinions(&self) -> Vec<Opinion> {
         let deps = &self.inner.deps;
         let opinion = |(node, opinion): (NodeIndex, Opinion)| match opinion {

@@ -14,7 +14,7 @@ use crate::healing::repair::RepairPacing;
 
 const ADDED: NodeIndex = NodeIndex(3);
 
-/// The features of `e788ebc1`.
+/// The features that an older release (commit `e788ebc1`) announces.
 const OLDER: Features = Features(0xffff);
 
 /// A directory that serves reads, with the peer state stored in the metadata.

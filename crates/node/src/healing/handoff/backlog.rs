@@ -17,11 +17,11 @@ pub(super) struct Waiting {
     pub(super) hints: u64,
     /// Their total size.
     pub(super) bytes: u64,
-    /// A lower bound on the hints' stamps (`stamps.rs`).
+    /// No stored hint is for a write older than this time (a stamp, see `stamps.rs`).
     pub(super) oldest: Option<WallTime>,
 }
 
-/// One entry per node of the topology.
+/// The hint backlog for each node of the topology.
 pub(super) struct Backlogs {
     targets: PerNode<Backlog>,
 }
@@ -30,7 +30,7 @@ pub(super) struct Backlogs {
 #[derive(Default)]
 pub(super) struct Backlog {
     waiting: Mutex<Waiting>,
-    /// How many hints of each stamp are queued for the writer.
+    /// The number of hints that are queued but not yet stored, by the stamp (`stamps.rs`) of the missed write.
     unwritten: Mutex<BTreeMap<WallTime, usize>>,
     /// Until this time, the target is left out of relayed deliveries to other nodes of its datacenter.
     excluded_until: Mutex<MonoTime>,

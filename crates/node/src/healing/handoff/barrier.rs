@@ -1,7 +1,8 @@
 //! The purge barrier: waits until a node has delivered every hint and queued write that it has now.
 //!
-//! The first reply fixes a stamp. The barrier has passed once the oldest undelivered write for each target has a later one, so new
-//! writes do not delay it. The wait ends early if the node restarts or makes no progress.
+//! Every write has a stamp, which is an increasing timestamp (`stamps.rs`). The node's first reply gives its current stamp. The
+//! barrier has passed once all writes up to that stamp are delivered, so new writes do not delay it. The wait ends early if the
+//! node restarts or makes no progress.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,24 +23,24 @@ pub(crate) const BARRIER_METHOD: &str = "hints.barrier";
 /// The pause between polls: about one round trip between regions.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The number of polls without progress after which the purge round gives up. They last longer than a put needs to store its
-/// hints and for their delivery to start.
+/// The number of polls without progress after which the purge round gives up. Together they take longer than a put needs to store
+/// its hints and start their delivery.
 const IDLE_POLLS_MAX: u32 = 25;
 
 #[derive(Serialize, Deserialize)]
 struct GetUndelivered {
-    /// The stamp of the barrier; `None` in the first call.
+    /// Only writes up to this stamp are reported. It is `None` in the first call, and the receiver then uses its current stamp.
     until: Option<WallTime>,
 }
 
 #[derive(PartialEq, Eq, Serialize, Deserialize)]
 struct Undelivered {
-    /// Changes at every restart.
+    /// A random ID of the replying process, by which the caller detects a restart.
     process: u64,
     until: WallTime,
-    /// The oldest stamp for each target that lacks a write up to `until`.
+    /// For each node that still lacks a write stamped up to `until`, the stamp of the oldest such write.
     oldest: BTreeMap<NodeIndex, WallTime>,
-    /// The same targets, for reports.
+    /// The name and hint backlog of each node in `oldest`, used to tell the operator what blocks the purge.
     waiting: Vec<HintsWaiting>,
 }
 
@@ -54,8 +55,8 @@ impl Method for GetUndelivered {
 }
 
 impl Handoff {
-    /// Waits for the current writes of `holder`, and returns the targets that still lack some. With older releases in the
-    /// cluster, every hint counts.
+    /// Waits until `holder` has delivered the writes that it has now, and returns the targets that still lack some. If the
+    /// cluster has older releases, it does not wait, and returns all targets for which `holder` has hints.
     pub(crate) async fn barrier(
         &self,
         holder: NodeIndex,
@@ -85,7 +86,7 @@ impl Handoff {
         }
     }
 
-    /// Sets the source of the puts in flight: each replica that has not acknowledged one, with its stamp.
+    /// Registers a callback that lists the puts in flight: each replica that has yet to acknowledge one, with that put's stamp.
     pub(crate) fn watch_puts(
         &self,
         puts: impl Fn() -> Vec<(NodeIndex, WallTime)> + Send + Sync + 'static,

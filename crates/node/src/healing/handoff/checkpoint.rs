@@ -16,7 +16,8 @@ use crate::healing::data_dir::Opened;
 use crate::mutants::{Mutant, seeded_bug};
 
 impl Handoff {
-    /// Accounts for the writes of earlier processes. Called once, at startup.
+    /// Called once at startup. Unless every missed write has a hint, schedules repairs with the other datacenters, and counts the
+    /// writes since the last checkpoint as replication lag until then.
     pub(crate) fn recover(&self, opened: &Opened, data_dir: Option<&Path>) {
         let found = self.inner.store.found();
         let is_new = opened.origin == Origin::Blank;
@@ -47,7 +48,7 @@ impl Handoff {
     /// Durably records that every write before `replicated` has reached every datacenter.
     pub(crate) fn checkpoint(&self, replicated: WallTime) {
         self.inner.stamps.lost_time().forget_before(replicated);
-        // If this fails, the previous checkpoint is still a bound.
+        // A full queue is harmless: with the previous checkpoint, a restart only overestimates the lag.
         let _ = self
             .inner
             .changes

@@ -1,7 +1,8 @@
 //! The worker that delivers the hints for one target, oldest first.
 //!
-//! A pass reads pages in stamp order. To another datacenter, several pages are in flight, and each also serves the target's
-//! neighbours. Repair waits for the backlog of an outage, which it would send a second time, but not for later hints.
+//! A pass reads the hints in pages. If the target is in another datacenter, several pages are in flight, and each also serves its
+//! neighbours (the key's other replicas there). Repair waits until the hints from an outage are delivered, because it would send
+//! the same records again. It does not wait for later hints.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -21,23 +22,24 @@ use super::{Handoff, POLL_INTERVAL};
 use crate::cluster::net::OutageBacklog;
 use crate::runtime::workers::{Next, Report, Worker};
 
-/// How long a record that was just missed may still be in flight.
+/// The delay before a new hint is delivered, because the original write may still be on its way to the target.
 const STRAGGLE: Duration = Duration::from_millis(500);
 
 /// The first and the longest pause after a failed pass.
 const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_LONGEST: Duration = Duration::from_secs(5);
 
-/// How long repair with the target waits for the next page.
+/// How long each delivered page of hints postpones anti-entropy with the target.
 const REPAIR_WAITS: Duration = Duration::from_secs(5);
 
 /// The delay before offering hints again while another node is delivering the same records.
 const COMING: Duration = Duration::from_millis(250);
 
-/// Pages in flight to one remote target. A page of 1 KiB values takes about three round trips, so at 150 ms these are 110 Mbit/s.
+/// The maximum number of hint pages in flight to one target in another datacenter. A page takes about three round trips, so with
+/// 1 KiB values and a round trip of 150 ms this allows 110 Mbit/s.
 const PAGES_PER_TARGET: usize = 24;
 
-/// Pages in flight to all remote targets: 32 MiB.
+/// The maximum number of hint pages in flight to all targets in other datacenters. They take about 32 MiB.
 pub(super) const PAGES_MAX: usize = 64;
 
 /// A pass ends after this many pages, so that hints which it had to keep are retried.
@@ -62,9 +64,9 @@ pub(super) struct Deliverer {
     target: NodeIndex,
     /// The pause after the next failed pass.
     pause: Duration,
-    /// The failed passes since the backlog was empty.
+    /// The number of failed delivery passes since the backlog was last empty. Each failure selects the next relay.
     failures: usize,
-    /// The stamp at which the target connected.
+    /// When the target connected; `None` while it is disconnected. Hints from before this time are the backlog of an outage.
     connected_since: Option<WallTime>,
     /// Whether the last step found the target connected and without hints.
     is_idle: bool,
@@ -223,13 +225,13 @@ impl Worker for Deliverer {
         }
     }
 
-    /// A write was missed, an operator wants a delivery, or the target has connected.
+    /// Waits until a hint is added, an operator requests a delivery, or the target's connection changes.
     async fn woken(&mut self) -> Duration {
         let inner = &self.handoff.inner;
         let awaits_hints = self.is_idle || self.handoff.is_reachable(self.target);
         tokio::select! {
             biased;
-            // The introductions on a new connection take a round trip.
+            // Wait one round trip, so that the handshake on a new connection can finish.
             () = inner.peers.changed(self.target) => inner.peers.rtt(self.target).unwrap_or_default(),
             () = inner.backlogs.of(self.target).woken(), if awaits_hints => STRAGGLE,
         }

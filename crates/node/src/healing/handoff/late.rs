@@ -1,7 +1,8 @@
 //! Discards the hints of a drained or coordinator-only node that could resurrect a key. Purges do not wait for such a node.
 //!
-//! A frontier's counters reject most late records, but not an `lww` value of a retired incarnation, because its tombstone did not name
-//! it. The timestamp decides instead: the owners have seen every write up to the frontier's, so one that they lack was superseded.
+//! The counters in a purge frontier reject most late records. They miss an `lww` value from a retired incarnation, because the
+//! tombstone that replaced the value does not name that incarnation. Such a value is judged by its timestamp: the owners have
+//! seen every write up to the frontier's timestamp, so an older write that they lack must have been superseded.
 
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::record::Record;

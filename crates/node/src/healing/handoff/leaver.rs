@@ -19,7 +19,7 @@ pub fn due_before_leaving<'a>(
     waiting: &'a [HintsWaiting],
 ) -> Vec<&'a HintsWaiting> {
     let dc = topology.node(leaver).map(|node| node.dc);
-    // Hints for a node that was removed are passed on to the present owners.
+    // Hints for removed nodes count too, because they must still be forwarded to the current owners.
     let is_near = |hints: &&HintsWaiting| {
         topology.nodes().iter().any(|node| node.name == hints.target && Some(node.dc) == dc)
     };

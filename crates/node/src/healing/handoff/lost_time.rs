@@ -1,4 +1,4 @@
-//! Time that the age of a stamp may miss, and that the replication lag must include (I38).
+//! Tracks downtime and clock jumps, which must be added to a write's age so that the replication lag is not understated (I38).
 //!
 //! Stamps advance with the monotonic clock. Only the wall clock tells how long the node was down or its machine frozen.
 
@@ -7,7 +7,8 @@ use std::time::Duration;
 use atoll_protocol::clocks::{APART_MAX_MICROS, are_close};
 use atoll_protocol::time::WallTime;
 
-/// The clocks of two processes may be this far apart, although both agree with the cluster's time.
+/// The margin added to a measured downtime. The clocks before and after a restart may differ by this much, although both agree
+/// with the cluster's time.
 const RESTART_MARGIN: Duration = Duration::from_micros(2 * APART_MAX_MICROS);
 
 pub(super) struct LostTime {
@@ -15,7 +16,7 @@ pub(super) struct LostTime {
     inherited: WallTime,
     /// The wall clock at startup.
     started: WallTime,
-    /// The node's time as last observed, as a base (`protocol::clocks`).
+    /// The last observed offset between the node's wall clock and its monotonic clock, in microseconds (`protocol::clocks`).
     base: i64,
     /// The sum of the clock's forward steps. `skipped_before` is a stamp taken after the last step.
     skipped: Duration,
@@ -27,7 +28,7 @@ impl LostTime {
         Self { inherited, started, base, skipped: Duration::ZERO, skipped_before: inherited }
     }
 
-    /// Observes the node's time, as a `base`, at the stamp `now`.
+    /// Detects a forward jump of the wall clock. `base` is its offset from the monotonic clock, and `now` is the current stamp.
     pub(super) fn observe(&mut self, base: i64, now: WallTime) {
         if are_close(base, self.base) {
             return;
@@ -51,11 +52,12 @@ impl LostTime {
         if stamp > self.inherited {
             return if stamp <= self.skipped_before { self.skipped } else { Duration::ZERO };
         }
-        // Stamps resumed at the later of the two times, which already makes up for part of a slow clock.
+        // At startup, stamps resumed from the wall clock or the last stored stamp, whichever was later. Only the time by which
+        // the corrected startup time exceeds that point is missing.
         let resumed = self.started.max(self.inherited);
         match self.started.after(self.skipped).as_micros().checked_sub(resumed.as_micros()) {
             Some(missed) => Duration::from_micros(missed) + RESTART_MARGIN,
-            // The clock was set back, so nothing bounds the downtime.
+            // The clock was set back, so the downtime is unknown. Assume the longest possible one.
             None => Duration::from_micros(stamp.as_micros()),
         }
     }

@@ -125,7 +125,8 @@ struct Inner {
     /// A random number that identifies this process.
     process: u64,
     puts: OnceLock<PutsInFlight>,
-    /// Read-locked from the check of a record until it is queued, so that a barrier sees all that an earlier topology admitted.
+    /// Read-locked while `hold` checks and queues a record. A purge barrier briefly takes the write lock, so that it sees every
+    /// record that was accepted under an earlier topology.
     admitting: RwLock<()>,
 }
 
@@ -269,7 +270,8 @@ impl Handoff {
         self.compare_since(target, key, self.stamp());
     }
 
-    /// [`schedule_repair`](Self::schedule_repair) for the write with the stamp `since`, which counts as lag until then.
+    /// Like [`schedule_repair`](Self::schedule_repair), for the write with the stamp `since`. If `target` is in another
+    /// datacenter, that write counts as replication lag until the repair succeeds.
     pub(crate) fn compare_since(&self, target: NodeIndex, key: &StoredKey, since: WallTime) {
         if !self.replicates(self.inner.cluster.own(), key) {
             return;
@@ -327,7 +329,8 @@ impl Handoff {
         self.inner.backlogs.of(target).oldest()
     }
 
-    /// The stamp of the oldest write that a remote `target` may lack without a hint.
+    /// The stamp of the oldest write that the remote `target` may lack and that has no hint, so that only a repair can deliver
+    /// it.
     pub(crate) fn uncompared_since(&self, target: NodeIndex) -> Option<WallTime> {
         self.inner.repair.uncompared_since(target)
     }
@@ -367,7 +370,7 @@ impl Handoff {
         }
 
         let (done, dropped) = oneshot::channel();
-        // A node that stops keeps its hints.
+        // The send fails only if the node is stopping. The hints are then kept.
         if self.inner.changes.send(Change::Drop { target, done }).await.is_ok() {
             let _ = dropped.await;
         }

@@ -17,7 +17,7 @@ use super::store::Hint;
 use super::writer::{Claim, HintEnd, Settled, joined};
 use crate::store::replica::{ReadSource, ReplicaError, StoredKey};
 
-/// A target that a relay could not reach is left out of its neighbours' deliveries for this long, so that it does not delay them.
+/// How long a target that a relay could not reach is left out of deliveries shared with other replicas, so as not to delay them.
 const EXCLUSION: Duration = Duration::from_secs(5);
 
 /// The result of a page, best first.
@@ -32,9 +32,10 @@ pub(super) enum Delivery {
 
 #[derive(Default)]
 pub(super) struct Page {
-    /// Between datacenters, a message has one keyspace, so that it can be compressed.
+    /// The records to send, grouped by route. Between datacenters they are also grouped by keyspace, because only messages with a
+    /// single keyspace are compressed.
     groups: BTreeMap<(Route, Option<KeyspaceId>), Group>,
-    /// The hints that are not shipped.
+    /// The outcomes of the hints for which no record is sent.
     ends: Vec<Settled>,
     /// The claimed hints that did not fit.
     pub(super) surplus: Vec<Settled>,
@@ -151,7 +152,7 @@ impl Handoff {
         Ok((*relay, record.unwrap_or_default()))
     }
 
-    /// The record in the hint, joined with this replica's: the hint also stands for later writes of its key.
+    /// The record to deliver: the one in the hint, if any, merged with this replica's, because a hint also covers later writes.
     fn record_of(&self, claim: &Claim) -> Result<Option<Bytes>, ReplicaError> {
         let key = &claim.hint.key;
         if claim.record.is_empty() {

@@ -1,6 +1,7 @@
 //! Chooses the node that a hinted record is sent to.
 //!
-//! Within a datacenter, that is its target. For another datacenter the candidates are, in order:
+//! Within a datacenter, the record goes directly to the hint's target. For another datacenter the candidates follow, best first.
+//! A *neighbour* is another replica of the key in the target's datacenter.
 //!
 //! 1. a neighbour of the target that has no hint for the key, and so probably has the record;
 //! 2. the target;

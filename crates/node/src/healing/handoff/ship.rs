@@ -25,13 +25,14 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for a relay, which first waits for its own targets.
 const RELAY_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// Records in one message: a millisecond or two of CPU time at the receiver.
+/// The maximum number of records in one message. The receiver needs a millisecond or two of CPU time for this many.
 const DELIVERED_AT_ONCE: usize = 64;
 
 /// The longest pause that a receiver is granted between two messages.
 const REST_MAX: Duration = Duration::from_secs(4);
 
-/// In an offer to a relay: the sender has handed the key over, and the relay forwards its own record.
+/// A digest that matches any record. A node that no longer owns a key offers it to ask the relay to forward the relay's own
+/// record.
 pub(super) const ANY_DIGEST: u64 = 0;
 
 /// A stored key and its record, which is empty for [`ANY_DIGEST`].
@@ -101,7 +102,8 @@ impl Handoff {
         results
     }
 
-    /// Tests with the oldest value whether a node has space again. Returns the records to deliver: only deletions if it has none.
+    /// Sends the oldest value to a node whose disk was full, to test whether it has space again. Returns the records that remain
+    /// to be delivered, which are only the deletions if the test failed.
     async fn probe<'a>(
         &self,
         route: &Route,

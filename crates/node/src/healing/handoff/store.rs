@@ -49,7 +49,7 @@ const CACHE_BYTES: u64 = 1_024 * 1_024;
 /// The batch size for counting the entries of a store.
 const COUNTED_AT_ONCE: usize = 4_096;
 
-/// These keys sort after the range that older releases read.
+/// The keys of the checkpoint and of the clean-shutdown marker. They sort after the range that older releases read.
 const CHECKPOINT_KEY: [u8; 4] = [0xff, 0xff, 0xff, 0];
 const COMPLETE_KEY: [u8; 4] = [0xff, 0xff, 0xff, 1];
 
@@ -69,7 +69,7 @@ pub(super) struct Found {
     /// The greatest stored stamp.
     pub(super) newest: WallTime,
     pub(super) checkpoint: Option<Checkpoint>,
-    /// Every missed write has a hint.
+    /// Whether the last shutdown was clean, and every missed write had a hint at that time.
     pub(super) is_complete: bool,
 }
 
@@ -136,7 +136,7 @@ impl HintStore {
             let mut batch = Batch::new();
             batch.delete(&COMPLETE_KEY);
             batch.set_purpose(Purpose::Dequeue);
-            // A node must start on a full disk. Its next checkpoint removes the marker too.
+            // Ignore a rejected write, because the node must start even on a full disk. The next checkpoint removes the marker.
             if let Err(error) = engine.write(batch)
                 && error.may_have_applied()
             {

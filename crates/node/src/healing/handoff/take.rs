@@ -144,7 +144,7 @@ impl Handoff {
             if *digest == ANY_DIGEST
                 || held.as_ref().is_some_and(|record| record_digest(record) == *digest)
             {
-                // Longer records are left to repair.
+                // Collect the local record for relaying, unless it may have to be sent in pieces, which only repair supports.
                 present.extend(
                     held.filter(|record| record.len() < PIECE_BYTES_MIN)
                         .map(|record| (key.bytes().clone(), record)),
@@ -152,7 +152,8 @@ impl Handoff {
                 continue;
             }
             if inner.replica.is_refusing() {
-                // The holder will withhold most records, so a lease would only keep other holders polling.
+                // The disk is full, so the holder will send few records. Take no lease, which would only keep other holders
+                // polling.
                 lacks.push(place);
                 continue;
             }

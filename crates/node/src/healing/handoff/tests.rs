@@ -108,7 +108,7 @@ async fn there_is_one_hint_per_key_and_it_ends_once() {
     lab.close().await;
 }
 
-/// The record in flight was read earlier, and may lack the newly missed write.
+/// The hint must stay, because the record in flight was read earlier and may lack the newly missed write.
 #[tokio::test]
 async fn a_key_that_is_missed_again_while_its_hint_is_in_flight_keeps_it() {
     let lab = Lab::new();
@@ -125,7 +125,7 @@ async fn a_key_that_is_missed_again_while_its_hint_is_in_flight_keeps_it() {
     lab.close().await;
 }
 
-/// The completed delivery did not include the write that was missed afterwards.
+/// A write that is missed just as a delivery completes was not part of it, so exactly one hint must remain.
 #[tokio::test]
 async fn a_hint_that_begins_anew_as_it_ends_has_one_place_in_the_order() {
     let lab = Lab::new();
@@ -220,7 +220,7 @@ async fn what_is_too_old_ends_and_is_owed() {
     lab.close().await;
 }
 
-/// This is safe because everything is compared at startup.
+/// Dropping damaged hints is safe, because anti-entropy compares all partitions at startup.
 #[tokio::test]
 async fn a_damaged_store_is_emptied() {
     let limits = HandoffLimits { bytes_max: 1 << 20, age_max: HOUR };
@@ -399,7 +399,7 @@ async fn checkpoint_format_1_is_read_and_its_marker_counts_once() {
     lab.close().await;
 }
 
-/// P6: the frontier does not cover the incarnation of these records.
+/// Invariant P6: late hints must not resurrect a purged value, even if the purge frontier has no counter for their incarnation.
 #[tokio::test]
 async fn a_node_without_data_resurrects_no_purged_lww_value() {
     let lab = Lab::new();

@@ -44,7 +44,7 @@ pub(super) enum Change {
         record: Bytes,
         durable: Option<oneshot::Sender<()>>,
     },
-    /// Claims those of `hints` that are not in flight.
+    /// Marks those of `hints` that no worker is delivering as in flight, and returns them through `claimed`.
     Claim {
         target: NodeIndex,
         hints: Vec<Hint>,
@@ -64,7 +64,7 @@ pub(super) enum Change {
     },
 }
 
-/// Whether a claim includes the hints that the target's neighbours have for the same key.
+/// Whether claiming a hint also claims the same key's hints for the other replicas in the target's datacenter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Sharing {
     Alone,
@@ -75,14 +75,14 @@ pub(super) enum Sharing {
 #[derive(Debug)]
 pub(super) struct Claim {
     pub(super) hint: Hint,
-    /// The record in the hint, or nothing.
+    /// The record stored in the hint; empty if the record is to be read from this node's replica.
     pub(super) record: Bytes,
     pub(super) targets: Vec<NodeIndex>,
-    /// The neighbours that have a hint for the key, claimed or not.
+    /// The other replicas in the target's datacenter for which this node also has a hint of the key, claimed or not.
     pub(super) hinted: Vec<NodeIndex>,
 }
 
-/// The end of a claim for one target.
+/// The outcome of a delivery attempt for one target and key.
 pub(super) type Settled = (NodeIndex, StoredKey, HintEnd);
 
 /// How a delivery ended.
@@ -98,7 +98,8 @@ pub(super) enum HintEnd {
     Kept,
 }
 
-/// The claimed hints, each with the stamp of the oldest write that was missed since. Held by the writer alone.
+/// The hints being delivered. The value is the stamp of the oldest write that the target has missed since the delivery began.
+/// Only the hint writer uses this map.
 type InFlight = BTreeMap<(NodeIndex, StoredKey), Option<WallTime>>;
 
 /// The pending changes of one batch.

@@ -27,7 +27,7 @@ use crate::store::replica::{ReplicaError, StoredKey};
 #[derive(Default)]
 pub(super) struct Purgeable {
     pub(super) keys: Vec<Bytes>,
-    /// Whether one of them has typed siblings, or may get one from a Redis command in flight.
+    /// Whether any of the keys has siblings with Redis data types, or may get one from a Redis command in flight.
     pub(super) has_typed: bool,
 }
 
@@ -124,7 +124,7 @@ impl Purge {
     ) -> Arc<BTreeSet<KeyspaceId>> {
         let trees = partitions.iter().filter_map(|partition| family.tree(*partition));
         let counted = trees.flat_map(|tree| self.ledger(family).dead(&tree).keyspaces);
-        // A round does not repair a keyspace that has left the family since the count.
+        // Skip keyspaces whose replicas or retention have changed since the count, because this round does not repair them.
         Arc::new(counted.filter(|id| family.keyspaces.contains(id)).collect())
     }
 }

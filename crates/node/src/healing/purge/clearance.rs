@@ -28,7 +28,8 @@ impl Purge {
         clearances.since == view.stable_since() && clearances.nodes.contains(&node)
     }
 
-    /// Tries to clear the remaining nodes. This cannot wait for a round, because a node may be down by then.
+    /// Tries to establish that the remaining nodes have hints only for their own partitions. This is done ahead of any purge
+    /// round, because a node may be down by the time that a round needs it.
     pub(super) async fn clear_nodes(&self, view: &View) {
         let (topology, cluster) = (&view.topology, &self.deps().cluster);
         let is_changing =
@@ -42,12 +43,13 @@ impl Purge {
             .flat_map(|dc| topology.holders_in(dc))
             .filter(|node| *node != cluster.own() && !self.is_cleared(view, *node))
             .collect();
-        // If one of them is down, it blocks every round anyway, and the others may have hints for it.
+        // Give up if one of these nodes is down: it blocks every round anyway, and the others may have undeliverable hints for
+        // it.
         if left.is_empty() || !left.iter().all(|node| self.deps().lives(*node)) {
             return;
         }
         let cleared = join_all(left.into_iter().map(|node| self.clear_node(node))).await;
-        // The requests carried this node's latest epoch, which may be newer than that of `view`.
+        // Discard the results if the placement has changed: the requests carried the latest epoch, not that of `view`.
         let since = view.stable_since();
         if cluster.view().stable_since() != since {
             return;
@@ -59,9 +61,9 @@ impl Purge {
         clearances.nodes.extend(cleared.into_iter().flatten());
     }
 
-    /// Returns `node` if it has passed both steps.
+    /// Returns `node` if it has this node's topology and has delivered all its earlier hints.
     async fn clear_node(&self, node: NodeIndex) -> Option<NodeIndex> {
-        // A node with another epoch rejects even an empty cut.
+        // An empty `Cut` request serves as an epoch check, because a node with another epoch rejects it.
         let reply = self.ask(node, PurgeRequest::Cut { partitions: Vec::new() }).await;
         if !matches!(reply, Ok(PurgeReply::Cut(_))) {
             return None;

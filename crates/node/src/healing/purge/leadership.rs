@@ -1,4 +1,4 @@
-//! Assigns due leaves to the trees that this node leads, and follows changes of leadership.
+//! Queues the Merkle leaves that may hold tombstones in the partitions whose purge this node leads, and follows leader changes.
 //!
 //! Invariant: a node discards the deletion marks of what it does not lead. So it counts a partition again when it starts to lead a
 //! keyspace there, or when the keyspace moves to another family.
@@ -45,7 +45,7 @@ impl Purge {
     }
 }
 
-/// Identifies the family of `keyspace`, if this node leads it in `partition`.
+/// The placement group and `keep_deletions` of `keyspace`, if this node leads its purge in `partition`.
 fn led_in(
     families: &[Family],
     keyspace: KeyspaceId,

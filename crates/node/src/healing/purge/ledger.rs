@@ -19,7 +19,7 @@ use crate::healing::repair::MerkleTreeId;
 pub(super) struct DeadCount {
     pub(super) keys: u64,
     pub(super) bytes: u64,
-    /// When the first of them was deleted or expired.
+    /// The earliest time at which any of these records was deleted or expired.
     pub(super) oldest: Option<WallTime>,
     /// The highest counter of each incarnation in the dead records.
     pub(super) actors: BTreeMap<Incarnation, u64>,
@@ -58,7 +58,7 @@ pub(super) struct Obstacle {
 #[derive(Clone, Debug)]
 pub(super) struct Agreed {
     pub(super) frontier: PurgeFrontier,
-    /// The keyspaces for which they have stored it.
+    /// The keyspaces for which the owners have stored the frontier.
     pub(super) keyspaces: Arc<BTreeSet<KeyspaceId>>,
     /// When the sweep may begin.
     pub(super) due: MonoTime,
@@ -71,7 +71,7 @@ struct TreeState {
     pending: BTreeSet<Leaf>,
     /// Leaves with dead records.
     dead: BTreeMap<Leaf, DeadCount>,
-    /// Whether the counts are from before a sweep.
+    /// Whether records were purged since the last count, so that `dead` is outdated.
     is_stale: bool,
     agreed: Option<Agreed>,
     obstacle: Option<(Obstacle, MonoTime)>,

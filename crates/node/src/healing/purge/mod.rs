@@ -89,7 +89,7 @@ pub struct Purge {
 
 struct Inner {
     deps: Deps,
-    /// Repairs owners before they agree.
+    /// Used to repair the owners of a partition before they agree on a purge frontier.
     repair: Repair,
     /// This node's hints for others.
     handoff: Handoff,

@@ -22,7 +22,7 @@ use crate::store::meta::PurgeWait;
 
 #[derive(Default)]
 pub(super) struct Retention {
-    /// The `purge_after` that each peer announced with its last cut.
+    /// The `purge_after` setting that each peer last reported in a purge round.
     announced: BTreeMap<NodeIndex, Duration>,
     /// The nonzero `keep_deletions` that the ledgers reflect; `None` before the first step.
     settings: Option<BTreeMap<KeyspaceId, Duration>>,

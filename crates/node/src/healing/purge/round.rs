@@ -36,8 +36,9 @@ use crate::cluster::state::View;
 use crate::healing::repair::MerkleTreeId;
 use crate::mutants::{Mutant, seeded_bug};
 
-/// The extra delay of a sweep after a round that skipped a node. Its connections may hold read repairs and relayed copies until
-/// they time out. Sending on a connection restarts its idle timer once.
+/// The extra delay before tombstones are deleted if the round skipped an unreachable node. That node's connections may still
+/// deliver read repairs and relayed writes until they time out. This can take two idle timeouts, because sending restarts the
+/// timer once.
 const SKIP_DELAY: Duration = atoll_quic::IDLE_TIMEOUT.saturating_mul(2);
 
 /// The state of a round. `left` holds the partitions that are not blocked so far.
@@ -50,7 +51,7 @@ struct Round<'a> {
     cuts: BTreeMap<NodeIndex, (Vec<Partition>, Cut)>,
     /// The fallbacks of each partition, computed only if a node is missing.
     fallbacks: BTreeMap<Partition, Vec<NodeIndex>>,
-    /// The cleared nodes that are down or did not answer.
+    /// The unreachable nodes that the round continues without, because they have no hints for its partitions (`clearance.rs`).
     skipped: BTreeSet<NodeIndex>,
 }
 
@@ -174,8 +175,8 @@ impl Purge {
         round.skipped.insert(node);
     }
 
-    /// Blocks all partitions if repair is paused, and otherwise those that move or need a node that is down. Nodes without data
-    /// are not needed: owners check their hints (`handoff/late.rs`), and their gets end in time.
+    /// Blocks all partitions if repair is paused, and otherwise those that are moving or need a node that is down. Nodes without
+    /// data may be down: owners filter their late hints (`handoff/late.rs`), and their gets time out before the sweep.
     fn check_preconditions(&self, round: &mut Round<'_>) {
         let own = self.deps().cluster.own();
         if self.inner.repair.is_paused() {
@@ -277,10 +278,11 @@ impl Purge {
         }
     }
 
-    /// Blocks the partitions of owners with a newer topology than the round's. Such an owner rejects even an empty cut.
+    /// Blocks the partitions of owners with a newer topology than the round's. It sends an empty `Cut` request, which they
+    /// reject.
     async fn confirm_owners(&self, round: &mut Round<'_>) {
         self.ask_owners(round, |owner, _| self.cut_at(owner, Vec::new())).await;
-        // The requests carried this node's latest epoch, which may be newer than the round's.
+        // Check this node's epoch too: the requests carried its latest one, which may be newer than the round's.
         let cluster = &self.deps().cluster;
         if cluster.view().topology.epoch() != round.view.topology.epoch() {
             self.block(round, cluster.own(), |_| true, CHANGED);

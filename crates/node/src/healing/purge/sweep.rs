@@ -1,7 +1,8 @@
 //! Tombstone sweep: the leader asks every owner to delete the dead records that the agreed purge frontier covers.
 //!
-//! A write of a Redis hash or set copies the fields that it has read. One that read before a deletion can be minted after the round,
-//! until `purge_after` has passed. The leader fetches such writes before it sweeps typed records, so that their deletions stay.
+//! A write to a Redis hash or set copies the fields that it has read. A write that read a field before its deletion can still be
+//! minted after the purge round, for up to `purge_after`. The leader fetches such writes before it sweeps Redis records, so that
+//! the deleted fields do not return.
 
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::pacer::WorkClass;
 use crate::telemetry::counters::Counter;
 
-/// Why an agreed purge waits.
+/// The reason shown to operators while an agreed purge waits for `keep_deletions` to pass.
 const KEPT: &str =
     "deletions are kept for change feeds; see keep_deletions in `atoll keyspace show`";
 
@@ -57,7 +58,7 @@ impl Purge {
         }
         let leaves = self.ledger(family).dead_leaves(&tree);
         let owners = owners_of(view, family, tree.partition);
-        // A keyspace that has left the family may have other owners.
+        // Skip keyspaces whose replicas or retention have changed since the agreement, because they may now have other owners.
         let keyspaces = Arc::new(&*keyspaces & &*family.keyspaces);
         let mut has_fetched = false;
         for run in runs_of(&leaves) {
@@ -149,8 +150,8 @@ impl Purge {
     }
 }
 
-/// Sweeps the other owners and then `leader`, which finds the keys again if it stops in between. Returns the highest count of purged
-/// keys: repair with an owner that has swept can remove a key from the leader first.
+/// Sweeps the other owners first and `leader` last, so that the leader still finds the keys if it is interrupted. Returns the
+/// highest number of keys that any owner purged. The leader's own count may be too low, because repair can purge its keys first.
 pub(super) async fn sweep_owners<E, F: Future<Output = Result<u32, E>>>(
     leader: NodeIndex,
     owners: &[NodeIndex],

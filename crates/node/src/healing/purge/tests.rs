@@ -135,7 +135,7 @@ async fn a_round_agrees_on_nothing_while_its_partition_moves() {
     assert_eq!(run_round(&owners).await, Err(MOVING.to_owned()));
 }
 
-/// The two may disagree on who owns the partitions, and on which keyspaces are compared together.
+/// A leader and an owner with different topologies may disagree on who owns a partition, and on which keyspaces share a tree.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_with_another_topology_gets_no_cut() {
     let owner = Owner::new();

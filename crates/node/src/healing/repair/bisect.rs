@@ -10,7 +10,7 @@ use bytes::Bytes;
 /// The search ends after this many failed requests. Isolating one key takes about ten.
 const FAILURES_MAX: u32 = 256;
 
-/// It also ends once failed requests have taken this long, as they do if the peer is silent.
+/// The search for unreadable keys ends once its failed requests have taken this long in total, as happens with a silent peer.
 const FAILED_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The state of fetching a list of keys from one peer.

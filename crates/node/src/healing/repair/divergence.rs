@@ -29,10 +29,11 @@ use crate::cluster::state::Cluster;
 use crate::store::replica::StoredKey;
 use crate::telemetry::conditions::{self, Conditions};
 
-/// Repairs in a row that must refuse one value. A value that was overwritten during a repair is refused once.
+/// A divergence is reported once the same value was refused in this many consecutive repairs. One refusal is not enough, because
+/// it also happens when a value is overwritten during a repair.
 const REPAIRS: u32 = 3;
 
-/// Refused keys of one tree and side that are read again, unless they are to be restored.
+/// How many refused keys per tree and replica are read again to check whether their values are live. A restore reads all of them.
 const SAMPLE_KEYS: usize = 16;
 
 /// How a repair ended.

@@ -9,7 +9,7 @@ use super::space::PartialRepairs;
 #[derive(Default)]
 pub(super) struct Due {
     pub(super) now: Vec<MerkleTreeId>,
-    /// Sorted.
+    /// The trees whose comparison is postponed until `later_at`, in sorted order.
     pub(super) later: Vec<MerkleTreeId>,
     pub(super) later_at: MonoTime,
     /// The errors that caused retries and have not been reported yet.
@@ -25,8 +25,8 @@ impl Due {
         }
     }
 
-    /// Postpones `trees`, and all previously postponed ones, until `at`. A tree that already waits changes nothing: every
-    /// refused put postpones its tree again, which must not starve the others.
+    /// Postpones `trees`, and all previously postponed ones, until `at`. A tree that is already postponed does not extend the
+    /// delay. Every refused put postpones its tree again, so the delay would otherwise never end.
     pub(super) fn postpone(&mut self, trees: &[MerkleTreeId], at: MonoTime) {
         for tree in trees {
             if let Err(position) = self.later.binary_search(tree) {

@@ -176,7 +176,7 @@ impl Plan {
     }
 
     fn add_key(&mut self, view: &View, own: NodeIndex, key: &Bytes) {
-        // A keyspace that is not known here cannot be read.
+        // Skip keys of unknown keyspaces: no request can read them, so they need no recovery.
         let keyspace = StoredKey::keyspace_in(key).and_then(|id| view.keyspaces.by_id(id));
         let (Some(keyspace), Some(token)) = (keyspace, StoredKey::head(key)) else { return };
         let partition = view.topology.partitions().partition_of(token);

@@ -255,7 +255,7 @@ impl Repair {
         urgency: Urgency,
     ) -> Vec<MerkleTreeId> {
         let partitions: Vec<Partition> = trees.iter().map(|tree| tree.partition).collect();
-        // While one stream hashes or syncs, the others use the network.
+        // An idle node uses several streams, so that the network stays busy while one of them hashes or syncs.
         let is_idle = transfer != Transfer::Records
             && urgency == Urgency::Paced
             && !self.initiator.local.replica.pacer().is_busy(self.initiator.env.mono());

@@ -26,9 +26,9 @@ pub(super) type Owners = PerReplica<(NodeIndex, DcIndex)>;
 /// The trees of one node in one placement.
 #[derive(Default)]
 pub(super) struct OwnedTrees {
-    /// [`View::placement_version`].
+    /// The [`View::placement_version`] for which this index was built.
     placement: (Epoch, u64),
-    /// In ascending order.
+    /// All trees of this node with their owners, sorted by tree ID.
     pub(super) all: Vec<(MerkleTreeId, Owners)>,
     /// The positions in `all` of the trees that each node keeps.
     by_node: BTreeMap<NodeIndex, Vec<u32>>,
@@ -38,12 +38,12 @@ pub(super) struct OwnedTrees {
 pub(super) struct OwnedIndex {
     cluster: Arc<Cluster>,
     latest: Mutex<Option<Arc<OwnedTrees>>>,
-    /// Lets the workers of all peers wait for one build.
+    /// Held while the index is built, so that the repair workers of all peers share one build.
     building: tokio::sync::Mutex<()>,
 }
 
 impl OwnedTrees {
-    /// Cost: visits every partition of every placement group.
+    /// Builds the index of the trees that `own` replicates. It visits every partition of every placement group.
     pub(super) fn new(view: &View, own: NodeIndex) -> Self {
         let mut owned = Self { placement: view.placement_version(), ..Self::default() };
         for (sets, keyspace) in view.representatives() {

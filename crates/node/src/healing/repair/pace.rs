@@ -1,7 +1,7 @@
 //! Reports the work time of repair steps to the pacer, excluding network waits.
 //!
-//! The initiator pauses for the work of both sides. In a transfer it may have no requests yet, so there the sender pauses before it
-//! answers, and the initiator counts only its own work.
+//! Normally the initiator pauses for the work of both sides. The receiver of a transfer may serve no requests yet, and would then
+//! never pause. So in a transfer the sender pauses before it answers, and the initiator counts only its own work.
 
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::NodeIndex;
@@ -22,7 +22,7 @@ pub enum Urgency {
     Urgent,
 }
 
-/// A step with one peer.
+/// The timer for one step of repair work with a peer.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Step {
     peer: NodeIndex,
@@ -47,7 +47,8 @@ impl Initiator {
         self.times.add_wait(peer, waited);
     }
 
-    /// Ends a step of anti-entropy. It counts as a transfer while a replica is missing, because another failure may lose data.
+    /// Pauses after a step of anti-entropy. While a replica is lost or refilling, the step gets the higher priority of a
+    /// transfer, because another failure could lose data.
     pub(super) async fn rest_after(&self, step: Step) {
         let topology = self.cluster.view().topology.clone();
         let is_missing = topology.holders().any(|node| topology.is_lost(node))

@@ -15,7 +15,7 @@ pub(super) struct TransferPlan {
 }
 
 impl TransferPlan {
-    /// Leaves out the keys that a full replica lacks: not even their deletions would free space there.
+    /// Omits the keys that a replica with a full disk does not have, because not even their deletions would free space there.
     pub(super) fn limited_to(mut self, intake: Intake) -> Self {
         if intake.ours == Accepts::Deletions {
             let shared = self.send.iter().filter(|(_, theirs)| theirs.is_some());

@@ -14,7 +14,7 @@ use super::owned::MerkleTreeId;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::per_node::PerNode;
 
-/// One entry per peer and partition at most.
+/// The comparisons that are scheduled because a peer missed writes. Each tree is listed at most once per peer.
 pub(super) struct PendingComparisons {
     peers: PerNode<PeerComparisons>,
 }
@@ -73,7 +73,7 @@ impl PendingComparisons {
         oldest.filter(|_| !seeded_bug(Mutant::LagIgnoresDroppedHints))
     }
 
-    /// A comparison of `trees` begins. Only the worker of `peer` calls this.
+    /// Records the start of a comparison of `trees`, which covers all writes missed so far. Only the worker of `peer` calls this.
     pub(super) fn begin(&self, peer: NodeIndex, trees: &[MerkleTreeId]) {
         let mut gaps = self.peers[peer].gaps.lock();
         for tree in trees {

@@ -22,8 +22,8 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 use crate::telemetry::counters::Counter;
 
-/// Partitions compared in one step of a round: 512 bytes of roots. After a start the step hashes all of them: at a million
-/// keys a second, a deadline of 5 s is enough for 80 000 keys in each.
+/// The number of partitions compared in one step of a round; their roots take 512 bytes. After a restart, the step must hash all
+/// their keys. At a million keys per second, the 5 s call timeout allows 80,000 keys per partition.
 pub(super) const STEP_PARTITIONS: usize = 64;
 
 const _: () = assert!(STEP_PARTITIONS <= ROOTS_MAX);
@@ -51,7 +51,7 @@ struct Round {
 pub(super) struct PeerRepair {
     initiator: Arc<Initiator>,
     peer: NodeIndex,
-    /// Present while the peer is alive.
+    /// The repair schedule for the peer; `None` while the peer is not alive.
     session: Option<Session>,
     /// The epoch for which the peer's gaps (missed writes without hints) were last checked.
     epoch: Epoch,
@@ -116,7 +116,7 @@ impl Worker for PeerRepair {
     }
 }
 
-/// The workers of all peers poll at the same moment, so that an idle node wakes once for them.
+/// The time until the next multiple of `POLL_INTERVAL`. All repair workers poll at that moment, so an idle node wakes only once.
 fn until_next_poll(now: MonoTime) -> Duration {
     let interval = MonoTime::ZERO.after(POLL_INTERVAL).as_nanos();
     Duration::from_nanos(interval - now.as_nanos() % interval)
@@ -132,7 +132,7 @@ impl Session {
     /// Whether everything must be compared: at first, on an operator's command, and after a restart of the peer. A restart can fall
     /// between two steps, so that the peer is never seen disconnected.
     fn needs_full_comparison(&mut self, starts: u64, boot: Option<u64>) -> bool {
-        // A process that has not identified itself yet could be replaced unnoticed.
+        // Wait until the peer's boot ID is known, because without it a later restart could not be detected.
         let Some(boot) = boot else { return false };
         let has_restarted = self.boot.replace(boot).is_some_and(|known| known != boot);
         self.starts.replace(starts) != Some(starts)
@@ -254,7 +254,7 @@ impl Initiator {
                 if compared.frontiers_differ && !equal.is_empty() {
                     let levelled = self.compare_for_frontiers(peer, group, equal).await;
                     if let Err(trouble) = levelled {
-                        // The next comparison finds them different again.
+                        // No retry is needed: the next comparison sees that the frontiers still differ.
                         tracing::debug!(%peer, %trouble, "purge frontiers were not exchanged");
                     }
                 }

@@ -28,10 +28,11 @@ use crate::mutants::{Mutant, seeded_bug};
 /// The approximate size limit for the frontiers in one message. The rest wait for the next comparison.
 const FRONTIERS_BYTES_MAX: usize = 256 * 1_024;
 
-/// Spreads a small count over 64 bits: 2⁶⁴ divided by the golden ratio.
+/// A multiplier that spreads a small count over all 64 bits: 2⁶⁴ divided by the golden ratio (Fibonacci hashing).
 const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// A stamp has the type of an incarnation, because it travels in the field where older releases send theirs.
+/// A value by which a node can later check that its trees still cover the same records. It has the type `Incarnation`, because it
+/// is sent in the message field in which older releases send their incarnation.
 pub(super) type Stamp = Incarnation;
 
 /// The state of both sides before a comparison.
@@ -162,7 +163,8 @@ impl Initiator {
 }
 
 impl LocalReplica {
-    /// This node's stamp: the drop clock, offset by a number that changes with the process, the incarnation and the placement groups.
+    /// This node's current stamp: the number of times that it has dropped records, plus an offset. The offset changes with the
+    /// process, the incarnation and the placement groups, so that such a change invalidates all earlier stamps.
     pub(super) fn stamp(&self) -> Stamp {
         Incarnation(self.stamp_offset().wrapping_add(self.frontiers.drop_clock()))
     }

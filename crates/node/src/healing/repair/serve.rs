@@ -120,7 +120,7 @@ impl Responder {
         })
     }
 
-    /// The records of `keys`, as far as the request's `payload` accepts them.
+    /// Reads the records of `keys`. If `payload` says that the requester's disk is full, only deletions are returned.
     async fn fetch(
         &self,
         keys: Vec<Bytes>,

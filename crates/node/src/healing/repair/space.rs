@@ -19,7 +19,8 @@ use super::owned::MerkleTreeId;
 use crate::cluster::net::Peers;
 use crate::store::replica::Replica;
 
-/// Every refused put schedules a comparison, and each one lists the keys of all differing leaves.
+/// The minimum interval between repairs of a tree while one side's disk is full. Without it, every refused put would cause a
+/// comparison that lists the keys of all differing leaves.
 const PARTIAL_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The payload that stands for [`Accepts::Deletions`].
@@ -47,7 +48,7 @@ pub(super) type Roots = (u64, u64);
 pub(super) struct PartialRepairs(BTreeMap<MerkleTreeId, (MonoTime, Option<(Intake, Roots)>)>);
 
 impl Accepts {
-    /// What `replica` announces to `peer`. An older release keeps sending everything.
+    /// Which records `replica` asks `peer` to send: only deletions if its disk is full, unless the peer's release cannot filter.
     pub(super) fn of(replica: &Replica, peers: &Peers, peer: NodeIndex) -> Self {
         if replica.is_refusing() && peers.link_supports(peer, Feature::Quotas) {
             Self::Deletions
@@ -71,7 +72,7 @@ impl Accepts {
         self == Self::Everything || is_deletion(record)
     }
 
-    /// Replaces the other records of a `Records` reply by empty ones, which the receiver skips.
+    /// Replaces the records of a `Records` reply that the receiver cannot store with empty ones, which it skips.
     pub(super) fn filter(self, lengths: &mut [u32], mut payload: Bytes) -> Bytes {
         if self == Self::Everything {
             return payload;

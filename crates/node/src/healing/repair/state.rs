@@ -46,7 +46,7 @@ pub(super) struct LocalReplica {
     pub(super) frontiers: FrontierStore,
     pub(super) counters: Counters,
     pub(super) trees: Trees,
-    /// Random, so that no stamp of an earlier process is valid.
+    /// A random number that is mixed into comparison stamps (`scope.rs`), so that a restart invalidates them.
     pub(super) salt: u64,
     /// Partitions that got records which this node may not own; see [`Repair::take_received`](super::Repair::take_received).
     pub(super) received: Mutex<BTreeSet<Partition>>,
@@ -101,8 +101,8 @@ impl Schedule {
         trees.for_each(|tree| self.pending.complete(peer, tree));
     }
 
-    /// A comparison omits the keys of a keyspace that has left its placement group. So after a regrouping, each gap applies to all
-    /// groups of its partition, and needs a new comparison.
+    /// After a keyspace has changed its placement group, copies each gap (missed writes without hints) to all groups of its
+    /// partition. The missed writes may now be in another tree, so comparing the original one no longer covers them.
     fn follow_regrouping(&self, peer: NodeIndex) {
         let view = self.cluster.view();
         if !self.pending.note_regroupings(peer, view.regroupings()) {
@@ -116,7 +116,8 @@ impl Schedule {
         }
     }
 
-    /// Moves the gaps of trees that this node no longer shares with `peer` to the current owners in its datacenter.
+    /// Reassigns the gaps (missed writes without hints) of trees that this node no longer shares with `peer` to the current
+    /// owners in the peer's datacenter.
     pub(super) fn reassign_gaps(&self, peer: NodeIndex) {
         let view = self.cluster.view();
         let own = self.cluster.own();

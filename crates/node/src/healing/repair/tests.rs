@@ -33,7 +33,7 @@ async fn a_comparison_across_a_regrouping_closes_no_gap() {
     assert_eq!(repair.uncompared_since(peer), None);
 }
 
-/// Repairs two replicas, of which the first initiates and number `full` reports a full disk. Returns the keys that still differ.
+/// Repairs two replicas: replica 0 initiates, and the one with index `full` has a full disk. Returns the keys that still differ.
 async fn differing_after_repair(full: usize, features: Features) -> Vec<&'static str> {
     let folders = [(); 2].map(|()| TempDir::new().unwrap());
     let nodes = folders.each_ref().map(first_of_three);

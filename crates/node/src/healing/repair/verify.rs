@@ -25,7 +25,7 @@ impl LocalReplica {
     /// The partitions whose trees do not match the stored data. For tests without concurrent writes. Blocks on disk.
     pub(super) fn impure_partitions(&self) -> Vec<Partition> {
         let partitions = self.cluster.view().topology.partitions().iter();
-        // A tree that cannot be read is not compared.
+        // Unreadable trees are not reported, because repair never compares them.
         partitions.filter(|p| matches!(self.check_tree(*p), Ok(TreeCheck::Mismatch))).collect()
     }
 

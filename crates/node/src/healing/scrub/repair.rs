@@ -106,7 +106,7 @@ impl Scrub {
             Some(Gathered::Missing(reason)) => Outcome::Later(reason),
             Some(Gathered::Busy | Gathered::Complete(_)) | None => Outcome::Again,
         };
-        // A rewritten table cannot keep an unreadable block.
+        // An SSTable is salvaged only once all its lost ranges are recovered, because the rewrite drops every unreadable block.
         let is_table: bool = Path::new(file).extension().is_some_and(|suffix| suffix == "sst");
         if ranges.is_empty() || (is_table && ranges.len() < lost.len()) {
             return unfinished;

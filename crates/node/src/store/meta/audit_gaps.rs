@@ -13,7 +13,7 @@ const AUDIT_GAPS: &str = "audit-gaps";
 /// An event in which audit files were lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum AuditGap {
-    /// This epoch removed nodes.
+    /// The topology of this epoch removed nodes, and their audit files left the cluster with them.
     Removal(Epoch),
     /// This node's data directory was replaced or rolled back, and then got this generation.
     Refill(u64),

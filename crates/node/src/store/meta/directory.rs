@@ -17,7 +17,7 @@ use super::{FACTS, Meta, MetaError};
 /// The key of the entry for this node's directory.
 const OWN: &str = "directory";
 
-/// The key of its recent starts.
+/// The key of the entry that lists the recent starts of this node on its data directory.
 const STARTS: &str = "starts";
 
 /// The key range of the entries for other nodes; `0` is the character after `/`.

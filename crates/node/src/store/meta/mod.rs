@@ -66,7 +66,7 @@ pub use topology::FirstStart;
 /// All metadata entries, by name.
 const FACTS: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("facts");
 
-/// Name of the clean marker.
+/// The key of the clean marker, the entry that shows that the last shutdown was clean.
 const CLEAN_STOP: &str = "clean-stop";
 
 /// redb's page cache: metadata is a few hundred kilobytes at most.

@@ -28,7 +28,7 @@ const FIRST_START: &str = "first-start";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum FirstStart {
-    /// From the topology file. The cluster may exist already.
+    /// The directory was created from the topology file, without knowing whether the cluster already exists.
     FromFile,
     /// The operator has declared that the cluster does not exist yet.
     NewCluster,

@@ -17,7 +17,8 @@ const DISK_READS_MAX: usize = 64;
 /// The maximum number of reads that wait for the disk, at about 1 KiB each.
 const WAITING_READS_MAX: usize = 8_192;
 
-/// The duration of a queue's round: the shorter of the last two, so that a single stall causes no refusals.
+/// Estimates how long one round of a queue (a disk read or a write batch) takes. The estimate is the shorter of the last two
+/// rounds, so that a single stall does not cause requests to be refused.
 #[derive(Default)]
 pub(super) struct RoundTime {
     last_nanos: AtomicU64,
@@ -28,7 +29,7 @@ pub(super) struct RoundTime {
 pub(super) struct DiskReads {
     permits: Arc<Semaphore>,
     waiting: AtomicUsize,
-    /// When a read last got its turn, in nanoseconds. A hung disk completes no round.
+    /// When a read last got a permit, in nanoseconds. This reveals a hung disk, on which no read completes to update `round`.
     last_turn: AtomicU64,
     pub(super) round: RoundTime,
 }

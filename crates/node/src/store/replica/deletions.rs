@@ -25,9 +25,9 @@ pub struct DeletionMarks {
 
 #[derive(Debug, Default)]
 struct PartitionMarks {
-    /// The minimum over all leaves.
+    /// The earliest due time of any leaf in the partition.
     earliest: u64,
-    /// `None` if all leaves are due at `earliest`.
+    /// The due time of each leaf; `None` if all leaves are due at `earliest`.
     leaves: Option<Box<[u64; LEAVES]>>,
 }
 

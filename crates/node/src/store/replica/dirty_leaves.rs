@@ -12,13 +12,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use atoll_protocol::merkle::{LEAVES, Leaf};
 use atoll_protocol::token::{Partition, Partitions, Token};
 
-/// Leaves whose marks share one word.
+/// The number of leaves per word of the bitmap.
 const WORD_BITS: usize = u64::BITS as usize;
 
-/// Words of one partition.
+/// The number of bitmap words per partition.
 const WORDS: usize = LEAVES / WORD_BITS;
 
-/// The marks of all partitions: 32 bytes each.
+/// A bitmap of the Merkle leaves that were written since they were last hashed. It takes 32 bytes per partition.
 #[derive(Debug)]
 pub struct DirtyLeaves {
     partitions: Partitions,
@@ -26,7 +26,7 @@ pub struct DirtyLeaves {
 }
 
 impl DirtyLeaves {
-    /// All leaves marked.
+    /// Creates the bitmap with every leaf marked as dirty.
     pub fn new(partitions: Partitions) -> Self {
         let count = partitions.count() as usize * WORDS;
         Self { partitions, words: (0..count).map(|_| AtomicU64::new(u64::MAX)).collect() }

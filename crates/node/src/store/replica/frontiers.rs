@@ -20,7 +20,8 @@ use super::keys::StoredKey;
 use crate::runtime::sharded::Sharded;
 use crate::store::meta::StoredFrontier;
 
-/// Cuts kept per partition: enough for a few rounds. An older cut is rejected and must be taken again.
+/// The number of cuts (counter snapshots for a purge) kept per partition, which is enough for a few purge rounds. An older cut is
+/// rejected and must be taken again.
 const CUTS_MAX: usize = 8;
 
 /// The frontiers and cuts of one replica.
@@ -33,7 +34,7 @@ pub struct Frontiers {
     ended: RwLock<BTreeMap<Partition, Timestamp>>,
 }
 
-/// A cut of a partition, which tracks the writes minted after it.
+/// A cut (a snapshot of a partition's counter for a purge round). It tracks the timestamps of the writes minted after it.
 #[derive(Clone, Copy, Debug)]
 struct OpenCut {
     id: u64,
@@ -140,7 +141,7 @@ impl Frontiers {
         }
     }
 
-    /// Begins a cut of `partitions` under `id`.
+    /// Registers the cut (counter snapshot) `id`, and starts tracking the timestamps that are minted in `partitions` after it.
     pub fn begin_cut(&self, id: u64, partitions: &[Partition]) {
         for partition in partitions {
             let mut cuts = self.cuts.lock(partition.0.into());
@@ -159,7 +160,7 @@ impl Frontiers {
         Some(cut.least.is_none_or(|least| least > timestamp))
     }
 
-    /// Ends the terms of serial keys in `partition` up to `time`: the next write of each key prepares again.
+    /// Ends the Paxos terms of serial keys in `partition` up to `time`, so the next write of each key repeats the prepare phase.
     pub fn end_terms(&self, partition: Partition, time: Timestamp) {
         self.ended
             .write()

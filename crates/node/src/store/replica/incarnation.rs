@@ -24,7 +24,7 @@ pub struct ReplicaStart {
 #[derive(Debug)]
 pub(super) struct CurrentIncarnation {
     pub(super) incarnation: Incarnation,
-    /// By partition, so that stripes do not contend; `None` until something is minted there.
+    /// The last counter of each partition, or `None` if nothing was minted there. Separate locks keep stripes from contending.
     counters: Box<[Mutex<Option<u64>>]>,
 }
 

@@ -49,7 +49,7 @@ impl Expiry {
     fn moment(self, now: WallTime) -> WallTime {
         match self {
             Self::After(ttl) => now.after(ttl),
-            // In a record, 0 means never.
+            // A record encodes "never expires" as 0, so the earliest usable expiry time is 1.
             Self::At(at) => at.max(WallTime::from_micros(1)),
         }
     }
@@ -84,7 +84,7 @@ pub enum MintError {
 /// Whether the counters that others have seen are consistent with this replica's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CounterHistory {
-    /// This replica has minted all of them.
+    /// Neither the record nor the context has a counter of this incarnation that this replica has not minted.
     Consistent,
     /// The record or the context has a counter that this replica has not minted.
     RolledBack,
@@ -152,7 +152,8 @@ fn timestamp(
         .unwrap_or_else(|| record.write_timestamp(time.now, seen)))
 }
 
-/// In an `lww` keyspace, a change of expiry directly follows the write that it has read, so that any newer value wins over it.
+/// The timestamp for a put that only changes the expiry of an `lww` value; `None` for any other put. It is as close as possible
+/// to the timestamp of the value that was read, so that any newer value wins over this copy.
 fn timestamp_of_copy(record: &Record, request: &MintRequest, time: MintTime) -> Option<Timestamp> {
     if record.conflict() != Conflict::Lww || !request.body.is_expiry_change() {
         return None;
@@ -162,7 +163,8 @@ fn timestamp_of_copy(record: &Record, request: &MintRequest, time: MintTime) -> 
     Some(if is_outdated { read } else { Timestamp(read.max(time.later_than).0.saturating_add(1)) })
 }
 
-/// Contexts carry a checksum, not a signature, so a forged one must not be able to exhaust the counter.
+/// Rejects a context whose counter is implausibly far ahead of this replica's. Contexts are not signed, so without this check a
+/// forged one could exhaust the counter.
 fn check_context(context: &Context, life: Incarnation, counter: u64) -> Result<(), MintError> {
     let seen = highest_counter(life, context.entries());
     if seen.saturating_sub(counter) > ROLLBACK_COUNTERS_MAX {
@@ -188,7 +190,7 @@ fn seen_timestamp(
         return Ok(stored.max(context.timestamp()));
     }
     match record.conflict() {
-        // Timestamps do not decide which siblings are kept.
+        // Timestamps do not decide which siblings are kept, so the context's implausible timestamp can be ignored.
         Conflict::Siblings if !seeded_bug(Mutant::StoredTimestampRefused) => Ok(stored),
         Conflict::Siblings | Conflict::Lww => {
             let detail = format!(

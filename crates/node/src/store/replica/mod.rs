@@ -111,14 +111,17 @@ pub use suspects::Suspects;
 /// to 117 us (`fsync`).
 const STRIPES_MAX: usize = 16;
 
-/// Stripes that share a committer. With several committers, one inserts into the memtable while the next one syncs the log.
+/// The number of stripes that share one group commit task. With several such tasks, one can insert into the memtable while
+/// another syncs the log.
 const STRIPES_PER_COMMITTER: usize = 4;
 
-/// The total queue capacity of up to four stripes: 80 MiB with 10 KiB records. With three nodes on two CPUs, each processing
-/// about 25,000 jobs per second, 4,000 puts in flight are all accepted, and some of 8,000 are rejected (decision 0017).
+/// The number of queued jobs that is divided among the stripes, subject to `STRIPE_JOBS_MIN`. With 10 KiB records they take 80
+/// MiB. With three nodes on two CPUs, each processing about 25,000 jobs per second, 4,000 puts in flight are all accepted, and
+/// some of 8,000 are rejected (decision 0017).
 const QUEUED_JOBS_MAX: usize = 8_192;
 
-/// The minimum queue capacity of a stripe (20 MiB), because all keys of a group go to the same stripe.
+/// The minimum number of jobs that a stripe can queue (20 MiB with 10 KiB records). One stripe may get most of the load, because
+/// all keys of a group go to the same stripe.
 const STRIPE_JOBS_MIN: usize = QUEUED_JOBS_MAX / 4;
 
 /// How long a client is told to wait when a stripe's queue is full: about the time that the queue needs to drain.
@@ -155,12 +158,12 @@ struct Inner {
     disk_reads: DiskReads,
     /// The time that each stripe needs for a batch.
     batch_times: Box<[Arc<RoundTime>]>,
-    /// Permits for lists of keys.
+    /// Limits the number of concurrent key listings for scans and change feeds.
     lists: Arc<Semaphore>,
     key_index: KeyIndex,
     sizes: sizes::Samples,
     watchers: watchers::Watchers,
-    /// Held from the preparation of an ingestion to its commit.
+    /// Allows one ingestion at a time to be prepared and committed.
     ingesting: tokio::sync::Mutex<()>,
 }
 
@@ -271,7 +274,7 @@ impl Replica {
         let committers = Vec::from_iter((0..groups).map(|_| {
             let (committer, commits) =
                 Committer::new(inner.env.clone(), inner.engine.clone(), count.div_ceil(groups));
-            // Ends after the stripes, which hold the senders of its queue.
+            // This task ends after the stripes do, because they hold the senders of its queue.
             tasks.spawn("replica-commit", commits.run());
             committer
         }));
@@ -441,7 +444,7 @@ impl Replica {
         let index: usize = self.stripe_of(key.partition(self.inner.partitions));
         let stripe = self.stripes.get(index).zip(self.inner.batch_times.get(index));
         let fits: bool = stripe.is_some_and(|(jobs, batch_time)| {
-            // The stripe has already taken its next batch from the queue.
+            // The stripe has already taken one batch from the queue, so subtract the time for that batch from the time left.
             let queued: usize = jobs.max_capacity() - jobs.capacity();
             let left: Duration = deadline.since(now).saturating_sub(batch_time.get());
             fits_queue(queued, stripe::BATCH_JOBS_MAX, batch_time.get(), left)

@@ -96,7 +96,7 @@ impl Inner {
             bytes_max: (*bytes_max).min(BYTES_MAX) as usize,
         };
         // Keys of other keyspaces are not counted: the client may have no right to know of them.
-        // The engine may walk the range several times.
+        // The engine may walk the range several times, so `last` keeps a key from being counted twice.
         let (examined, last) = (Cell::new(0), RefCell::new(Vec::new()));
         let visited = Cell::new(0);
         let takes = |stored: &[u8]| {
@@ -126,7 +126,8 @@ impl Inner {
                     && *told != Told::Digests
                     && Record::decode(record.clone()).is_ok_and(|record| record.promise().is_some())
                 {
-                    // The cell may be undecided. A digest that no other replica lists makes the coordinator read the key with a get.
+                    // Paxos may not have decided this value yet. Make the digest differ from those of all other replicas, so that
+                    // the coordinator reads the key with a get.
                     digest ^= self.current.read().incarnation.0;
                 }
                 let bytes = match told {
@@ -155,7 +156,7 @@ impl Inner {
         limit: ScanLimit,
         takes: &dyn Fn(&[u8]) -> bool,
     ) -> Option<Result<ScanPage, atoll_storage::Error>> {
-        // The keys of one group are adjacent.
+        // A range within one token is a key group. Its keys are stored next to each other, so the index saves nothing.
         if StoredKey::head(range.start) == StoredKey::head(range.end) {
             return None;
         }

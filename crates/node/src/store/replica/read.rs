@@ -166,7 +166,7 @@ impl Inner {
         self.decode(self.read_encoded(key, reach)?)
     }
 
-    /// A read from memory whose result is not worth caching.
+    /// Reads a record from memory without caching it, because it is about to be overwritten.
     pub(super) fn read_before_write(
         &self,
         key: &StoredKey,

@@ -27,7 +27,7 @@ const TRY_EVERY: Duration = Duration::from_secs(1);
 /// Whether the disk refuses writes, and why.
 #[derive(Debug, Default)]
 pub(super) struct Refusal {
-    /// Read by every write.
+    /// Whether the disk is full. Every write reads this flag.
     is_refusing: AtomicBool,
     reason: Mutex<String>,
     /// Notified when the disk becomes full, and when a write fails for another reason.
@@ -69,7 +69,7 @@ impl Replica {
         self.inner.refusal.is_refusing()
     }
 
-    /// Reports a full disk, although writes still succeed.
+    /// Simulates a full disk for tests: the replica reports that it refuses writes, although they still succeed.
     #[cfg(test)]
     pub(crate) fn set_refusing(&self) {
         self.inner.refusal.is_refusing.store(true, Ordering::Relaxed);
@@ -122,7 +122,7 @@ impl Replica {
                     break;
                 }
                 let _ = written.await;
-                // One batch may not hold them all. Stop when there is no progress: none are left, or the write failed again.
+                // The rejected records may need several batches. Stop when none are left or the write has failed again.
                 if left() >= before {
                     break;
                 }

@@ -16,7 +16,7 @@ use super::{Minter, Replica, ReplicaError, StoredKey, overloaded};
 pub type Ballot = Result<(Vote, Bytes), ReplicaError>;
 
 impl Replica {
-    /// Makes the next offer of `proposal` and stores it. `minter` is called as for [`mint`](Self::mint).
+    /// Creates and stores the next Paxos offer (prepare or accept) of `proposal`. `minter` is called as for [`mint`](Self::mint).
     ///
     /// # Errors
     /// [`Limit::StripeQueue`] when the queue is full, or too long for the deadline.

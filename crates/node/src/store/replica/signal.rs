@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::Notify;
 
-/// Bytes between two signals: an eighth of a 32 MiB memtable. At 300 MB/s a sealed memtable waits 14 ms, and the store is checked
-/// 75 times per second, which takes 0.5 ms each time with 10,000 files.
+/// The bytes written between two wake-ups of the flush task: an eighth of a 32 MiB memtable. At 300 MB/s, a full memtable then
+/// waits at most 14 ms, and the task looks for work 75 times per second, which takes 0.5 ms each time with 10,000 files.
 const WAKE_BYTES: u64 = 4 * 1_024 * 1_024;
 
 /// Signals from writers to the tasks that flush.

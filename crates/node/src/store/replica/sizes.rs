@@ -22,20 +22,20 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{Replica, ReplicaError, StoredKey};
 
-/// The entries that the keyspaces with data share: about 20 MiB.
+/// The total number of sample entries, which is divided among the keyspaces that have data. They take about 20 MiB.
 const ENTRIES_TOTAL: usize = 1 << 18;
 
-/// The least capacity of a sample. With 16 stripes, it applies from 256 keyspaces.
+/// The minimum capacity of a sample, in entries. With 16 stripes, samples shrink to this size once 256 keyspaces have data.
 const ENTRIES_MIN: usize = 64;
 
-/// The greatest capacity of a sample: a standard error of about 2%.
+/// The maximum capacity of a sample, in entries. At this size an estimate has a standard error of about 2%.
 const ENTRIES_MAX: usize = 4_096;
 
-/// A lookup may have to read and join values, so it counts once more for each of these lengths.
+/// Looking up a record's size is charged as one extra lookup per this many bytes, because it may have to read and merge values.
 const LOOKUP_BYTES: u32 = 16 << 10;
 
 pub(super) struct Samples {
-    /// Differs between nodes, so that their errors average out.
+    /// The seed of the hash that selects the sampled keys. It differs between nodes, so that their sampling errors average out.
     seed: u64,
     partitions: Partitions,
     shards: Box<[Mutex<Shard>]>,
@@ -48,7 +48,7 @@ pub(super) struct Samples {
 #[repr(align(128))]
 struct Shard {
     by_keyspace: BTreeMap<KeyspaceId, Sample>,
-    /// The entries that its samples share.
+    /// The number of entries that is divided among this stripe's samples.
     entries_total: usize,
     /// The number of samples with entries.
     occupied: usize,
@@ -117,7 +117,7 @@ impl Samples {
         }
     }
 
-    /// Notes an ingested record, unless a write, which is usually newer, has been sampled.
+    /// Samples an ingested record. If its key is already sampled, that entry is kept, because it is usually from a newer write.
     pub(super) fn note_ingested(&self, size: RecordSize) {
         self.update(size, |sample, capacity| {
             if !sample.contains(size.key) {
@@ -126,7 +126,7 @@ impl Samples {
         });
     }
 
-    /// Notes that `ranges` of whole tokens were dropped.
+    /// Removes the sampled records in the dropped key `ranges`, which must begin and end at token boundaries.
     pub(super) fn note_dropped(&self, ranges: &[Range<&[u8]>]) {
         let mut sorted: Vec<Range<&[u8]>> = ranges.to_vec();
         sorted.sort_unstable_by_key(|range| range.start);
@@ -184,7 +184,7 @@ impl Replica {
         Some(sums)
     }
 
-    /// The bytes and the number of the records with a token that `counts`.
+    /// Estimates the total bytes and the number of the records in `keyspace` whose tokens satisfy `counts`.
     pub(crate) fn estimate_size(
         &self,
         keyspace: KeyspaceId,
@@ -193,7 +193,8 @@ impl Replica {
         self.inner.sizes.estimate(keyspace, counts)
     }
 
-    /// Looks up at most `lookups` presumed sizes. Each `round` begins with another stripe. Blocks on disk.
+    /// Replaces up to `lookups` unverified sizes in the samples with the stored sizes. `round` rotates the stripe that goes
+    /// first. Blocks on disk.
     pub(crate) fn verify_sizes(&self, keyspace: KeyspaceId, mut lookups: usize, round: usize) {
         let sizes: &Samples = &self.inner.sizes;
         let count: usize = sizes.shards.len();

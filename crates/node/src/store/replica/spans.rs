@@ -14,7 +14,8 @@ use super::range::{BYTES_MAX, KEYS_MAX};
 use super::{Inner, Replica, ReplicaError};
 use crate::mutants::{Mutant, seeded_bug};
 
-/// The stored keys that a request may pass over for each key that it asks for. A seek counts as that many keys.
+/// The work budget of a request: it may examine this many stored keys for each key that it asks for. A seek is charged as this
+/// many keys too.
 const WORK_PER_KEY: usize = 16;
 
 /// The work that even the smallest request may do: 256 seeks, or a few milliseconds.
@@ -24,7 +25,7 @@ const WORK_MIN: usize = 256 * WORK_PER_KEY;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Span {
     pub(crate) first: Partition,
-    /// Inclusive.
+    /// The last partition of the span, inclusive.
     pub(crate) last: Partition,
     /// The index of the list in the reply that receives these partitions' keys.
     pub(crate) list: u16,
@@ -36,7 +37,7 @@ pub(crate) struct Span {
 pub(crate) struct SpanLists {
     /// The entries and records of each list. Empty lists may be missing.
     pub(crate) lists: BTreeMap<u16, (RangeReply, Vec<Bytes>)>,
-    /// Where all lists would continue; `None` after the last span.
+    /// The stored key at which the next request continues all lists; `None` if every span was read to its end.
     pub(crate) next: Option<Bytes>,
 }
 
@@ -108,7 +109,7 @@ impl Inner {
 
 /// Subtracts `reply` from the limits of `request`.
 fn charge(request: &mut RangeRequest, reply: &RangeReply) {
-    // A record that is too long to be sent has still been read.
+    // A record without a size was too large to send. It was still read, so it uses up the whole byte limit.
     let unknown = if request.told == Told::Records { u32::MAX } else { 0 };
     for entry in &reply.entries {
         let key = u32::try_from(entry.key.len()).unwrap_or(u32::MAX);

@@ -328,7 +328,7 @@ fn a_write_from_the_future_can_be_followed() {
         assert_eq!(minted, Ok(CounterHistory::Consistent));
         let left: Vec<&Cell> = record.cells().map(|(_, cell)| cell).collect();
         assert!(matches!(left[..], [Cell { body: CellBody::Tombstone, .. }]), "{left:?}");
-        // Among siblings timestamps decide nothing.
+        // Only `lww` needs the later timestamp, because timestamps do not decide which siblings are kept.
         assert!(left[0].timestamp > future || conflict == Conflict::Siblings);
     }
 }
@@ -512,7 +512,7 @@ async fn a_purge_and_a_write_at_once_keep_the_write() {
     }
 }
 
-/// A cut is answered only after the writes that it covers are durable.
+/// A cut (a request for a partition's last minted counter) is answered only after the writes up to that counter are durable.
 #[tokio::test]
 async fn a_cut_names_the_last_dot_of_its_partition() {
     let bench = Bench::new();

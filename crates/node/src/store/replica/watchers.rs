@@ -20,16 +20,16 @@ use super::keys::StoredKey;
 /// The most watchers of one node. With its task, each takes a few KiB.
 const WATCHERS_MAX: usize = 20_000;
 
-/// The batches that are still reported after the last watcher has left, because a consumer usually returns.
+/// Writers keep reporting their keys for this many batches after the last watcher has left, because a consumer usually returns.
 const UNWATCHED_BATCHES: usize = 10_000;
 
-/// How much earlier a long poll may end in order to share its timeout.
+/// How much earlier than requested a long poll may time out, so that it can end together with other polls.
 const TIMEOUT_SLACK: Duration = Duration::from_secs(1);
 
-/// Shorter polls keep their exact timeouts.
+/// The shortest wait for which a long poll may end early, together with others. Shorter polls keep their exact timeouts.
 const SHARED_WAIT_MIN: Duration = Duration::from_secs(10);
 
-/// The most polls that share one timeout. Their feed passes delay other requests by a few milliseconds.
+/// The maximum number of polls that time out together. Answering this many delays other requests by a few milliseconds.
 const POLLS_PER_TIMEOUT: usize = 32;
 
 #[derive(Default)]
@@ -43,9 +43,9 @@ pub(super) struct Watchers {
 
 #[derive(Default)]
 struct Table {
-    /// Dropping a sender wakes its watcher.
+    /// Each watcher's key selection and wake-up channel. Dropping the sender wakes the watcher.
     by_id: BTreeMap<u64, (Selection, oneshot::Sender<()>)>,
-    /// By keyspace and prefix length, then by prefix.
+    /// The IDs of the watchers, indexed by keyspace and prefix length, and then by the prefix that they watch.
     by_prefix: BTreeMap<(KeyspaceId, usize), BTreeMap<Bytes, BTreeSet<u64>>>,
 }
 
@@ -84,8 +84,8 @@ impl Watchers {
         self.table.lock().remove(id);
     }
 
-    /// When a long poll that may `wait` from `now` ends. Polls that end together share packets and wake-ups for their passes, their
-    /// replies and the next requests.
+    /// Returns the timeout of a long poll that starts at `now` and may last for `wait`. It prefers a slightly earlier timeout of
+    /// other polls, because polls that end together share packets and task wake-ups.
     pub(super) fn timeout(&self, now: MonoTime, wait: Duration) -> MonoTime {
         let latest = now.after(wait);
         if wait < SHARED_WAIT_MIN {

@@ -45,8 +45,8 @@ pub(super) enum PacketError {
     BufferTooSmall(usize),
 }
 
-/// Returns the sender of `packet`, and the packet with only the members of `pool`. Nodes learn of joins and removals at different
-/// times, and dropping the whole packet would fail a probe.
+/// Returns the sender of `packet`, and the packet without its updates about nodes outside `pool`. Such updates are normal,
+/// because nodes learn of joins and removals at different times. Dropping the whole packet would make a probe fail.
 pub(super) fn restrict(
     packet: &[u8],
     pool: &BTreeSet<NodeIndex>,

@@ -12,7 +12,7 @@ use super::{Detector, OwnPlace, Subject, Timeout};
 use crate::cluster::net::{HeardBy, PeerHealth};
 
 impl Detector {
-    /// Makes the nodes of `place` the members.
+    /// Adds and removes members, so that the detector monitors exactly the nodes in `place`.
     pub(in crate::cluster::membership) fn follow(
         &mut self,
         place: &OwnPlace,
@@ -28,7 +28,7 @@ impl Detector {
             if exists {
                 let own = Member::starting(self.own, wall);
                 self.pools.entry(pool).or_insert_with(|| Swim::new(pool, own, random()));
-                // This sends no packets.
+                // Changing the members sends no packets, so the effects can be discarded.
                 self.with_pool(now, pool, &mut Vec::new(), |swim, out| swim.set_nodes(nodes, out));
             } else if self.pools.remove(&pool).is_some() {
                 self.timers

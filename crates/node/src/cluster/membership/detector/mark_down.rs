@@ -27,8 +27,8 @@ impl Detector {
         }
     }
 
-    /// Marks down the nodes that no peer has heard for too long. In a large pool, random probes find some of the nodes of a
-    /// failed rack late, and gossip misses some members.
+    /// Marks down the nodes that no peer has heard for too long, without waiting for a probe. SWIM alone is too slow in a large
+    /// pool: its random probes reach some nodes of a failed rack late, and its gossip misses some members.
     pub(super) fn mark_unheard_down(
         &mut self,
         now: MonoTime,

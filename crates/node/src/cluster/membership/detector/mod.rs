@@ -92,7 +92,7 @@ pub(super) struct OwnPlace {
 pub(super) struct Detector {
     own: NodeIndex,
     pools: BTreeMap<Pool, Swim>,
-    /// Keyed by due time, then by creation order.
+    /// The pending timers, keyed by due time and then by creation order.
     timers: BTreeMap<(MonoTime, u64), Timeout>,
     timers_set: u64,
     silence: SilenceReports,
@@ -291,7 +291,8 @@ impl Detector {
             let absent = Vec::from_iter(absent.copied());
             self.announce(now, pool, &absent, effects);
             self.mark_unheard_down(now, pool, effects);
-            // Gossip stops after a few packets, and the node that raised a suspicion may have died, so it could last forever.
+            // Remind the suspects, or a suspicion could last forever: gossip stops after a few packets, and its source may have
+            // died.
             self.with_pool(now, pool, effects, |swim, out| {
                 swim.notify_suspects(|node| linked.binary_search(&node).is_ok(), out);
             });

@@ -22,20 +22,22 @@ use crate::cluster::size::SMALL_NODES_MAX;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::env::Env;
 
-/// One slot for this many peers, but at least [`SLOTS_MIN`].
+/// The number of peers per dial slot (concurrent connection attempt). There are at least [`SLOTS_MIN`] slots.
 const TURNS: usize = 16;
-/// Two slots for retries, and two more for first attempts.
+/// The minimum number of concurrent connection attempts. Retries may use half of them, which leaves two for first attempts.
 const SLOTS_MIN: usize = 4;
 
-/// The slots are equal shares of this many permits, so that their number can change.
+/// The size of the semaphore for dial slots. A slot takes an equal share of it, so the number of slots can change without
+/// resizing.
 const PERMITS: usize = 1 << 16;
 
-/// The slot time on an idle machine.
+/// How long an unfinished connection attempt keeps its slot on an idle machine.
 const SLOT_TIME_MIN: Duration = Duration::from_millis(25);
-/// The slot time on the busiest machine.
+/// The longest time that an unfinished connection attempt keeps its slot, however busy the machine is.
 const SLOT_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// The task wake-ups in one handshake, on both sides. Each is assumed to be delayed as much as a timer.
+/// The number of task wake-ups in a handshake, on both sides. Multiplied by a timer's lateness, it estimates the handshake's
+/// time.
 const HANDSHAKE_WAKEUPS: u32 = 8;
 
 /// How long a slow handshake determines the slot time.
@@ -119,8 +121,8 @@ impl DialPacer {
         Unreachable(self)
     }
 
-    /// The longest additional pause between attempts. It requires many connected peers, which dial the same nodes: an empty
-    /// founder must be contacted within seconds, and an isolated node must notice the end of its isolation.
+    /// The maximum extra pause between attempts. It is long only if many peers are connected, because they dial the same nodes
+    /// too. Without them, this node must itself contact an empty founder within seconds, or notice the end of its own isolation.
     pub(super) fn backoff_max(&self) -> Duration {
         let unreachable = self.unreachable.load(Ordering::Relaxed);
         let connected = self.peers.load(Ordering::Relaxed).saturating_sub(unreachable);

@@ -34,7 +34,7 @@ use super::Link;
 use crate::mutants::{Mutant, seeded_bug};
 use long_polls::LongPolls;
 
-/// Requests that are read at once: the client works on the answers to one burst while this node serves the next one.
+/// The maximum number of requests read at once. The client can then process one batch of replies while this node serves the next.
 const BATCH_REQUESTS: NonZeroUsize =
     NonZeroUsize::new(BURST_REQUESTS_MAX).expect("a burst has a request");
 
@@ -45,7 +45,8 @@ const REQUEST_BYTES_MAX: usize = atoll_quic::OUTBOX_BYTES_MAX;
 /// The limit on cluster-wide queries in flight per connection.
 const CONNECTION_QUESTIONS_MAX: usize = 8;
 
-/// The limit on cluster-wide queries in flight, for applications and admins separately: together 128 of an outbox's 4,096 frames.
+/// The limit on cluster-wide queries in flight, for applications and admins separately. Together they take at most 128 of the
+/// 4,096 slots in a peer's outbox.
 const QUESTIONS_MAX: usize = 64;
 
 /// All clients of one node. Cheap to clone.
@@ -68,7 +69,7 @@ struct Totals {
 /// The resources in use by all connections of one client name.
 #[derive(Default)]
 struct Holdings {
-    /// Changed only while `by_name` is locked.
+    /// The number of open connections. It changes only while `by_name` is locked.
     links: AtomicUsize,
     bytes: AtomicUsize,
     questions: AtomicUsize,
@@ -105,7 +106,7 @@ impl Clients {
 
     /// Registers a new connection.
     pub(super) fn link(&self, link: Arc<dyn Link>) -> Arc<ClientLink> {
-        // The other slots are for refusals.
+        // Requests may use three quarters of the outbox slots. The rest are for the replies that reject excess requests.
         let requests_max = CONNECTION_REQUESTS_MAX.min(link.room().slots * 3 / 4);
         let mut by_name = self.totals.by_name.lock();
         let holdings: Arc<Holdings> =

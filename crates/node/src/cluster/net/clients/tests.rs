@@ -114,7 +114,7 @@ fn answered(link: &BoundedLink) -> Vec<u64> {
     all
 }
 
-/// Fails with the mutant `reply-dropped`.
+/// No reply is lost when more requests arrive than the outbox can hold. The seeded bug `reply-dropped` makes this test fail.
 #[tokio::test]
 async fn every_request_of_a_burst_has_a_slot_for_its_answer() {
     let link = bounded_link(application, 1_000);

@@ -21,7 +21,7 @@ use parking_lot::RwLock;
 /// Buckets per doubling of the latency. A percentile is overestimated by at most 25%.
 const BUCKETS_PER_DOUBLING: usize = 4;
 
-/// The histogram's range: 8 µs to 34 s.
+/// The number of powers of two that the histogram covers, from 8 µs to 34 s.
 const DOUBLINGS: usize = 22;
 
 /// Log2 of the lowest resolved latency in nanoseconds (8 µs).
@@ -130,7 +130,7 @@ impl ReadLatency {
 fn bucket(latency: Duration) -> usize {
     let nanos = u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX).max(1 << SHORTEST_BITS);
     let bits = nanos.ilog2();
-    // The two bits below the highest one.
+    // The two bits below the highest set bit select one of the four buckets of this power of two.
     let quarter = usize::try_from(nanos >> (bits - 2) & 3).unwrap_or(0);
     let index = BUCKETS_PER_DOUBLING * (bits - SHORTEST_BITS) as usize + quarter;
     index.min(BUCKETS_PER_DOUBLING * DOUBLINGS - 1)

@@ -155,7 +155,7 @@ impl Link for LocalLink {
         wait_for(&self.incoming.readable, move || self.try_receive(frames, limit))
     }
 
-    /// Only peers use datagrams.
+    /// Always fails: this is a client link, and only peers use datagrams.
     fn send_datagram(&self, _: Bytes) -> Result<(), SendFailure> {
         Err(SendFailure::Closed)
     }

@@ -52,7 +52,7 @@ impl Peers {
     /// Closes outdated links of `peer` that another one has replaced for long enough.
     pub fn close_outdated(&self, peer: NodeIndex) {
         let (state, now) = (self.slots[peer].state.read(), self.env.mono());
-        // The other links have been outdated since the newest was opened, so their use has been tracked for at least that long.
+        // Wait until the newest link is `KEPT` old. Traffic on the outdated ones has then been tracked long enough to judge them.
         let newest = state.links.iter().rfind(|open| open.is_used_for(Duration::ZERO, now));
         let is_settled =
             newest.is_some_and(|open| !open.link.is_outdated() && open.is_used_for(KEPT, now));

@@ -26,7 +26,7 @@ pub(crate) enum HeardBy {
     /// All peers report it as silent.
     None,
     Few,
-    /// More peers than a small cluster has, including those whose silence report is unknown.
+    /// At least `SMALL_NODES_MAX` peers hear the node, counting those whose silence report is unknown.
     Many,
 }
 
@@ -53,7 +53,7 @@ struct Announced {
 
 #[derive(Default)]
 struct SharedReport {
-    /// `None` while only the digest is known.
+    /// The nodes that the senders do not hear; `None` while only the digest of this list is known.
     silent: Option<BTreeSet<NodeIndex>>,
     senders: BTreeSet<NodeIndex>,
 }
@@ -111,7 +111,7 @@ impl Announcements {
         gossip
     }
 
-    /// The backlogs for `target`, with their holders. This node is `None`.
+    /// The hint backlogs for `target`, each with the node that holds the hints. A holder of `None` means this node.
     pub(crate) fn backlogs_for(
         &self,
         target: NodeIndex,

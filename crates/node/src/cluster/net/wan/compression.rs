@@ -6,23 +6,23 @@ use std::collections::BTreeMap;
 use atoll_protocol::wan::{BODY_BYTES_MAX, Bundle, Codec, Scope};
 use zstd::zstd_safe::{CCtx, DCtx, compress_bound, get_frame_content_size};
 
-/// The fastest regular level. Higher ones would make one core the limit of a path.
+/// The zstd compression level. It is the fastest regular one, because a single core compresses all traffic to a datacenter.
 const LEVEL: i32 = 1;
 
-/// A shorter body saves less than the header of zstd costs.
+/// The minimum size of a body that is compressed. For a shorter one, the zstd header costs more than compression saves.
 const BODY_BYTES_MIN: usize = 96;
 
-/// Compression must save at least one byte in this many.
+/// A body is sent compressed only if that saves at least 1/32 of its size.
 const SAVING_MIN: usize = 32;
 
-/// Consecutive incompressible bundles of a scope after which only one in this many is tried.
+/// After this many consecutive incompressible bundles of a scope (such as a keyspace), only one bundle in this many is tried.
 const FAILURES_MAX: u32 = 8;
 
 /// The compressor of one path.
 #[derive(Default)]
 pub(super) struct Compressor {
     context: CCtx<'static>,
-    /// The bundles of each scope since its last compressible one.
+    /// For each scope, the number of bundles since the last one that compressed well.
     failures: BTreeMap<Scope, u32>,
 }
 
@@ -42,7 +42,7 @@ impl Compressor {
         let result = self.context.compress(&mut compressed, &bundle.body, LEVEL);
         if result.is_ok_and(|size| size <= length - length / SAVING_MIN) {
             self.failures.remove(&scope);
-            // Flow control counts the length, not the allocation.
+            // Free the spare capacity, because flow control limits only the length of queued bundles, not their allocations.
             compressed.shrink_to_fit();
             bundle.body = compressed.into();
             bundle.header.codec = Some(Codec::Zstd);

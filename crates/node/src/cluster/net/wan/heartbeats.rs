@@ -1,8 +1,8 @@
 //! The heartbeat timers of one path, ordered by due time.
 //!
-//! One side of an idle connection leads, and the other answers in the packet that carries QUIC's acknowledgement.
+//! On an idle connection, one side sends a heartbeat first. The other sends its own in the packet with QUIC's acknowledgement.
 //!
-//! Sending updates no timer, because it postpones the heartbeat. A timer is corrected when it becomes the first.
+//! Sending a frame postpones the heartbeat, but does not touch its timer. A timer is recomputed when it is first in the queue.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -22,7 +22,7 @@ use crate::cluster::net::{Link, LinkClose, PeerLink, SendFailure};
 use crate::runtime::env::Env;
 use crate::runtime::tasks::Tasks;
 
-/// Heartbeats are empty datagrams. After a packet loss they are bundles for this long, which QUIC retransmits.
+/// For this long after a packet loss, heartbeats are sent as bundles, which QUIC retransmits, instead of as empty datagrams.
 const LOSS_MEMORY: Duration = Duration::from_secs(10);
 
 /// The path to one datacenter.
@@ -109,7 +109,8 @@ impl WanPath {
         self.state.lock().is_enabled(id)
     }
 
-    /// Applies `settings`, given the demands of the live neighbours. With a limit, returns the demand to announce to them.
+    /// Applies `settings`. A bandwidth limit is shared with the other live nodes of this datacenter, whose demands are
+    /// `neighbours`. Returns this node's demand to announce to them, or `None` if there is no limit.
     pub(crate) fn configure(&self, settings: &LinkSettings, neighbours: Vec<u64>) -> Option<u64> {
         let mut state = self.state.lock();
         let share = settings
@@ -132,7 +133,7 @@ impl WanPath {
         traffic: Traffic,
     ) -> Result<(), SendFailure> {
         let mut state = self.state.lock();
-        // Read under the lock, so that each queue is in time order.
+        // Read the clock under the lock, so that each queue stays in time order.
         let now = self.env.mono();
         if !state.is_enabled(id) || state.path.may_bypass(now, id.0, &frame, traffic) {
             state.path.charge(now, id.0, frame.encoded_len());
@@ -238,7 +239,7 @@ impl WanPath {
         drop(state);
         let Some(link) = link else { return };
         match channel {
-            // The windows fit the outbox. If it is full anyway, the senders must learn that their frames are lost.
+            // Flow control should keep the outbox from filling. If it is full, close the link, so that senders notice the loss.
             Some(channel) => {
                 if link.send_on(channel, frame) == Err(SendFailure::Full) {
                     link.close(LinkClose::Protocol(
@@ -246,7 +247,7 @@ impl WanPath {
                     ));
                 }
             }
-            // A lost receipt is requested again, and a lost acknowledgement leaves a hint.
+            // A failed send is harmless: a lost receipt is requested again, and a lost write acknowledgement causes a hint.
             None => _ = link.send(frame),
         }
     }

@@ -64,7 +64,7 @@ pub struct ServerModel {
 /// How the number of servers is chosen.
 #[derive(Clone, Copy, Debug)]
 pub enum Policy {
-    /// [`atoll_protocol::scale`].
+    /// Atoll's own autoscaling rules, from [`atoll_protocol::scale`].
     Rules(Rules),
     /// The usual rule for stateless services: track this target load, in thousandths. It is evaluated every 15 s, and waits five
     /// minutes before scaling in.
@@ -83,8 +83,8 @@ pub enum Faults {
 }
 
 impl Default for ServerModel {
-    /// Four CPUs and a gigabit network. Each CPU serves two thirds of 22,500 requests per second, the per-CPU rate of QUORUM gets
-    /// when three nodes and their client share two CPUs.
+    /// A server with four CPUs and a gigabit network. Each CPU serves 15,000 requests per second. That is two thirds of the
+    /// 22,500 QUORUM gets per CPU that were measured with three nodes and their client on two CPUs.
     fn default() -> Self {
         Self {
             requests_max: 60_000.0,

@@ -90,7 +90,7 @@ pub fn time_to_halve(per_rack: u16) -> Option<Outcome> {
         traffic: Traffic::days(requests, requests, 2),
         server,
         racks: 3,
-        // With 10 GiB on each server, the data floor would keep more than half of them.
+        // 8 GiB per server. With 10 GiB, the amount of data alone would keep more than half of the servers running.
         data: u64::from(per_rack) * (8 << 30),
         policy: Policy::Rules(rules),
         faults: Faults::None,

@@ -8,7 +8,7 @@ const UNIX_MILLIS_MIN: u64 = 100_000_000_000;
 /// Header names of the time column, in lowercase and without punctuation.
 const TIME_NAMES: [&str; 4] = ["seconds", "time", "timestamp", "unixtime"];
 
-/// The same for the request rate.
+/// Header names of the request rate column, in lowercase and without punctuation.
 const RATE_NAMES: [&str; 5] = ["requests", "requestspersecond", "rate", "rps", "qps"];
 
 /// The request rate as a function of time.
@@ -34,7 +34,7 @@ pub enum TrafficError {
 struct Columns {
     time: usize,
     rate: usize,
-    /// The number of known columns. A number after them may be the rest of `1,500`, so it is an error.
+    /// The number of expected columns. A number in a further column is an error, because it may be the second half of `1,500`.
     count: usize,
 }
 
@@ -74,7 +74,7 @@ impl Traffic {
     pub fn parse(text: &str) -> Result<Self, TrafficError> {
         let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
         let text = text.replace('\r', "\n");
-        // The correct delimiter is the one that reads furthest.
+        // Try each delimiter, and use the one that parses the most rows or, if all fail, the one that fails on the latest line.
         let attempts = [',', ';', '\t', '|'].into_iter().map(|delimiter| points(&text, delimiter));
         let best = attempts.max_by_key(|attempt| match attempt {
             Ok(points) => (points.len(), 0),

@@ -20,7 +20,8 @@ use super::{Faults, Scenario};
 /// Replicas of each record.
 pub(super) const REPLICAS: u8 = 3;
 
-/// Small enough to simulate a thousand days, yet thirty servers still hold about ten partitions each.
+/// The minimum number of partitions. It is small enough to simulate a thousand days, and still gives each of thirty servers about
+/// ten partitions.
 const PARTITIONS_MIN: usize = 128;
 
 /// A server that has not started within this time is requested again.
@@ -36,7 +37,7 @@ const DC: DcIndex = DcIndex(0);
 #[derive(Debug)]
 struct Wanted {
     rack: Name,
-    /// `None` if it never starts.
+    /// When the server starts; `None` if it never does.
     starts_at: Option<Duration>,
     again_at: Duration,
 }
@@ -72,7 +73,7 @@ pub(super) struct World<'a> {
 impl<'a> World<'a> {
     /// Creates a datacenter with `per_rack` servers in each rack. All but the first are of the kind `added`.
     pub(super) fn new(scenario: &'a Scenario, per_rack: u16, added: Kind) -> Option<Self> {
-        // At least nine replicas for each server.
+        // Use at least three partitions per server, so that with three replicas each server holds at least nine.
         let partitions =
             (3 * scenario.racks * usize::from(per_rack)).next_power_of_two().max(PARTITIONS_MIN);
         let racks: Vec<String> = (0..scenario.racks).map(|rack| format!("r{rack}")).collect();

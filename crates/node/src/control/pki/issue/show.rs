@@ -78,7 +78,7 @@ pub(super) struct ReadCertificate {
     /// The first organization of the subject: a CA's cluster.
     pub(super) organization: String,
     pub(super) public_key: Vec<u8>,
-    /// Big-endian.
+    /// The serial number, as big-endian bytes.
     pub(super) serial: Vec<u8>,
 }
 

@@ -306,7 +306,7 @@ fn generate_key() -> Result<KeyPair, CertError> {
     KeyPair::from_pkcs8_der_and_sign_algo(&key, &PKCS_ECDSA_P256_SHA256).map_err(crypto)
 }
 
-/// Parameters with a validity and an empty name.
+/// Creates certificate parameters with the given validity period and an empty subject name.
 fn params_of(validity: Validity) -> Result<CertificateParams, CertError> {
     let Validity { not_before, not_after } = validity;
     if not_after <= not_before {

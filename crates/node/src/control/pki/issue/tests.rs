@@ -261,7 +261,7 @@ fn a_list_has_what_was_revoked_before() {
 fn keys_are_ones_that_openssl_reads() {
     let dir = ca();
     let key = fs::read_to_string(dir.path().join("ca.key")).unwrap();
-    // SEQUENCE of 135 bytes, version 0, an elliptic curve key on P-256.
+    // This base64 prefix is the PKCS #8 v1 header of a P-256 key: a DER SEQUENCE of 135 bytes with the version field 0.
     assert!(
         key.contains("\nMIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEH"),
         "{}",

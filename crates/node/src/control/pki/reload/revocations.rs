@@ -25,7 +25,7 @@ use crate::healing::data_dir::Directory;
 use crate::runtime::workers::{Next, Report, Worker};
 use crate::store::meta::MetaError;
 
-/// The maximum wait for another node: it stores the lists first.
+/// The timeout for sending revocation lists to a peer, which stores them before it replies.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The worker that sends revocation lists to peers.

@@ -16,7 +16,7 @@ use crate::runtime::workers::{Next, Report, Worker};
 /// The worker that proposes the steps of factor changes to the voters.
 pub(in crate::control::rebalance) struct FactorDecider {
     moves: Moves,
-    /// When this node first saw a keyspace joint.
+    /// When this node first saw each keyspace in its joint phase, in which quorums include both old and new replicas.
     seen: BTreeMap<(KeyspaceId, Epoch), MonoTime>,
 }
 
@@ -45,7 +45,8 @@ impl FactorDecider {
             holders.iter().all(|node| reported.get(node).is_some_and(has))
         };
         let joint = topology.factor_changes().find_map(|(id, next)| Some((id, next.joint?)));
-        // A future replica may be a lost node. Its successor must copy from the current replicas before they drop their data.
+        // Roll back while a lost node is being replaced. It may be one of the future replicas, and its successor must copy from
+        // the current replicas before they drop their data.
         if let Some((keyspace, since)) = joint {
             if replaces_lost {
                 return Some(Edit::TakeBackKeyspace(keyspace, since));

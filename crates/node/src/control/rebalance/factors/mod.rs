@@ -213,7 +213,7 @@ impl Moves {
         let view = &transfers.view;
         let copies = &self.inner.keyspace_copies;
         let mut progress = KeyspaceProgress::default();
-        // A node that has just started serves no reads yet, so the old replicas are still needed.
+        // Report no completion until this node serves reads after its start, because the old replicas are needed until then.
         let is_decided = !matches!(
             self.inner.deps.replica.standing(),
             ServingState::Undecided | ServingState::Unconfirmed

@@ -104,9 +104,10 @@ impl From<ChangeError> for Failure {
 /// Where the edits of a proposal come from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Source {
-    /// No voter has accepted them, so they are checked first.
+    /// This node is proposing the edits for the first time, so they are validated first.
     New,
-    /// A voter has accepted them. They may be decided already, and must be completed whatever their size.
+    /// A voter has already accepted the edits. They may be decided, so they must be completed even if they exceed the size
+    /// limits.
     Accepted,
 }
 
@@ -124,7 +125,7 @@ enum Attempt {
     Unanswered(usize),
 }
 
-/// The error for an unknown outcome while the voters are up. Replacing them would not help.
+/// The error for a change whose outcome is unknown because of competing changes. It does not suggest replacing any voters.
 fn contended() -> ChangeError {
     let detail = "concurrent topology changes kept this one from being confirmed in time. It may have been made, or may still be, \
                   and is safe to repeat";
@@ -138,7 +139,8 @@ fn is_stored(stored: Result<(), MetaError>) -> bool {
     stored.is_ok()
 }
 
-/// The proposals for one change that a voter may have accepted, by epoch and digest. Retries can differ in what the proposer adds.
+/// The topologies, by epoch and digest, that were proposed for one change and that a voter may have accepted. There can be
+/// several, because each retry may add different housekeeping edits.
 #[derive(Default)]
 struct Proposals(Vec<(Epoch, u64)>);
 
@@ -171,7 +173,8 @@ fn was_decided((epoch, digest): (Epoch, u64), topology: &Topology) -> Option<boo
     }
 }
 
-/// Whether the voters are asked even if `edits` change nothing here. This node may have missed the grant or password that is to be revoked.
+/// Whether `edits` go to the voters even if they change nothing in this node's topology. That topology may be outdated, and lack
+/// the very grant or password that is being revoked.
 fn always_needs_vote(edits: &[Edit]) -> bool {
     (edits.iter().any(Edit::changes_keyspace) && !seeded_bug(Mutant::StaleNodeSkipsChange))
         || edits.iter().any(Edit::changes_databases)
@@ -298,7 +301,7 @@ impl Epochs {
         let (asked, mut round) = (edits, 0);
         let mut proposed = Proposals::default();
         loop {
-            // Leaves time for an attempt, whose error says more than a timeout here.
+            // Wait only briefly for the lock, so that time is left for an attempt. Its error is more useful than a timeout here.
             let patience = ATTEMPT_MAX.min(deadline.since(env.mono()) / 2);
             let turn = env.until(env.mono().after(patience), self.inner.proposing.lock()).await;
             let topology = cluster.view().topology.clone();
@@ -316,7 +319,7 @@ impl Epochs {
             if is_same && !always_needs_vote(&edits) {
                 return Ok(topology);
             }
-            // Planning can take until the deadline, so the first ballot must not lose against this voter's own promise.
+            // There may be time for only one ballot, so start above the round that this voter has already promised.
             if source == Source::Accepted {
                 round = self.last_vote().await.map_or(round, |vote| round.max(vote.promised.round));
             }
@@ -478,7 +481,7 @@ impl Epochs {
                     reply,
                     BallotReply::Promised { .. } | BallotReply::Accepted
                 ));
-                // A voter that cannot store its vote reports epoch 0.
+                // Count the voters that have an older topology. Epoch 0 is excluded: it means that the vote could not be stored.
                 behind += usize::from(
                     matches!(reply, BallotReply::NoVote { epoch } if (Epoch(1)..topology.epoch()).contains(&epoch)),
                 );

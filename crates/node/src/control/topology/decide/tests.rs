@@ -32,7 +32,7 @@ fn what_was_decided_and_taken_back_is_known() {
     assert_eq!(known, [Some(false), Some(true), Some(false), Some(true), None]);
 }
 
-/// The others may have granted the right again, in an epoch that this node has missed.
+/// A change that looks redundant still needs a vote: the right may have been granted again in an epoch that this node has missed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_reaches_no_voter_acknowledges_no_change_of_a_keyspace() {
     let folder = tempfile::tempdir().unwrap();
@@ -89,7 +89,7 @@ fn an_earlier_attempt_that_was_decided_is_recognized() {
     }
 }
 
-/// The others may have created the password in an epoch that this node has missed.
+/// Revoking an unknown password still needs a vote, because it may have been created in an epoch that this node has missed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_reaches_no_voter_acknowledges_no_revocation() {
     let folder = tempfile::tempdir().unwrap();
@@ -101,7 +101,7 @@ async fn a_node_that_reaches_no_voter_acknowledges_no_revocation() {
     assert!(matches!(changed, Err(ChangeError::Undecided { .. })), "{changed:?}");
 }
 
-/// Its own topology still lists it as a voter.
+/// A removed node must stop voting, although its own outdated topology still lists it as a voter.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_voter_that_was_told_of_its_removal_votes_no_more() {
     let folder = tempfile::tempdir().unwrap();

@@ -36,7 +36,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// that they answered with their old directories.
 const FORGOTTEN: Duration = Duration::from_secs(10);
 
-/// If more nodes than this have unrecorded data directories, one of them records all, instead of each taking an epoch.
+/// If the topology lacks the data directories of more nodes than this, one node proposes them all in a single change.
 const SINGLE_DIRECTORIES_MAX: usize = 4;
 
 /// How long after its start a new node waits for another node to record its data directory in a shared proposal. Autoscaling
@@ -66,7 +66,7 @@ impl Worker for Follower {
     async fn step(&mut self, report: &Report) -> Next {
         let env = self.epochs.inner.deps.env.clone();
         let ahead = self.epochs.inner.ahead.lock().take();
-        // The last fetch has usually covered any epoch that was announced while it ran.
+        // Compare the epochs again, because the last fetch has usually brought any epoch that was announced while it ran.
         if let Some((node, epoch)) = ahead
             && epoch > self.epochs.inner.deps.peers.epoch()
             && let Err(error) = self.epochs.follow(node).await
@@ -128,7 +128,7 @@ impl Follower {
         let vote = vote.filter(|vote| vote.parent.epoch == topology.epoch());
         let before = std::mem::replace(&mut self.unfinished, vote.clone());
         if let Some(edits) = abandoned(before, vote) {
-            // Only for this epoch: in a later one, the change may have been made and reverted.
+            // Complete the change only in this epoch. In a later one, it may already have been made and reverted.
             return self.epochs.complete_accepted(&topology, edits, deadline).await;
         }
         let unrecorded = self.epochs.unrecorded_directories(&topology);
@@ -140,7 +140,7 @@ impl Follower {
             {
                 return Ok(());
             }
-            // Only for this epoch: in a later one, a node may have recorded a newer directory.
+            // Drop the proposal if the epoch changes, because a node may have recorded a newer directory by then.
             let edits = vec![Edit::Directories(unrecorded)];
             return self.epochs.change_planned(&topology, edits, deadline).await;
         }
@@ -157,7 +157,8 @@ impl Follower {
     }
 }
 
-/// The change that this node had accepted at the last poll, if its vote is unchanged since. A mere promise carries no change.
+/// The edits that this voter has accepted, if its vote has not changed since the last poll and their proposer seems to have
+/// stopped. Returns `None` if the voter has only made a promise.
 fn abandoned(before: Option<Vote>, now: Option<Vote>) -> Option<Vec<Edit>> {
     let accepted = (before == now).then_some(now)??.accepted?;
     Some(accepted.edits)

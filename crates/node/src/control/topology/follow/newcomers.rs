@@ -7,7 +7,7 @@ use atoll_protocol::topology::{Edit, Topology};
 use crate::control::topology::{ChangeError, Epochs};
 
 impl Epochs {
-    /// The serving nodes whose first directory `topology` lacks; `None` unless this node is one of several.
+    /// The serving nodes that have no data directory in `topology` yet; `None` unless there are several and this node is new too.
     pub(super) fn joining_together(&self, topology: &Topology) -> Option<Vec<NodeIndex>> {
         let deps = &self.inner.deps;
         if !topology.has_known_voters() || !topology.member(deps.cluster.own()).never_came() {
@@ -31,7 +31,7 @@ impl Epochs {
         }
         let mut directories = self.inner.directory.directories();
         directories.retain(|(node, _)| newcomers.contains(node));
-        // Only for this epoch: in a later one, a node may have recorded a newer directory.
+        // Drop the proposal if the epoch changes, because a node may have recorded a newer directory by then.
         self.change_planned(topology, vec![Edit::Directories(directories)], deadline).await
     }
 }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use crate::cluster::net::Link;
 use crate::deps::Deps;
 
-/// Request IDs that no call reaches, so that a late reply is dropped.
+/// The request IDs of the handshake. Ordinary calls never count this high, so a late reply matches none of them and is dropped.
 const HELLO_ID: u64 = u64::MAX;
 const TOPOLOGY_ID: u64 = u64::MAX - 1;
 
@@ -45,7 +45,7 @@ impl<'a> Exchange<'a> {
             Some(PeerRequest::Introduce(peer)) if !peer.features.has(Feature::Finalization) => {
                 Some(Hello::of_older_release(frame.epoch, peer.features))
             }
-            // The first release sends no introduction either. It only rejects the hello.
+            // The first release sends neither a hello nor an introduction, so it is recognized by its error reply to our hello.
             _ => (is_reply(frame, HELLO_ID) && ours.required == Features::NONE)
                 .then(|| Hello::of_older_release(frame.epoch, Features::NONE)),
         })
@@ -97,7 +97,7 @@ impl<'a> Exchange<'a> {
         Err("too much data arrived during the handshake".to_owned())
     }
 
-    /// A failure shows in the next read, which has the peer's reason for closing the link.
+    /// Sends a message and ignores any failure. The next read reports it, with the peer's reason for closing the link.
     fn send(&self, message: &impl Message, request: u64, payload: Bytes) {
         let envelope = Envelope { request, epoch: self.deps.peers.epoch(), budget: Some(TIMEOUT) };
         if let Ok(frame) = wire::to_frame(message, payload, envelope) {

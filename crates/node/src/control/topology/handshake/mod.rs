@@ -83,7 +83,7 @@ impl Epochs {
         let Deps { env, cluster, .. } = &self.inner.deps;
         let view = cluster.view();
         let mut hello = Hello::new(&view.topology, env.features());
-        // Keyspace definitions are not part of the topology.
+        // `Hello::new` sees only the topology, so add the feature that the keyspace definitions require.
         if view.in_use.iter().any(|keyspace| keyspace.id.is_serial()) {
             hello.required = hello.required.with(Feature::Serial);
         }
@@ -113,14 +113,14 @@ impl Epochs {
                 ),
             });
         }
-        // A peer that is behind may have no other source for the epoch that removed this node.
+        // A removed node still admits a peer with an older topology, which may have no other way to learn the newer one.
         if cluster.is_removed() && theirs.ancestry.epoch >= topology.epoch() {
             return Err("the node at this address was removed from the cluster; its log says how it can return".to_owned());
         }
         Ok(peer)
     }
 
-    /// [`admit_peer`], which also recognizes a retired node whose name is forgotten.
+    /// Like [`admit_peer`], but also reports the removal of a node whose name the topology no longer keeps.
     fn admit(&self, peer: &Identity, theirs: &Hello) -> Result<NodeIndex, String> {
         let cluster = &self.inner.deps.cluster;
         let (topology, name) = (&cluster.view().topology, peer.role.name());

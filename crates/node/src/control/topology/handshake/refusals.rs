@@ -26,7 +26,7 @@ impl Epochs {
         let Deps { env, cluster, conditions, .. } = &self.inner.deps;
         let (name, checked) = (peer.role.name(), self.hello().check(theirs));
         if checked == Err(Incompatible::PeerTooOld) {
-            // A removed node needs no upgrade, and this reason is its only way to learn that it must stop serving.
+            // If the peer was removed, report that instead: it needs no upgrade, and has no other way to learn that it must stop.
             self.admit(peer, theirs)?;
         }
         let (kind, reason) = match checked {

@@ -30,25 +30,26 @@ use crate::telemetry::counters::Counter;
 
 pub(super) use send::PieceRequest;
 
-/// Transfers that one node receives at once. Each holds two pieces, and the keys of one ingestion.
+/// The maximum number of bulk transfers that a node receives at once. Each keeps two pieces and one ingestion's keys in memory.
 pub(super) const TRANSFERS_MAX: usize = 4;
 
-/// The largest piece: 40 MB/s from one peer at a round trip of 100 ms.
+/// The maximum size of a piece (one reply of a bulk transfer). At a round trip of 100 ms, this allows 40 MB/s per transfer.
 const PIECE_BYTES_MAX: u32 = 4 << 20;
 
 /// The size of the first piece, small enough for a slow link to deliver in time.
 const PIECE_BYTES_FIRST: u32 = 256 << 10;
 
-/// The smallest piece. Requests wait while it is encrypted and sent, for about 0.1 ms.
+/// The minimum size of a piece. Encrypting and sending this much delays client requests by about 0.1 ms.
 const PIECE_BYTES_MIN: u32 = 32 << 10;
 
 /// The target rate while the node serves requests: 25 MB/s. Multiplied by the round-trip time, it gives the piece size.
 const BUSY_BYTES_PER_MICRO: u32 = 25;
 
-/// Pieces grow while they take less than this, far below the timeout of a call.
+/// The piece size doubles if a fetch takes less than this, and is halved otherwise. This is far below the timeout of a call.
 const PIECE_TIME: Duration = Duration::from_millis(800);
 
-/// The memtable size divided by this is the smallest transfer, 256 keys by default. Fewer are not worth a table and a flush.
+/// The memtable size divided by this is the minimum number of keys for a bulk transfer: 256 by default. Fewer keys do not justify
+/// a new SSTable and a flush.
 const MEMTABLE_BYTES_PER_KEY: u64 = 128 << 10;
 
 /// How missing data is fetched.
@@ -95,7 +96,7 @@ impl Initiator {
         mut partitions: Vec<Partition>,
     ) -> Result<bool, RepairError> {
         let (replica, claim) = (&self.local.replica, (peer, Side::Bulk));
-        // An ingestion raises the sequence number by which peers recognize an outdated data directory.
+        // Do not ingest before the peers have checked the directory: a higher sequence number could hide that it is outdated.
         if partitions.is_empty() || replica.standing() == ServingState::Undecided {
             return Ok(false);
         }
@@ -124,7 +125,7 @@ impl Initiator {
         let (replica, ranges) =
             (&self.local.replica, self.lacking_ranges(peer, group, partitions).await?);
         let piece_bytes = PIECE_BYTES_FIRST.min(self.local.piece_bytes_max(self.peers.rtt(peer)));
-        // A dictionary has fragments of any keyspace, so it must stay in its datacenter.
+        // Copy compressed values only within a datacenter, because their dictionary may contain data of any keyspace.
         let is_near = self
             .cluster
             .view()
@@ -234,7 +235,7 @@ impl Initiator {
         mut piece: Piece,
     ) -> Result<RecordIngest, RepairError> {
         let (topology, began) = (self.cluster.view().topology.clone(), self.env.mono());
-        // Small pieces come from a peer that serves requests, and whose log may be on the same device.
+        // Sync after each piece if either node is busy. Small pieces indicate a busy peer, whose log may be on the same device.
         let is_busy =
             self.local.replica.pacer().is_busy(began) || piece.bytes < PIECE_BYTES_FIRST as usize;
         let write = move || {
@@ -274,7 +275,8 @@ impl Initiator {
 }
 
 impl LocalReplica {
-    /// Each piece takes a round trip, so distant peers need large ones. Small ones delay requests less, and fit the CPU's cache.
+    /// The size limit of a piece from a peer with the round-trip time `rtt`. Each piece takes a round trip, so distant peers need
+    /// large ones. Small ones delay requests less, and fit the CPU's cache.
     fn piece_bytes_max(&self, rtt: Option<Duration>) -> u32 {
         let micros = u32::try_from(rtt.unwrap_or_default().as_micros()).unwrap_or(u32::MAX);
         let (rate, least, most) = match self.replica.pacer().step_bytes(self.env.mono()) {
@@ -299,7 +301,8 @@ fn damaged() -> RepairError {
     RepairError::Failed("a piece of a bulk transfer is damaged".to_owned())
 }
 
-/// The leaves to copy, and the peer's keys in them. Leaves that are empty on both sides are included, which keeps ranges long.
+/// Returns the leaves in which the peer has at least twice as many keys, and its number of keys in them. Leaves that are empty on
+/// both sides are included, so that they do not split the ranges to copy.
 fn lacking_leaves(ours: &[u32], theirs: &[u32]) -> (Vec<Leaf>, u64) {
     let lacking = Leaf::all()
         .zip(ours.iter().zip(theirs))

@@ -14,7 +14,7 @@ use crate::healing::repair::state::Responder;
 use crate::runtime::pacer::WorkClass;
 use crate::store::replica::{Replica, ReplicaError, StoredKey};
 
-/// Keys of one read. Their values are requested from the device together.
+/// The maximum number of keys per engine scan. Their values are read from the disk together.
 const PAGE_KEYS: usize = 1_024;
 
 /// The bytes charged per examined key, so that a piece ends even if it skips only keys of other keyspaces.
@@ -26,7 +26,7 @@ pub(in crate::healing::repair) struct PieceRequest {
     pub(crate) ranges: Vec<(Token, Token)>,
     pub(crate) start: Bytes,
     pub(crate) bytes_max: u32,
-    /// Empty, or the request of an `Unpacker`.
+    /// The request of the receiver's `Unpacker` if it wants values compressed as stored; empty if it wants plain records.
     pub(crate) payload: Bytes,
 }
 

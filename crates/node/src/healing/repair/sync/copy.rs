@@ -22,10 +22,10 @@ use crate::healing::repair::{EXCHANGES_MAX, MerkleTreeId, Urgency};
 use crate::runtime::pacer::WorkClass;
 use crate::telemetry::counters::Counter;
 
-/// The trees that share one comparison of roots and one confirmation.
+/// The number of trees per batch. A batch needs one comparison of roots and one confirmation per peer.
 const BATCH_TREES: usize = 16;
 
-/// The time for a confirmation, which syncs the log of a busy disk.
+/// The timeout for a peer to confirm a repair. It must first sync its log, possibly on a busy disk.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One attempt at each unfinished tree. The next poll starts another pass for those that fail.
@@ -51,7 +51,7 @@ impl Pass<'_> {
         let copied: Vec<(&PlacedTree, Runs)> =
             self.repair_majority(self.plan.target, fetched).await;
         let Some(group) = copied.first().map(|(tree, _)| tree.id.sets) else { return };
-        // The writes passed through this node, so it must have kept them until now.
+        // The writes reached the target through this node, so confirm that it has not lost or handed over any meanwhile.
         let partitions: Vec<Partition> = copied.iter().map(|(tree, _)| tree.id.partition).collect();
         let kept: Vec<Partition> =
             self.repair_with(self.syncs.deps.cluster.own(), group, partitions).await;
@@ -62,7 +62,8 @@ impl Pass<'_> {
         }
     }
 
-    /// Repairs `trees` with one owner in `dc` after another. Returns those that have reached a majority, with its nodes.
+    /// Repairs `trees` with one owner in `dc` after another. Returns the trees that were repaired with a majority of their
+    /// owners, each with the nodes that took part.
     async fn repair_majority<'t>(
         &self,
         dc: DcIndex,
@@ -144,7 +145,7 @@ impl Pass<'_> {
                 .repair_soon(peer, MerkleTreeId { sets: group, partition }, Urgency::Paced)
                 .await
             {
-                // If a replica has only missed a purge, the next pass finds no difference.
+                // Leave the partition for the next pass. If a replica had only missed a purge, that pass finds no difference.
                 Ok(repaired) if repaired.has_purged() => {
                     self.blame(peer, "a replica rejects values as purged; if this persists, see `atoll repair restore --help`".to_owned());
                 }

@@ -14,7 +14,7 @@ use crate::healing::repair::MerkleTreeId;
 /// The most syncs that a node remembers.
 const JOBS_MAX: usize = 16;
 
-/// A sync stops copying when it has not been polled for this long: six timeouts of a poll.
+/// A sync stops copying when its client has not polled for this long, which is six times the timeout of a poll.
 const ABANDONED_AFTER: Duration = Duration::from_secs(30);
 
 pub(super) type SharedJob = Arc<Mutex<Job>>;
@@ -23,7 +23,7 @@ pub(super) type SharedJob = Arc<Mutex<Job>>;
 #[derive(Default)]
 pub(super) struct Jobs(Mutex<BTreeMap<(u64, DcIndex), SharedJob>>);
 
-/// One sync at one leader.
+/// The progress of one `atoll repair sync` for the trees that this node leads.
 pub(super) struct Job {
     polled: MonoTime,
     pub(super) is_copying: bool,

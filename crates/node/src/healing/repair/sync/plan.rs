@@ -15,7 +15,7 @@ pub(super) type Runs = BTreeMap<NodeIndex, u64>;
 /// Nodes that block a sync, with the reasons.
 pub(super) type Obstacles = BTreeMap<NodeIndex, String>;
 
-/// A sync to one target, as of one poll.
+/// The inputs for syncing one target datacenter: the cluster view and the nodes that were ready at the client's latest poll.
 pub(super) struct Plan {
     pub(super) view: Arc<View>,
     pub(super) source: DcIndex,
@@ -65,8 +65,8 @@ impl Plan {
         owners.into_iter().find(|node| self.ready.contains_key(node))
     }
 
-    /// Whether those of `nodes` that are still ready in the same run are a majority in `dc`. As in a get, the two nodes of a handover
-    /// count as one, and only together.
+    /// Whether `nodes` are a majority of the tree's owners in `dc`. A node counts only if it is still ready and has not restarted
+    /// or lost records. As in a get, the old and new owner of a moving replica count as one, and only if both are included.
     pub(super) fn is_majority(&self, tree: &PlacedTree, dc: DcIndex, nodes: &Runs) -> bool {
         let has = |node: NodeIndex| {
             nodes.get(&node).is_some_and(|run| self.ready.get(&node) == Some(run))

@@ -24,7 +24,7 @@ pub(super) struct Probe {
 #[derive(Serialize, Deserialize)]
 pub(super) struct Ready {
     pub(super) run: u64,
-    /// Its `View::sets_digest`.
+    /// The replying node's `View::sets_digest`, by which the caller checks that both nodes have the same keyspaces.
     pub(super) keyspaces: u64,
     /// The repaired partitions that are durable, and have not been handed over.
     pub(super) confirmed: Vec<Partition>,

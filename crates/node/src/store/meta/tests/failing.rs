@@ -15,7 +15,7 @@ use rustix::io::Errno;
 
 use super::super::{Meta, MetaError};
 
-/// More calls than any change makes.
+/// An upper bound on the number of file operations in one metadata update.
 pub(crate) const CALLS_MAX: usize = 200;
 
 /// A file in memory.
@@ -48,7 +48,7 @@ pub(crate) enum PartialEffect {
     Nothing,
     Half,
     All,
-    /// Nothing, and no later call succeeds.
+    /// The call has no effect, and all later calls fail too.
     Lasting,
 }
 
@@ -152,7 +152,7 @@ fn keyspaces() -> (KeyspaceMap, KeyspaceMap) {
     let topology = file.check(Addresses::Optional).unwrap();
     let before = KeyspaceMap::new(&topology);
     let mut after = before.clone();
-    // Several pages.
+    // Add enough keyspaces for the update to span several database pages.
     for id in 2..200 {
         let name = format!("carts-{id}").parse().unwrap();
         let keyspace = Keyspace { id: KeyspaceId(id), name, ..Keyspace::default_for(&topology) };
@@ -166,7 +166,7 @@ fn reopened(bytes: &[u8]) -> KeyspaceMap {
     File::holding(bytes).open().unwrap().keyspaces().unwrap().unwrap()
 }
 
-/// Changes the keyspaces while one call fails; false once the change makes fewer calls.
+/// Updates the keyspaces while one file operation fails. Returns false if the update ended before reaching that operation.
 fn change_with(base: &[u8], failing: Failing, maps: &(KeyspaceMap, KeyspaceMap)) -> bool {
     let (before, after) = maps;
     let file = File::holding(base);

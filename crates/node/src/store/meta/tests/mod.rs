@@ -43,7 +43,7 @@ fn the_incarnation_is_reused_only_after_a_clean_stop() {
     assert!(marker_is_spent.minted.is_empty());
 }
 
-/// If the commit that removed the marker is damaged, redb rolls back to the previous one.
+/// An outdated clean marker can reappear: if the commit that removed it is damaged, redb rolls back to the previous commit.
 #[test]
 fn a_clean_marker_from_before_the_last_write_is_not_believed() {
     let folder = TempDir::new().unwrap();
@@ -57,7 +57,8 @@ fn a_clean_marker_from_before_the_last_write_is_not_believed() {
     );
 }
 
-/// A clean shutdown leaves no log to tear, so the sequence number matches only because later writes were lost.
+/// A torn log shows that the last shutdown was not clean. The marker must be ignored, because its sequence number could match
+/// only through the loss of later writes.
 #[test]
 fn a_clean_marker_is_not_believed_where_the_log_is_torn() {
     let folder = TempDir::new().unwrap();

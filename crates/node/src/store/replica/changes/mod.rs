@@ -24,7 +24,7 @@ const BYTES_MAX: usize = 768 * 1_024;
 /// Up to this many records are read without a thread switch if they are in memory.
 const INLINE_KEYS_MAX: usize = 64;
 
-/// The indexed keys that are looked up for each requested one, as in a page of the engine.
+/// How many keys of the key index a listing may look up for each key that was requested. The engine limits its pages likewise.
 const LOOKUPS_PER_KEY: usize = 16;
 
 /// Changed keys, in order.
@@ -32,7 +32,8 @@ const LOOKUPS_PER_KEY: usize = 16;
 pub(crate) struct ChangedKeys {
     pub(crate) entries: Vec<(Bytes, Revision)>,
     pub(crate) next: Option<Bytes>,
-    /// Keys of other keyspaces are not counted, because the client may have no right to know of them.
+    /// The number of keys examined. Keys of other keyspaces are not counted, because the client may have no right to know of
+    /// them.
     pub(crate) examined: u64,
 }
 
@@ -123,7 +124,8 @@ impl Replica {
         self.on_list_thread(deadline, look_up).await
     }
 
-    /// The records of the first stored keys; `None` for one that is absent or may not fit in a frame.
+    /// Reads the records of `keys` in order until a size limit is reached, so the result may be shorter than `keys`. An entry is
+    /// `None` if the record is absent or may not fit in a frame.
     pub(crate) async fn first_records(
         &self,
         keys: Vec<Bytes>,
@@ -143,7 +145,8 @@ impl Replica {
         self.on_list_thread(deadline, read).await
     }
 
-    /// When a long poll that may `wait` from `now` ends: up to a second early, together with others.
+    /// Returns the timeout of a long poll that starts at `now` and may last for `wait`. It is up to a second early, so that
+    /// several polls end together.
     pub(crate) fn poll_timeout(&self, now: MonoTime, wait: Duration) -> MonoTime {
         self.inner.watchers.timeout(now, wait)
     }

@@ -1,4 +1,4 @@
-//! Lists and waits, through the ring of recent keys and without it.
+//! Tests listing and waiting for changed keys, with and without the engine's ring buffer of recently written keys.
 
 use std::time::Duration;
 
@@ -109,7 +109,8 @@ async fn a_wait_ends_on_a_matching_write_an_ingestion_or_its_replacement() {
     bench.replica.wait_for_change(selection("user/"), 0, 4, 0, deadline(&bench)).await.unwrap();
 }
 
-/// A listing caches the key's join, and the next one starts from it.
+/// A listing caches the merged record of a key, and the next listing merges newer writes into it. No sibling may be lost that
+/// way.
 #[tokio::test]
 async fn consecutive_listings_keep_all_siblings() {
     let bench = Bench::new();
@@ -119,7 +120,7 @@ async fn consecutive_listings_keep_all_siblings() {
         other.replica.begin_incarnation(Incarnation(writer));
         let written = other.write(&key("k"), CellBody::Value("v".into()), blind(&key("k"))).await;
         expected.join(&Record::decode(written.bytes.clone()).unwrap());
-        // Every other record covers all earlier ones.
+        // Alternate between sending a record with all siblings so far and a record with only the new one.
         let sent = if writer % 2 == 0 { expected.encode() } else { written.bytes };
         let since = bench.replica.sequence();
         bench.replica.apply(key("k"), sent).await.unwrap();

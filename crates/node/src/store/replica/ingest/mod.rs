@@ -35,7 +35,7 @@ struct Contents {
     records: u64,
     sizes: Vec<RecordSize>,
     places: BTreeSet<(KeyspaceId, Partition)>,
-    /// For each leaf: one of its tokens, and when its first record is dead.
+    /// For each Merkle leaf written: one of its tokens, and the earliest time at which it holds a tombstone or an expired value.
     leaves: BTreeMap<(Partition, Leaf), (Token, WallTime)>,
     /// The leaves in which a keyspace has tombstones or TTLs.
     purgeable: BTreeSet<(KeyspaceId, Partition, Leaf)>,
@@ -93,7 +93,7 @@ impl Replica {
         }
     }
 
-    /// The size of a memtable, to which transfers are scaled.
+    /// The maximum size of a memtable. Bulk transfers derive their own size limits from it.
     pub(crate) fn memtable_bytes(&self) -> u64 {
         self.inner.engine.options().memtable_bytes_max
     }
@@ -174,7 +174,7 @@ impl Inner {
 
     fn ingest_failed(&self, error: &atoll_storage::Error) -> ReplicaError {
         if error.may_have_applied() {
-            // The engine is poisoned, as after a failed write.
+            // The state on disk is unknown, so the engine is unusable until it is reopened. Stop the node.
             self.env.exit(&format!("storage failed: {error}"));
         }
         self.read_error(error)

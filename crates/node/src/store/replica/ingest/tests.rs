@@ -53,7 +53,7 @@ async fn a_commit_waits_for_the_stripes() {
     let busy = bench.replica.pause_stripes().await.unwrap();
     bench.begin_put("a", key.clone(), &steps);
     let mut commit = Box::pin(bench.replica.commit_ingest(ingest));
-    // Correct code passes however long this takes.
+    // The commit must stay blocked while a stripe is busy, so a slow machine cannot make this assertion fail.
     assert!(tokio::time::timeout(Duration::from_millis(500), &mut commit).await.is_err());
     assert!(events.is_empty(), "a paused stripe mints nothing");
     drop(busy);

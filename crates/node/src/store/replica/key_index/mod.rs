@@ -31,7 +31,7 @@ const BYTES_MAX: usize = 4 * KEYSPACE_BYTES_MAX;
 /// The memory overhead of an entry, excluding its key.
 const ENTRY_BYTES: usize = 80;
 
-/// Key bytes in one step of the startup pass: a few milliseconds.
+/// The bytes of keys that one step of the startup scan reads. A step of this size takes a few milliseconds.
 const PAGE_BYTES: usize = 256 << 10;
 
 pub(super) struct KeyIndex {
@@ -43,12 +43,12 @@ pub(super) struct KeyIndex {
 struct PartitionKeys {
     /// Whether the startup pass has read all of the partition.
     is_complete: bool,
-    /// The keys and their memory; `None` for a keyspace that is too large.
+    /// Each keyspace's keys and the bytes of memory that they use; `None` for a keyspace that is too large to index.
     keyspaces: BTreeMap<KeyspaceId, Option<(BTreeSet<Bytes>, usize)>>,
     bytes: usize,
 }
 
-/// The startup pass. It also samples the sizes of the records (`sizes.rs`).
+/// The worker that indexes the stored keys after startup. It also samples the sizes of the records (`sizes.rs`).
 pub(crate) struct KeyIndexer {
     replica: Replica,
     /// The first partition that is not finished, and the last key that was read.
@@ -132,8 +132,9 @@ impl KeyIndex {
         (found, None)
     }
 
-    /// The first and last of the next partitions in `from..=to` that one read covers: a single one whose [keys](Self::keys) are
-    /// indexed, or adjacent ones to scan. `None` if none of them has a key of `keyspace`.
+    /// Plans the next read of `keyspace` in `from..=to`, and returns its first and last partition. A read covers either one
+    /// partition whose [keys](Self::keys) are indexed, or adjacent partitions that must be scanned. Returns `None` if no
+    /// partition in the range has a key of `keyspace`.
     pub(super) fn next_read(
         &self,
         keyspace: KeyspaceId,
@@ -164,7 +165,7 @@ impl PartitionKeys {
         !self.is_usable() || self.keyspaces.contains_key(&keyspace)
     }
 
-    /// Whether all keys of `keyspace` are known, and there are others to skip.
+    /// Whether the index is better than a scan: it has all keys of `keyspace`, and the partition also holds other keyspaces.
     fn skips_others(&self, keyspace: KeyspaceId) -> bool {
         self.is_usable()
             && self.keyspaces.keys().any(|other| *other != keyspace)
@@ -207,7 +208,7 @@ impl Worker for KeyIndexer {
         let (replica, (first, after), env) =
             (self.replica.clone(), self.position.clone(), &self.replica.inner.env);
         let began = env.mono();
-        // Not at low priority, because writes wait for the lock of the samples.
+        // This runs at normal priority, because it locks the size samples, and writes wait for that lock.
         // A damaged partition stays without an index, and the scrub reports it.
         self.position = env
             .blocking(move || replica.index_page(first, after.as_deref()))

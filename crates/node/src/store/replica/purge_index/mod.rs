@@ -48,14 +48,14 @@ pub(crate) struct PurgeIndex {
 #[derive(Default)]
 struct PartitionIndex {
     known: LeafSet,
-    /// A keyspace that is absent has no tombstone or TTL in the known leaves.
+    /// The index of each keyspace. A keyspace without an entry has no tombstone or TTL in the `known` leaves.
     keyspaces: BTreeMap<KeyspaceId, Listing>,
 }
 
 #[derive(Default)]
 struct Listing {
     unlisted: LeafSet,
-    /// The due time of each stored key.
+    /// For each stored key, the earliest time at which it holds a tombstone or an expired value.
     keys: BTreeMap<(Leaf, Bytes), WallTime>,
 }
 
@@ -64,14 +64,15 @@ struct Listing {
 struct Candidates {
     unknown: LeafSet,
     unlisted: BTreeMap<KeyspaceId, LeafSet>,
-    /// The due keys of listed leaves.
+    /// The indexed keys that may have a tombstone or an expired value by now. They can be read without a scan.
     keys: Vec<Bytes>,
-    /// When the next of the other keys is due.
+    /// For each leaf, the earliest expiry among the indexed keys that are not due yet.
     later: BTreeMap<Leaf, WallTime>,
 }
 
 impl Inner {
-    /// Records a write with a tombstone or a TTL. The mark comes last, so that a count that it triggers finds the key.
+    /// Records a write with a tombstone or a TTL. The key is indexed before its leaf is marked as due, so that a purge that sees
+    /// the mark also finds the key.
     pub(super) fn note_dead_from(&self, key: &StoredKey, at: WallTime) {
         self.purge_index.note(key.as_bytes(), at);
         self.deletions.note(key.token(), at);
@@ -98,7 +99,7 @@ impl PurgeIndex {
         if listing.unlisted.contains(leaf) {
             return;
         }
-        // The copy does not keep the buffer of a message alive.
+        // Copy the key, so that the index does not keep the whole buffer of a network message alive.
         let entry: (Leaf, Bytes) = (leaf, Bytes::copy_from_slice(key));
         let reserve: usize = if listing.keys.len() < FEW_KEYS { 0 } else { self.bytes_max / 4 };
         if let Some(due) = listing.keys.get_mut(&entry) {
@@ -139,7 +140,8 @@ impl PurgeIndex {
         })
     }
 
-    /// Removes and returns what is due at `now`. The caller must note the records that it finds, or else [forget](Self::forget) `run`.
+    /// Removes and returns the entries in the leaves `run` that are due at `now`. The caller must pass the records that it then
+    /// reads to `note`, or call [forget](Self::forget) if reading fails.
     fn take(
         &self,
         partition: Partition,
@@ -183,7 +185,7 @@ impl PurgeIndex {
         taken
     }
 
-    /// Makes the leaves of `run` unknown.
+    /// Marks the leaves in `run` as not indexed, so that the next purge scans them.
     fn forget(&self, partition: Partition, run: &RangeInclusive<Leaf>) {
         if let Some(mut part) = self.part(partition) {
             leaves_of(run).for_each(|leaf| part.known.remove(leaf));

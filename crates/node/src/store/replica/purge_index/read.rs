@@ -18,10 +18,10 @@ use super::super::{Inner, Replica, ReplicaError, StoredKey, deletions};
 use super::{Candidates, PurgeIndex, leaves_of};
 use crate::runtime::pacer::WorkClass;
 
-/// The work between two pauses: a few milliseconds.
+/// How much is read between two pauses. A page of this size takes a few milliseconds.
 const PAGE: ScanLimit = ScanLimit { entries_max: 1_024, bytes_max: 256 * 1_024 };
 
-/// The reads that remain.
+/// The range scans and key lookups that a call of `visit_dead` has yet to perform.
 struct Reader {
     inner: Arc<Inner>,
     keyspaces: Arc<BTreeSet<KeyspaceId>>,
@@ -35,8 +35,9 @@ impl Replica {
         &self.inner.purge_index
     }
 
-    /// Visits every record of `keyspaces` in `run` that has a dead cell at `now`, and possibly others, in no particular order. Marks
-    /// the leaves for the expiries of the records that it does not visit. It must not be cancelled while the node runs.
+    /// Visits every record of `keyspaces` in the leaves `run` that has a tombstone or an expired value at `now`, and possibly
+    /// others, in no particular order. For records that expire later and are not visited, it schedules their leaves to be checked
+    /// again. It must not be cancelled while the node runs.
     pub(crate) async fn visit_dead(
         &self,
         partition: Partition,
@@ -114,7 +115,7 @@ impl Reader {
             let Some((keyspace, partition, leaf)) = index.locate(key) else { return false };
             let is_selected: bool = self.keyspaces.contains(&keyspace);
             if !is_selected && self.candidates.unknown.contains(leaf) {
-                // The leaf becomes known although this record is not read.
+                // This record is skipped, so mark its keyspace as still needing a scan of this leaf.
                 index.unlist(keyspace, partition, leaf);
             }
             is_selected && self.candidates.needs_scan(keyspace, leaf)

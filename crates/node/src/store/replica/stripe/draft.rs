@@ -33,11 +33,11 @@ pub(in crate::store::replica) enum Job {
     },
     /// A record from another node.
     Apply { key: StoredKey, record: Bytes, admission: Admission, then: Then },
-    /// An offer of this node for a serial key.
+    /// A Paxos offer (prepare or accept) that this node makes for a serial key.
     Offer { key: StoredKey, job: OfferJob },
     /// A vote on a record of a serial key.
     Vote { key: StoredKey, job: VoteJob },
-    /// The last counter minted in a partition, once it is durable.
+    /// Asks for the last counter minted in a partition. The reply is sent once all writes up to that counter are durable.
     Cut { partition: Partition, cut: oneshot::Sender<u64> },
     /// Removes cells that the frontier covers from a record.
     Purge {
@@ -93,7 +93,7 @@ impl Job {
             | Self::Offer { key, .. }
             | Self::Vote { key, .. } => key.partition(partitions),
             Self::Cut { partition, .. } => *partition,
-            // These jobs go to every stripe.
+            // These jobs are sent directly to every stripe, so the partition is only a placeholder.
             Self::Pause { .. } | Self::Retry { .. } => Partition(0),
         }
     }
@@ -151,7 +151,7 @@ impl Draft {
         }
     }
 
-    /// Lowers the purpose of the batch to `purpose`.
+    /// Lowers the batch's priority for disk space to `purpose`, unless it is already lower.
     pub(super) fn limit_purpose(&mut self, purpose: Purpose) {
         self.purpose = Some(self.purpose.map_or(purpose, |lowest| lowest.min(purpose)));
     }
@@ -191,9 +191,9 @@ fn dead_from((key, write): (&StoredKey, &Write)) -> Option<(StoredKey, WallTime)
 /// The checks applied to a record from another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::store::replica) enum Admission {
-    /// The purge frontier.
+    /// Writes that were already purged, according to the purge frontier, are removed from the record.
     Frontier,
-    /// The purge frontier, and a deadline: the record is refused from this time on.
+    /// Like `Frontier`, but the whole record is refused once the local clock has reached this time.
     Before(WallTime),
     /// No checks. Used only on an operator's command.
     Unchecked,

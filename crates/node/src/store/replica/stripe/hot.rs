@@ -5,13 +5,14 @@
 
 use super::super::StoredKey;
 
-/// Blind applies of one key after which it is read and written whole.
+/// After this many blind applies (merge operands written without a read), a key's record is read, merged and written whole.
 const BLIND_APPLIES_MAX: u32 = 16;
 
-/// Slots of 8 bytes.
+/// The size of the hash table in which a stripe counts writes per key. A slot takes 8 bytes, so the table takes 32 KiB.
 const SLOTS: usize = 4_096;
 
-/// Each slot holds a tag (further bits of the key's hash) and the key's number of blind applies.
+/// A hash table of write counts. Each slot holds 32 bits of a key's hash, which identify the key, and the number of merge
+/// operands written for it.
 pub(super) struct HotKeys(Box<[(u32, u32)]>);
 
 impl HotKeys {
@@ -19,7 +20,7 @@ impl HotKeys {
         Self(vec![(0, 0); SLOTS].into())
     }
 
-    /// Counts a blind apply. Returns true if the record should now be read and rewritten whole.
+    /// Counts a write of `key` as a merge operand. Returns true if the record should now be read and rewritten whole.
     pub(super) fn count(&mut self, key: &StoredKey) -> bool {
         let count = self.count_of(key);
         *count = (*count + 1) % BLIND_APPLIES_MAX;

@@ -60,7 +60,7 @@ pub use draft::Applied;
 pub(super) use draft::{Admission, Forget, Job, Resume, Then};
 pub(super) use serial::{OfferJob, Sender, VoteJob};
 
-/// Jobs in one batch: 256 records of 10 KiB are 2.5 MiB of log, a few milliseconds of disk.
+/// The maximum number of jobs in a batch. With 10 KiB records that is 2.5 MiB of log, which takes a few milliseconds to write.
 pub(super) const BATCH_JOBS_MAX: usize = 256;
 
 /// The size at which a batch is closed. The last job may add a record of [`PAYLOAD_BYTES_MAX`], which is the engine's limit for a
@@ -133,7 +133,7 @@ struct Stripe {
     rounds: RoundCache,
     /// Records that were minted and sent to peers, but that the engine refused.
     unwritten: BTreeMap<StoredKey, Record>,
-    /// When each partition was last cut for a purge round.
+    /// When a purge round last asked for each partition's counter (`Job::Cut`).
     cuts: BTreeMap<Partition, WallTime>,
     /// Records read from disk for the current batch.
     fetched: Fetched,
@@ -181,7 +181,7 @@ impl Stripe {
                 }
             }
             Job::Apply { key, record, admission, then } => {
-                // Checked in the stripe, so that the check is ordered with respect to purge cuts (`healing/purge`).
+                // The stripe checks the expiry, so that the check cannot race with the `Job::Cut` of a purge (`healing/purge`).
                 let is_late =
                     matches!(admission, Admission::Before(at) if self.inner.env.wall() >= at);
                 if is_late && !seeded_bug(Mutant::ExtendedTooLate) {
@@ -343,7 +343,7 @@ impl Stripe {
                 // Fall back to a merge operand, which needs no read and repairs the key.
                 Err(ReplicaError::Damaged(_)) => {}
                 Err(ReplicaError::NotInMemory) => {
-                    // Keep the key hot for the retry after the fetch.
+                    // The job is retried after a disk read. Make sure that the retry also rewrites the whole record.
                     self.hot_keys.keep_hot(&key);
                     return Err(ReplicaError::NotInMemory);
                 }

@@ -24,9 +24,9 @@ impl Stripe {
         draft.waiters.push(Waiter::Cut(partition, cut));
     }
 
-    /// Answers a cut, whose batch was written.
+    /// Replies to a `Job::Cut` with the partition's last minted counter. Called after the job's batch was written.
     pub(super) fn answer_cut(&self, partition: Partition, cut: oneshot::Sender<u64>) {
-        // Defer the reply to the cut until all minted records are on disk, because the cut would cover them.
+        // The reply promises that all minted records are on disk. If some are not, drop the sender, so that the request fails.
         if self.unwritten.is_empty() {
             let minted = self.inner.current.read().minted_in(partition).unwrap_or(0);
             let _ = cut.send(minted);
@@ -86,7 +86,7 @@ impl Stripe {
         }
         let own = match self.current(draft, key, incoming.conflict()) {
             Ok(own) => own,
-            // A damaged record is repaired from other replicas, which hold nothing that is stale.
+            // Accept the whole record: it repairs the damaged local one, and the other replicas hold no superseded writes.
             Err(ReplicaError::Damaged(_)) => return Ok(Applied::Joined),
             Err(error) => return Err(error),
         };

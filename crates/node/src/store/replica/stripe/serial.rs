@@ -18,7 +18,7 @@ use super::super::{Ballot, MintError, Minted, Minter, ReplicaError, StoredKey};
 use super::space::DISK_FULL;
 use super::{Applied, Draft, Image, Job, NotMinted, Stripe, Waiter, Write, delta_base};
 
-/// The next offer of a proposal of this node.
+/// A job that creates and stores the next Paxos offer (prepare or accept) of one of this node's proposals.
 pub(in crate::store::replica) struct OfferJob {
     pub(in crate::store::replica) proposal: Arc<Mutex<Proposal>>,
     pub(in crate::store::replica) deadline: MonoTime,
@@ -101,7 +101,7 @@ impl Stripe {
         };
         let (floor, purged) = self.inner.frontiers.term_floor(key, self.inner.partitions);
         let own = Proposer { stored: &stored, now: self.inner.env.wall(), dot, floor, purged };
-        // The proposal tells its driver why it has no offer.
+        // `Expired` is only a placeholder: the coordinator learns from the proposal itself why there is no offer.
         let record = proposal.offer(own).ok_or(MintError::Expired)?;
         let bytes = record.encode();
         draft.minted.insert(key.clone());
@@ -145,7 +145,8 @@ impl Stripe {
         Ok((vote, if is_wanted { stored.encode() } else { Bytes::new() }))
     }
 
-    /// A placeholder for the stored record, if its round is cached and `offer` replaces it. Its value is then irrelevant.
+    /// Returns a placeholder for the stored record if the cache shows that `offer` has a later round. This saves a read: the
+    /// stored value is about to be replaced, so only its round matters.
     fn superseded(&self, draft: &Draft, key: &StoredKey, offer: &Record) -> Option<Record> {
         let round = self.rounds.get(key)?;
         let is_current = !draft.writes.contains_key(key) && !self.unwritten.contains_key(key);

@@ -41,13 +41,13 @@ impl Stripe {
     pub(super) fn purpose_of(&self, key: &StoredKey, record: &Record) -> Purpose {
         let newest = record.cells().map(|(_, cell)| cell).max_by_key(|cell| cell.timestamp);
         let Some(newest) = newest else {
-            // The delete of a serial key may need a promise first.
+            // A serial record without cells is a Paxos promise. A delete may need one first, so it is allowed on a full disk.
             return if record.is_serial() { Purpose::Tombstone } else { Purpose::Store };
         };
         if newest.body.is_deletion() {
             return Purpose::Tombstone;
         }
-        // A purge round ends only when this replica has every write from before its cut.
+        // Writes from before the start of a purge round get priority, because the round cannot end until this replica has them.
         let cut = self.cuts.get(&key.partition(self.inner.partitions));
         match cut {
             Some(cut) if newest.timestamp <= Timestamp(cut.as_micros()) => Purpose::CatchUp,

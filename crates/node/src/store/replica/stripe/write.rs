@@ -17,7 +17,7 @@ use super::super::{ReplicaError, StoredKey, WriteOutcome};
 use super::{Draft, Overlap, Stripe, Waiter, Write};
 use crate::mutants::{Mutant, seeded_bug};
 
-/// Shorter pauses are added up: the timer ticks once a millisecond.
+/// The shortest throttling delay that a stripe sleeps for. Shorter delays accumulate, because the timer ticks once a millisecond.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 
 /// The maximum delay after one batch: a put behind a few batches still meets the default deadline of a second.
@@ -42,7 +42,7 @@ impl Stripe {
             Ok(Err(batch)) => {
                 match self.mint_during(overlap, &tokens, committer.write(batch)).await {
                     Some(result) => result,
-                    // The committer ends after its last stripe, unless the node is torn down around both.
+                    // The committer is gone. It outlives its stripes, so this happens only when the node is torn down.
                     None => return,
                 }
             }
@@ -130,7 +130,7 @@ impl Stripe {
             if image.record().is_serial() {
                 self.rounds.on_write(&key, is_whole.then(|| image.record()));
             }
-            // Gets count stored serial records as votes, so copies are synced too.
+            // A get counts any stored serial record as a Paxos vote, so even one copied from another replica must be synced.
             if image.record().is_serial() && !seeded_bug(Mutant::VoteBeforeSync) {
                 batch.require_sync();
             }
@@ -144,7 +144,7 @@ impl Stripe {
             } else {
                 image.merge_in(&mut batch, key.as_bytes());
             }
-            // An operand from another node does not include the unwritten record.
+            // Report only writes that include the locally minted cells. A merge operand from another node does not.
             if minted.contains(&key) || (is_whole && self.unwritten.contains_key(&key)) {
                 shipped.push((key, image.into_record()));
             }

@@ -34,7 +34,8 @@ impl Overlap {
 }
 
 impl Stripe {
-    /// Waits for `write`, which has the tokens `written`, and meanwhile takes up to one batch of jobs.
+    /// Waits for `write`, and meanwhile dequeues up to one batch of jobs. `written` lists the tokens that are being written; puts
+    /// to other tokens are minted right away if `overlap` allows it.
     pub(super) async fn mint_during<T>(
         &mut self,
         overlap: Overlap,

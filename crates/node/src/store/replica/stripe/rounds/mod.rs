@@ -14,13 +14,13 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::super::StoredKey;
 use crate::mutants::{Mutant, seeded_bug};
 
-/// Slots for all stripes of a node, of 48 bytes each: 12 MiB.
+/// The maximum number of cache slots over all stripes of a node. At 48 bytes per slot they take 12 MiB.
 const NODE_SLOTS_MAX: usize = 1 << 18;
 
-/// Slots of a stripe after its first serial write, of 48 bytes each: 3 KiB.
+/// The number of cache slots that a stripe allocates at its first serial write. At 48 bytes per slot they take 3 KiB.
 const SLOTS_MIN: usize = 64;
 
-/// A 128-bit hash, as for the comparison of records.
+/// Identifies a key in the cache. Like the comparison of records, the cache relies on 128-bit hashes not colliding.
 type KeyHash = [u8; 16];
 
 pub(super) struct RoundCache {
@@ -30,7 +30,7 @@ pub(super) struct RoundCache {
 }
 
 impl RoundCache {
-    /// The cache for one of `stripes`.
+    /// Creates the cache of one stripe. The node's slots are divided among `stripes` such caches.
     pub(super) fn new(stripes: usize) -> Self {
         Self { slots: Vec::new(), used: 0, slots_max: NODE_SLOTS_MAX / stripes.next_power_of_two() }
     }
@@ -41,7 +41,7 @@ impl RoundCache {
         (cached == hash).then_some(round)
     }
 
-    /// Notes a write of a serial key. `whole` is its record if that replaces the stored one.
+    /// Updates the cache after a write of a serial key. `whole` is the new record, or `None` if only a merge operand was written.
     pub(super) fn on_write(&mut self, key: &StoredKey, whole: Option<&Record>) {
         if self.used * 2 >= self.slots.len() && self.slots.len() < self.slots_max {
             let larger = vec![None; (self.slots.len() * 2).max(SLOTS_MIN)];

@@ -18,7 +18,7 @@ fn accept(time: u64, counter: u64) -> Record {
     Record::proposing(RoundId { term: term(time), counter }, cell, [])
 }
 
-/// Queues the vote before it is awaited.
+/// Asks the replica to vote on `offer`. The job is queued immediately, not when the returned future is first polled.
 fn vote(bench: &Bench, offer: &Record) -> impl Future<Output = Vote> + use<> {
     let (sender, ballot) = oneshot::channel();
     bench.replica.vote_then(key("k"), offer.encode(), |voted| drop(sender.send(voted)));
@@ -52,7 +52,7 @@ async fn only_a_later_round_is_accepted_without_a_read() {
     let hits = || bench.replica.inner.engine.statistics().cache.values.hits;
     vote(&bench, &accept(1, 1)).await;
     for (counter, reads) in [(3, 0), (2, 1), (3, 1)] {
-        // Fills the row cache, whose hits count the reads.
+        // Load the record into the row cache, so that each later read shows up as a cache hit.
         stored();
         let before = hits();
         assert_eq!(vote(&bench, &accept(1, counter)).await, Vote::Granted);
