@@ -108,6 +108,9 @@ const FINALIZATION_SECTION: u16 = 13 | CRITICAL;
 const TABLES_SECTION: u16 = 14 | CRITICAL;
 const SHARES_SECTION: u16 = 16 | CRITICAL;
 
+/// The first byte of a topology difference, which [`Release::Eighth`] added. An empty update means that nothing has changed.
+const DIFFERENCE: u8 = 0xff;
+
 /// The size of a topology document's version and checksum.
 const DOCUMENT_HEADER_BYTES: usize = 9;
 
@@ -260,6 +263,7 @@ fn of_request(request: &PeerRequest, payload: &[u8]) -> Release {
 fn of_reply(reply: &PeerReply, payload: &[u8]) -> Release {
     variant(reply, PEER_REPLIES).max(match reply {
         PeerReply::Record => of_record(payload),
+        PeerReply::Topology if matches!(payload, [] | [DIFFERENCE, ..]) => Release::Eighth,
         PeerReply::Topology => of_document(payload),
         PeerReply::Keyspaces(keyspaces) => of_keyspaces(keyspaces),
         PeerReply::Tree(reply) => variant(reply, REPAIR_REPLIES),

@@ -94,3 +94,9 @@ fn the_hello_is_a_probe_but_each_cluster_version_needs_its_release() {
         assert_eq!(of_document(&document), release);
     }
 }
+
+#[test]
+fn a_topology_difference_needs_the_eighth_release() {
+    assert_eq!(required_by(&frame(&PeerReply::Topology, &[])), Release::Eighth);
+    assert_eq!(required_by(&frame(&PeerReply::Topology, &[DIFFERENCE, 0])), Release::Eighth);
+}
