@@ -37,6 +37,20 @@ impl Peers {
         progress
     }
 
+    /// The progress of `peer` as the relay of a put. A copy that a client waits for is in transit only on the current link: the
+    /// peer may have dropped a replaced link, while it answers probes on the new one. Such a copy is sent again unless it is
+    /// acknowledged soon.
+    pub(crate) fn relay_progress(&self, peer: NodeIndex, class: Class) -> PeerProgress {
+        let mut progress = self.progress(peer, class);
+        if class == Class::Request
+            && let Some(id) = self.newest_link(peer)
+        {
+            progress.undelivered_since =
+                self.wan.path_to(peer).and_then(|path| path.undelivered_on(id, class));
+        }
+        progress
+    }
+
     /// Whether `peer` has been silent since it was probed. Another node is then a better relay.
     pub(crate) fn is_doubted(&self, peer: NodeIndex) -> bool {
         let probed = self.slots[peer].probes.lock().progress.probed_since;

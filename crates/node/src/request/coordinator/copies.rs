@@ -64,7 +64,8 @@ impl RunningPut {
     /// Reports the transmission progress of the copies to the machine.
     pub(super) fn observe_copies(&self, run: &mut Run<PutOperation>) {
         let inner = &self.coordinator.inner;
-        run.machine.observe(inner.env.mono(), |node, class| inner.peers.progress(node, class));
+        run.machine
+            .observe(inner.env.mono(), |node, class| inner.peers.relay_progress(node, class));
         self.probe_relays(run);
     }
 

@@ -195,6 +195,15 @@ impl WanPath {
         state.connections_of(peer).filter_map(|id| state.path.undelivered_since(id, class)).min()
     }
 
+    /// Like `undelivered_since`, for one connection.
+    pub(in crate::cluster::net) fn undelivered_on(
+        &self,
+        id: LinkId,
+        class: Class,
+    ) -> Option<MonoTime> {
+        self.state.lock().path.undelivered_since(id.0, class)
+    }
+
     pub(in crate::cluster::net) fn bulk_progress(&self, id: LinkId) -> Option<MonoTime> {
         self.state.lock().path.bulk_progress(self.env.mono(), id.0)
     }
