@@ -77,7 +77,7 @@ impl Handoff {
         self.dc_of(node).is_some_and(|dc| dc != self.inner.cluster.own_dc())
     }
 
-    fn dc_of(&self, node: NodeIndex) -> Option<DcIndex> {
+    pub(super) fn dc_of(&self, node: NodeIndex) -> Option<DcIndex> {
         Some(self.inner.cluster.view().topology.node(node)?.dc)
     }
 }

@@ -25,6 +25,9 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for a relay, which first waits for its own targets.
 const RELAY_TIMEOUT: Duration = Duration::from_secs(12);
 
+/// The lowest rate at which a detour is expected to forward records.
+const DETOUR_BYTES_PER_SECOND_MIN: u64 = 8 * 1_024;
+
 /// The maximum number of records in one message. The receiver needs a millisecond or two of CPU time for this many.
 const DELIVERED_AT_ONCE: usize = 64;
 
@@ -75,8 +78,9 @@ impl Handoff {
             keys: records.iter().map(|(key, _)| key.clone()).collect(),
             digests: records.iter().map(digest).collect(),
         };
+        let bytes: usize = records.iter().map(|(_, record)| record.len()).sum();
         let Some((HandoffReply::Wanted { lacks, coming, .. }, stored)) =
-            self.ask(route, offer, Bytes::new()).await
+            self.ask(route, offer, Bytes::new(), self.timeout_for(route, bytes)).await
         else {
             return vec![Shipped::Failed; records.len()];
         };
@@ -125,14 +129,27 @@ impl Handoff {
     async fn deliver(&self, route: &Route, records: &mut [(&Keyed, &mut Shipped)]) -> bool {
         let mut batch = RecordBatch::default();
         records.iter().for_each(|((key, record), _)| batch.add(key.clone(), record));
+        let timeout = self.timeout_for(route, batch.payload.len());
         let request = HandoffRequest::Deliver { keys: batch.keys, lengths: batch.lengths };
         let Some((HandoffReply::Held { .. }, stored)) =
-            self.ask(route, request, batch.payload.into()).await
+            self.ask(route, request, batch.payload.into(), timeout).await
         else {
             return false;
         };
         records.iter_mut().for_each(|(_, result)| **result = Shipped::Stored(stored.clone()));
         true
+    }
+
+    /// The timeout for offering or delivering `bytes` of records. A detour gets time to forward them, because this node cannot
+    /// see its progress, and a retry on another route would send them across the link again.
+    fn timeout_for(&self, route: &Route, bytes: usize) -> Duration {
+        if route.targets == [route.relay] {
+            TIMEOUT
+        } else if route.targets.iter().all(|node| self.dc_of(*node) == self.dc_of(route.relay)) {
+            RELAY_TIMEOUT
+        } else {
+            RELAY_TIMEOUT + Duration::from_secs(bytes as u64 / DETOUR_BYTES_PER_SECOND_MIN)
+        }
     }
 
     /// Sends a request and pauses as the receiver asks. Returns the reply, and the targets that it is valid for.
@@ -141,6 +158,7 @@ impl Handoff {
         route: &Route,
         request: HandoffRequest,
         payload: Bytes,
+        timeout: Duration,
     ) -> Option<(HandoffReply, Vec<NodeIndex>)> {
         let inner = &self.inner;
         let (HandoffRequest::Offer { keys, .. } | HandoffRequest::Deliver { keys, .. }) = &request;
@@ -148,7 +166,7 @@ impl Handoff {
         let is_direct = route.targets == [route.relay];
         let mut request = Extended::from(PeerRequest::Handoff(request));
         request.extensions.replicas = (!is_direct).then(|| route.targets.as_slice().into());
-        let deadline = inner.env.mono().after(if is_direct { TIMEOUT } else { RELAY_TIMEOUT });
+        let deadline = inner.env.mono().after(timeout);
         let answer = inner
             .peers
             .call_as(route.relay, inner.peers.epoch(), request.as_ref(), payload, traffic, deadline)
