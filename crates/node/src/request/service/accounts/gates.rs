@@ -17,15 +17,9 @@ use super::Account;
 /// The number of request classes: five groups of consistency levels, times three kinds of access, times local or remote.
 const CLASSES: usize = 5 * 3 * 2;
 
-<<<<<<< HEAD
 /// A light client offers at most half as much as the largest, and holds at most half of the cost in flight. This margin on both is
 /// for chance.
 const LIGHT_MARGIN: u64 = 8;
-=======
-/// A client is *light*, and is refused later in an overload, if its cost in flight plus this margin is at most half that of the
-/// busiest client. The margin allows for random variation.
-const LIGHT_MARGIN: u32 = 2;
->>>>>>> n85
 
 /// The requests that share a gate.
 #[derive(Clone, Copy, Debug)]
