@@ -117,7 +117,8 @@ class Nodes:
         )
         (folder / "client.toml").write_text(PROFILE)
         sites.enter("eu")
-        create = [str(atoll), *"redis create 0 backlog --available --profile client.toml".split()]
+        create = [str(atoll), "redis", "create", "0", "backlog", "--available"]
+        create += ["--profile", "client.toml"]
         with (folder / "client.log").open("w") as log:
             wait_until(
                 "the database",
