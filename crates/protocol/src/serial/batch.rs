@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::change::tombstone;
-use super::{Action, Change, Outcome, Version};
+use super::{Action, Change, Outcome, Version, lease};
 use crate::codec;
 use crate::record::Cell;
 use crate::redis::{Key, Operation, Reply, ScriptEngine};
@@ -78,6 +78,10 @@ impl Batch {
         self.0.iter().all(|entry| {
             matches!(entry.change.action, Action::Delete | Action::Read | Action::Redis(_))
         }) && self.operations().all(Operation::needs_no_space)
+    }
+
+    pub(super) fn renews_lease(&self) -> bool {
+        self.0.iter().any(|entry| lease::is_renewal(entry.change, &entry.value))
     }
 
     /// Whether a run on `base` would hold up the other keys of a stripe.

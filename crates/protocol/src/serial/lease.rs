@@ -217,6 +217,12 @@ impl LeaseMachine {
     }
 }
 
+/// Whether `change` with `value` renews a lease. The takeover of an expired lease has the same form, and also counts.
+pub(super) fn is_renewal(change: Change, value: &[u8]) -> bool {
+    matches!((change.condition, change.action), (Precondition::Version(_), Action::Put(Some(_))))
+        && parse(value).is_some()
+}
+
 /// The TTL and the label in the value of a lease.
 fn parse(value: &[u8]) -> Option<(Duration, &str)> {
     let (millis, rest) = str::from_utf8(value).ok()?.strip_prefix("lease ")?.split_once("ms ")?;

@@ -133,6 +133,11 @@ impl Proposal {
         self.changes.needs_no_space()
     }
 
+    /// Whether one of the changes renews a lease. This is judged by their content, because forwarded changes carry no priority.
+    pub fn renews_lease(&self) -> bool {
+        self.changes.renews_lease()
+    }
+
     /// The record to join into the local record and to send to all replicas; `None` if [`advance`](Self::advance) is due instead.
     pub fn offer(&mut self, own: Proposer<'_>) -> Option<Record> {
         if self.stage == Stage::Abandoned {

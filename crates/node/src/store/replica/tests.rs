@@ -2,21 +2,27 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::{Incarnation, KeyspaceId};
 use atoll_protocol::keyspace::Conflict;
+use atoll_protocol::limits::Limit;
 use atoll_protocol::purge::{PurgeFrontier, Trimmed};
 use atoll_protocol::record::{Cell, CellBody, Record, RoundId, Term};
+use atoll_protocol::serial::lease::{LeaseMachine, LeaseRequest};
+use atoll_protocol::serial::{Proposal, Version};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Partitions;
 use atoll_protocol::version::{Context, Dot, Timestamp};
 use atoll_storage::{Durability, Engine, Options, RealDisk};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 
 use super::mint::{CounterHistory, MintError, MintRequest, MintTime, mint};
+use super::stripe::BATCH_JOBS_MAX;
 use super::{
     Applied, JoinRecords, Minted, Minter, ReadSource, Replica, ReplicaStart, StoredKey,
     WriteOutcome,
@@ -645,4 +651,28 @@ fn a_backfill_loses_to_a_write_that_it_has_not_seen_whatever_the_clocks() {
             assert!(put(&written, 3, old.clone(), backfill, 9_000).is_err());
         }
     }
+}
+
+#[tokio::test]
+async fn a_backlog_refuses_serial_writes_but_no_lease_renewal() {
+    let bench = Bench::new();
+    let offer = |lease: &LeaseMachine, value: &Bytes| {
+        let LeaseRequest::Write(change) = lease.request().1 else { panic!("a write is due") };
+        let proposal = Arc::new(Mutex::new(Proposal::new(vec![(change, value.clone())])));
+        bench.replica.offer(
+            key("k"),
+            proposal,
+            MonoTime::ZERO,
+            Arc::new(Listener(drop::<MintEvent>)),
+        )
+    };
+    let mut lease = LeaseMachine::new(Duration::from_secs(10), 1, "holder");
+    // The test never yields, so the stripe takes nothing from its queue.
+    for _ in 0..BATCH_JOBS_MAX {
+        assert_eq!(offer(&lease, lease.value()), Ok(()));
+    }
+    assert_eq!(offer(&lease, lease.value()), Err(Limit::StripeQueue), "an acquisition");
+    lease.on_written(MonoTime::ZERO, MonoTime::ZERO, Version(1));
+    assert_eq!(offer(&lease, &Bytes::from_static(b"no lease")), Err(Limit::StripeQueue));
+    assert_eq!(offer(&lease, lease.value()), Ok(()));
 }
