@@ -2,12 +2,14 @@
 //!
 //! - Refusals for lack of CPU time are demand. Those caused by a link, by other nodes or by a few disks are not.
 //! - If disks limit most nodes, those nodes count as fully used, whatever their CPU utilization.
-//! - The load of a disk cannot be measured below saturation. The request rate at saturation therefore limits later scale-ins.
+//! - The load of a disk cannot be measured below saturation. The request rate at saturation therefore limits later scale-ins,
+//!   unless the saturation was too short to add servers, or the disks have since served much more.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::SERVER;
+use super::decide::SUSTAINED_WINDOW;
 use super::signals::{LOAD_OF_IDLE, Signals};
 use crate::bottleneck::Resource;
 use crate::ids::NodeIndex;
@@ -21,11 +23,16 @@ const REMEMBERED: Duration = Duration::from_hours(7 * 24);
 /// remove half of the servers.
 const SCALE_IN_DIVISOR: u64 = 3;
 
+/// A saturation is forgotten once the servers handle this multiple of its rate: the disks were only slow for a while.
+const RECOVERY_FACTOR: u64 = 2;
+
 /// What a datacenter's overloads have shown about its capacity.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Overloads {
     /// When the disks were last saturated, and the requests per second that each of those nodes served.
     saturation: Option<(MonoTime, u64)>,
+    /// When the current saturation began.
+    saturated_since: Option<MonoTime>,
     /// Whether any node had a bottleneck in the last reports.
     is_overloaded: bool,
 }
@@ -46,8 +53,12 @@ impl Overloads {
         let rates: Vec<u64> = at_disk.map(|(_, of)| of.served).filter(|rate| *rate > 0).collect();
         let is_saturated: bool = rates.len() > (servers / 2).max(1)
             || !rates.is_empty() && seeded_bug(Mutant::OneDiskScalesOut);
-        if is_saturated {
+        self.saturated_since = is_saturated.then_some(self.saturated_since.unwrap_or(now));
+        if self.saturated_since.is_some_and(|since| now.since(since) >= SUSTAINED_WINDOW) {
             self.saturation = Some((now, rates.iter().sum::<u64>() / rates.len() as u64));
+        } else if !self.is_overloaded {
+            let served: u64 = total_served(signals);
+            self.saturation.take_if(|(_, rate)| served > *rate * RECOVERY_FACTOR * servers as u64);
         }
         for (node, of) in signals {
             match bottlenecks.get(node) {
@@ -74,10 +85,14 @@ impl Overloads {
             return Some("a node is overloaded".to_owned());
         }
         let (_, rate) = self.saturation.filter(|(at, _)| now.since(*at) < REMEMBERED)?;
-        let served: u64 = signals.values().map(|of| of.served).sum();
-        (served * SCALE_IN_DIVISOR > rate * servers as u64)
+        (total_served(signals) * SCALE_IN_DIVISOR > rate * servers as u64)
             .then(|| format!("the disks were saturated at {rate} requests per second and server"))
     }
+}
+
+/// The requests per second that all nodes serve together.
+fn total_served(signals: &BTreeMap<NodeIndex, Signals>) -> u64 {
+    signals.values().map(|of| of.served).sum()
 }
 
 #[cfg(test)]
@@ -95,6 +110,30 @@ mod tests {
         let bottlenecks = nodes().filter_map(|(node, limit)| Some((node, (*limit)?))).collect();
         Overloads::default().correct(MonoTime::ZERO, limits.len(), &bottlenecks, &mut signals);
         signals.values().map(|of| of.load(Duration::from_millis(25))).collect()
+    }
+
+    /// Whether scale-in is blocked after `phases`. Each has its seconds, and the rate and bottleneck of all three nodes.
+    fn is_blocked_after(phases: &[(u64, u64, Option<Resource>)]) -> bool {
+        let (mut overloads, mut signals) = (Overloads::default(), BTreeMap::new());
+        let (mut now, nodes) = (MonoTime::ZERO, [0, 1, 2].map(NodeIndex));
+        for &(seconds, served, limit) in phases {
+            let bottlenecks = nodes.iter().filter_map(|node| Some((*node, limit?))).collect();
+            signals.extend(nodes.map(|node| (node, Signals { served, ..Signals::default() })));
+            for _ in 0..seconds {
+                now = now.after(Duration::from_secs(1));
+                overloads.correct(now, nodes.len(), &bottlenecks, &mut signals);
+            }
+        }
+        overloads.scale_in_obstacle(now, nodes.len(), &signals).is_some()
+    }
+
+    #[test]
+    fn only_a_lasting_limit_of_the_disks_blocks_scale_in() {
+        let (long, short, calm) = ((60, 1_000, DISK), (20, 1_000, DISK), (5, 500, None));
+        assert!(is_blocked_after(&[long, calm]));
+        assert!(!is_blocked_after(&[short, calm, short, calm]));
+        assert!(!is_blocked_after(&[(600, 5, DISK), calm]), "the disks have recovered");
+        assert!(is_blocked_after(&[long, calm, (20, 5, DISK), calm]), "a stall erases nothing");
     }
 
     #[test]

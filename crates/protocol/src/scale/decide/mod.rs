@@ -33,7 +33,7 @@ const _: () =
     assert!(SCALE_IN_LOAD_MAX < SCALE_OUT_LOAD, "servers that left are not needed at once");
 
 /// How long high load must persist to trigger a scale-out.
-const SUSTAINED_WINDOW: Duration = Duration::from_secs(30);
+pub(super) const SUSTAINED_WINDOW: Duration = Duration::from_secs(30);
 
 /// The averaging window for the current demand.
 const MEAN_WINDOW: Duration = Duration::from_mins(1);
