@@ -1,11 +1,12 @@
 //! How clients share a node: rate limits, and a cap on each client's requests while the node is overloaded.
 //!
 //! Invariants
-//! - Over any period, a rate limit admits at most its rate, one second's burst and one batch, and the writes of the
-//!   last two seconds' reads. Every request is charged.
+//! - Over any period, a rate limit admits at most its rate, one second's burst and one batch, and the writes of
+//!   recent reads, up to two seconds of the rate. Every request is charged.
 //! - All clients have the same cap, so it refuses only the largest ones (max-min fairness).
 
 mod bucket;
+mod credit;
 #[cfg(test)]
 mod tests;
 
@@ -15,6 +16,7 @@ use std::time::Duration;
 use crate::time::MonoTime;
 
 pub use bucket::TokenBucket;
+use credit::Credit;
 
 /// A client loses a connection only to one with at least this many fewer, so two clients never evict each other in turn.
 pub const EVICTION_MARGIN: usize = 2;
@@ -48,8 +50,7 @@ const _: () = assert!(DRAIN_TIME.as_millis() < DOUBLING_TIME.as_millis());
 pub struct RateLimiter {
     per_second: NonZeroU32,
     bucket: TokenBucket,
-    /// The writes that admitted reads entitle the client to, even if the bucket is empty.
-    promised: u32,
+    credit: Credit,
 }
 
 /// A request's part in an operation that reads a key and then overwrites it.
@@ -74,7 +75,7 @@ pub struct Share {
 impl RateLimiter {
     /// A limiter with its full burst.
     pub fn new(per_second: NonZeroU32) -> Self {
-        Self { per_second, bucket: TokenBucket::default(), promised: 0 }
+        Self { per_second, bucket: TokenBucket::default(), credit: Credit::default() }
     }
 
     /// Its rate.
@@ -99,17 +100,17 @@ impl RateLimiter {
         assert!(count > 0, "no request is free");
         let rate: u32 = self.per_second.get();
         let wait: Duration = self.bucket.wait(now, rate.into(), BURST);
-        if !wait.is_zero() {
+        self.credit.expire(now);
+        let has_credit: bool = step == Step::Overwrite && self.credit.balance() >= count;
+        if !wait.is_zero() && !has_credit {
             let millis: u64 =
                 u64::try_from(wait.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
-            let left = self.promised.checked_sub(count).filter(|_| step == Step::Overwrite);
-            self.promised = left.ok_or(Duration::from_millis(millis))?;
+            return Err(Duration::from_millis(millis));
         }
-        // Each admitted read reserves one write. Reservations are capped at about two seconds' worth of requests: operations in
-        // progress were admitted either from the one-second burst, or during the second in which they must complete.
-        if step == Step::Read {
-            let promised: u32 = self.promised.min(rate.saturating_mul(2)).saturating_add(count);
-            self.promised = self.promised.max(promised);
+        match step {
+            Step::Read => self.credit.grant(count, rate),
+            Step::Overwrite => self.credit.spend(count),
+            Step::Other => {}
         }
         self.bucket.charge(now, count.into(), rate.into());
         Ok(())

@@ -65,11 +65,30 @@ fn the_write_of_an_admitted_read_is_admitted_and_charged() {
 
 #[test]
 fn credit_needs_reads_and_cannot_be_saved_up() {
-    for (reads, expected) in [(0, 10), (5, 15), (1_000, 31)] {
+    // The burst is 10. Writes use their credit even while there are tokens.
+    for (reads, millis, expected) in [
+        (0, 0, 10),
+        (5, 2_000, 10),
+        (15, 3_999, 15),
+        (15, 4_000, 10),
+        (990, 99_000, 21),
+        (1_000, 200_000, 10),
+    ] {
         let mut limiter = RateLimiter::new(NonZeroU32::new(10).unwrap());
         assert!((0..reads).all(|read| limiter.admit_step(Step::Read, 1, at(read * 100)).is_ok()));
         let writes =
-            (0..100).filter(|_| limiter.admit_step(Step::Overwrite, 1, at(200_000)).is_ok());
-        assert_eq!(writes.count(), expected);
+            (0..100).filter(|_| limiter.admit_step(Step::Overwrite, 1, at(millis)).is_ok());
+        assert_eq!(writes.count(), expected, "{reads} reads, at {millis} ms");
     }
+}
+
+#[test]
+fn a_new_read_does_not_extend_old_credit() {
+    let mut limiter = RateLimiter::new(NonZeroU32::new(10).unwrap());
+    for (count, millis) in [(20, 0), (1, 3_000), (1, 4_000)] {
+        assert_eq!(limiter.admit_step(Step::Read, count, at(millis)), Ok(()));
+    }
+    assert_eq!(limiter.admit(10, at(4_000)), Ok(()));
+    let writes = (0..100).filter(|_| limiter.admit_step(Step::Overwrite, 1, at(4_000)).is_ok());
+    assert_eq!(writes.count(), 2);
 }
