@@ -20,12 +20,29 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct LinkGates {
-    local_reads: Gate,
-    local_writes: Gate,
-    remote_reads: Gate,
-    remote_writes: Gate,
+    /// Each gate is created on first use. Most clients need only a few.
+    gates: Vec<((Access, Path), Gate)>,
     /// The refusals since the last admitted request.
     shed: u32,
+}
+
+/// What a request waits for. Requests with different paths have different latencies and queues, so they share no gate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Path {
+    /// Replicas in the node's datacenter.
+    Local,
+    /// The replicas of a level that may need other datacenters.
+    Remote(Level),
+    /// The rounds of a serial write at this level.
+    Serial(Level),
+    /// The keyspace's default level, which the node chooses.
+    KeyspaceDefault,
+}
+
+impl Path {
+    fn of(level: Level) -> Self {
+        if level.is_local() || level == Level::One { Self::Local } else { Self::Remote(level) }
+    }
 }
 
 /// An admitted attempt. It must be returned to [`LinkGates::finish`].
@@ -35,7 +52,7 @@ pub struct LinkGates {
 pub struct Pass {
     ticket: Ticket,
     access: Access,
-    level: Level,
+    path: Path,
     /// The number of requests that the SDK refused since the previous admitted one. This attempt reports it to the node.
     pub shed: Option<NonZeroU32>,
 }
@@ -55,31 +72,31 @@ impl LinkGates {
         now: MonoTime,
         timeout: Duration,
     ) -> Result<Option<Pass>, Failure> {
-        let Some((access, level, key, operations)) = describe(request) else { return Ok(None) };
+        let Some((access, path, key, operations)) = describe(request) else { return Ok(None) };
         let (deadline, cost) = (now.after(timeout), admission::cost(operations, bytes));
         let priority = || match access {
             _ if extensions.is_renewal => Priority::Exempt,
             // The write of a read-then-write operation has priority, because its read has already checked the write gate. Serial
-            // writes are excluded: their read may have had another level, and so checked another gate.
+            // writes are excluded: they have their own gates, which their read has not checked.
             Access::Write if extensions.is_step && !matches!(request, Request::Serial(_)) => {
                 Priority::Continuation
             }
             _ => Priority::Normal,
         };
         if extensions.is_step && access == Access::Read {
-            let write = self.gate(Access::Write, level).admit(now, deadline, cost, key, priority);
+            let write = self.gate(Access::Write, path).admit(now, deadline, cost, key, priority);
             let write: Ticket = write.ok_or_else(|| self.refuse())?;
-            self.gate(Access::Write, level).cancel(write);
+            self.gate(Access::Write, path).cancel(write);
         }
-        let ticket = self.gate(access, level).admit(now, deadline, cost, key, priority);
+        let ticket = self.gate(access, path).admit(now, deadline, cost, key, priority);
         let ticket: Ticket = ticket.ok_or_else(|| self.refuse())?;
         let shed = NonZeroU32::new(std::mem::take(&mut self.shed));
-        Ok(Some(Pass { ticket, access, level, shed }))
+        Ok(Some(Pass { ticket, access, path, shed }))
     }
 
     /// Ends an admitted attempt.
     pub fn finish(&mut self, pass: Pass, outcome: Outcome, now: MonoTime) {
-        self.gate(pass.access, pass.level).finish(pass.ticket, outcome, now);
+        self.gate(pass.access, pass.path).finish(pass.ticket, outcome, now);
     }
 
     fn refuse(&mut self) -> Failure {
@@ -87,30 +104,34 @@ impl LinkGates {
         Failure::Overloaded { what: Limit::ConnectionRequests, retry_after: RETRY_AFTER }
     }
 
-    fn gate(&mut self, access: Access, level: Level) -> &mut Gate {
-        match (access, level.is_local() || level == Level::One) {
-            (Access::Read, true) => &mut self.local_reads,
-            (Access::Write, true) => &mut self.local_writes,
-            (Access::Read, false) => &mut self.remote_reads,
-            (Access::Write, false) => &mut self.remote_writes,
-        }
+    fn gate(&mut self, access: Access, path: Path) -> &mut Gate {
+        let found: Option<usize> = self.gates.iter().position(|(of, _)| *of == (access, path));
+        let index: usize = found.unwrap_or_else(|| {
+            self.gates.push(((access, path), Gate::default()));
+            self.gates.len() - 1
+        });
+        &mut self.gates.get_mut(index).expect("the gate was found or added").1
     }
 }
 
-/// The access, level, key and number of operations of a data request.
-fn describe(request: &Request) -> Option<(Access, Level, &[u8], usize)> {
+/// The access, path, key and number of operations of a data request.
+fn describe(request: &Request) -> Option<(Access, Path, &[u8], usize)> {
     Some(match request {
         Request::Get(get) | Request::Typed(TypedRead::Get(get)) => {
-            (Access::Read, get.level, &*get.key, 1)
+            (Access::Read, Path::of(get.level), &*get.key, 1)
         }
-        Request::Touch(get, _) => (Access::Write, get.level, &*get.key, 1),
-        Request::Put(put) => (Access::Write, put.level, &*put.key, 1),
-        Request::Serial(change) => (Access::Write, Level::Quorum, &*change.key, 1),
-        Request::Contexts(batch) => (Access::Read, batch.level, [].as_slice(), batch.items.len()),
-        Request::Puts(batch) => (Access::Write, batch.level, [].as_slice(), batch.items.len()),
+        Request::Touch(get, _) => (Access::Write, Path::of(get.level), &*get.key, 1),
+        Request::Put(put) => (Access::Write, Path::of(put.level), &*put.key, 1),
+        Request::Serial(change) => (Access::Write, Path::Serial(change.level), &*change.key, 1),
+        Request::Contexts(batch) => {
+            (Access::Read, Path::of(batch.level), [].as_slice(), batch.items.len())
+        }
+        Request::Puts(batch) => {
+            (Access::Write, Path::of(batch.level), [].as_slice(), batch.items.len())
+        }
         Request::Redis(redis) => {
             let access = if redis.right == Right::Read { Access::Read } else { Access::Write };
-            (access, redis.level.unwrap_or(Level::Quorum), &*redis.key, 1)
+            (access, redis.level.map_or(Path::KeyspaceDefault, Path::of), &*redis.key, 1)
         }
         _ => return None,
     })

@@ -42,3 +42,19 @@ fn queued_writes_stop_only_writes_and_the_reads_that_lead_to_one() {
     let renewal = admit(&write, Extensions { is_renewal: true, ..Extensions::NONE });
     assert_eq!(renewal.unwrap().unwrap().shed, None);
 }
+
+#[test]
+fn a_queue_at_one_level_stops_no_other_level() {
+    let read = |level: Level| {
+        Request::Get(GetRequest { keyspace: name("k"), key: "k".into(), level, at_least: None })
+    };
+    let levels = [Level::One, Level::Two, Level::Quorum, Level::EachQuorum, Level::All];
+    for queued in levels {
+        let mut gates = LinkGates::default();
+        let now: MonoTime = overload(&mut gates, &read(queued));
+        for level in levels {
+            let pass = gates.admit(&read(level), &Extensions::NONE, 0, now, TIMEOUT);
+            assert_eq!(pass.is_err(), level == queued, "{level:?} beside {queued:?}");
+        }
+    }
+}
