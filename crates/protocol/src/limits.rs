@@ -31,8 +31,7 @@ pub const SESSION_KEYS_MAX: usize = 10_000;
 /// before they reach a frame.
 pub const PAYLOAD_BYTES_MAX: usize = 16 * 1_024 * 1_024;
 
-/// Largest frame meta part, in bytes: a topology of 256 nodes with its tables (1 024 partitions × 9 replicas × 2
-/// bytes per table) and a keyspace map stay well below.
+/// Largest frame meta part, in bytes. Topologies and reports that can exceed it travel in the payload.
 pub const META_BYTES_MAX: usize = 1_024 * 1_024;
 
 /// Longest name of a cluster, datacenter, rack, node, client or keyspace, in bytes.

@@ -114,7 +114,7 @@ impl fmt::Display for NodeIndex {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct DcIndex(pub u8);
 
-/// Version of the topology; grows by one with every change.
+/// Version of the topology. A change that the voters decide adds one, and a forced change skips far ahead.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]

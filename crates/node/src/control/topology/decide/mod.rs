@@ -229,10 +229,7 @@ impl Epochs {
         deadline: MonoTime,
         is_suitable: impl Fn(&Topology) -> bool,
     ) -> Result<(), ChangeError> {
-        match self.decide(edits, Source::New, deadline, is_suitable).await {
-            Ok(_) | Err(ChangeError::Overtaken) => Ok(()),
-            Err(error) => Err(error),
-        }
+        self.decide_or_drop(edits, Source::New, deadline, is_suitable).await
     }
 
     /// Completes the `edits` of `planned` that this node has accepted as a voter.
@@ -255,7 +252,18 @@ impl Epochs {
         let is_present = |topology: &Topology| {
             topology.epoch() == planned.epoch() || seeded_bug(Mutant::OldPlanCounts)
         };
-        match self.decide(edits, source, deadline, is_present).await {
+        self.decide_or_drop(edits, source, deadline, is_present).await
+    }
+
+    /// Like [`decide`](Self::decide), but it is not an error if another change makes `edits` obsolete.
+    async fn decide_or_drop(
+        &self,
+        edits: Vec<Edit>,
+        source: Source,
+        deadline: MonoTime,
+        may_change: impl Fn(&Topology) -> bool,
+    ) -> Result<(), ChangeError> {
+        match self.decide(edits, source, deadline, may_change).await {
             Ok(_) | Err(ChangeError::Overtaken) => Ok(()),
             Err(error) => Err(error),
         }
