@@ -23,6 +23,7 @@ async fn a_full_keyspace_refuses_growth_in_each_protocol_until_data_is_deleted()
     let mut cluster = Cluster::single().await;
     atoll(&cluster.cli(), "redis create 0 carts").await;
     atoll(&cluster.cli(), &format!("set large {} -k carts", "v".repeat(5_000))).await;
+    atoll(&cluster.cli(), "set lock mine -k carts").await;
     let gateway = Gateway::enable(&mut cluster, LISTENERS).await;
     let cli = cluster.cli();
     run(&cli, "keyspace alter carts --quota 0").await.expect_code(2).expect_words(&["none"]);
@@ -42,9 +43,18 @@ async fn a_full_keyspace_refuses_growth_in_each_protocol_until_data_is_deleted()
     atoll(&cli, "set k v -k default").await;
 
     let shown = gateway.get("/v1/keyspaces/carts").await.json();
-    assert!(shown["quota_bytes"] == 4_096 && shown["size"]["keys"] == 1, "{shown}");
+    assert!(shown["quota_bytes"] == 4_096 && shown["size"]["keys"] == 2, "{shown}");
     let (_, metrics) = http(&admin_port(&cli, 0).await, "GET /metrics").await;
     assert!(metrics.contains("atoll_keyspace_size_bytes{"), "{metrics}");
+
+    for value in ["v", ""] {
+        let line = format!("EVAL \"return redis.call('set', KEYS[1], '{value}')\" 1 k");
+        let refused = command(&mut redis, &line).await;
+        assert!(refused.starts_with("-OOM storage quota exceeded"), "{refused}");
+    }
+    let release =
+        "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end";
+    assert_eq!(command(&mut redis, &format!("EVAL \"{release}\" 1 lock mine")).await, ":1");
 
     assert_eq!(command(&mut redis, "DEL large").await, ":1");
     wait_for_state(&cli, Value::Bool(false)).await;

@@ -27,9 +27,6 @@ const QUEUE_BYTES_MAX: usize = 4 * COMMAND_BYTES_MAX;
 /// What a queued command or step takes beside its arguments.
 const ENTRY_BYTES: usize = 128;
 
-/// The part of an error that names the size limit of a value.
-const TOO_LARGE: &str = "the value would be too large";
-
 #[derive(Default)]
 pub(super) struct Transaction {
     queue: Option<Queue>,
@@ -245,7 +242,7 @@ fn check_limits(database: &Database, operations: &[(Bytes, Operation)]) -> Resul
 
 fn check_value_size(replies: Vec<Reply>) -> Result<(), Reply> {
     replies.into_iter().try_for_each(|reply| match reply {
-        Reply::Error(text) if text.contains(TOO_LARGE) => Err(Reply::Error(text)),
+        reply if reply.is_value_too_large() => Err(reply),
         Reply::Array(replies) => check_value_size(replies),
         _ => Ok(()),
     })

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::collection::{Collection, entry_size};
-use super::reply::Outcome;
+use super::reply::{Outcome, VALUE_TOO_LARGE};
 use super::value::Value;
 use super::{Item, ItemStatus, Kind, Reply, Rules, default_ttl};
 use crate::record::{Cell, CellBody, ValueType};
@@ -312,7 +312,7 @@ impl Key {
     pub(super) fn check_size(&mut self, size: usize) -> Outcome<()> {
         match self.rules.bytes_max {
             limit if size > limit => Err(self.refuse(format_args!(
-                "the value would be too large: {size} bytes, and the limit beside this key is {limit} (record_bytes_max, at most 1 MiB); split it over several keys"
+                "{VALUE_TOO_LARGE}: {size} bytes, and the limit beside this key is {limit} (record_bytes_max, at most 1 MiB); split it over several keys"
             ))),
             _ => Ok(()),
         }

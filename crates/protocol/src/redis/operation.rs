@@ -123,16 +123,16 @@ impl Operation {
         })
     }
 
-    /// Whether the operation may add a key or lengthen a value, so that a keyspace at its quota refuses it.
+    /// Whether the operation may add a key or lengthen a value, so that a keyspace at its quota refuses it. Scripts do not
+    /// count, because they are checked as they run ([`Rules::without_growth`]).
     pub fn may_grow(&self) -> bool {
         self.steps().iter().any(|step| match step {
             Step::Command(_) => step.command().is_some_and(|command| {
                 command.right != Right::Read && !NEVER_GROWING.contains(&command.name)
             }),
             Step::Cache(cache) => !matches!(cache.action, CacheAction::Get | CacheAction::Delete),
-            Step::Script(_) => step.needs_key(),
             Step::Restore(..) => true,
-            Step::Watch | Step::Dump => false,
+            Step::Script(_) | Step::Watch | Step::Dump => false,
         })
     }
 

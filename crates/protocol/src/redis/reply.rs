@@ -9,6 +9,9 @@ use crate::codec;
 use crate::limits::PAYLOAD_BYTES_MAX;
 use crate::time::WallTime;
 
+/// Identifies the error for a value above the size limit. Other nodes match this text, so it must not change.
+pub(super) const VALUE_TOO_LARGE: &str = "the value would be too large";
+
 /// The result of a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
@@ -92,6 +95,11 @@ impl Reply {
     /// An error with the generic code.
     pub fn error(message: impl Display) -> Self {
         Self::Error(format!("ERR {message}"))
+    }
+
+    /// Whether this is the error of a command, script or transaction whose value would exceed the size limit.
+    pub fn is_value_too_large(&self) -> bool {
+        matches!(self, Self::Error(text) if text.contains(VALUE_TOO_LARGE))
     }
 
     /// The error for options that do not parse.

@@ -78,6 +78,13 @@ impl Rules {
         Self { kind: Kind::of(keyspace), if_absent, bytes_max, default_ttl: keyspace.ttl }
     }
 
+    /// The rules for scripts in a full keyspace. A script that stores a string or enlarges a collection exceeds the size limit,
+    /// and so has no effect.
+    #[must_use]
+    pub fn without_growth(self) -> Self {
+        Self { bytes_max: 0, ..self }
+    }
+
     /// Checks that the database can run `command`.
     ///
     /// # Errors

@@ -101,6 +101,24 @@ fn a_database_refuses_what_it_cannot_promise() {
 }
 
 #[test]
+fn in_a_full_keyspace_a_script_may_remove_data_but_not_add_any() {
+    for (stored, source, is_refused, expected) in [
+        ("set k v", "get k; del k", false, "none"),
+        ("set k v", "pexpire k 9", false, "string v"),
+        ("rpush k a b c", "lpop k; ltrim k 0 0", false, "list b"),
+        ("set k v", "del k; set k w", true, "string v"),
+        ("rpush k a", "rpush k b", true, "list a"),
+    ] {
+        let mut key = Key::new(&run(SERIAL, &[command(stored)]).1, SERIAL, at(0));
+        let operation = script(source, Right::Write);
+        assert!(!operation.may_grow());
+        let replies = key.run(&[operation], SERIAL.without_growth(), &Lines);
+        assert_eq!(replies[0].is_value_too_large(), is_refused, "{source}");
+        assert_eq!(describe(&key.to_cell()), expected, "{source}");
+    }
+}
+
+#[test]
 fn a_value_grows_exactly_to_the_limit() {
     for (full, more, same_size) in [
         ("set k 0123456789", "append k x", "set k 9876543210"),
