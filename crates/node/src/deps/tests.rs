@@ -9,14 +9,14 @@ use atoll_protocol::record::{Cell, CellBody, Record};
 use atoll_protocol::topology::{Addresses, TopologyFile};
 use atoll_protocol::version::{Context, Dot, Timestamp};
 use atoll_protocol::wire::{self, Envelope, PeerReply, PeerRequest};
-use atoll_storage::{Disk, Engine, Options, RealDisk};
+use atoll_storage::{Batch, Disk, Engine, Options, RealDisk};
 use bytes::Bytes;
 use tempfile::TempDir;
 
 use super::*;
 use crate::cluster::net::fake_link::FakeLink;
 use crate::runtime::env::RealEnv;
-use crate::store::replica::{JoinRecords, ReplicaStart};
+use crate::store::replica::{JoinRecords, ReplicaStart, StoredKey};
 use crate::telemetry::TraceSettings;
 
 /// Node 0 of three in one datacenter, without connections. Its data is in `folder`.
@@ -57,6 +57,27 @@ pub(crate) fn first_of(folder: &TempDir, text: &str) -> Deps {
         replica,
         env,
     }
+}
+
+/// A data directory whose only record, that of `key`, is in a damaged table.
+pub(crate) fn folder_with_damaged(key: &StoredKey) -> TempDir {
+    let folder = TempDir::new().unwrap();
+    let storage = disk_of(&folder, "storage");
+    let engine = Engine::open(storage, Options::default(), Arc::new(JoinRecords)).unwrap();
+    let mut batch = Batch::new();
+    batch.put(key.as_bytes(), &foreign_write(1, CellBody::Tombstone));
+    engine.write(batch).unwrap();
+    engine.close().unwrap();
+    let table = std::fs::read_dir(folder.path().join("storage"))
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .find(|path| path.extension().is_some_and(|suffix| suffix == "sst"))
+        .expect("closing flushes");
+    let mut bytes: Vec<u8> = std::fs::read(&table).unwrap();
+    // A table begins with its data.
+    bytes[20] ^= 8;
+    std::fs::write(&table, bytes).unwrap();
+    folder
 }
 
 /// A folder of `folder` as a disk.

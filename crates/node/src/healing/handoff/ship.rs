@@ -53,7 +53,7 @@ pub(super) struct Route {
 pub(super) enum Shipped {
     /// These targets have stored the record durably.
     Stored(Vec<NodeIndex>),
-    /// Another node is delivering the record, and may still fail.
+    /// Another node is delivering the record and may still fail, or the receiver cannot read its own record yet.
     Coming,
     Failed,
 }

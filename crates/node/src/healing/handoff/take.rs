@@ -7,6 +7,8 @@
 //!
 //! Invariants
 //! - A lease never blocks a delivery; it only avoids duplicate transfers.
+//! - An unreadable key is postponed, and its holder keeps the hint. Without the local record, this node could not tell whether
+//!   the hinted write was deleted and purged.
 //! - A record that arrives after this node has handed the key over does not count as delivered. Its holder soon learns of the new
 //!   owner, and keeps the hint for that node.
 
@@ -134,13 +136,24 @@ impl Handoff {
         let inner = &self.inner;
         let began = inner.env.mono();
         let (mut lacks, mut coming) = (Vec::new(), Vec::new());
+        let mut unreadable: usize = 0;
         for (place, (key, digest)) in (0u16..).zip(keys.iter().zip(digests)) {
             let key = StoredKey::parse(key.clone()).ok_or_else(malformed)?;
             if self.has_handed_over(&key) {
                 return Ok((HandoffReply::Busy, Vec::new()));
             }
-            let held = inner.replica.read_encoded(&key, ReadSource::Disk);
-            let held = held.map_err(|error| Failure::Storage { detail: error.to_string() })?;
+            let held = match inner.replica.read_encoded(&key, ReadSource::Disk) {
+                Ok(held) => held,
+                Err(error) => {
+                    unreadable += 1;
+                    // Fail if the offer has no other keys, so that the holder backs off and tries another relay.
+                    if unreadable == keys.len() {
+                        return Err(Failure::Storage { detail: error.to_string() });
+                    }
+                    coming.push(place);
+                    continue;
+                }
+            };
             if *digest == ANY_DIGEST
                 || held.as_ref().is_some_and(|record| record_digest(record) == *digest)
             {

@@ -297,6 +297,20 @@ async fn a_target_asks_one_holder_for_what_it_lacks() {
 }
 
 #[tokio::test]
+async fn an_unreadable_key_postpones_only_its_own_hint() {
+    let folder = deps::tests::folder_with_damaged(&key(2));
+    let lab = Lab::open(folder, HandoffLimits { bytes_max: 1 << 20, age_max: HOUR });
+    let offer = [(1, "one"), (2, "two"), (3, "three")];
+    assert_eq!(wanted(&lab.offered(1, &offer).await), (vec![0, 2], vec![1]));
+    assert!(matches!(lab.delivered(1, 3, "three").await, HandoffReply::Held { .. }));
+    assert_eq!(wanted(&lab.offered(1, &offer).await), (vec![0], vec![1]));
+    let alone = HandoffRequest::Offer { keys: vec![key(2).bytes().clone()], digests: vec![1] };
+    let reply = lab.handoff.answer(NodeIndex(1), alone, Bytes::new()).await;
+    assert!(matches!(reply, Err(Failure::Storage { .. })), "{reply:?}");
+    lab.close().await;
+}
+
+#[tokio::test]
 async fn a_hint_stays_if_its_target_does_not_answer() {
     let lab = Lab::new();
     lab.delivered(2, 1, "one").await;

@@ -306,6 +306,18 @@ impl Repair {
         self.schedule().pending.add(peer, MerkleTreeId { sets: group, partition });
     }
 
+    /// Schedules a comparison of the partitions that overlap `lost` with their other owners.
+    pub(crate) fn compare_ranges_soon(&self, lost: &[KeyRange]) {
+        let partitions = self.initiator.local.replica.partitions();
+        let touched: BTreeSet<Partition> =
+            lost.iter().flat_map(|range| ranges::partitions_of(partitions, range)).collect();
+        for owned in self.owned_trees().iter().filter(|of| touched.contains(&of.tree.partition)) {
+            for (peer, _) in &owned.others {
+                self.schedule().pending.add(*peer, owned.tree);
+            }
+        }
+    }
+
     /// Schedules a comparison of all trees shared with `peer`, to run as soon as it is reachable.
     pub fn compare_everything_soon(&self, peer: NodeIndex) {
         let trees = plan::shared(&self.initiator.owned.get_now(), peer);

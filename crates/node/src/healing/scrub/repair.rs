@@ -134,7 +134,11 @@ impl Scrub {
             let salvaged = self.inner.deps.env.blocking(salvage).await;
             self.inner.repair.rehash(&lost);
             match salvaged {
-                Ok(Salvaged::Done) => return Outcome::Gone,
+                Ok(Salvaged::Done) => {
+                    // The recovery removed the purge frontiers, which sessions need. A comparison restores them.
+                    self.inner.repair.compare_ranges_soon(&lost);
+                    return Outcome::Gone;
+                }
                 Ok(Salvaged::Again) if tables_left == 0 => return Outcome::Again,
                 Ok(Salvaged::More | Salvaged::Again) => {
                     self.inner.deps.replica.pace(WorkClass::Transfer, began).await;

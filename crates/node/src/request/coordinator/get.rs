@@ -50,10 +50,8 @@ impl Coordinator {
         };
         let coordinator = self.clone();
         self.inner.tasks.spawn("session-get", async move {
-            match coordinator.can_read_own(&get.target, get.deadline).await {
-                Ok(true) => get.at_least = Some(unpurged),
-                Ok(false) => {}
-                Err(failure) => return answer(Err(failure)),
+            if coordinator.trusts_frontiers(get.deadline).await {
+                get.at_least = Some(unpurged);
             }
             coordinator.begin_get(slot, get, answer);
         });

@@ -4,8 +4,9 @@
 //! session's versions. Otherwise the new write would appear concurrent with writes that the session already knows. Missing
 //! versions are fetched and joined, which supersedes nothing.
 //!
-//! Writes that have since been purged are not required, because every replica under the purge frontier has seen them. This holds
-//! for a result only if it includes the local record, so that record must be readable.
+//! Writes that have since been purged are not required. Every owner had seen them before the purge frontier was agreed, and a
+//! replica that is new or has lost data answers no reads until it has caught up. So the other replicas can answer if the local
+//! record is damaged.
 
 use atoll_protocol::limits::Limit;
 use atoll_protocol::quorum::Level;
@@ -18,7 +19,7 @@ use tokio::sync::oneshot;
 use super::failure::overloaded;
 use super::{Coordinator, Get, Put, Target};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::store::replica::ReplicaError;
+use crate::store::replica::{ReadSource, ReplicaError};
 use crate::telemetry::Arrival;
 
 impl Coordinator {
@@ -33,7 +34,7 @@ impl Coordinator {
         };
         let unpurged = self.unpurged(target, session);
         let session = match &unpurged {
-            Some(unpurged) if self.can_read_own(target, *deadline).await? => unpurged,
+            Some(unpurged) if self.trusts_frontiers(*deadline).await => unpurged,
             _ => session,
         };
         // Read even if the replica is being refilled, because it still accepts puts.
@@ -68,20 +69,10 @@ impl Coordinator {
         (unpurged.entries().count() < session.entries().count()).then_some(unpurged)
     }
 
-    /// Whether this node's record of a key can be read, from memory or from the disk.
-    ///
-    /// # Errors
-    /// [`Failure::Overloaded`] if too many disk reads are in flight.
-    pub(super) async fn can_read_own(
-        &self,
-        target: &Target,
-        deadline: MonoTime,
-    ) -> Result<bool, Failure> {
-        match self.inner.replica.read_anywhere(&target.stored, deadline).await {
-            Ok(_) => Ok(true),
-            Err(ReplicaError::Overloaded(limit)) => Err(overloaded(limit)),
-            Err(_) => Ok(false),
-        }
+    /// Whether sessions may rely on this node's purge frontiers. They may not while its replica is being refilled.
+    pub(super) async fn trusts_frontiers(&self, deadline: MonoTime) -> bool {
+        self.inner.replica.decided(deadline).await;
+        self.inner.replica.check_standing(ReadSource::Disk).is_ok()
     }
 
     /// Fetches a record that covers `session`.

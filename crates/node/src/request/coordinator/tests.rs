@@ -4,14 +4,15 @@ use std::time::Duration;
 
 use atoll_protocol::codec;
 use atoll_protocol::frame::Frame;
-use atoll_protocol::ids::Name;
+use atoll_protocol::ids::{Incarnation, KeyspaceId, Name};
+use atoll_protocol::purge::PurgeFrontier;
 use atoll_protocol::record::CellBody;
 use atoll_protocol::scan::KeyFilter;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{
-    self, Feature, Features, Kind, Pace, PeerNotice, PeerRequest, QuorumKind, Wanted,
+    self, Feature, Features, Kind, Pace, PeerNotice, PeerReply, PeerRequest, QuorumKind, Wanted,
 };
 use atoll_storage::Options;
 use bytes::Bytes;
@@ -180,6 +181,32 @@ async fn reads_that_are_lost_with_a_replaced_link_are_sent_on_the_new_one() {
     let sent: Vec<PeerRequest> =
         new.sent.lock().iter().map(|frame| wire::from_frame(frame).unwrap()).collect();
     assert!(matches!(sent[..], [PeerRequest::Read { .. }, PeerRequest::Range(_)]), "{sent:?}");
+    deps.tasks.stop().await;
+}
+
+#[tokio::test]
+async fn a_damaged_coordinator_requires_only_the_unpurged_writes_of_a_session() {
+    let stored = StoredKey::new(KeyspaceId(1), b"k");
+    let folder = deps::tests::folder_with_damaged(&stored);
+    let (deps, link) = (deps::tests::first_of_three(&folder), FakeLink::create());
+    deps.peers.adopt(NodeIndex(1), link.clone());
+    deps.peers.note_trouble(NodeIndex(2), "refused");
+    let coordinator = coordinator(&folder, &deps);
+    let (get, _) = requests(&deps, None);
+    assert!(deps.replica.read_own(&get.target.stored).await.is_err());
+    let mut frontier = PurgeFrontier::default();
+    frontier.raise(Incarnation(7), 1);
+    deps.replica.frontiers().adopt([((KeyspaceId(1), get.target.partition), frontier)]);
+    for (counter, expected) in [(1, Ok(true)), (2, Err(Failure::SessionBehind { answered: 1 }))] {
+        let mut session = Context::new(stored.token().0);
+        session.observe(Incarnation(7), counter);
+        let (sender, result) = tokio::sync::oneshot::channel();
+        let get = Get { level: Level::One, at_least: Some(session), ..get.clone() };
+        coordinator.get(get, move |found| drop(sender.send(found)));
+        let absent = async |_: PeerRequest, _: Bytes| (PeerReply::Absent, Bytes::new());
+        let found = deps::tests::with_peer(&deps.peers, &link, absent, result).await.unwrap();
+        assert_eq!(found.map(|found| found.record.is_empty()), expected);
+    }
     deps.tasks.stop().await;
 }
 
