@@ -84,6 +84,12 @@ impl Topology {
         self.node(index).is_some_and(|node| node.capacity > 0) || self.owns(index)
     }
 
+    /// Whether the member at `index` holds data or is known to have started. Such a node may have hints and requests in flight.
+    #[doc(hidden)]
+    pub fn is_participant(&self, index: NodeIndex) -> bool {
+        self.holds_data(index) || !self.member(index).never_came()
+    }
+
     /// The membership record of the node at `index`, or an empty record for an unknown index.
     pub fn member(&self, index: NodeIndex) -> Member {
         self.membership.members.get(usize::from(index.0)).copied().unwrap_or_default()

@@ -3,7 +3,9 @@
 //!
 //! 1. The other founders may be missing, or just as empty. So the founder waits a few seconds to be contacted by a member, and
 //!    serves no requests meanwhile. The wait ends early if it learns a later topology, or that its directory is outdated.
-//! 2. If a connecting peer has a topology that records a different data directory for this node, the node stops serving reads,
+//! 2. A hello with a later epoch from a node outside the topology file proves that the cluster exists. The wait then has no time
+//!    limit, however long it takes to fetch the topology.
+//! 3. If a connecting peer has a topology that records a different data directory for this node, the node stops serving reads,
 //!    adopts that topology, and is refilled from the other replicas. This also applies after the wait has ended.
 
 use std::time::Duration;
@@ -19,7 +21,8 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::store::meta::FirstStart;
 
 /// How long a founder with a new data directory waits for incoming connections. After a quick restart, its peers' old
-/// connections take up to 4 s to time out. They then redial after 0.1 s, and at least every 1.5 s.
+/// connections are reset within 1 s (`server/node/reset_secret.rs`), or time out after 4 s if its secret has changed. They then
+/// redial after 0.1 s, and at least every 1.5 s.
 pub const FOUNDING_WAIT: Duration = Duration::from_secs(5);
 
 /// Why this node does not yet act on its peers' verdicts about its data directory.
@@ -28,6 +31,8 @@ pub(super) enum Hold {
     None,
     /// A founder waits for incoming connections until this time.
     Founding(MonoTime),
+    /// A founder knows that the cluster exists, and waits for its topology.
+    Contacted,
     /// The topology is being replaced by that of the cluster.
     Rejoining,
 }
@@ -52,7 +57,7 @@ impl Hold {
         match self {
             Self::None => false,
             Self::Founding(until) => now < until,
-            Self::Rejoining => true,
+            Self::Contacted | Self::Rejoining => true,
         }
     }
 }
@@ -89,6 +94,24 @@ impl Directory {
         let deps = &self.inner.deps;
         deps.replica.standing() == ServingState::Undecided
             && self.inner.hold.lock().is_active(deps.env.mono())
+    }
+
+    /// Records that the cluster has grown beyond the topology file. Returns whether this node is a new founder, which then neither
+    /// serves nor votes until it has the cluster's topology.
+    pub(crate) fn note_grown_cluster(&self) -> bool {
+        let deps = &self.inner.deps;
+        let mut hold = self.inner.hold.lock();
+        let topology = &deps.cluster.view().topology;
+        // After the wait, one of several founders may just have missed the later epochs. A sole founder cannot have.
+        let is_new: bool = matches!(*hold, Hold::Founding(_) | Hold::Contacted)
+            && topology.epoch() == Epoch(1)
+            && (hold.is_active(deps.env.mono()) || topology.nodes().len() == 1);
+        if is_new {
+            *hold = Hold::Contacted;
+            deps.replica.set_standing(ServingState::Undecided);
+            self.inner.changed.notify_one();
+        }
+        is_new
     }
 
     /// Runs `install`, which adopts a topology that records `named` as this node's data directory. Returns `None` if it was

@@ -118,10 +118,12 @@ impl Others {
         self.nodes[node].lock().standing
     }
 
-    /// Whether every peer that can coordinate puts has registered this process's directory.
+    /// Whether every peer that can coordinate puts or touches has registered this process's directory.
     pub(super) fn have_met(&self) -> bool {
         let (topology, own) = (&self.cluster.view().topology, self.cluster.own());
-        let mut others = topology.holders().filter(|node| *node != own && !topology.is_lost(*node));
+        let mut others = topology.node_indices().filter(|node| {
+            *node != own && topology.is_participant(*node) && !topology.is_lost(*node)
+        });
         others.all(|node| self.nodes[node].lock().has_met)
     }
 

@@ -298,7 +298,12 @@ impl Directory {
             false => standing(now, stored, &opinions),
         };
         let cluster_exists = deps.peers.epoch() > Epoch(1) || next == ServingState::Filling;
-        if cluster_exists && matches!(*hold, Hold::Founding(_)) {
+        let has_ended: bool = match *hold {
+            Hold::Founding(_) => cluster_exists,
+            Hold::Contacted => cluster_exists || deps.cluster.is_removed(),
+            Hold::None | Hold::Rejoining => false,
+        };
+        if has_ended {
             *hold = Hold::None;
         }
         if hold.is_active(deps.env.mono()) {

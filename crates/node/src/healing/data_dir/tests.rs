@@ -1,4 +1,4 @@
-//! A data directory for tests of the parts that need one, and tests of feature negotiation.
+//! A data directory for tests of the parts that need one, and tests of feature negotiation, founding and refills.
 
 use atoll_protocol::directory::Memory;
 use atoll_protocol::ids::DirectoryId;
@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::cluster::net::fake_link::FakeLink;
-use crate::deps::tests::first_of_three;
+use crate::deps::tests::{first_of, first_of_three};
 use crate::healing::repair::RepairPacing;
 
 const ADDED: NodeIndex = NodeIndex(3);
@@ -32,19 +32,26 @@ pub(crate) fn serving(deps: &Deps) -> Directory {
     Directory::new(deps, Repair::new(deps, RepairPacing { cycle: Duration::MAX }), 1, opened)
 }
 
-fn change(deps: &Deps, edit: Edit) {
+/// The edits that add a coordinator-only node to three founders, and that record its start.
+pub(crate) fn coordinator_edits() -> [Edit; 2] {
+    let name = |text: &str| text.parse().unwrap();
+    let address = "eu-4:1".to_owned();
+    [
+        Edit::Add { node: name("eu-4"), dc: name("eu"), rack: name("a"), address, capacity: 0 },
+        Edit::Directories(vec![(ADDED, DirectoryVersion { id: DirectoryId(4), generation: 0 })]),
+    ]
+}
+
+/// Installs the topology that follows from `edit`.
+pub(crate) fn change(deps: &Deps, edit: Edit) {
     deps.cluster.change_topology(deps.cluster.view().topology.after(&[edit]).unwrap()).unwrap();
 }
 
 /// The first of three upgraded founders, in a cluster with an added node that has not started.
 async fn with_added_node(folder: &TempDir) -> (Deps, Directory) {
     let deps = first_of_three(folder);
-    let name = |text: &str| text.parse().unwrap();
-    let address = "eu-4:1".to_owned();
-    change(
-        &deps,
-        Edit::Add { node: name("eu-4"), dc: name("eu"), rack: name("a"), address, capacity: 0 },
-    );
+    let [add, _] = coordinator_edits();
+    change(&deps, add);
     let directory = serving(&deps);
     assert_eq!(deps.cluster.common_features(), Features::NONE, "the founders are unknown");
     directory.take_reports([1, 2].map(|node| (NodeIndex(node), Features::OWN)).into()).await;
@@ -116,4 +123,44 @@ async fn a_new_node_waits_for_the_features_of_its_peers_within_the_deadline() {
     restarted.take_reports(vec![(ADDED, Features::OWN)]).await;
     assert!(!restarted.expects_features());
     wait.await;
+}
+
+#[tokio::test]
+async fn a_sole_founder_that_hears_of_its_cluster_waits_without_a_time_limit() {
+    let file = r#"
+        cluster = "demo"
+        partitions = 256
+        dc = [{ name = "eu", replication_factor = 1 }]
+        node = [{ id = "eu-1", dc = "eu", rack = "a" }]
+    "#;
+    let folder = TempDir::new().unwrap();
+    let deps = first_of(&folder, file);
+    let directory = serving(&deps);
+    assert!(!directory.note_grown_cluster(), "its directory is not new");
+
+    *directory.inner.hold.lock() = Hold::Founding(deps.env.mono());
+    assert!(directory.note_grown_cluster(), "the wait is over, but nothing is decided yet");
+    directory.apply_verdicts();
+    assert!(directory.is_on_hold());
+
+    change(&deps, Edit::Pause);
+    directory.apply_verdicts();
+    assert!(!directory.is_on_hold());
+}
+
+#[tokio::test]
+async fn a_refill_waits_for_a_coordinator_only_node_once_it_has_started() {
+    let folder = TempDir::new().unwrap();
+    let (deps, directory) = with_added_node(&folder).await;
+    let others = &directory.inner.others;
+    let meet =
+        |node| others.take_opinion(node, Opinion::Said(Verdict::Unknown), ServingState::Serving);
+    meet(NodeIndex(1));
+    meet(NodeIndex(2));
+    assert!(others.have_met());
+    let [_, start] = coordinator_edits();
+    change(&deps, start);
+    assert!(!others.have_met());
+    meet(ADDED);
+    assert!(others.have_met());
 }

@@ -1,4 +1,5 @@
-//! Discards the hints of a drained or coordinator-only node that could resurrect a key. Purges do not wait for such a node.
+//! Discards the hints of a drained or coordinator-only node that could resurrect a key. Purges wait for these hints, but those of
+//! earlier releases did not, and the node may have been down since then.
 //!
 //! The counters in a purge frontier reject most late records. They miss an `lww` value from a retired incarnation, because the
 //! tombstone that replaced the value does not name that incarnation. Such a value is judged by its timestamp: the owners have

@@ -212,6 +212,9 @@ impl Handoff {
     ) -> Result<(), String> {
         let durable = {
             let _admitting = self.inner.admitting.read();
+            if self.is_unrecorded() {
+                return Err("this node is still joining the cluster".to_owned());
+            }
             if self.delegates_hints(key) && !self.is_fallback(key) {
                 return Err("this node is not a fallback of its key".to_owned());
             }
@@ -223,9 +226,16 @@ impl Handoff {
     /// Whether this node must leave the hints of its own requests for `key` to an owner, because purges may skip it.
     pub(crate) fn delegates_hints(&self, key: &StoredKey) -> bool {
         let (cluster, view) = (&self.inner.cluster, self.inner.cluster.view());
-        view.topology.holds_data(cluster.own())
-            && !self.replicates(cluster.own(), key)
-            && view.topology.limits_fallbacks(cluster.own_dc())
+        self.is_unrecorded()
+            || view.topology.holds_data(cluster.own())
+                && !self.replicates(cluster.own(), key)
+                && view.topology.limits_fallbacks(cluster.own_dc())
+    }
+
+    /// Whether the topology does not show yet that this node has started. If it died now, purges could assume that it has no hints.
+    fn is_unrecorded(&self) -> bool {
+        let cluster = &self.inner.cluster;
+        cluster.view().topology.member(cluster.own()).never_came()
     }
 
     fn is_fallback(&self, key: &StoredKey) -> bool {

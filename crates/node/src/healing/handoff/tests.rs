@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use atoll_protocol::ids::{Incarnation, KeyspaceId};
-use atoll_protocol::keyspace::Conflict;
+use atoll_protocol::keyspace::{Conflict, KeyspaceMap};
 use atoll_protocol::merkle::record_digest;
 use atoll_protocol::purge::PurgeFrontier;
 use atoll_protocol::record::{Cell, CellBody, Record};
@@ -21,6 +21,7 @@ use super::*;
 use crate::cluster::net::fake_link::FakeLink;
 use crate::deps;
 use crate::deps::tests::{disk_of, foreign_write, with_peer};
+use crate::healing::data_dir::tests::{change, coordinator_edits};
 use crate::healing::repair::RepairPacing;
 use crate::runtime::tasks::Tasks;
 use crate::store::replica::ReadSource;
@@ -37,11 +38,14 @@ struct Lab {
 
 impl Lab {
     fn open(folder: TempDir, limits: HandoffLimits) -> Self {
-        let deps = deps::tests::first_of_three(&folder);
+        Self::with(&deps::tests::first_of_three(&folder), folder, limits)
+    }
+
+    fn with(deps: &Deps, folder: TempDir, limits: HandoffLimits) -> Self {
         let tasks = deps.tasks.clone();
-        let repair = Repair::new(&deps, RepairPacing { cycle: HOUR });
+        let repair = Repair::new(deps, RepairPacing { cycle: HOUR });
         let store = HintStore::open(&disk_of(&folder, "hints"), &Options::default()).unwrap();
-        Self { folder, handoff: Handoff::start(&deps, repair, store, limits), tasks }
+        Self { folder, handoff: Handoff::start(deps, repair, store, limits), tasks }
     }
 
     fn new() -> Self {
@@ -491,5 +495,23 @@ async fn a_full_target_is_sent_deletions_and_one_value_until_it_has_space() {
         assert_eq!(messages, expected);
         assert_eq!(Vec::from_iter(results.iter().map(|of| of.is_stored_by(TARGET))), stored);
     }
+    lab.close().await;
+}
+
+#[tokio::test]
+async fn an_added_node_stores_no_record_until_its_start_is_recorded() {
+    let folder = TempDir::new().unwrap();
+    let mut deps = deps::tests::first_of_three(&folder);
+    let ([add, start], view) = (coordinator_edits(), deps.cluster.view());
+    let topology = Arc::new(view.topology.after(&[add]).unwrap());
+    let (own, keyspaces) = ((NodeIndex(3), deps.cluster.own_dc()), KeyspaceMap::new(&topology));
+    deps.cluster = Arc::new(Cluster::new(own, topology, keyspaces, deps.meta.clone()));
+    let lab = Lab::with(&deps, folder, HandoffLimits { bytes_max: 1 << 20, age_max: HOUR });
+    assert!(lab.handoff.delegates_hints(&key(1)));
+    lab.handoff.hold(TARGET, &key(1), record("a")).await.unwrap_err();
+
+    change(&deps, start);
+    assert!(!lab.handoff.delegates_hints(&key(1)));
+    lab.handoff.hold(TARGET, &key(1), record("a")).await.unwrap();
     lab.close().await;
 }

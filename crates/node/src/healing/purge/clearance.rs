@@ -25,7 +25,9 @@ pub(super) struct Clearances {
 impl Purge {
     pub(super) fn is_cleared(&self, view: &View, node: NodeIndex) -> bool {
         let clearances = self.inner.clearances.lock();
-        clearances.since == view.stable_since() && clearances.nodes.contains(&node)
+        view.topology.holds_data(node)
+            && clearances.since == view.stable_since()
+            && clearances.nodes.contains(&node)
     }
 
     /// Tries to establish that the remaining nodes have hints only for their own partitions. This is done ahead of any purge

@@ -1,11 +1,11 @@
 //! Purge round: the leader gets the owners of a batch of partitions to agree on a purge frontier for each.
 //!
-//! 1. The owners and fallbacks must be up, and every other node with data that is not cleared (`clearance.rs`).
+//! 1. The owners and fallbacks must be up, and every other node that may have hints and is not cleared (`clearance.rs`).
 //! 2. Each owner reports a *cut*: its last minted counter and its clock. Its later writes have higher counters and later
 //!    timestamps.
 //! 3. Every node delivers the hints and queued writes that it has for an owner; later ones do not count.
 //!    This comes after the cuts, because until then an owner could crash and lose a
-//!    write that only its fallback still has. A drained node is asked only while it is up, as it is before its removal.
+//!    write that only its fallback still has.
 //! 4. The leader repairs with every owner twice. After the first pass the leader has all writes up to the cuts, and after the
 //!    second every owner has them.
 //! 5. The leader computes the frontier, a counter per incarnation. Each owner's current incarnation gets the counter of its cut.
@@ -175,8 +175,7 @@ impl Purge {
         round.skipped.insert(node);
     }
 
-    /// Blocks all partitions if repair is paused, and otherwise those that are moving or need a node that is down. Nodes without
-    /// data may be down: owners filter their late hints (`handoff/late.rs`), and their gets time out before the sweep.
+    /// Blocks all partitions if repair is paused, and otherwise those that are moving or need a node that is down.
     fn check_preconditions(&self, round: &mut Round<'_>) {
         let own = self.deps().cluster.own();
         if self.inner.repair.is_paused() {
@@ -184,7 +183,7 @@ impl Purge {
         }
         let view = round.view;
         self.block(round, own, |partition| is_moving(view, partition), MOVING);
-        for node in view.topology.holders() {
+        for node in hint_holders(&view.topology, |node| self.deps().lives(node)) {
             if !self.deps().lives(node) && !seeded_bug(Mutant::PurgeWhileAway) {
                 self.block_affected(round, node, "it is away");
             }
@@ -337,13 +336,14 @@ impl Purge {
     }
 }
 
-/// The nodes that may have hints for an owner. A drained node keeps those that it stored while it had data.
+/// The nodes that may have hints for an owner. That includes nodes without data: they store hints for the touches that they
+/// coordinate, and a drained node keeps its earlier ones. An added node has none until the topology records its start.
 pub(super) fn hint_holders(
     topology: &Topology,
     lives: impl Fn(NodeIndex) -> bool,
 ) -> impl Iterator<Item = NodeIndex> {
-    let may_be_drained = topology.has_moved() && !seeded_bug(Mutant::DrainedHintsForgotten);
-    topology
-        .node_indices()
-        .filter(move |node| topology.holds_data(*node) || may_be_drained && lives(*node))
+    topology.node_indices().filter(move |node| match seeded_bug(Mutant::DrainedHintsForgotten) {
+        true => topology.holds_data(*node),
+        false => topology.is_participant(*node) || lives(*node),
+    })
 }

@@ -10,6 +10,7 @@ use atoll_storage::Options;
 use super::*;
 use crate::cluster::net::fake_link::FakeLink;
 use crate::deps::tests::{disk_of, first_of_three};
+use crate::healing::data_dir::tests::{change, coordinator_edits};
 use crate::healing::handoff::{HandoffLimits, HintStore};
 use crate::healing::repair::RepairPacing;
 
@@ -164,7 +165,7 @@ async fn keys_that_repair_removes_from_the_leader_during_a_sweep_are_counted() {
 }
 
 #[tokio::test]
-async fn a_drained_node_is_asked_for_its_hints_while_it_is_up() {
+async fn a_drained_node_is_asked_for_its_hints_even_if_it_is_down() {
     let folder = tempfile::tempdir().unwrap();
     let founded = first_of_three(&folder).cluster.view().topology.clone();
     let drained = founded.node(NodeIndex(2)).unwrap();
@@ -185,7 +186,19 @@ async fn a_drained_node_is_asked_for_its_hints_while_it_is_up() {
     assert!(!settled.holds_data(NodeIndex(2)));
     let asked = |is_up| Vec::from_iter(round::hint_holders(&settled, |_| is_up).map(|node| node.0));
     assert_eq!(asked(true), [0, 1, 2, 3]);
-    assert_eq!(asked(false), [0, 1, 3]);
+    assert_eq!(asked(false), [0, 1, 2, 3]);
+}
+
+#[tokio::test]
+async fn a_round_waits_for_a_coordinator_only_node_once_it_has_started() {
+    let edits: [Edit; 2] = coordinator_edits();
+    for (count, expected) in [(1, Ok(())), (2, Err("it is away".to_owned()))] {
+        let owners = [Owner::new(), Owner::new(), Owner::new()];
+        for owner in &owners {
+            edits[..count].iter().for_each(|edit| change(owner.purge.deps(), edit.clone()));
+        }
+        assert_eq!(run_round(&owners).await, expected);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -172,7 +172,7 @@ fn bind(
         emulator: Some(emulator),
         profile: network.profile(),
         segmentation_offload: network.offload(),
-        reset_secret: reset_secret::keep(env, &config.data_dir),
+        reset_secret: reset_secret::keep(&config.data_dir, &config.key, config.listen),
         ..EndpointConfig::node(config.listen, credentials, spawner)
     };
     Endpoint::bind(endpoint)

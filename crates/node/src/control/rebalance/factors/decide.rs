@@ -1,14 +1,15 @@
 //! Coordination of replication factor changes: the first live voter, which also coordinates moves, proposes each keyspace's next
 //! step.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 
-use atoll_protocol::ids::{Epoch, KeyspaceId, NodeIndex};
+use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::topology::{Edit, Topology};
+use atoll_protocol::token::Partition;
+use atoll_protocol::topology::Edit;
 use atoll_protocol::wire::{KeyspaceProgress, MoveReply, MoveRequest};
 
+use crate::cluster::state::View;
 use crate::control::rebalance::Moves;
 use crate::control::rebalance::mover::{JOINT_AWAY_MAX, POLL_INTERVAL};
 use crate::runtime::workers::{Next, Report, Worker};
@@ -28,9 +29,10 @@ impl FactorDecider {
     /// The step that can be taken now. One keyspace is joint at a time.
     async fn next_step(
         &mut self,
-        topology: &Arc<Topology>,
+        view: &View,
         reported: &BTreeMap<NodeIndex, KeyspaceProgress>,
     ) -> Option<Edit> {
+        let topology = &view.topology;
         let walked = topology.clone();
         let inspect = move || {
             let has_joint = walked.moves().any(|(_, next)| next.joint().is_some());
@@ -38,11 +40,11 @@ impl FactorDecider {
         };
         let (has_joint_moves, replaces_lost) =
             self.moves.inner.deps.env.walk(topology.moves().len(), inspect).await;
-        let holders: Vec<NodeIndex> =
-            topology.holders().filter(|node| !topology.is_lost(*node)).collect();
-        let is_whole = holders.iter().all(|node| self.moves.inner.deps.lives(*node));
-        let all = |has: &dyn Fn(&KeyspaceProgress) -> bool| {
-            holders.iter().all(|node| reported.get(node).is_some_and(has))
+        let deps = &self.moves.inner.deps;
+        let needed = |keyspace: KeyspaceId| needed_nodes(view, keyspace, |node| deps.lives(node));
+        let is_whole = |keyspace: KeyspaceId| needed(keyspace).iter().all(|node| deps.lives(*node));
+        let all = |keyspace: KeyspaceId, has: &dyn Fn(&KeyspaceProgress) -> bool| {
+            needed(keyspace).iter().all(|node| reported.get(node).is_some_and(has))
         };
         let joint = topology.factor_changes().find_map(|(id, next)| Some((id, next.joint?)));
         // Roll back while a lost node is being replaced. It may be one of the future replicas, and its successor must copy from
@@ -51,27 +53,51 @@ impl FactorDecider {
             if replaces_lost {
                 return Some(Edit::TakeBackKeyspace(keyspace, since));
             }
-            if all(&|of| of.complete.contains(&(keyspace, since))) {
+            if all(keyspace, &|of| of.complete.contains(&(keyspace, since))) {
                 return Some(Edit::SettleKeyspace(keyspace, since));
             }
             let now = self.moves.inner.deps.env.mono();
             self.seen.retain(|of, _| *of == (keyspace, since));
             let seen = *self.seen.entry((keyspace, since)).or_insert(now);
-            let is_late = !is_whole && now.since(seen) >= JOINT_AWAY_MAX;
+            let is_late = !is_whole(keyspace) && now.since(seen) >= JOINT_AWAY_MAX;
             return is_late.then_some(Edit::TakeBackKeyspace(keyspace, since));
         }
         // Joint partition moves must finish first, because a request counts quorums in at most two replica sets.
-        if !is_whole || topology.is_paused() || replaces_lost || has_joint_moves {
+        if topology.is_paused() || replaces_lost || has_joint_moves {
             return None;
         }
         let mut changing = topology.factor_changes().map(|(id, _)| id);
-        changing.find(|id| all(&|of| of.left.contains(&(*id, 0)))).map(Edit::JoinKeyspace)
+        changing
+            .find(|id| is_whole(*id) && all(*id, &|of| of.left.contains(&(*id, 0))))
+            .map(Edit::JoinKeyspace)
     }
+}
+
+/// The nodes whose reports the change of `keyspace` waits for. A node that is down is left out if its datacenter has neither current
+/// nor future replicas: it has nothing to copy or seal, and the replicas reject its outdated requests.
+fn needed_nodes(
+    view: &View,
+    keyspace: KeyspaceId,
+    lives: impl Fn(NodeIndex) -> bool,
+) -> Vec<NodeIndex> {
+    let topology = &view.topology;
+    // All partitions of a keyspace have their replicas in the same datacenters.
+    let dcs: Option<BTreeSet<DcIndex>> = view.keyspaces.by_id(keyspace).map(|definition| {
+        let current = view.replicas(definition, Partition(0)).nodes;
+        let next = view.next_replicas(definition, Partition(0));
+        current.into_iter().chain(next).map(|(_, dc)| dc).collect()
+    });
+    let is_involved = |node: NodeIndex| {
+        dcs.as_ref().zip(topology.node(node)).is_none_or(|(dcs, node)| dcs.contains(&node.dc))
+    };
+    let holders = topology.holders().filter(|node| !topology.is_lost(*node));
+    holders.filter(|node| is_involved(*node) || lives(*node)).collect()
 }
 
 impl Worker for FactorDecider {
     async fn step(&mut self, report: &Report) -> Next {
-        let topology = self.moves.inner.deps.cluster.view().topology.clone();
+        let view = self.moves.inner.deps.cluster.view();
+        let topology = view.topology.clone();
         let count = topology.factor_changes().count();
         report.pending(count as u64);
         if count == 0 || !self.moves.inner.deps.is_first_live_voter(&topology) {
@@ -83,10 +109,35 @@ impl Worker for FactorDecider {
         };
         let request = MoveRequest::KeyspaceProgress;
         let reported = self.moves.ask_all(topology.holders(), &request, read).await;
-        let edit = self.next_step(&topology, &reported).await;
+        let edit = self.next_step(&view, &reported).await;
         if let Err(error) = self.moves.decide(&topology, edit.into_iter().collect()).await {
             report.error(format!("the next step of a keyspace is not decided: {error}"));
         }
         Next::Wait(POLL_INTERVAL)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use atoll_protocol::keyspace::DEFAULT_KEYSPACE_ID;
+
+    use super::*;
+    use crate::deps::tests::first_of;
+    use crate::healing::data_dir::tests::change;
+
+    #[tokio::test]
+    async fn a_dead_node_is_needed_only_in_a_datacenter_with_current_or_future_replicas() {
+        let folder = tempfile::tempdir().unwrap();
+        let deps = first_of(&folder, include_str!("../../../../../../topology/two-dcs.toml"));
+        let keyspace: KeyspaceId = DEFAULT_KEYSPACE_ID;
+        let needed = || needed_nodes(&deps.cluster.view(), keyspace, |_| false).len();
+        for (eu, us, expected) in [(3, 0, 6), (2, 0, 3), (2, 1, 6)] {
+            let factors = vec![("eu".parse().unwrap(), eu), ("us".parse().unwrap(), us)];
+            change(&deps, Edit::Replicate { keyspace, factors });
+            assert_eq!(needed(), expected, "copying to eu={eu}, us={us}");
+            change(&deps, Edit::JoinKeyspace(keyspace));
+            assert_eq!(needed(), expected, "joint with eu={eu}, us={us}");
+            change(&deps, Edit::SettleKeyspace(keyspace, deps.cluster.view().topology.epoch()));
+        }
     }
 }

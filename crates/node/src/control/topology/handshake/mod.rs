@@ -145,6 +145,11 @@ impl Epochs {
         if is_stranger && seeded_bug(Mutant::StrangerNeverHeard) {
             return Ok(());
         }
+        if is_stranger && self.inner.directory.note_grown_cluster() {
+            // Let a founding decision in progress end. If it succeeded after the check for a conflict below, this node would
+            // refill within its own cluster.
+            drop(self.inner.proposing.lock().await);
+        }
         let document = exchange.fetch_topology().await?;
         let later = self.read_topology(&document, epoch).ok_or("the topology cannot be read")?;
         let own = cluster.view().topology.clone();

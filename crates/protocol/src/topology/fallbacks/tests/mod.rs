@@ -7,6 +7,8 @@
 //!
 //! Assumption: a node that is ahead of all owners receives no put that was planned two placements ago.
 
+mod transfers;
+
 use std::collections::BTreeSet;
 
 const PLACEMENTS: usize = 3;
