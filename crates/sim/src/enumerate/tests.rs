@@ -1,4 +1,4 @@
-//! The enumerator finds no violation on a correct disk, and detects broken disks.
+//! The enumerator numbers its workloads, and detects broken disks.
 
 use std::io;
 use std::sync::Arc;
@@ -7,45 +7,20 @@ use atoll_storage::{Disk, DiskFile, Lock, LockError, OpenHow, SyncError};
 
 use super::record::record;
 use super::workload::Workload;
-use super::{Options, Summary, enumerate, enumerate_on};
+use super::{Options, Summary, enumerate_on};
 use crate::disk::SimDisk;
 
 /// The number of workloads with at most two steps: 16 configurations times the lists of 0, 1 or 2 steps, with 10 kinds of step.
 const WORKLOADS_OF_TWO_STEPS: u64 = 16 * (1 + 10 + 100);
 
-const SOME: Options = Options { images: 1_500, seed: 1, first_workload: 0 };
-
+/// The scenarios in `crash_images` select these workloads by number.
 #[test]
-#[ignore = "slow"]
-fn the_engine_survives_every_image_of_the_first_workloads() {
-    let summary = enumerate(&SOME);
-    assert_eq!(summary.violations_found, 0, "{summary}");
-    assert!(summary.images >= 1_500 && summary.images_distinct > 200, "{summary}");
-    assert!(summary.images_depth_two > 250, "{summary}");
-}
-
-/// Regression test: recovery lost a manifest edit on which a rewritten log depended.
-#[test]
-#[ignore = "slow"]
-fn the_engine_survives_a_kill_during_the_flush_of_a_close() {
-    let options = Options { images: 700, seed: 1, first_workload: 280 };
-    let story = Workload::numbered(options.first_workload).unwrap().to_string();
+fn pinned_workloads_keep_their_numbers() {
+    let story = |number| Workload::numbered(number).unwrap().to_string();
     let shape = "fresh store, fsync, memtable of one batch, long values separated";
-    assert_eq!(story, format!("{shape}: open, put a, close and open"));
-    let summary = enumerate(&options);
-    assert_eq!(summary.violations_found, 0, "{summary}");
-}
-
-#[test]
-#[ignore = "slow"]
-fn the_engine_survives_a_crash_during_an_ingestion_and_after_it() {
-    for (first_workload, story) in
-        [(323, "open, put a, ingest a and b"), (1_617, "open, ingest a and b, put a")]
-    {
-        assert!(Workload::numbered(first_workload).unwrap().to_string().ends_with(story));
-        let summary = enumerate(&Options { images: 1_500, seed: 1, first_workload });
-        assert_eq!(summary.violations_found, 0, "{summary}");
-    }
+    assert_eq!(story(280), format!("{shape}: open, put a, close and open"));
+    assert!(story(323).ends_with("open, put a, ingest a and b"));
+    assert!(story(1_617).ends_with("open, ingest a and b, put a"));
 }
 
 /// The shapes and sizes were chosen to produce crash points before and during a relocation.
@@ -61,13 +36,6 @@ fn workloads_separate_values_and_relocate_them() {
     }
     assert!(3 * with_values > WORKLOADS_OF_TWO_STEPS, "{with_values} with value files");
     assert!(with_relocation > 10, "{with_relocation} with relocation");
-}
-
-#[test]
-#[ignore = "slow"]
-fn equal_options_give_equal_summaries() {
-    let options = Options { images: 200, seed: 2, first_workload: 1_200 };
-    assert_eq!(enumerate(&options), enumerate(&options));
 }
 
 #[test]
@@ -102,7 +70,7 @@ fn a_disk_that_leaks_files_is_found_out() {
 }
 
 fn broken(ignored: Ignored) -> Summary {
-    let options = Options { images: 300, ..SOME };
+    let options = Options { images: 300, seed: 1, first_workload: 0 };
     enumerate_on(&options, &move |disk| Arc::new(Broken { disk, ignored }))
 }
 

@@ -3,6 +3,7 @@
 //! - `regressions`: what the simulator found once. Each test names the promise and the fix without which it fails.
 //! - `processes`, `network`, `clocks`, `detection`, `incidents`, `lifecycle`, `overload`, `pubsub`, `purges`, `upgrades`, `wan`: the promises themselves, one trouble at a time; to be read like documentation.
 //! - `clusters`: whole runs with most features in use.
+//! - `crash_images`: the storage engine alone, after a crash at every point of a workload.
 //! - `large`: small forms of the `large` and `scripted` commands, and large topologies.
 //! - `requests`: situations on the request path that random plans rarely reach.
 //! - `builder`: how a scenario is written; `trouble`: names for the faults.
@@ -14,6 +15,7 @@
 mod barrier;
 mod clocks;
 mod clusters;
+mod crash_images;
 mod dead_node;
 mod detection;
 mod feeds;
@@ -36,3 +38,7 @@ mod wan;
 mod builder;
 mod sick;
 mod trouble;
+
+/// The simulator's program uses this allocator too, because that of glibc takes a tenth of a run's CPU time.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -65,9 +65,10 @@ fn owners(topology: &Topology, factor: u8) -> Vec<BTreeSet<NodeIndex>> {
 fn check(topology: &Topology) {
     let document = topology.to_document().unwrap();
     assert_eq!(Topology::from_document(&document).as_ref(), Ok(topology));
-    for (place, _) in topology.moves() {
-        for factor in FACTORS {
-            let row = &owners(topology, factor)[place.1.0 as usize];
+    for factor in FACTORS {
+        let rows = owners(topology, factor);
+        for (place, _) in topology.moves() {
+            let row = &rows[place.1.0 as usize];
             for Handover { from, to } in topology.handovers(place, factor) {
                 assert!(row.contains(&from) && !row.contains(&to), "{place:?} {factor}");
             }
