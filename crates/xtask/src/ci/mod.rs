@@ -1,6 +1,6 @@
 //! `cargo xtask ci`: everything that CI checks. It needs a C compiler, and a registry for cargo.
 //!
-//! 1. Formatting and the project's rules are checked, and the tests are built.
+//! 1. Formatting and the project's rules are checked while the tests are built.
 //! 2. The quick tier runs: `cargo test --workspace`.
 //! 3. The simulator runs its seeds, and then the slow tier: `cargo xtask test --slow`. A test that ran in neither tier is a failure.
 //!
@@ -139,7 +139,7 @@ fn run_tiers(root: &Path, scope: Scope) -> Result<(), u8> {
 }
 
 fn quick_stage(scope: Scope) -> Stage {
-    let mut before = SOURCE_CHECKS.to_vec();
+    let mut before = Vec::new();
     if scope == Scope::All {
         before.extend([
             Step::Cargo(&["xtask", "dist"]),
@@ -160,7 +160,8 @@ fn quick_stage(scope: Scope) -> Stage {
     let tests = &["test", "--workspace", "--no-fail-fast"];
     let mut beside = FIRST_LINTS.to_vec();
     beside.push(Step::Beside("benches/rivals", &["test", "-p", "engines"]));
-    Stage { before, beside_build: Vec::new(), tests, beside }
+    beside.push(Step::Script("terraform/tests/run quick"));
+    Stage { before, beside_build: SOURCE_CHECKS.to_vec(), tests, beside }
 }
 
 fn slow_stage(scope: Scope) -> Stage {
@@ -183,9 +184,7 @@ fn slow_stage(scope: Scope) -> Stage {
     // This comes first, so that the tests get cargo's lock before clippy.
     let mut beside = vec![Step::Simulator(&["enumerate", "--images", "30000"])];
     beside.extend(LINTS);
-    // Optimizing the node occupies only one core.
-    let beside_build = vec![Step::Script("terraform/tests/run quick")];
-    Stage { before, beside_build, tests: &["xtask", "test", "--slow"], beside }
+    Stage { before, beside_build: Vec::new(), tests: &["xtask", "test", "--slow"], beside }
 }
 
 /// Runs `steps` beside `work`, with the given niceness.
