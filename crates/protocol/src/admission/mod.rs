@@ -262,7 +262,7 @@ impl Gate {
         let lowest: Duration = self.lowest_base.map_or(base, |lowest| lowest.min(base));
         self.lowest_base = Some(lowest);
         self.base = Some(match self.shedding {
-            _ if period.has_timeouts() && period.is_queued() => lowest,
+            _ if period.times_out_in_queue() => lowest,
             Some(_) => base,
             None => base + period.mean.saturating_sub(base) / BASE_RISE_PERIODS,
         });

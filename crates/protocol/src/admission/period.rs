@@ -139,7 +139,11 @@ impl Summary {
 
     /// Whether there is enough evidence of a queue to begin shedding.
     pub(super) fn is_standing(&self) -> bool {
-        self.delayed >= 0.75 || self.is_queued() && self.has_timeouts()
+        self.delayed >= 0.75 || self.times_out_in_queue()
+    }
+
+    pub(super) fn times_out_in_queue(&self) -> bool {
+        self.is_queued() && self.has_timeouts()
     }
 
     pub(super) fn has_timeouts(&self) -> bool {

@@ -28,6 +28,13 @@ const LOW_THROUGHPUT: f64 = 0.6;
 /// The throughput must be low for this long without timeouts. The shares of gates fluctuate over shorter times.
 const LOW_TIME: Duration = Duration::from_secs(1);
 
+/// The parts of the slack that a request may spend in queues, in the order in which requests are refused.
+const HOT_KEY_SHARE: f64 = 0.45;
+const NORMAL_SHARE: f64 = 0.6;
+const CONTINUATION_SHARE: f64 = 0.8;
+const BESIDE_HOT_KEY_SHARE: f64 = 0.9;
+const LIGHT_CLIENT_SHARE: f64 = 0.95;
+
 #[derive(Clone, Debug)]
 pub(super) struct Shedding {
     last_refusal: MonoTime,
@@ -87,17 +94,17 @@ impl Shedding {
             + match priority {
                 Priority::Exempt => return Some(ticket),
                 Priority::Light if !seeded_bug(Mutant::LightClientsShed) => {
-                    0.95 * (timeout.as_secs_f64() - base)
+                    LIGHT_CLIENT_SHARE * (timeout.as_secs_f64() - base)
                 }
-                Priority::Continuation => 0.8 * slack,
-                _ if key.is_some_and(|key| self.keys.is_hot(key)) => 0.45 * slack,
-                _ if self.keys.has_hot_key() => 0.9 * slack,
-                _ => 0.6 * slack,
+                Priority::Continuation => CONTINUATION_SHARE * slack,
+                _ if key.is_some_and(|key| self.keys.is_hot(key)) => HOT_KEY_SHARE * slack,
+                _ if self.keys.has_hot_key() => BESIDE_HOT_KEY_SHARE * slack,
+                _ => NORMAL_SHARE * slack,
             };
         let probes: f64 = if self.tail > allowed { 0.0 } else { PROBE_COST };
         let ahead: f64 = ticket.ahead as f64;
         // Preferred requests keep a lead during a trial.
-        let lead: f64 = if allowed > base + 0.7 * slack { 1.5 } else { 1.0 };
+        let lead: f64 = if allowed > base + NORMAL_SHARE * slack { 1.5 } else { 1.0 };
         let is_on_trial: bool = self.trial.is_some_and(|trial| ahead < trial.limit * lead);
         let predicted: f64 = (ahead - probes) * self.unit_time;
         // A falling limit overestimates the wait until the queue has followed, so a light client is judged by the measurement too.
@@ -120,7 +127,7 @@ impl Shedding {
     pub(super) fn end_period(&mut self, now: MonoTime, period: Summary, peak: &mut PeakRate) {
         let measured: f64 = period.tail_unit_time();
         self.tail = period.tail;
-        if period.has_timeouts() && period.is_queued() {
+        if period.times_out_in_queue() {
             // The gates of SDKs may refuse everything for a moment, and then open again.
             self.last_refusal = now;
         }
@@ -135,7 +142,7 @@ impl Shedding {
     }
 
     fn update_trial(&mut self, now: MonoTime, period: Summary, peak: &mut PeakRate) {
-        let is_failing: bool = period.has_timeouts() && period.is_queued();
+        let is_failing: bool = period.times_out_in_queue();
         let rate: f64 = 1.0 / period.mean_unit_time();
         if let Some(trial) = self.trial {
             let has_queued: bool =

@@ -102,6 +102,8 @@ pub struct GetMachine {
     hedge: Hedge,
     /// From this instant on every replica that helps the level is read.
     read_all_at: MonoTime,
+    /// Whether all replicas have a queue of reads.
+    is_congested: bool,
     /// Replicas that were found stale, each once however often it was repaired.
     stale: BTreeSet<NodeIndex>,
     /// Replicas that are read because others are overdue.
@@ -141,6 +143,7 @@ impl GetMachine {
             digest,
             hedge: Hedge::default(),
             read_all_at: MonoTime::ZERO,
+            is_congested: false,
             stale: BTreeSet::new(),
             speculative: BTreeSet::new(),
             seek_until: MonoTime::ZERO,

@@ -5,7 +5,7 @@
 //! 2. After a refusal, ask again at growing intervals: replicas may have answered, failed or fallen silent meanwhile.
 //! 3. After a grant, wait `patience`, and repeat from 1 with the replicas that are left.
 //! 4. After a third of the time to the deadline, read every replica that helps, without asking. The other two thirds are for these
-//!    reads and for the write-back.
+//!    reads and for the write-back. If all replicas have a queue, this happens only after three quarters of the time.
 
 use std::time::Duration;
 
@@ -42,8 +42,14 @@ pub fn nearness_to_overdue(replica: &Replica, overdue: &[Replica]) -> u8 {
 }
 
 impl GetMachine {
+    /// Tells a get that has not started that all replicas have a queue. Reading all of them would only make the queues longer.
+    pub fn expect_queues(&mut self) {
+        self.is_congested = true;
+    }
+
     pub(super) fn begin_hedging(&mut self, now: MonoTime, out: &mut Vec<GetEffect>) {
-        self.read_all_at = now.after(self.plan.deadline.since(now) / 3);
+        let left: Duration = self.plan.deadline.since(now);
+        self.read_all_at = now.after(if self.is_congested { left / 4 * 3 } else { left / 3 });
         self.hedge_in(self.plan.hedge_after, self.plan.hedge_after / 2, now, out);
     }
 
@@ -91,7 +97,7 @@ impl GetMachine {
         }
     }
 
-    /// Once a third of the get's time has passed, reads every idle replica that would bring `counted` closer to the level.
+    /// From `read_all_at` on, reads every idle replica that would bring `counted` closer to the level.
     pub(super) fn read_all_if_late(
         &mut self,
         now: MonoTime,

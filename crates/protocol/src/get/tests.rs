@@ -90,7 +90,10 @@ impl Scenario {
         plan.at_least = setting(line, "session").map(|seen| record(seen).context(0));
         plan.coordinator = self.cluster.node(setting(line, "from").unwrap());
         match GetMachine::admit(plan) {
-            Ok(machine) => {
+            Ok(mut machine) => {
+                if setting(line, "queues").is_some() {
+                    machine.expect_queues();
+                }
                 self.machine = Some(machine);
                 "admitted".to_owned()
             }

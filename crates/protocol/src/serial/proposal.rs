@@ -21,7 +21,7 @@ use crate::keyspace::Conflict;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::record::{Cell, ROUNDS_MAX, Record, RoundId, Term};
 use crate::redis::{NoScripts, Reply};
-use crate::time::WallTime;
+use crate::time::{MonoTime, WallTime};
 use crate::version::{Dot, Timestamp};
 
 /// The proposer's replica at the moment of an offer.
@@ -133,9 +133,17 @@ impl Proposal {
         self.changes.needs_no_space()
     }
 
-    /// Whether one of the changes renews a lease. This is judged by their content, because forwarded changes carry no priority.
-    pub fn renews_lease(&self) -> bool {
-        self.changes.renews_lease()
+    /// The time by which the next offer must be expected to complete, or else be refused. Before the prepare phase, half of the
+    /// time is kept for the accept phase.
+    ///
+    /// Returns `None` if no estimate may refuse the offer: a wrong refusal would cost a lease, or leave an outcome unknown.
+    /// Renewals are recognized by their content, because forwarded changes carry no priority.
+    pub fn offer_deadline(&self, now: MonoTime, deadline: MonoTime) -> Option<MonoTime> {
+        match self.stage {
+            _ if self.has_offered_change() || self.changes.renews_lease() => None,
+            Stage::Prepared(_) => Some(deadline),
+            _ => Some(now.after(deadline.since(now) / 2)),
+        }
     }
 
     /// The record to join into the local record and to send to all replicas; `None` if [`advance`](Self::advance) is due instead.
@@ -224,6 +232,10 @@ impl Proposal {
     /// Makes no further offer. Returns whether a change may have taken effect, or still may.
     pub fn abandon(&mut self) -> bool {
         self.stage = Stage::Abandoned;
+        self.has_offered_change()
+    }
+
+    fn has_offered_change(&self) -> bool {
         self.attempts.iter().any(|attempt| attempt.round.is_some())
     }
 

@@ -13,6 +13,6 @@ mod traffic;
 pub use bandwidth::{UNMET_DEMAND, fair_share};
 pub use bundle::{BODY_BYTES_MAX, BUNDLE_KIND, Bundle, BundleHeader, Channel, Codec, Reassembler};
 pub use lag::{DrainRate, ReplicaSets};
-pub use path::{Outgoing, Path, QueueFull};
+pub use path::{Outgoing, Path, QueueFull, RequestBacklog};
 pub use progress::{PROBE_INTERVAL, PeerProgress};
 pub use traffic::{Class, Scope, Traffic};

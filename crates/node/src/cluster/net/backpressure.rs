@@ -9,6 +9,7 @@
 
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::wan::RequestBacklog;
 use atoll_protocol::wire::Kind;
 
 use super::OutboxCapacity;
@@ -33,6 +34,11 @@ impl Peers {
         };
         room.free <= room.slots / 2
             || self.wan.path_to(peer).is_some_and(|path| path.is_overloaded(id))
+    }
+
+    /// The standing queue of requests to `peer`, if it is in another datacenter and there is one.
+    pub(crate) fn request_backlog(&self, peer: NodeIndex) -> Option<RequestBacklog> {
+        self.wan.path_to(peer)?.request_backlog(self.newest_link(peer)?)
     }
 }
 

@@ -4,12 +4,14 @@ use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::limits::Limit;
 use atoll_protocol::put::Liveness;
 use atoll_protocol::quorum::{Level, Responder, Tally};
+use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::Failure;
 
 use super::failure::overloaded;
 use super::slots::OperationSlot;
 use super::{Coordinator, Target, quorum_spec};
 use crate::cluster::state::PerReplica;
+use crate::telemetry::counters::Counter;
 
 impl Coordinator {
     /// Takes a slot for an operation that this node coordinates or forwards.
@@ -25,10 +27,41 @@ impl Coordinator {
     /// # Errors
     /// [`Failure::Overloaded`] if the level needs live replicas whose outboxes are full. Nothing was written.
     pub fn has_room(&self, target: &Target, level: Level, local: DcIndex) -> Result<(), Failure> {
+        self.check_reachable(target, level, local, |node| self.inner.peers.is_full(node))
+    }
+
+    /// Like [`Self::has_room`], but also refuses a put that would miss `deadline` in the queue to another datacenter.
+    pub(crate) fn has_room_until(
+        &self,
+        target: &Target,
+        level: Level,
+        local: DcIndex,
+        deadline: MonoTime,
+    ) -> Result<(), Failure> {
+        self.has_room(target, level, local)?;
+        if level.is_local() {
+            return Ok(());
+        }
+        let is_late = |node: NodeIndex| {
+            let backlog = self.inner.peers.request_backlog(node);
+            backlog.is_some_and(|backlog| !backlog.fits(deadline.since(self.inner.env.mono())))
+        };
+        self.check_reachable(target, level, local, is_late)
+            .inspect_err(|_| self.inner.counters.increment(Counter::RemoteRequestsShed))
+    }
+
+    /// Refuses a put whose level needs a live peer that `is_full`.
+    fn check_reachable(
+        &self,
+        target: &Target,
+        level: Level,
+        local: DcIndex,
+        is_full: impl Fn(NodeIndex) -> bool,
+    ) -> Result<(), Failure> {
         let (cluster, peers) = (&self.inner.cluster, &self.inner.peers);
         let (own, own_dc) = (cluster.own(), cluster.own_dc());
         let nodes: PerReplica<_> = target.replicas.complete().collect();
-        let is_full = |node: NodeIndex| node != own && peers.is_full(node);
+        let is_full = |node: NodeIndex| node != own && is_full(node);
         if !nodes.iter().any(|(node, _)| is_full(*node)) {
             return Ok(());
         }

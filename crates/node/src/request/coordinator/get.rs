@@ -120,7 +120,7 @@ impl Coordinator {
         if get.ttl.is_some() {
             self.check_clock(&get.target)?;
         }
-        GetMachine::admit(self.plan_get(get, self.inner.env.mono())?)
+        self.admit_plan(self.plan_get(get, self.inner.env.mono())?)
             .map_err(|error| get_failure(error, get))
     }
 

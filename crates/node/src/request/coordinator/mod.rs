@@ -246,10 +246,12 @@ impl Coordinator {
     }
 
     /// Returns the replicas of `target` in preference order, and separately the slow ones. Slow and unresponsive replicas come
-    /// last, because the first replica of a remote datacenter is its relay.
+    /// last, because the first replica of a remote datacenter is its relay. If `level` may wait for a relay, those with the
+    /// shortest backlog are preferred.
     fn preference_list(
         &self,
         target: &Target,
+        level: Level,
         now: MonoTime,
     ) -> (Vec<ReplicaSlot>, Vec<NodeIndex>) {
         let nodes = target.replicas.nodes.iter();
@@ -258,11 +260,17 @@ impl Coordinator {
         let (own, peers) = (self.inner.cluster.own(), &self.inner.peers);
         let slow_replicas = self.slow_replicas(&slots, now);
         let here = self.inner.cluster.own_dc();
+        let waits: PerReplica<(NodeIndex, Duration)> = slots
+            .iter()
+            .filter(|slot| slot.dc != here && !level.is_local())
+            .filter_map(|slot| Some((slot.node, peers.request_backlog(slot.node)?.wait)))
+            .collect();
         slots.sort_by_key(|&ReplicaSlot { node, dc, .. }| {
             (
                 node != own && peers.is_impaired(node, now),
                 slow_replicas.contains(&node),
                 dc != here && peers.is_doubted(node),
+                waits.iter().find(|(of, _)| *of == node).map(|(_, wait)| *wait),
             )
         });
         (slots, slow_replicas)

@@ -108,7 +108,7 @@ impl Coordinator {
     ) -> Result<PutMachine, Failure> {
         let spec = quorum_spec(target, put.level, put.local)?;
         let now = self.inner.env.mono();
-        let (replicas, slow_replicas) = self.preference_list(target, now);
+        let (replicas, slow_replicas) = self.preference_list(target, put.level, now);
         let plan = PutPlan {
             spec,
             coordinator: self.inner.cluster.own(),

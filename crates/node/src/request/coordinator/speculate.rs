@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use atoll_protocol::get::{GetInput, first_asked};
+use atoll_protocol::get::{GetError, GetInput, GetMachine, GetPlan, first_asked};
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::put::Replica as ReplicaSlot;
 use atoll_protocol::quorum::QuorumSpec;
@@ -24,6 +24,22 @@ use crate::telemetry::counters::Counter;
 const HEDGE_AFTER_MIN: Duration = Duration::from_millis(1);
 
 impl Coordinator {
+    /// Admits `plan`. Its late reads are postponed if every peer that could get one has a queue.
+    pub(super) fn admit_plan(&self, plan: GetPlan) -> Result<GetMachine, GetError> {
+        let is_usable = |slot: &&ReplicaSlot| {
+            slot.node != plan.coordinator
+                && (slot.dc == plan.spec.local() || !plan.spec.level().is_local())
+        };
+        let mut peers = plan.replicas.iter().filter(is_usable).peekable();
+        let is_congested: bool =
+            peers.peek().is_some() && peers.all(|slot| self.inner.peers.has_read_queue(slot.node));
+        let mut machine: GetMachine = GetMachine::admit(plan)?;
+        if is_congested {
+            machine.expect_queues();
+        }
+        Ok(machine)
+    }
+
     /// The delay before a speculative read, capped at half the remaining time.
     pub(super) fn hedge_after(
         &self,

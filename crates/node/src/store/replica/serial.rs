@@ -19,8 +19,7 @@ impl Replica {
     /// Creates and stores the next Paxos offer (prepare or accept) of `proposal`. `minter` is called as for [`mint`](Self::mint).
     ///
     /// # Errors
-    /// [`Limit::StripeQueue`] when the queue is full, or too long for the deadline. A lease renewal is refused only by a full
-    /// queue: the waiting time is an estimate, and a wrong refusal can cost the lease.
+    /// [`Limit::StripeQueue`] when the queue is full, or too long for [`Proposal::offer_deadline`].
     pub fn offer(
         &self,
         key: StoredKey,
@@ -29,7 +28,7 @@ impl Replica {
         minter: Arc<dyn Minter>,
     ) -> Result<(), Limit> {
         let job = OfferJob { proposal, deadline, minter, since: self.inner.env.mono() };
-        if !job.proposal.lock().renews_lease() {
+        if let Some(deadline) = job.proposal.lock().offer_deadline(job.since, deadline) {
             self.check_backlog(&key, job.since, deadline)?;
         }
         self.enqueue(Job::Offer { key, job }).map_err(|_| Limit::StripeQueue)

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use super::backlog::{DeliveryMeter, RequestBacklog};
 use super::flow::{ACK_DELAY, Flow, FlowKey, Queue};
 use crate::time::MonoTime;
 use crate::wan::{BODY_BYTES_MAX, Bundle, Channel, Class};
@@ -47,6 +48,8 @@ pub(super) struct Connection {
     receipts: BTreeMap<Channel, u64>,
     receipts_due: Option<MonoTime>,
     unconfirmed_bytes: usize,
+    /// Covers `Channel::Request`.
+    requests: DeliveryMeter,
 }
 
 /// The bundles of a channel that have no receipt yet.
@@ -65,6 +68,8 @@ pub(super) struct InFlight {
     /// When its first frame was queued.
     pub(super) since: MonoTime,
     pub(super) bytes: usize,
+    /// The length of its body before compression.
+    pub(super) plain_bytes: usize,
 }
 
 impl Connection {
@@ -97,6 +102,15 @@ impl Connection {
         let bundles = self.in_flight.values().flat_map(|window| &window.bundles);
         let sent = bundles.filter(|bundle| bundle.class == class).map(|bundle| bundle.since);
         sent.chain(self.queued_since(class)).min()
+    }
+
+    pub(super) fn request_backlog(&self, now: MonoTime) -> Option<RequestBacklog> {
+        let queued = || self.flows.iter().filter(|(key, _)| key.queue == Queue::Request);
+        let sent: Option<&InFlight> =
+            self.in_flight.get(&Channel::Request).and_then(|window| window.bundles.front());
+        let oldest: MonoTime =
+            queued().filter_map(|(_, flow)| flow.since()).chain(sent.map(|of| of.since)).min()?;
+        self.requests.backlog(now, oldest, queued().map(|(_, flow)| flow.size().1).sum())
     }
 
     /// Whether it has queued frames or a timer.
@@ -139,6 +153,9 @@ impl Connection {
             window.bundles.back().is_none_or(|last| last.sequence < bundle.sequence),
             "a channel is ordered"
         );
+        if channel == Channel::Request {
+            self.requests.on_sent(bundle.plain_bytes);
+        }
         window.bundles.push_back(bundle);
         window.bytes += bundle.bytes;
         window.active = now;
@@ -172,6 +189,9 @@ impl Connection {
         for bundle in window.bundles.drain(..count) {
             window.bytes -= bundle.bytes;
             window.active = now;
+            if channel == Channel::Request {
+                self.requests.on_receipt(now, bundle.since, bundle.plain_bytes);
+            }
             has_bulk |= bundle.class == Class::Bulk;
         }
         if window.bundles.is_empty() {

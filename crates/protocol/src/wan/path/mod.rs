@@ -9,6 +9,7 @@
 //! - A frame is sent at most once, and a bundle has one [`Scope`].
 //! - Every queue is bounded.
 
+mod backlog;
 mod connection;
 mod flow;
 
@@ -23,6 +24,7 @@ use super::{Bundle, Channel, Class, Scope, Traffic, UNMET_DEMAND};
 use crate::frame::Frame;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::time::MonoTime;
+pub use backlog::RequestBacklog;
 use connection::{BODY_BYTES_MIN, Connection, InFlight};
 use flow::{FlowKey, Queue};
 
@@ -70,6 +72,8 @@ pub struct Outgoing {
     pub bundle: Bundle,
     class: Class,
     since: MonoTime,
+    /// The length of the body before compression.
+    plain_bytes: usize,
 }
 
 /// A frame was not queued.
@@ -159,6 +163,11 @@ impl Path {
         self.exceeds(Class::Request, 2) || self.is_delayed(now, connection, Class::Request)
     }
 
+    /// The standing queue that a new request would wait in, if there is one.
+    pub fn request_backlog(&self, now: MonoTime, connection: u64) -> Option<RequestBacklog> {
+        self.connections.get(&connection)?.request_backlog(now)
+    }
+
     /// The next bundle. The driver must pass it to [`Self::on_sent`] before it polls again.
     ///
     /// # Errors
@@ -209,7 +218,7 @@ impl Path {
 
     /// Accounts for a bundle after its compression, and returns its frame.
     pub fn on_sent(&mut self, now: MonoTime, outgoing: Outgoing) -> Frame {
-        let Outgoing { connection: id, bundle, class, since, .. } = outgoing;
+        let Outgoing { connection: id, bundle, class, since, plain_bytes, .. } = outgoing;
         assert_eq!(bundle.sequence, self.sequence, "one bundle is prepared at a time");
         let channel = bundle.header.channel;
         let frame = bundle.into_frame();
@@ -224,7 +233,7 @@ impl Path {
             connection.on_sent(
                 now,
                 channel,
-                InFlight { sequence: self.sequence, class, since, bytes },
+                InFlight { sequence: self.sequence, class, since, bytes, plain_bytes },
             );
             match class {
                 Class::Replication => {
@@ -320,6 +329,7 @@ impl Path {
             bundle,
             class: Class::Control,
             since: now,
+            plain_bytes: 0,
         })
     }
 
@@ -342,7 +352,8 @@ impl Path {
         }
         let class = key.queue.class();
         self.count_removed(class, (before.0 - after.0, before.1 - after.1));
-        Some(Outgoing { connection: id, scope: key.scope, bundle, class, since })
+        let plain_bytes: usize = bundle.body.len();
+        Some(Outgoing { connection: id, scope: key.scope, bundle, class, since, plain_bytes })
     }
 
     fn count_removed(&mut self, class: Class, removed: (usize, usize)) {

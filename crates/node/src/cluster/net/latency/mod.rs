@@ -36,6 +36,10 @@ const SAMPLES_MAX: u32 = 1_024;
 /// The half-life of the latency above the round-trip time.
 const FORGET_AFTER: Duration = Duration::from_secs(5);
 
+/// A peer has a queue if this many reads are in flight, and recent ones took [`QUEUE_DELAY_MIN`] longer than a round trip.
+const QUEUED_READS_MIN: u32 = 4;
+const QUEUE_DELAY_MIN: Duration = Duration::from_millis(100);
+
 /// The read statistics of one peer.
 #[derive(Debug)]
 pub(super) struct ReadLatency {
@@ -110,6 +114,15 @@ impl ReadLatency {
             above -= count;
         }
         None
+    }
+
+    /// Whether reads wait in a queue at the peer. `rtt` is called only if reads are slow.
+    pub(super) fn has_queue(&self, rtt: impl FnOnce() -> Option<Duration>) -> bool {
+        if self.in_flight.load(Ordering::Relaxed) < QUEUED_READS_MIN {
+            return false;
+        }
+        let smoothed: Duration = self.state.read().smoothed.unwrap_or_default();
+        smoothed > QUEUE_DELAY_MIN && rtt().is_some_and(|rtt| smoothed > rtt + QUEUE_DELAY_MIN)
     }
 
     /// The estimated cost of one more read: the smoothed latency times the reads in flight, including the new one. Reads of an

@@ -66,3 +66,13 @@ fn a_read_costs_its_latency_times_what_is_under_way() {
     let much_later = MonoTime::ZERO.after(FORGET_AFTER * 40);
     assert_eq!(reads.cost(rtt, much_later).as_micros(), rtt.as_micros());
 }
+
+#[test]
+fn a_queue_needs_several_reads_that_are_slower_than_the_round_trip() {
+    let reads = ReadLatency::new();
+    reads.took(millis(300), MonoTime::ZERO);
+    assert!(!reads.has_queue(|| Some(millis(1))));
+    (0..QUEUED_READS_MIN).for_each(|_| reads.begin(MonoTime::ZERO));
+    assert!(reads.has_queue(|| Some(millis(1))));
+    assert!(!reads.has_queue(|| Some(millis(250))));
+}

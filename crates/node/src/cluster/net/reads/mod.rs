@@ -109,6 +109,11 @@ impl Peers {
         self.reads_of(peer).p99()
     }
 
+    /// Whether reads wait in a queue at `peer`.
+    pub(crate) fn has_read_queue(&self, peer: NodeIndex) -> bool {
+        self.reads_of(peer).has_queue(|| self.rtt(peer))
+    }
+
     /// The estimated cost of one more read from `peer`, for ranking the peers of one datacenter.
     pub fn read_cost(&self, peer: NodeIndex, now: MonoTime) -> Duration {
         let rtt = self.rtt(peer).unwrap_or(Duration::MAX);

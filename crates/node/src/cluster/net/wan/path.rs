@@ -9,7 +9,7 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::LinkSettings;
 use atoll_protocol::wan::{
-    Bundle, Class, Outgoing, Path, Reassembler, Traffic, UNMET_DEMAND, fair_share,
+    Bundle, Class, Outgoing, Path, Reassembler, RequestBacklog, Traffic, UNMET_DEMAND, fair_share,
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -210,6 +210,10 @@ impl WanPath {
 
     pub(in crate::cluster::net) fn is_overloaded(&self, id: LinkId) -> bool {
         self.state.lock().path.is_overloaded(self.env.mono(), id.0)
+    }
+
+    pub(in crate::cluster::net) fn request_backlog(&self, id: LinkId) -> Option<RequestBacklog> {
+        self.state.lock().path.request_backlog(self.env.mono(), id.0)
     }
 
     pub(crate) fn bytes(&self) -> PathBytes {

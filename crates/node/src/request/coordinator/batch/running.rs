@@ -11,8 +11,8 @@
 
 use std::sync::Arc;
 
+use atoll_protocol::get::GetPlan;
 use atoll_protocol::get::batch::{self, Form, Held};
-use atoll_protocol::get::{GetMachine, GetPlan};
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::record::Record;
 use atoll_protocol::serial::is_settled;
@@ -226,11 +226,13 @@ impl Batch {
             };
         let Member { slot, get, answer } = member;
         let answer = self.coordinator.settling(&get, answer);
-        let machine =
-            match GetMachine::admit(GetPlan { deadline: get.deadline, ..self.plan.clone() }) {
-                Ok(machine) => machine,
-                Err(error) => return answer(Err(get_failure(error, &get))),
-            };
+        let machine = match self
+            .coordinator
+            .admit_plan(GetPlan { deadline: get.deadline, ..self.plan.clone() })
+        {
+            Ok(machine) => machine,
+            Err(error) => return answer(Err(get_failure(error, &get))),
+        };
         let get = RunningGet::new(self.coordinator.clone(), slot, get, machine, answer);
         let peers = || state.sources.iter().filter(|source| !is_own(source));
         let calls: PerReplica<_> = peers().map(|peer| (peer.node, peer.call.clone())).collect();

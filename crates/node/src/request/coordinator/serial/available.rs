@@ -114,7 +114,7 @@ impl Coordinator {
             Update::Put(body, expires_at) => {
                 let (target, quorum, expiry) =
                     (self.retarget(&get.target)?, QuorumKind::Strict, expires_at.map(Expiry::At));
-                self.has_room(&target, level, local)?;
+                self.has_room_until(&target, level, local, deadline)?;
                 let put = Put {
                     target,
                     level,

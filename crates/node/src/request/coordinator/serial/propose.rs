@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::limits::Limit;
 use atoll_protocol::record::Record;
 use atoll_protocol::redis::NoScripts;
 use atoll_protocol::serial::{Action, Computation, Decision, Next, Proposal, Run};
@@ -17,7 +18,7 @@ use tokio::sync::oneshot;
 use super::{Decided, Pending, SerialChange};
 use crate::request::coordinator::request::PutParams;
 use crate::request::coordinator::running_put::{PutOperation, RunningPut};
-use crate::request::coordinator::{Coordinator, Source, Target};
+use crate::request::coordinator::{Coordinator, Source, Target, overloaded};
 use crate::telemetry::Arrival;
 use crate::telemetry::counters::Counter;
 
@@ -26,6 +27,9 @@ const SYNC_TIME: Duration = Duration::from_millis(2);
 
 /// Caps the backoff at 128 ms.
 const DOUBLINGS_MAX: u32 = 6;
+
+/// With fewer operations in flight, a slow phase is taken for a stall that has ended, not for a queue.
+const BUSY_OPERATIONS: usize = 64;
 
 impl Coordinator {
     /// Proposes a change at this node, behind those that wait for its key.
@@ -132,10 +136,14 @@ impl Coordinator {
                 proposal.lock().on_majority();
             }
             let next = proposal.lock().advance();
-            params.arrival.at = env.mono();
+            let began: MonoTime = std::mem::replace(&mut params.arrival.at, env.mono());
             let (failure, is_contended) = match (next, counted) {
                 (Next::Decided(decisions), counted) => {
                     return Ok((decisions, counted.map_or(0, |votes| votes.acked)));
+                }
+                (Next::Offer, Ok(_)) if self.is_too_late(&proposal.lock(), began, &params) => {
+                    self.inner.counters.increment(Counter::WritesShed);
+                    return Err(overloaded(Limit::OperationsInflight));
                 }
                 (_, Ok(_)) => continue,
                 (
@@ -162,6 +170,16 @@ impl Coordinator {
             }
             env.sleep(pause).await;
         }
+    }
+
+    /// Whether this node is busy, and less time is left than the prepare phase has taken since it `began`. The accept phase would
+    /// wait in the same queues, and then have an unknown outcome.
+    fn is_too_late(&self, proposal: &Proposal, began: MonoTime, params: &PutParams) -> bool {
+        let now: MonoTime = params.arrival.at;
+        self.inner.operations.slots.taken() >= BUSY_OPERATIONS
+            && proposal
+                .offer_deadline(now, params.deadline)
+                .is_some_and(|deadline| deadline.since(now) < now.since(began))
     }
 
     /// Locates the key of `first` in the latest topology, if this node still replicates it.
@@ -198,7 +216,11 @@ impl Coordinator {
         params: PutParams,
     ) -> Result<oneshot::Receiver<Result<Acknowledged, Failure>>, Failure> {
         let target = self.retarget(first)?;
-        self.has_room(&target, params.level, params.local)?;
+        let deadline = proposal.lock().offer_deadline(params.arrival.at, params.deadline);
+        match deadline {
+            Some(deadline) => self.has_room_until(&target, params.level, params.local, deadline)?,
+            None => self.has_room(&target, params.level, params.local)?,
+        }
         let (slot, machine) = (self.enter()?, self.admit_put(&target, &params)?);
         let (sender, counted) = oneshot::channel();
         let operation = PutOperation::offering(

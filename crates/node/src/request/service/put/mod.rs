@@ -84,7 +84,8 @@ impl PutRouter {
         let RequestParams { local, deadline, arrival, .. } = params;
         let (level, quorum) = (put.level, put.quorum);
         if quorum == QuorumKind::Strict
-            && let Err(failure) = self.parts.coordinator.has_room(&target, level, local)
+            && let Err(failure) =
+                self.parts.coordinator.has_room_until(&target, level, local, deadline)
         {
             return answer(Err(failure));
         }
