@@ -22,7 +22,7 @@ pub(crate) struct TablePart {
 }
 
 impl TablePart {
-    /// A cursor over the part's keys in `start..end`. It does not fill the cache.
+    /// A cursor over the part's keys in `start..end`. It adds no data blocks to the cache.
     pub(crate) fn cursor(&self, start: &[u8], end: Option<&[u8]>) -> Result<TableCursor, Error> {
         let start = start.max(self.key_first.as_ref());
         self.table.cursor(start, end, CacheUse::Bypass)

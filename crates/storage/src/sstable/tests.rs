@@ -268,6 +268,19 @@ fn reads_fill_the_cache_and_scans_do_not() {
 }
 
 #[test]
+fn short_scans_read_their_index_partition_once() {
+    let bench = Bench::new(Compression::Lz4, 1 << 20);
+    let table = bench.open(&bench.write(&sample(100))).unwrap();
+    collect(&table, b"key0000", Some(b"key0190")).unwrap();
+    assert_eq!(bench.cache.statistics().entries, 0, "a long scan caches nothing");
+    for hits in 0..3 {
+        assert_eq!(collect(&table, b"key0000", Some(b"key0001")).unwrap().len(), 1);
+        let cache = bench.cache.statistics();
+        assert_eq!((cache.entries, cache.blocks.hits), (1, hits), "only the partition is cached");
+    }
+}
+
+#[test]
 #[ignore = "slow"]
 fn every_flipped_bit_is_corrupt_and_never_absent() {
     let compressible = (0..6).map(|index| {

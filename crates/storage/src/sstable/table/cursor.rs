@@ -4,6 +4,8 @@
 //!
 //! 1. A new cursor is already positioned on its first entry. Keys are borrowed, so there is no allocation per entry.
 //! 2. Keys are compared with the end of the range only in the block that contains it, as determined by the block's last key.
+//! 3. A range within one index partition caches that partition, as a point read does. Such scans come in large numbers, one for
+//!    each changed Merkle leaf, and the index would be half of what they read. It is about a hundredth of the table.
 //!
 //! Invariant: at the end of the range, or after an error, the cursor is permanently exhausted.
 
@@ -54,6 +56,13 @@ impl Table {
     ) -> Result<TableCursor, Error> {
         TableCursor::new(Arc::clone(self), start, end, fill)
     }
+
+    /// How a cursor over `start..end` caches index partitions, if `fill` applies to its data blocks.
+    fn index_cache_use(&self, start: &[u8], end: Option<&[u8]>, fill: CacheUse) -> CacheUse {
+        let is_short: bool =
+            end.is_some_and(|end| self.top.first_for(start) == self.top.first_for(end));
+        if is_short && fill == CacheUse::Bypass { CacheUse::Fill } else { fill }
+    }
 }
 
 impl TableCursor {
@@ -65,7 +74,7 @@ impl TableCursor {
         fill: CacheUse,
     ) -> Result<TableCursor, Error> {
         let walk = if table.may_contain_range(start, end) {
-            IndexWalk::start(&table, start, fill)?
+            IndexWalk::start(&table, start, table.index_cache_use(start, end, fill))?
         } else {
             IndexWalk::ended(fill)
         };
