@@ -3,7 +3,8 @@
 //! Shared by all tables of an engine (data blocks and index partitions) and by the readers of value files.
 //!
 //! 1. Entries are keyed by file id and offset. Ids are never reused and files never change, so these entries need no
-//!    invalidation. Those of removed files are evicted eventually.
+//!    invalidation. A table uses the ordinal of each block as its offset, so that it can evict them all without reading its
+//!    index when it is removed. The values of removed files are evicted eventually.
 //! 2. Data is inserted after checksum verification and decompression, so a hit needs neither.
 //! 3. An entry's weight is its size plus a fixed overhead. The total weight stays within the capacity.
 //! 4. The join of an entry with all older entries of its key is cached under that entry's sequence number. It changes only when a
@@ -72,7 +73,7 @@ pub(crate) enum CacheClass {
 pub(crate) enum CacheUse {
     /// Cache the data that is read.
     Fill,
-    /// Use cached data but insert nothing. For long scans and compactions.
+    /// Use cached data but insert nothing, except the index partition of a short scan. For scans and compactions.
     Bypass,
     /// The reader must not block on the disk: data that is not in memory gives [`Error::NotInMemory`]. Blocks are still cached.
     MemoryOnly,
@@ -225,6 +226,13 @@ impl Cache {
     /// its whole parent buffer alive.
     pub(crate) fn insert(&self, file_id: u64, offset: u64, bytes: Bytes) {
         self.insert_cached(CacheKey::of_file(file_id, offset), Cached::Bytes(bytes));
+    }
+
+    /// Evicts the data at `offset` of file `file_id`, if it is cached.
+    pub(crate) fn evict(&self, file_id: u64, offset: u64) {
+        if let Some(shards) = &self.shards {
+            shards.remove(&CacheKey::of_file(file_id, offset));
+        }
     }
 
     /// Like [`insert`](Cache::insert), but only if `value` missed recently or the cache has room.

@@ -1,8 +1,8 @@
 //! Gets, pages and snapshots across memtables and tables, and operators that fail.
 
-use atoll_storage::{Batch, Budget, Error, ScanLimit};
+use atoll_storage::{Batch, Budget, Error, Options, ScanLimit};
 
-use crate::harness::{content, delete, get, merge, open, put, settle};
+use crate::harness::{content, delete, get, merge, open, open_with, put, settle, tiny};
 use crate::mem_disk::MemDisk;
 
 const LIMIT: ScanLimit = ScanLimit { entries_max: 10, bytes_max: 1 << 20 };
@@ -186,4 +186,27 @@ fn a_refused_operand_fails_its_key_only_and_is_never_lost() {
     assert!(matches!(engine.get(b"bad"), Err(Error::Merge { .. })));
     put(&engine, "bad", "repaired").unwrap();
     assert_eq!(get(&engine, "bad").as_deref(), Some("repaired"));
+}
+
+#[test]
+fn removed_tables_leave_the_cache() {
+    let disk = MemDisk::default();
+    let options = Options { cache_bytes: 1 << 20, ..tiny() };
+    let engine = open_with(&disk, options.clone()).unwrap();
+    for index in 0..60 {
+        put(&engine, &format!("key{index:02}"), "inline").unwrap();
+    }
+    engine.close().unwrap();
+    drop(engine);
+
+    let engine = open_with(&disk, options).unwrap();
+    for index in 0..60 {
+        assert!(engine.revision(format!("key{index:02}").as_bytes()).unwrap().is_some());
+    }
+    assert!(engine.statistics().cache.entries > 0);
+    let keys = b"a".as_slice()..b"z".as_slice();
+    engine.drop_ranges(&[keys]).unwrap();
+    settle(&engine);
+    assert!(disk.named(".sst").is_empty());
+    assert_eq!(engine.statistics().cache.entries, 0);
 }

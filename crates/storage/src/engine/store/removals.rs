@@ -45,6 +45,15 @@ impl Removal {
         Removal { name: file.name(), held: Held::Values(file) }
     }
 
+    /// Unlinks the file unless a reader holds it, and evicts a table's cached blocks. Returns whether the file is gone.
+    fn try_remove(&self, disk: &dyn Disk) -> bool {
+        let is_gone: bool = self.is_free() && unlink(disk, &self.name);
+        if is_gone && let Held::Table(table) = &self.held {
+            table.evict_blocks();
+        }
+        is_gone
+    }
+
     fn is_free(&self) -> bool {
         match &self.held {
             Held::Nothing => true,
@@ -69,10 +78,10 @@ impl Removals {
     pub(crate) fn sweep(&self, disk: &dyn Disk) {
         let mut waiting = self.waiting.lock();
         let before = waiting.len();
-        waiting.retain(|removal| !removal.is_free() || !unlink(disk, &removal.name));
+        waiting.retain(|removal| !removal.try_remove(disk));
         if waiting.len() < before {
             // Sweep again, because dropping a table may have released the last reference to a value file.
-            waiting.retain(|removal| !removal.is_free() || !unlink(disk, &removal.name));
+            waiting.retain(|removal| !removal.try_remove(disk));
         }
     }
 }

@@ -133,6 +133,16 @@ impl Table {
             && self.prefixes.may_contain_range(start, end)
     }
 
+    /// Evicts the table's data blocks and index partitions from the cache. Does no I/O.
+    ///
+    /// A full cache keeps its old entries until new ones are read twice. The blocks of removed tables would therefore stay, and
+    /// the preloaded blocks of their successors would evict each other.
+    pub(crate) fn evict_blocks(&self) {
+        for ordinal in 0..self.footer.filter().ordinal {
+            self.cache.evict(self.meta.file_id, ordinal);
+        }
+    }
+
     /// The blocks between the data blocks and the footer, in the order of the file; reads nothing.
     fn metadata_blocks(&self) -> impl Iterator<Item = TableBlock> {
         let footer = self.footer;
@@ -155,7 +165,7 @@ impl Table {
         check: impl FnOnce(Bytes) -> Option<Bytes>,
     ) -> Result<Bytes, Error> {
         let (file_id, offset) = (self.meta.file_id, block.offset);
-        self.cache.get_or_read(CacheClass::Block, file_id, offset, || {
+        self.cache.get_or_read(CacheClass::Block, file_id, block.ordinal, || {
             // A scan whose block crosses a multiple of `READ_AHEAD_BYTES` is likely to continue, so prefetch the following bytes.
             let end = offset + u64::from(block.bytes);
             if fill == CacheUse::Bypass && offset / READ_AHEAD_BYTES < end / READ_AHEAD_BYTES {
@@ -164,7 +174,7 @@ impl Table {
             let payload = frame::read_from(fill.source(), &self.file, file_id, block)?;
             let payload = check(payload).ok_or_else(|| self.malformed(offset))?;
             if fill != CacheUse::Bypass {
-                self.cache.insert(file_id, offset, payload.clone());
+                self.cache.insert(file_id, block.ordinal, payload.clone());
             }
             Ok(payload)
         })
