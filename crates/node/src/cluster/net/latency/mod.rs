@@ -38,6 +38,8 @@ const FORGET_AFTER: Duration = Duration::from_secs(5);
 
 /// A peer has a queue if this many reads are in flight, and recent ones took [`QUEUE_DELAY_MIN`] longer than a round trip.
 const QUEUED_READS_MIN: u32 = 4;
+
+/// A tenth of the default timeout, which is well above the time of a disk read.
 const QUEUE_DELAY_MIN: Duration = Duration::from_millis(100);
 
 /// The read statistics of one peer.
