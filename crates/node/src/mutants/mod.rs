@@ -35,6 +35,11 @@ background::mutants_with_background! {
     DeltaBaseUnchecked = "delta-base-unchecked", "Atoll 2026-12", "P2", Tests("atoll_node", "request::delta::"),
         "a replica stores a value that was never written";
 
+    /// A relay keeps one base per key, whichever coordinator sent it (`request/delta`).
+    /// Circumstance: three datacenters edit one large record concurrently.
+    SendersShareDeltaBase = "senders-share-delta-base", "Atoll 2026-12", "P7", Tests("scenarios", "wan::concurrent_edits"),
+        "each edit of a contended hash sends the whole hash";
+
     /// The end of a second link that was never used counts as the loss of its peer.
     /// Circumstance: a node was added with the address of another one, so all nodes keep dialling that one.
     UnusedLinkFailsPuts = "unused-link-fails-puts", "Atoll 2026-12", "P9", Tests("atoll_node", "cluster::net::"),

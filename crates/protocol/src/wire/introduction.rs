@@ -77,6 +77,8 @@ pub enum Feature {
     PubSubResend = 34,
     /// Cluster version 4, keyspace sizes, storage quotas, and anti-entropy that sends only deletions to a full replica.
     Quotas = 37,
+    /// Deltas to the last record that their coordinator sent, which the receiver keeps for each coordinator.
+    SenderBases = 39,
 }
 
 /// A set of [features](Feature).
@@ -172,6 +174,7 @@ impl Features {
         .with(Feature::Feeds)
         .with(Feature::FeedHistory)
         .with(Feature::ReadBatches)
+        .with(Feature::SenderBases)
         .with(Feature::Finalization)
         .with(Feature::Quotas)
         .with(Feature::LargeClusters);
@@ -244,7 +247,7 @@ mod tests {
 
     #[test]
     fn a_set_has_what_was_put_in() {
-        assert_eq!(Features::OWN, Features(0x26_3dff_ffff));
+        assert_eq!(Features::OWN, Features(0xa6_3dff_ffff));
         assert!(Features::OWN.has(Feature::Introductions));
         assert!(!Features::NONE.has(Feature::Introductions));
         assert!(!Features(0b1).has(Feature::Traces), "a node that only knows introductions");

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use atoll_sim::plan::{Healers, Mix, WanLinks};
+use atoll_sim::run::Drill;
 
 use crate::builder::Scenario;
 use crate::trouble::{cut, kill, pause, stop};
@@ -109,4 +110,19 @@ fn large_records_travel_as_deltas_and_fall_back_to_whole_records() {
         .run()
         .all_had(&["delta sent", "delta rejected"])
         .everything_succeeded();
+}
+
+/// The first deltas are rejected, so the limit includes the recovery. Anti-entropy is off, because it sends whole records.
+/// With the mutant `senders-share-delta-base`, this test violates I70.
+#[test]
+#[ignore = "slow"]
+fn concurrent_edits_of_a_large_hash_travel_as_deltas() {
+    Scenario::dcs(&[2, 2, 2])
+        .seeds(1..=1)
+        .adjusted(|plan| {
+            plan.shape.rtt_ms = 100;
+            plan.knobs.healers = Healers::Hints;
+        })
+        .drill(Drill::ContendedHash)
+        .all_had(&["delta sent", "delta rejected"]);
 }

@@ -1,18 +1,34 @@
 //! Sends the copies of a put: their priority, their encoding, and the tracking of those that leave the datacenter.
+//!
+//! A copy for a relay is the first of these that is possible:
+//! 1. a delta to the last record that the relay was sent, which works even if other datacenters write the key too;
+//! 2. a delta to the record that the put replaced;
+//! 3. the whole record.
+//!
+//! Invariant: records enter `SentRecords` in the order in which they are queued for the relay.
 
 use std::sync::Arc;
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::put::PutInput;
+use atoll_protocol::record::Record;
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::wan::{Class, Scope, Traffic};
 use atoll_protocol::wire::{Extended, Feature, PeerNotice};
 use bytes::Bytes;
 
 use super::driver::Run;
-use super::running_put::{PutOperation, RunningPut};
-use crate::request::delta;
+use super::running_put::{CopyAttempt, PutOperation, RunningPut};
+use crate::request::delta::{self, Chain, SentRecord};
+use crate::store::replica::DELTA_BASE_BYTES_MIN;
 use crate::telemetry::counters::Counter;
+
+/// An encoded delta.
+struct Delta {
+    payload: Bytes,
+    /// Its base, unless that is the record that the put replaced.
+    base: Option<SentRecord>,
+}
 
 impl RunningPut {
     /// Sends the record to `to`, which forwards it to `relay_to`.
@@ -33,31 +49,25 @@ impl RunningPut {
             relay_to,
         };
         let mut notice = self.coordinator.traced(apply, trace);
-        let record = self.own_mint().bytes.clone();
         if !inner.peers.has_receipts(to) {
-            return self.send(run, to, &notice, record, Class::Request);
+            self.send(run, to, &notice, self.own_mint().bytes.clone(), Class::Request);
+            return;
         }
         notice.extensions.is_asynchronous = run.machine.remote_class() == Class::Replication;
-        let Some(delta) = self.delta(run) else {
-            return self.send_tracked(run, to, &notice, record);
-        };
-        inner.counters.increment(Counter::DeltasSent);
-        run.state.sent_as_delta.push((to, notice.clone()));
-        notice.extensions.is_delta = true;
-        self.send_tracked(run, to, &notice, delta);
+        self.send_tracked(run, to, notice, CopyAttempt::First);
     }
 
-    /// Sends the whole record to a relay that lacks the base of its delta.
+    /// Sends the record again to a relay that lacks the base of its delta.
     pub(super) fn on_base_missing(self: &Arc<Self>, from: NodeIndex) {
         let inner = &self.coordinator.inner;
         let mut run = self.lock();
-        let Some(index) = run.state.sent_as_delta.iter().position(|(to, _)| *to == from) else {
+        let Some(index) = run.state.sent_as_delta.iter().position(|(to, ..)| *to == from) else {
             return;
         };
-        let (_, notice) = run.state.sent_as_delta.swap_remove(index);
+        let (_, notice, attempt) = run.state.sent_as_delta.swap_remove(index);
         inner.counters.increment(Counter::DeltasRejected);
         inner.delta_backoff.start(&self.operation.target.stored, inner.env.mono());
-        self.send_tracked(&mut run, from, &notice, self.own_mint().bytes.clone());
+        self.send_tracked(&mut run, from, notice, attempt);
         self.handle(&mut run, PutInput::Tick);
     }
 
@@ -69,6 +79,7 @@ impl RunningPut {
         self.probe_relays(run);
     }
 
+    /// Returns whether the notice was queued. A failure is also reported to the machine.
     pub(super) fn send(
         &self,
         run: &mut Run<PutOperation>,
@@ -76,31 +87,54 @@ impl RunningPut {
         notice: &Extended<PeerNotice>,
         payload: Bytes,
         class: Class,
-    ) {
+    ) -> bool {
         let target = &self.operation.target;
         let traffic = Traffic::new(class, Scope::Keyspace(target.keyspace.id));
-        if self
-            .coordinator
-            .inner
-            .peers
-            .notify_extended(to, target.planned(), notice.as_ref(), payload, traffic)
-            .is_err()
-        {
+        let peers = &self.coordinator.inner.peers;
+        let queued = peers.notify_extended(to, target.planned(), notice.as_ref(), payload, traffic);
+        if queued.is_err() {
             run.push(Some(PutInput::Failed { from: to }));
         }
+        queued.is_ok()
     }
 
     fn send_tracked(
         &self,
         run: &mut Run<PutOperation>,
         to: NodeIndex,
-        notice: &Extended<PeerNotice>,
-        payload: Bytes,
+        mut notice: Extended<PeerNotice>,
+        attempt: CopyAttempt,
     ) {
+        let inner = &self.coordinator.inner;
+        let (key, record) = (&self.operation.target.stored, &self.own_mint().bytes);
         let class =
             if notice.extensions.is_asynchronous { Class::Replication } else { Class::Request };
-        self.send(run, to, notice, payload, class);
-        run.machine.track(to, class, self.coordinator.inner.env.mono());
+        let delta = self.delta(run, to, class, attempt);
+        let mut sent = self.is_kept_as_base().then(|| inner.sent_records.lock());
+        let now = inner.env.mono();
+        // Another put may have replaced the base while the delta was computed.
+        let delta = delta.filter(|Delta { base, .. }| {
+            base.is_none() || *base == sent.as_ref().and_then(|sent| sent.last(key, to, now))
+        });
+        let continues: Option<Chain> =
+            delta.as_ref().and_then(|delta| delta.base.as_ref()).map(|base| base.chain);
+        notice.extensions.is_delta = delta.is_some();
+        let payload = delta.map_or_else(|| record.clone(), |delta| delta.payload);
+        let is_queued = self.send(run, to, &notice, payload, class);
+        let chain: Option<Chain> = sent
+            .as_mut()
+            .filter(|_| is_queued)
+            .map(|sent| sent.insert(key.clone(), to, record.clone(), continues, now));
+        drop(sent);
+        if notice.extensions.is_delta {
+            inner.counters.increment(Counter::DeltasSent);
+            let next = match (attempt, chain) {
+                (CopyAttempt::First, Some(chain)) => CopyAttempt::Second(chain),
+                _ => CopyAttempt::Last,
+            };
+            run.state.sent_as_delta.push((to, notice, next));
+        }
+        run.machine.track(to, class, inner.env.mono());
         self.probe_relays(run);
     }
 
@@ -109,16 +143,67 @@ impl RunningPut {
         run.machine.to_probe(inner.env.mono()).into_iter().for_each(|node| inner.peers.probe(node));
     }
 
-    /// The delta to the previous record, computed once for all datacenters.
-    fn delta(&self, run: &Run<PutOperation>) -> Option<Bytes> {
-        let inner = &self.coordinator.inner;
+    /// Whether both ends keep the record as a base. The replicas of a serial key agree on the stored record, so they use that.
+    fn is_kept_as_base(&self) -> bool {
         let minted = self.own_mint();
-        let encode = || {
-            let previous = minted.previous.as_ref()?;
-            let is_allowed = inner.cluster.all_know(Feature::Wan)
-                && !inner.delta_backoff.is_active(&self.operation.target.stored, inner.env.mono());
-            is_allowed.then(|| delta::encode(&previous.encode(), &minted.bytes))?
+        minted.bytes.len() >= DELTA_BASE_BYTES_MIN
+            && !minted.record.is_serial()
+            && self.coordinator.inner.cluster.all_know(Feature::SenderBases)
+    }
+
+    /// The delta for the relay `to`; `None` if it gets the whole record.
+    fn delta(
+        &self,
+        run: &mut Run<PutOperation>,
+        to: NodeIndex,
+        class: Class,
+        attempt: CopyAttempt,
+    ) -> Option<Delta> {
+        let (inner, minted) = (&self.coordinator.inner, self.own_mint());
+        let replaced = minted.previous.as_ref()?;
+        let rejected: Option<Chain> = match attempt {
+            CopyAttempt::First => None,
+            CopyAttempt::Second(chain) => Some(chain),
+            CopyAttempt::Last => return None,
         };
-        run.state.delta.get_or_init(encode).clone()
+        let is_paused = rejected.is_some()
+            || inner.delta_backoff.is_active(&self.operation.target.stored, inner.env.mono());
+        // Background copies share one ordered channel, so their deltas can directly follow a whole record. A delta that a client
+        // waits for could overtake it.
+        if (class == Class::Replication || !is_paused)
+            && let Some(delta) = self.delta_to_sent(run, to, rejected)
+        {
+            return Some(delta);
+        }
+        if is_paused || !inner.cluster.all_know(Feature::Wan) {
+            return None;
+        }
+        let encode = || delta::encode(&replaced.encode(), &minted.bytes);
+        Some(Delta {
+            payload: run.state.delta_to_replaced.get_or_init(encode).clone()?,
+            base: None,
+        })
+    }
+
+    /// The delta to the last record that `to` was sent, unless that is part of the `rejected` chain.
+    fn delta_to_sent(
+        &self,
+        run: &mut Run<PutOperation>,
+        to: NodeIndex,
+        rejected: Option<Chain>,
+    ) -> Option<Delta> {
+        if !self.is_kept_as_base() {
+            return None;
+        }
+        let (inner, key) = (&self.coordinator.inner, &self.operation.target.stored);
+        let last = inner.sent_records.lock().last(key, to, inner.env.mono());
+        let base = last.filter(|last| Some(last.chain) != rejected)?;
+        let digest = Record::digest_of(&base.record);
+        let payload = match run.state.delta_to_sent.take() {
+            Some((known, payload)) if known == digest => payload,
+            _ => delta::encode(&base.record, &self.own_mint().bytes),
+        };
+        run.state.delta_to_sent = Some((digest, payload.clone()));
+        Some(Delta { payload: payload?, base: Some(base) })
     }
 }

@@ -1,6 +1,7 @@
 //! Tracks the keys whose records are sent whole for a while, because a receiver lacked the base version of a delta.
 //!
 //! Without this pause, the next deltas of a busy key would be rejected too, since their bases are still being resent.
+//! It does not apply to a delta to the last sent record that no client waits for (`copies.rs`).
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -75,6 +75,7 @@ use crate::cluster::state::{Cluster, Impairment, PerReplica, Replicas};
 use crate::deps::Deps;
 use crate::healing::handoff::Handoff;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::request::delta::SentRecords;
 use crate::runtime::env::Env;
 use crate::runtime::tasks::Tasks;
 use crate::store::replica::Replica;
@@ -126,6 +127,7 @@ struct Inner {
     waiting_gets: batch::WaitingGets,
     hedges: HedgeBudget,
     delta_backoff: DeltaBackoff,
+    sent_records: Mutex<SentRecords>,
     lag: Mutex<LagState>,
     feed_checks: feed::QuorumChecks,
     lookups: lookups::Lookups,
@@ -161,6 +163,7 @@ impl Coordinator {
             waiting_gets: batch::WaitingGets::default(),
             hedges: HedgeBudget::new(),
             delta_backoff: DeltaBackoff::default(),
+            sent_records: Mutex::default(),
             lag: Mutex::default(),
             feed_checks: feed::QuorumChecks::default(),
             lookups: lookups::Lookups::default(),

@@ -35,6 +35,7 @@ use super::report::Subject;
 use super::request::PutParams;
 use super::timeline::{CallKind, CallOutcome};
 use crate::mutants::{Mutant, seeded_bug};
+use crate::request::delta::Chain;
 use crate::store::replica::{
     MintError, MintRequest, Minted, Minter, Replica, StoredKey, WriteOutcome,
 };
@@ -66,9 +67,23 @@ pub(super) struct PutState {
     missed: Vec<(NodeIndex, Miss)>,
     /// The put's position among this node's writes, assigned when it is minted.
     stamp: WallTime,
-    pub(super) delta: OnceCell<Option<Bytes>>,
-    /// The relays that were sent a delta, with the notice for the whole record.
-    pub(super) sent_as_delta: Vec<(NodeIndex, Extended<PeerNotice>)>,
+    /// The delta to the record that the put replaced.
+    pub(super) delta_to_replaced: OnceCell<Option<Bytes>>,
+    /// The digest of a record that was last sent to a relay, and the delta to it. Usually all relays share it.
+    pub(super) delta_to_sent: Option<(u128, Option<Bytes>)>,
+    /// The relays that were sent a delta, each with the notice and the attempt that follow a rejection.
+    pub(super) sent_as_delta: Vec<(NodeIndex, Extended<PeerNotice>, CopyAttempt)>,
+}
+
+/// An attempt to send the record to one relay.
+#[derive(Clone, Copy)]
+pub(super) enum CopyAttempt {
+    /// Any base may be used.
+    First,
+    /// The relay has rejected a delta of this chain. Only a record of another chain may be the base.
+    Second(Chain),
+    /// The record is sent whole.
+    Last,
 }
 
 impl PutOperation {

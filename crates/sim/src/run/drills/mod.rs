@@ -5,6 +5,7 @@
 mod clocks;
 mod damage;
 mod dead_node;
+mod deltas;
 mod founders;
 mod newcomers;
 mod purge_leaders;
@@ -55,6 +56,8 @@ pub enum Drill {
     NewPurgeLeaders,
     /// One of three nodes cannot read its disk, and receives puts for stored keys. Memtables and caches must be small.
     UnreadableReplica,
+    /// Three datacenters, in which every node is a replica, edit one hash of 1,000 fields concurrently.
+    ContendedHash,
 }
 
 impl Drill {
@@ -79,6 +82,7 @@ impl Drill {
             Self::NewPurgeLeaders => purge_leaders::change_before_sweep,
             Self::QuotaFlood => quotas::flood,
             Self::UnreadableReplica => damage::overwrite_unreadable,
+            Self::ContendedHash => deltas::edit_one_hash,
             Self::ClusterRollback => roll_back,
             Self::SlowNewcomers => newcomers::start_slowly,
             Self::ManyNewcomers => newcomers::start_together,

@@ -1,4 +1,4 @@
-//! Rebuilds records that arrive as deltas (`request/delta.rs`).
+//! Rebuilds records that arrive as deltas (`request/delta`).
 
 use std::sync::Arc;
 
@@ -38,7 +38,7 @@ impl PeerService {
         if incoming.record.len() >= DELTA_BASE_BYTES_MIN
             && let Ok(key) = stored_key(incoming.keyspace, &incoming.key)
         {
-            self.recent.insert(key, incoming.record.clone());
+            self.recent.insert(key, incoming.coordinator, &incoming.record);
         }
         self.on_apply(incoming);
     }
@@ -65,8 +65,7 @@ impl PeerService {
         source: ReadSource,
     ) -> Option<Bytes> {
         let key = stored_key(keyspace, key).ok()?;
-        let recent = self.recent.get(&key).and_then(|base| delta::apply(&base, delta));
-        recent.or_else(|| {
+        self.recent.rebuild(&key, delta).or_else(|| {
             delta::apply(&self.parts.deps.replica.read_encoded(&key, source).ok()??, delta)
         })
     }

@@ -43,7 +43,7 @@ use crate::healing::handoff::BARRIER_METHOD;
 use crate::healing::repair;
 use crate::request::coordinator::ScriptId;
 use crate::request::coordinator::{Answer, overloaded};
-use crate::request::delta::RecentRecords;
+use crate::request::delta::ReceivedRecords;
 use crate::store::replica::ReplicaError;
 
 use apply::Incoming;
@@ -59,7 +59,7 @@ pub(super) struct PeerService {
     puts: Arc<PutRouter>,
     pubsub: Arc<PubSub>,
     cancelled: Cancelled,
-    recent: RecentRecords,
+    recent: ReceivedRecords,
 }
 
 impl PeerService {
@@ -77,7 +77,7 @@ impl PeerService {
             puts,
             pubsub,
             cancelled: Cancelled::default(),
-            recent: RecentRecords::default(),
+            recent: ReceivedRecords::default(),
         }
     }
 

@@ -1,0 +1,137 @@
+//! The records that a coordinator and a relay keep as the bases of deltas.
+//!
+//! While several datacenters write a key, no two of them store the same record. But both ends of a connection know the last record
+//! that crossed it, so each keeps that one.
+//!
+//! Invariants
+//! - Each cache has at most one record per key and peer, [`RECORDS_MAX`] records, and [`BYTES_MAX`] bytes of records.
+//! - A missing or outdated entry costs only bandwidth, because a delta names its base by digest.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::time::MonoTime;
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use crate::mutants::{Mutant, seeded_bug};
+use crate::store::replica::StoredKey;
+
+/// The number of records in a cache, which is searched linearly.
+pub(super) const RECORDS_MAX: usize = 512;
+/// The total size of the records in a cache: 32 KiB each on average.
+pub(super) const BYTES_MAX: usize = 16 * 1_024 * 1_024;
+
+/// How long a sent record serves as a base. After that, the relay is more likely to have the stored record than this one.
+pub(super) const SENT_AGE_MAX: Duration = Duration::from_secs(10);
+
+/// The last large record of each key that each coordinator in another datacenter has sent to this node.
+#[derive(Default)]
+pub(in crate::request) struct ReceivedRecords(Mutex<RecentRecords<()>>);
+
+/// The last large record of each key that this node has sent to each relay.
+#[derive(Default)]
+pub(in crate::request) struct SentRecords {
+    records: RecentRecords<(Chain, MonoTime)>,
+    chains: u64,
+}
+
+/// Identifies a series of records that were sent to a relay, each as a delta to the one before. If the relay rejects one, it
+/// also rejects the rest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::request) struct Chain(u64);
+
+/// A record that was sent to a relay.
+#[derive(Debug, PartialEq, Eq)]
+pub(in crate::request) struct SentRecord {
+    pub(in crate::request) chain: Chain,
+    pub(in crate::request) record: Bytes,
+}
+
+/// Records by key and peer, the newest first.
+struct RecentRecords<T> {
+    entries: VecDeque<Entry<T>>,
+    bytes: usize,
+}
+
+struct Entry<T> {
+    key: StoredKey,
+    peer: NodeIndex,
+    record: Bytes,
+    details: T,
+}
+
+impl ReceivedRecords {
+    pub(in crate::request) fn insert(&self, key: StoredKey, from: NodeIndex, record: &[u8]) {
+        let peer = if seeded_bug(Mutant::SendersShareDeltaBase) { NodeIndex(0) } else { from };
+        // Copy the record, because a slice would keep its whole bundle in memory.
+        let record = Bytes::copy_from_slice(record);
+        self.0.lock().insert(Entry { key, peer, record, details: () });
+    }
+
+    /// The record that `delta` describes, if its base is here. A coordinator's first delta may build on another one's record.
+    pub(in crate::request) fn rebuild(&self, key: &StoredKey, delta: &[u8]) -> Option<Bytes> {
+        let bases = Vec::from_iter(self.0.lock().of_key(key).map(|entry| entry.record.clone()));
+        bases.iter().find_map(|base| super::apply(base, delta))
+    }
+}
+
+impl SentRecords {
+    /// The base for the next delta of `key` to the relay `to`.
+    pub(in crate::request) fn last(
+        &self,
+        key: &StoredKey,
+        to: NodeIndex,
+        now: MonoTime,
+    ) -> Option<SentRecord> {
+        let entry = self.records.of_key(key).find(|entry| entry.peer == to)?;
+        let (chain, sent_at) = entry.details;
+        (now.since(sent_at) < SENT_AGE_MAX)
+            .then(|| SentRecord { chain, record: entry.record.clone() })
+    }
+
+    /// Notes that `record` was sent, and returns its chain: the one that it `continues`, or a new one.
+    pub(in crate::request) fn insert(
+        &mut self,
+        key: StoredKey,
+        to: NodeIndex,
+        record: Bytes,
+        continues: Option<Chain>,
+        now: MonoTime,
+    ) -> Chain {
+        let chain = continues.unwrap_or_else(|| {
+            self.chains += 1;
+            Chain(self.chains)
+        });
+        self.records.insert(Entry { key, peer: to, record, details: (chain, now) });
+        chain
+    }
+}
+
+impl<T> Default for RecentRecords<T> {
+    fn default() -> Self {
+        Self { entries: VecDeque::new(), bytes: 0 }
+    }
+}
+
+impl<T> RecentRecords<T> {
+    fn of_key(&self, key: &StoredKey) -> impl Iterator<Item = &Entry<T>> {
+        self.entries.iter().filter(move |entry| entry.key == *key)
+    }
+
+    fn insert(&mut self, new: Entry<T>) {
+        let index = self.entries.iter().position(|old| old.peer == new.peer && old.key == new.key);
+        if let Some(replaced) = index.and_then(|index| self.entries.remove(index)) {
+            self.bytes -= replaced.record.len();
+        }
+        self.bytes += new.record.len();
+        self.entries.push_front(new);
+        while (self.entries.len() > RECORDS_MAX || self.bytes > BYTES_MAX)
+            && let Some(oldest) = self.entries.pop_back()
+        {
+            self.bytes -= oldest.record.len();
+        }
+        debug_assert!(self.bytes <= BYTES_MAX, "every record is counted once");
+    }
+}
