@@ -100,6 +100,12 @@ impl Context {
         Self(bytes)
     }
 
+    /// A context that covers nothing, but is still bound to this key and keyspace.
+    pub(crate) fn emptied(&self) -> Option<Self> {
+        let token: u64 = version::Context::decode_any(&self.0).ok()?.token();
+        Some(Self(version::Context::new(token).encode()))
+    }
+
     /// The bytes that a put carries.
     pub(crate) fn to_bytes(&self) -> Bytes {
         self.0.clone()

@@ -340,6 +340,11 @@ impl Error {
         }
     }
 
+    /// Whether a write was refused because its counter or collection changed after the read.
+    pub(crate) fn is_stale_context(&self) -> bool {
+        self.code() == Some(ErrorCode::StaleContext)
+    }
+
     /// An error for an invalid name or a request that cannot be encoded.
     pub(crate) fn message(problem: &impl fmt::Display) -> Self {
         Self::Invalid(Invalid::Message { detail: problem.to_string() })

@@ -28,8 +28,9 @@
 //! The client avoids a node that times out, fails repeatedly or reports itself as impaired, and
 //! returns to it after it has recovered.
 //!
-//! A write that may have been applied is not retried automatically, except by [`Set`], which can
-//! do so safely. Check [`Error::may_have_applied`] before you retry one yourself.
+//! A write that may have been applied is not retried automatically, except by [`Set`] and by
+//! additions with a [`RequestId`]. Check [`Error::may_have_applied`] before you retry one
+//! yourself.
 //!
 //! # Consistency
 //! Reads return a causal [`Context`] with their values. A write that passes this context replaces
@@ -56,6 +57,7 @@ mod link;
 pub mod connection;
 mod profile;
 mod password;
+mod request_id;
 mod session;
 mod versions;
 mod collection;
@@ -72,6 +74,9 @@ pub use atoll_protocol::ids::Name;
 pub use atoll_protocol::keyspace::{Conflict, Keyspace as KeyspaceDefinition};
 pub use atoll_protocol::quorum::Level;
 pub use atoll_protocol::record::ValueType;
+#[doc(hidden)]
+pub use atoll_protocol::redis::FieldEdit;
+pub use atoll_protocol::redis::RequestIdError;
 pub use atoll_protocol::serial::{Precondition, Version, VersionError};
 pub use atoll_protocol::session::{SessionFull, SessionTokenError};
 pub use atoll_protocol::trace::{SpanId, TraceContext, TraceContextError, TraceId};
@@ -92,9 +97,10 @@ pub use profile::{
 pub use request::Overwrite;
 pub use request::{
     Acquire, Add, Added, Batch, BatchError, BatchRequest, BatchResult, BatchResults, Cursor,
-    CursorParseError, Delete, Feed, FeedCursor, FeedPage, Get, GetMany, Item, Items, KeyState,
-    Keyspace, Lease, LoadMirror, Mark, Mirror, MirrorError, Page, Put, RequestFuture, Resolution,
-    Scan, Set, States, Touch, Update, Updated,
+    CursorParseError, Delete, Edit, Edited, Feed, FeedCursor, FeedPage, Get, GetMany, Item, Items,
+    KeyState, Keyspace, Lease, LoadMirror, Mark, Mirror, MirrorError, OfMap, OfSet, OfSortedSet,
+    Page, Put, RequestFuture, Resolution, Scan, Set, States, Touch, Update, Updated,
 };
+pub use request_id::RequestId;
 pub use session::{SessionParseError, SessionToken};
 pub use versions::{Deleted, Siblings, Value, Versions, Written};

@@ -72,7 +72,7 @@ pub(crate) fn now() -> Instant {
     Instant::now()
 }
 
-/// The current wall-clock time, for certificate validity.
+/// The current wall-clock time, for certificate validity and request IDs.
 #[expect(clippy::disallowed_methods, reason = "the SDK runs on its application's clock")]
 pub(crate) fn wall() -> WallTime {
     let since_epoch = std::time::SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

@@ -3,18 +3,23 @@
 use std::time::Duration;
 
 use atoll_protocol::quorum::Level;
+use atoll_protocol::redis::EditAction;
 use atoll_protocol::serial::{Action, Addition, Change};
+use atoll_protocol::wire::ErrorCode;
 use bytes::Bytes;
 
 use super::{RequestFuture, Target};
 use crate::error::Error;
+use crate::request_id::RequestId;
 use crate::versions::Written;
 
 /// An atomic addition to a counter, created by [`Keyspace::add`](crate::Keyspace::add). Await it to
 /// get [`Added`].
 ///
-/// Requires a serial keyspace. A counter is a signed 64-bit integer stored as decimal text. A
-/// missing key counts as 0.
+/// A counter is a signed 64-bit integer stored as decimal text. A missing key counts as 0.
+///
+/// Requires a serial keyspace, or one with data types. With data types, every datacenter can add
+/// while it is cut off. The returned sum is then neither unique nor complete, and bounds are refused.
 ///
 /// ```no_run
 /// # async fn show(stock: atoll_client::Keyspace) -> Result<(), atoll_client::Error> {
@@ -24,15 +29,17 @@ use crate::versions::Written;
 /// ```
 ///
 /// # Errors
-/// - [`Error::OutOfBounds`] if the sum would overflow or violate a bound.
+/// - [`Error::OutOfBounds`] if the sum would overflow or violate a bound. With data types, an
+///   overflow has the code [`ErrorCode::OutOfRange`] instead.
 /// - [`Error::NotAnInteger`] if the key holds another kind of value.
 /// - Any error of a [`Put`](crate::Put). If [`Error::may_have_applied`] is true, a retry may count
-///   twice.
+///   twice, unless the addition uses [`once`](Self::once).
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Add {
     target: Target,
     addition: Addition,
+    once: Option<RequestId>,
 }
 
 /// The result of a successful [`Add`].
@@ -44,7 +51,7 @@ pub struct Added {
 
 impl Add {
     pub(super) fn new(target: Target, amount: i64) -> Self {
-        Self { target, addition: Addition::of(amount) }
+        Self { target, addition: Addition::of(amount), once: None }
     }
 
     /// Sets an inclusive lower bound for the sum. Defaults to `i64::MIN`.
@@ -66,18 +73,48 @@ impl Add {
         self
     }
 
-    /// Sets the consistency level, which is raised to at least `QUORUM`. Defaults to the profile's
-    /// write level.
+    /// Makes the addition safe to retry: all attempts with this ID count once. The client then
+    /// retries unknown outcomes within the deadline, and you can retry later with the same ID.
+    ///
+    /// Requires a keyspace with data types. A key remembers at most 1,024 recent IDs, and refuses
+    /// more with [`ErrorCode::TooManyTallies`]. After ten minutes a retry fails with
+    /// [`ErrorCode::RequestExpired`], whether or not an earlier attempt has counted.
+    pub fn once(mut self, id: RequestId) -> Self {
+        self.once = Some(id);
+        self
+    }
+
+    /// Sets the consistency level, which a serial keyspace raises to at least `QUORUM`. Defaults to
+    /// the profile's write level.
     pub fn level(mut self, level: Level) -> Self {
         self.target.level = level;
         self
     }
 
     limits!();
+
+    /// Sends the addition as an edit, because a serial request cannot carry an ID.
+    async fn run_as_edit(self) -> Result<Added, Error> {
+        let Self { target, addition: Addition { amount, min, max, ttl }, once } = self;
+        if (min, max) != (i64::MIN, i64::MAX) {
+            return Err(Error::message(
+                &"bounds need a serial keyspace, and a request ID needs one with data types; omit one of the two",
+            ));
+        }
+        let edited = target.edit(EditAction::Add(amount), ttl, once, target.begin()).await;
+        let edited = edited.map_err(|error| match error.code() {
+            Some(ErrorCode::WrongType | ErrorCode::NotANumber) => Error::NotAnInteger,
+            _ => error,
+        })?;
+        // A repeat succeeds even if the counter has since been replaced by another kind of value.
+        let sum: i64 = edited.sums().first().and_then(|sum| sum.parse().ok()).unwrap_or(0);
+        Ok(Added { sum, written: edited.written().clone() })
+    }
 }
 
 impl Added {
-    /// Returns the counter's value after this addition.
+    /// Returns the counter's value after this addition. For a repeated request ID, this is its
+    /// current value, or 0 if the key no longer holds an integer.
     pub fn sum(&self) -> i64 {
         self.sum
     }
@@ -93,6 +130,9 @@ impl IntoFuture for Add {
     type IntoFuture = RequestFuture<Added>;
 
     fn into_future(self) -> Self::IntoFuture {
+        if self.once.is_some() {
+            return Box::pin(self.run_as_edit());
+        }
         Box::pin(async move {
             let change = Change::always(Action::Add(self.addition));
             let (written, sum) =

@@ -20,7 +20,8 @@ use crate::versions::{Deleted, Versions};
 ///
 /// With a context, it deletes the versions that the context covers. Without one, it reads the key
 /// and deletes the values that it found, or succeeds without writing if there are none. A delete in
-/// an `lww` keyspace, or with a precondition, skips the read.
+/// an `lww` keyspace, or with a precondition, skips the read. With data types, a delete also removes
+/// writes that reach its replicas between the two steps.
 ///
 /// ```no_run
 /// # async fn show(users: atoll_client::Keyspace) -> Result<(), atoll_client::Error> {
@@ -92,7 +93,11 @@ impl Delete {
                 return Ok(deleted.unwrap_or(Deleted::Nothing { context }));
             }
             let write = Write { context: Some(found.context().clone()), ..self.write.clone() };
-            let written = Deleted::Marked(self.target.put(write, limits).await?);
+            let written = self.target.put(write.clone(), limits).await;
+            if written.as_ref().is_err_and(Error::is_stale_context) {
+                return self.target.put_over_changes(write, limits).await.map(Deleted::Marked);
+            }
+            let written = Deleted::Marked(written?);
             if !found.may_have_more() {
                 return Ok(written);
             }

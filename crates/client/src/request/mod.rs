@@ -18,6 +18,8 @@ use atoll_protocol::ids::{Name, NameError};
 use atoll_protocol::keyspace::{Conflict, ExpectedKeyspace};
 use atoll_protocol::limits::KEY_BYTES_MAX;
 use atoll_protocol::quorum::Level;
+use atoll_protocol::record::ValueType;
+use atoll_protocol::redis::FieldEdit;
 use atoll_protocol::serial::{Change, Precondition};
 use atoll_protocol::token::Token;
 use atoll_protocol::trace::TraceContext;
@@ -82,6 +84,7 @@ mod overwrite;
 mod add;
 mod batch;
 mod delete;
+mod edit;
 mod get;
 mod put;
 mod scan;
@@ -93,6 +96,7 @@ mod update;
 pub use add::{Add, Added};
 pub use batch::{Batch, BatchError, BatchRequest, BatchResult, BatchResults, GetMany};
 pub use delete::Delete;
+pub use edit::{Edit, Edited, OfMap, OfSet, OfSortedSet};
 pub use feed::{
     Feed, FeedCursor, FeedPage, KeyState, LoadMirror, Mark, Mirror, MirrorError, States,
 };
@@ -185,10 +189,39 @@ impl Keyspace {
         Update::new(target, self.profile.read_level, Box::new(resolve))
     }
 
-    /// Atomically adds `amount`, which may be negative, to a counter in a serial keyspace. See
-    /// [`Add`].
+    /// Atomically adds `amount`, which may be negative, to a counter. See [`Add`].
     pub fn add(&self, key: impl AsRef<[u8]>, amount: i64) -> Add {
         Add::new(self.target(key.as_ref(), self.profile.write_level), amount)
+    }
+
+    /// Sets, removes or adds to fields of a map. See [`Edit`].
+    pub fn edit_map(&self, key: impl AsRef<[u8]>) -> Edit<OfMap> {
+        Edit::new(self.target(key.as_ref(), self.profile.write_level), ValueType::Hash, Vec::new())
+    }
+
+    /// Inserts or removes members of a set. See [`Edit`].
+    pub fn edit_set(&self, key: impl AsRef<[u8]>) -> Edit<OfSet> {
+        Edit::new(self.target(key.as_ref(), self.profile.write_level), ValueType::Set, Vec::new())
+    }
+
+    /// Changes members and scores of a sorted set. See [`Edit`].
+    pub fn edit_sorted_set(&self, key: impl AsRef<[u8]>) -> Edit<OfSortedSet> {
+        Edit::new(
+            self.target(key.as_ref(), self.profile.write_level),
+            ValueType::SortedSet,
+            Vec::new(),
+        )
+    }
+
+    /// Edits a collection whose type is known only at run time. Not a stable interface.
+    #[doc(hidden)]
+    pub fn edit(
+        &self,
+        key: impl AsRef<[u8]>,
+        value_type: ValueType,
+        fields: Vec<(Bytes, FieldEdit)>,
+    ) -> Edit<()> {
+        Edit::new(self.target(key.as_ref(), self.profile.write_level), value_type, fields)
     }
 
     /// Acquires a lease in a serial keyspace. `ttl` must be between 1 second and 7 days, inclusive.
@@ -357,6 +390,38 @@ impl Target {
             self.note(written.context(), &answer, &job.limits).await?;
         }
         Ok(written)
+    }
+
+    /// Overwrites a key with data types that has changed since the read of `write`'s context. A
+    /// busy counter would change again after another read, so the node replaces whatever it holds.
+    async fn put_over_changes(&self, write: Write, limits: Limits) -> Result<Written, Error> {
+        let context: Option<Context> = write.context.as_ref().and_then(Context::emptied);
+        Box::pin(self.put(Write { context, ..write }, limits)).await
+    }
+
+    /// Runs a write that is safe to repeat, and retries unknown outcomes within `limits`.
+    async fn retry_unknown<T, F: Future<Output = Result<T, Error>>>(
+        &self,
+        limits: Limits,
+        write: impl Fn() -> F,
+    ) -> Result<T, Error> {
+        let (mut attempts, mut unknown) = (1, None);
+        loop {
+            let error = match write().await {
+                Ok(written) => return Ok(written),
+                Err(error) => error,
+            };
+            let may_repeat = error.may_have_applied()
+                && attempts < limits.attempts_max
+                && limits.left() > limits.allowed / 10
+                && self.keyspace.dispatcher.take_retry();
+            if !may_repeat {
+                // A retry that is refused does not undo an earlier attempt.
+                return Err(unknown.unwrap_or(error));
+            }
+            unknown = Some(error);
+            attempts += 1;
+        }
     }
 
     /// The minimum context that the session requires for the key.

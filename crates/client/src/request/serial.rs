@@ -1,4 +1,4 @@
-//! Writes to serial keyspaces.
+//! Writes to serial keyspaces, and additions without a request ID.
 //!
 //! Invariant: a change with an unknown outcome is never retried. An addition could count twice, and
 //! a precondition could fail because of the first attempt.

@@ -3,6 +3,7 @@
 //! Invariant: every retry of the put carries the context of the same get. A retry after an unknown
 //! outcome therefore cannot overwrite an intervening write. At worst it adds a sibling with an
 //! equal value, which reads deduplicate.
+//! Keys with data types have no siblings, so there the last attempt wins.
 
 use std::time::Duration;
 
@@ -20,7 +21,8 @@ use crate::versions::Written;
 ///
 /// In a `siblings` keyspace, a set reads the key and replaces all values that it found. Sequential
 /// sets leave one value, while a write that arrives between the two steps remains as a sibling. A
-/// set in an `lww` keyspace, or with a precondition, skips the read.
+/// set in an `lww` keyspace, or with a precondition, skips the read. With data types, a set also
+/// replaces writes that reach its replicas between the two steps.
 ///
 /// Use [`Keyspace::put`](crate::Keyspace::put) with a context if the application must see a value
 /// before replacing it.
@@ -104,23 +106,12 @@ impl Set {
 
     /// Runs the put, retrying unknown outcomes with the same context within the request's limits.
     async fn put(&self, write: Write, limits: Limits) -> Result<Written, Error> {
-        let (mut attempts, mut unknown) = (1, None);
-        loop {
-            let error = match self.target.put(write.clone(), limits).await {
-                Ok(written) => return Ok(written),
-                Err(error) => error,
-            };
-            let may_repeat = error.may_have_applied()
-                && attempts < limits.attempts_max
-                && limits.left() > limits.allowed / 10
-                && self.target.keyspace.dispatcher.take_retry();
-            if !may_repeat {
-                // A retry that is refused does not undo an earlier attempt.
-                return Err(unknown.unwrap_or(error));
-            }
-            unknown = Some(error);
-            attempts += 1;
+        let put = || self.target.put(write.clone(), limits);
+        let written = self.target.retry_unknown(limits, put).await;
+        if written.as_ref().is_err_and(Error::is_stale_context) {
+            return self.target.put_over_changes(write, limits).await;
         }
+        written
     }
 }
 

@@ -7,7 +7,7 @@
 //!    next read returns the siblings.
 //!
 //! Invariants
-//! - A value that the resolver has not seen is never replaced.
+//! - A value that the resolver has not seen is never replaced, if the keyspace keeps siblings.
 //! - One deadline covers all rounds.
 
 use std::fmt;
@@ -47,6 +47,9 @@ pub enum Resolution {
 /// In a `siblings` keyspace the merge must be idempotent and independent of order, like a set union
 /// or a maximum. Incrementing a counter is not: if two clients read 4 and write 5, one increment is
 /// lost.
+///
+/// A keyspace with data types keeps only the newer of two concurrent strings, so an update can be
+/// lost. Use [`Add`](crate::Add) or [`Edit`](crate::Edit) there.
 ///
 /// In a serial keyspace the update is atomic. It uses compare-and-set on the version that it read,
 /// and retries until it succeeds or the deadline expires.
@@ -143,7 +146,8 @@ impl Update {
         if found.context().version().is_some() {
             return Box::pin(self.compare_and_set(found, limits)).await;
         }
-        for rounds in 1..=ROUNDS_MAX {
+        let mut rounds: u32 = 1;
+        while rounds <= ROUNDS_MAX {
             let write = match (self.resolve)(found.values()) {
                 Resolution::Put(value) => Write {
                     context: Some(found.context().clone()),
@@ -157,6 +161,12 @@ impl Update {
                 },
             };
             let written = self.target.put(write, limits).await;
+            if written.as_ref().is_err_and(Error::is_stale_context) {
+                // Nothing was written, so this is not a round. The deadline ends these retries.
+                let again = self.target.get(self.target.level, limits).await;
+                found = again.map_err(|error| after_rounds(rounds - 1, error))?;
+                continue;
+            }
             let written = written.map_err(|error| after_rounds(rounds - 1, error))?;
             let context = written.context().clone();
             if written.siblings() <= 1 {
@@ -168,6 +178,7 @@ impl Update {
                 // The sibling was a deletion, or another client has merged already.
                 return Ok(Updated { context: found.context().clone(), rounds });
             }
+            rounds += 1;
         }
         Err(Error::Conflict { rounds: ROUNDS_MAX, last: None })
     }

@@ -10,6 +10,7 @@ use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::{DirectoryId, Epoch, Incarnation, Name};
 use atoll_protocol::keyspace::{Conflict, Keyspace, KeyspaceMap};
 use atoll_protocol::record::{Cell, CellBody, Record};
+use atoll_protocol::redis::{Edited, KeyEdit, Operation, encode_replies};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::token::Token;
 use atoll_protocol::topology::{Addresses, ClusterId, DcEntry, NodeEntry, Topology, TopologyFile};
@@ -78,6 +79,8 @@ pub(super) struct Shared {
     pub(super) log: watch::Sender<Vec<(Name, Request)>>,
     /// Connections that have ended.
     pub(super) ended: watch::Sender<usize>,
+    /// Every edit that has arrived, whatever its answer.
+    pub(super) edits: Mutex<Vec<KeyEdit>>,
     held: Mutex<Vec<(Arc<Connection>, Frame)>>,
     records: Mutex<BTreeMap<Bytes, Record>>,
 }
@@ -220,6 +223,7 @@ impl Shared {
             connections: Mutex::default(),
             log: watch::Sender::new(Vec::new()),
             ended: watch::Sender::new(0),
+            edits: Mutex::default(),
             held: Mutex::default(),
             records: Mutex::default(),
         }
@@ -271,7 +275,6 @@ impl Shared {
             | Request::Call(_)
             | Request::Catalog { .. }
             | Request::Serial(_)
-            | Request::Redis(_)
             | Request::Typed(_)
             | Request::Databases
             | Request::Contexts(_)
@@ -294,6 +297,7 @@ impl Shared {
             Request::Get(_)
             | Request::Put(_)
             | Request::Touch(..)
+            | Request::Redis(_)
             | Request::TracedGet(..)
             | Request::TracedPut(..) => {}
         }
@@ -329,7 +333,12 @@ impl Shared {
     fn follow_script(&self, request: &Request, payload: &Bytes) -> Result<(Reply, Bytes), Act> {
         let act = self.script.lock().pop_front();
         let act = act.unwrap_or_else(|| self.otherwise.lock().clone());
+        if let Request::Redis(_) = request {
+            let sent: Vec<Operation> = atoll_protocol::codec::decode_payload(payload).unwrap();
+            self.edits.lock().extend(sent.iter().filter_map(Operation::as_edit).cloned());
+        }
         match (act, request) {
+            (Act::Serve, Request::Redis(redis)) => Ok(self.edit(redis)),
             (Act::Fail(failure), _) => Ok((Reply::Failed(failure), Bytes::new())),
             (Act::Overtake(value), Request::Put(put)) => {
                 let blind = PutRequest { context: None, body: PutBody::Value, ..put.clone() };
@@ -380,6 +389,16 @@ impl Shared {
         let siblings = u16::try_from(record.sibling_count()).unwrap();
         let context = record.context_of_put(&context).encode();
         (Reply::Put(Acknowledged { context, siblings, acked: 2, held: 0 }), Bytes::new())
+    }
+
+    /// Acknowledges an edit with the sum 7, without applying it.
+    fn edit(&self, request: &wire::RedisRequest) -> (Reply, Bytes) {
+        let Token(token) = Token::of(self.definition(&request.keyspace).unwrap().id, &request.key);
+        let context = Context::new(token).encode();
+        let mut edited = Edited::default();
+        edited.sums.push(Bytes::from("7"));
+        edited.acknowledged = Some(Acknowledged { context, siblings: 1, acked: 2, held: 0 });
+        (Reply::Redis, encode_replies(vec![edited.to_reply()]))
     }
 
     fn get(&self, get: &GetRequest) -> (Reply, Bytes) {

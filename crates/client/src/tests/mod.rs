@@ -6,6 +6,7 @@
 mod cluster;
 mod context;
 mod dispatch;
+mod edits;
 mod extensions;
 mod fake;
 mod feeds;

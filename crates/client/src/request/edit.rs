@@ -1,0 +1,258 @@
+//! Edits of maps, sets and sorted sets. The node validates and applies them.
+//!
+//! Invariants
+//! - An edit with an unknown outcome is retried only if it has a request ID.
+//! - In a session, an edit that sets or removes first brings the replicas up to what the session
+//!   has seen, because it replaces only what they hold.
+
+use std::marker::PhantomData;
+use std::time::Duration;
+
+use atoll_protocol::codec;
+use atoll_protocol::quorum::Level;
+use atoll_protocol::record::ValueType;
+use atoll_protocol::redis::{self, EditAction, FieldEdit, KeyEdit};
+use atoll_protocol::topology::Right;
+use atoll_protocol::wire::{RedisRequest, Reply, Request};
+use bytes::Bytes;
+
+use super::{Limits, RequestFuture, Target};
+use crate::context::Context;
+use crate::dispatch::Answer;
+use crate::error::{Error, Operation};
+use crate::request_id::RequestId;
+use crate::versions::Written;
+
+/// An atomic change to a collection, created by [`Keyspace::edit_map`](crate::Keyspace::edit_map),
+/// [`edit_set`](crate::Keyspace::edit_set) or [`edit_sorted_set`](crate::Keyspace::edit_sorted_set).
+/// Await it to get [`Edited`].
+///
+/// Requires a keyspace with data types, where concurrent edits merge, or a serial keyspace. An edit
+/// has 1 to 4,096 changes, which apply in order. A missing key counts as empty, and removing the
+/// last element deletes the key.
+///
+/// ```no_run
+/// # async fn show(shop: atoll_client::Keyspace) -> Result<(), Box<dyn std::error::Error>> {
+/// use atoll_client::{RequestId, Value};
+///
+/// shop.edit_map("cart").set("coupon", "SPRING").remove("pears").await?;
+/// shop.edit_map("cart").add("apples", 2).once(RequestId::new()).await?;
+/// let cart = shop.get("cart").with_types().await?;
+/// println!("{:?}", cart.single()?.and_then(Value::collection));
+/// # Ok(())
+/// # }
+/// ```
+///
+/// # Errors
+/// - An error with the [code](Error::code) `WrongType`, `NotANumber` or `OutOfRange` if the stored
+///   value does not allow a change. None of the changes is applied.
+/// - Any error of a [`Put`](crate::Put). If [`Error::may_have_applied`] is true, a retry may count
+///   additions twice, unless the edit uses [`once`](Self::once).
+#[derive(Clone, Debug)]
+#[must_use = "a request does nothing until it is awaited"]
+#[non_exhaustive]
+pub struct Edit<Of> {
+    target: Target,
+    value_type: ValueType,
+    fields: Vec<(Bytes, FieldEdit)>,
+    ttl: Option<Duration>,
+    once: Option<RequestId>,
+    of: PhantomData<fn() -> Of>,
+}
+
+/// Marks an [`Edit`] of a map, which Redis calls a hash.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct OfMap;
+
+/// Marks an [`Edit`] of a set.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct OfSet;
+
+/// Marks an [`Edit`] of a sorted set.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct OfSortedSet;
+
+/// The result of a successful [`Edit`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Edited {
+    sums: Vec<String>,
+    is_repeat: bool,
+    written: Written,
+}
+
+impl<Of> Edit<Of> {
+    pub(super) fn new(
+        target: Target,
+        value_type: ValueType,
+        fields: Vec<(Bytes, FieldEdit)>,
+    ) -> Self {
+        Self { target, value_type, fields, ttl: None, once: None, of: PhantomData }
+    }
+
+    /// Removes a field or member, if it exists. Concurrent changes to it survive.
+    pub fn remove(self, field: impl AsRef<[u8]>) -> Self {
+        self.push(field.as_ref(), FieldEdit::Remove)
+    }
+
+    /// Sets the TTL of a newly created key. Defaults to the keyspace's default TTL. An existing key
+    /// keeps its expiry time.
+    pub fn ttl(mut self, ttl: Duration) -> Self {
+        self.ttl = Some(ttl);
+        self
+    }
+
+    /// Makes the edit safe to retry, like [`Add::once`](crate::Add::once). It must consist of
+    /// additions only.
+    pub fn once(mut self, id: RequestId) -> Self {
+        self.once = Some(id);
+        self
+    }
+
+    /// Sets the consistency level, which a serial keyspace raises to at least `QUORUM`. Defaults to
+    /// the profile's write level.
+    pub fn level(mut self, level: Level) -> Self {
+        self.target.level = level;
+        self
+    }
+
+    limits!();
+
+    fn push(mut self, field: &[u8], edit: FieldEdit) -> Self {
+        self.fields.push((Bytes::copy_from_slice(field), edit));
+        self
+    }
+}
+
+impl Edit<OfMap> {
+    /// Sets a field's value.
+    pub fn set(self, field: impl AsRef<[u8]>, value: impl Into<Bytes>) -> Self {
+        self.push(field.as_ref(), FieldEdit::Set(value.into()))
+    }
+
+    /// Adds `amount`, which may be negative, to a field. A missing field counts as 0.
+    pub fn add(self, field: impl AsRef<[u8]>, amount: i64) -> Self {
+        self.push(field.as_ref(), FieldEdit::Add(amount.to_string().into()))
+    }
+
+    /// Like [`add`](Self::add), for fractions. Sums have up to 17 decimal places.
+    pub fn add_float(self, field: impl AsRef<[u8]>, amount: f64) -> Self {
+        self.push(field.as_ref(), FieldEdit::Add(decimal(amount)))
+    }
+}
+
+impl Edit<OfSet> {
+    /// Inserts a member.
+    pub fn insert(self, member: impl AsRef<[u8]>) -> Self {
+        self.push(member.as_ref(), FieldEdit::Set(Bytes::new()))
+    }
+}
+
+impl Edit<OfSortedSet> {
+    /// Sets a member's score, inserting the member if it is missing.
+    pub fn set(self, member: impl AsRef<[u8]>, score: f64) -> Self {
+        self.push(member.as_ref(), FieldEdit::Set(decimal(score)))
+    }
+
+    /// Adds `amount`, which may be negative, to a member's score. A missing member starts at 0.
+    pub fn add(self, member: impl AsRef<[u8]>, amount: f64) -> Self {
+        self.push(member.as_ref(), FieldEdit::Add(decimal(amount)))
+    }
+}
+
+impl Edited {
+    /// Returns the value after each addition, in order, as decimal text. With data types, a sum
+    /// lacks the additions that have not yet arrived from other datacenters.
+    pub fn sums(&self) -> &[String] {
+        &self.sums
+    }
+
+    /// Returns `true` if the replicas had already counted the request ID. The sums are then the
+    /// current values. A repeat in a cut-off datacenter returns `false`, and still counts once.
+    pub fn is_repeat(&self) -> bool {
+        self.is_repeat
+    }
+
+    /// Returns the details of the write, including its version in a serial keyspace.
+    pub fn written(&self) -> &Written {
+        &self.written
+    }
+
+    fn decode(answer: &Answer) -> Result<Self, Error> {
+        let Reply::Redis = answer.reply else { return Err(answer.unexpected()) };
+        let redis::Edited { sums, is_repeat, acknowledged, .. } =
+            redis::Edited::from_payload(&answer.payload)
+                .map_err(|failure| answer.malformed(&failure.to_string()))?;
+        let acknowledged =
+            acknowledged.ok_or_else(|| answer.malformed("the edit has no acknowledgement"))?;
+        let sums = sums.iter().map(|sum| String::from_utf8_lossy(sum).into_owned()).collect();
+        Ok(Self { sums, is_repeat, written: Written::new(acknowledged) })
+    }
+}
+
+impl<Of> IntoFuture for Edit<Of> {
+    type Output = Result<Edited, Error>;
+    type IntoFuture = RequestFuture<Edited>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        let Self { target, value_type, fields, ttl, once, .. } = self;
+        Box::pin(edit_fields(target, value_type, fields, ttl, once))
+    }
+}
+
+impl Target {
+    /// Applies `action`. The TTL applies only if that creates the key.
+    pub(super) async fn edit(
+        &self,
+        action: EditAction,
+        ttl: Option<Duration>,
+        once: Option<RequestId>,
+        limits: Limits,
+    ) -> Result<Edited, Error> {
+        let (keyspace, key, level) = (self.name()?, self.key.clone(), Some(self.level));
+        // A full session must refuse before anything is written.
+        self.at_least(&keyspace)?;
+        let mut edit = KeyEdit::new(action);
+        edit.ttl = ttl;
+        edit.request = once.map(|id| id.0);
+        let payload: Bytes = codec::encode_payload(&vec![redis::Operation::from(edit)])
+            .map_err(|error| Error::message(&error))?;
+        // The node ignores the database number of an edit.
+        let request =
+            Request::Redis(RedisRequest { keyspace, database: 0, key, right: Right::Write, level });
+        let job = self.job(request, payload, (Operation::Write, self.level), limits)?;
+        let send = || self.keyspace.dispatcher.run(&job);
+        let answer: Answer = match once {
+            Some(_) => self.retry_unknown(limits, send).await?,
+            None => send().await?,
+        };
+        let edited = Edited::decode(&answer)?;
+        self.note(edited.written.context(), &answer, &limits).await?;
+        Ok(edited)
+    }
+}
+
+async fn edit_fields(
+    target: Target,
+    value_type: ValueType,
+    fields: Vec<(Bytes, FieldEdit)>,
+    ttl: Option<Duration>,
+    once: Option<RequestId>,
+) -> Result<Edited, Error> {
+    let limits = target.begin();
+    let only_adds: bool = fields.iter().all(|(_, edit)| matches!(edit, FieldEdit::Add(_)));
+    let seen: Option<Bytes> = target.at_least(&target.name()?)?;
+    // A serial edit sees every earlier write without this read.
+    if !only_adds && seen.is_some_and(|seen| Context::new(seen).version().is_none()) {
+        Box::pin(target.get_typed(limits)).await?;
+    }
+    target.edit(EditAction::Fields(value_type, fields), ttl, once, limits).await
+}
+
+/// Unlike `Display`, `Debug` uses an exponent for very large and very small numbers.
+fn decimal(number: f64) -> Bytes {
+    format!("{number:?}").into()
+}
