@@ -4,7 +4,7 @@ Start with connect(), or with connect_async() for asyncio.
 """
 
 from ._base import Session
-from ._native import VERSION, Lease
+from ._native import VERSION, Lease, request_id
 from .aio import AsyncClient, AsyncKeyspace, connect_async
 from .arguments import Level
 from .blocking import Client, Keyspace, connect
@@ -23,10 +23,13 @@ from .errors import (
     LeaseLostError,
     OverloadedError,
     QuotaExceededError,
+    RequestExpiredError,
     SessionBehindError,
     SiblingsError,
+    StaleContextError,
     StaleError,
     StorageError,
+    TooManyTalliesError,
     UnavailableError,
     UnknownOutcomeError,
     UnreachableError,
@@ -83,12 +86,15 @@ __all__ = [
     "OverloadedError",
     "Put",
     "QuotaExceededError",
+    "RequestExpiredError",
     "Session",
     "SessionBehindError",
     "Set",
     "SiblingsError",
+    "StaleContextError",
     "StaleError",
     "StorageError",
+    "TooManyTalliesError",
     "Touch",
     "TypedItem",
     "TypedValue",
@@ -102,4 +108,5 @@ __all__ = [
     "WrongTypeError",
     "connect",
     "connect_async",
+    "request_id",
 ]

@@ -9,8 +9,9 @@ from contextlib import suppress
 from os import PathLike
 from typing import Any, Generic, Literal, NamedTuple, TypeAlias, TypeVar
 
+from ._edits import Changes
 from ._native import Connection, Lease, Request, version_of
-from .arguments import Data, Duration, check_range, to_bytes, to_seconds
+from .arguments import Data, Duration, RequestId, check_range, to_bytes, to_seconds, to_text
 from .errors import (
     AtollError,
     BatchError,
@@ -18,6 +19,7 @@ from .errors import (
     ConflictError,
     InvalidError,
     LeaseLostError,
+    StaleContextError,
 )
 from .operations import Delete, Get, GetTyped, Operation
 from .results import Result, TypedVersions, Versions, Written
@@ -107,6 +109,13 @@ class Target(NamedTuple):
         raise error
 
     def update(self, key: Data, resolve: Resolver, expiry: Expiry) -> Call[bytes | None]:
+        for _ in range(SERIAL_UPDATE_ROUNDS - 1):
+            # With data types, an addition after the read makes the node refuse the write.
+            with suppress(StaleContextError):
+                return (yield from self.read_and_replace(key, resolve, expiry))
+        return (yield from self.read_and_replace(key, resolve, expiry))
+
+    def read_and_replace(self, key: Data, resolve: Resolver, expiry: Expiry) -> Call[bytes | None]:
         found = yield from self.read_typed(key)
         if version_of(found.context) is not None:
             return (yield from self.compare_and_set(key, found, resolve, expiry))
@@ -159,13 +168,20 @@ class Target(NamedTuple):
         at_least: int | None,
         at_most: int | None,
         ttl: Duration | None,
+        once: RequestId | None,
     ) -> Call[int]:
         for name, number in (("amount", amount), ("at_least", at_least), ("at_most", at_most)):
             check_range(name, number, -(2**63), 2**63 - 1)
         total: int = yield Request.add(
-            self, to_bytes(key), amount, at_least, at_most, to_seconds(ttl)
+            self, to_bytes(key), amount, at_least, at_most, to_seconds(ttl), to_text(once)
         )
         return total
+
+    def edit(
+        self, key: Data, changes: Changes, ttl: Duration | None, once: RequestId | None
+    ) -> Call[dict[bytes, float]]:
+        sums = yield Request.edit(self, to_bytes(key), changes, to_seconds(ttl), to_text(once))
+        return changes.by_field(sums)
 
     def acquire(
         self, key: Data, ttl: Duration, wait: Duration | None, label: str | None

@@ -1,6 +1,7 @@
 from os import PathLike
 from typing import Any, Literal, TypeAlias, final
 
+from ._edits import Changes
 from .feeds import FeedOptions
 from .results import TypedVersions
 
@@ -16,6 +17,7 @@ _Operation: TypeAlias = tuple[
 _Range: TypeAlias = tuple[bytes, bytes, bytes, int, Literal["keys", "strings", "typed"]]
 
 def version_of(context: str) -> int | None: ...
+def request_id() -> str: ...
 
 @final
 class Lease:
@@ -54,6 +56,11 @@ class Request:
         min: int | None,
         max: int | None,
         ttl: float | None,
+        once: str | None,
+    ) -> Request: ...
+    @staticmethod
+    def edit(
+        target: _Target, key: bytes, changes: Changes, ttl: float | None, once: str | None
     ) -> Request: ...
     @staticmethod
     def acquire(

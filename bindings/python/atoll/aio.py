@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING, Any, cast
 
 from . import _loop
 from ._base import BaseClient, Call, Expiry, Resolver, T
+from ._edits import ByField, Number, of_map, of_set, of_sorted_set
 from ._native import Lease, Request
-from .arguments import Data, Duration
+from .arguments import Data, Duration, RequestId
 from .errors import AtollError
 from .feeds import AsyncFeed, FeedSource
 from .mirrors import Mirror, load_mirror
@@ -107,9 +108,60 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         at_most: int | None = None,
         ttl: Duration | None = None,
         level: str | None = None,
+        once: RequestId | None = None,
     ) -> int:
-        """Add to a counter in a serial keyspace, and return the sum. ttl applies to a new one."""
-        return await self._run(self._at(level).add(key, amount, at_least, at_most, ttl))
+        """Add to a counter, and return the sum. ttl applies to a new one.
+
+        The keyspace must be serial, which allows bounds, or have data types, which allows once.
+        Attempts with the same once=request_id() count once, so they are safe to retry.
+        """
+        return await self._run(self._at(level).add(key, amount, at_least, at_most, ttl, once))
+
+    async def edit_map(
+        self,
+        key: Data,
+        *,
+        remove: Iterable[Data] = (),
+        set: ByField[Data] | None = None,
+        add: ByField[Number] | None = None,
+        ttl: Duration | None = None,
+        once: RequestId | None = None,
+        level: str | None = None,
+    ) -> dict[bytes, float]:
+        """Atomically remove, set and add to fields, in this order; return the sums of add.
+
+        The keyspace must be serial or have data types. ttl and once are as for add(), and once
+        excludes remove and set.
+        """
+        changes = of_map(remove, set, add)
+        return await self._run(self._at(level).edit(key, changes, ttl, once))
+
+    async def edit_set(
+        self,
+        key: Data,
+        *,
+        remove: Iterable[Data] = (),
+        insert: Iterable[Data] = (),
+        ttl: Duration | None = None,
+        level: str | None = None,
+    ) -> None:
+        """Like edit_map(), for the members of a set."""
+        await self._run(self._at(level).edit(key, of_set(remove, insert), ttl, None))
+
+    async def edit_sorted_set(
+        self,
+        key: Data,
+        *,
+        remove: Iterable[Data] = (),
+        set: ByField[Number] | None = None,
+        add: ByField[Number] | None = None,
+        ttl: Duration | None = None,
+        once: RequestId | None = None,
+        level: str | None = None,
+    ) -> dict[bytes, float]:
+        """Like edit_map(), for the members and scores of a sorted set."""
+        changes = of_sorted_set(remove, set, add)
+        return await self._run(self._at(level).edit(key, changes, ttl, once))
 
     @asynccontextmanager
     async def lease(

@@ -3,6 +3,7 @@
 from datetime import timedelta
 from enum import Enum
 from typing import TypeAlias
+from uuid import UUID
 
 from .errors import InvalidError
 
@@ -11,6 +12,9 @@ Data: TypeAlias = str | bytes | bytearray | memoryview
 
 Duration: TypeAlias = float | timedelta
 """Seconds, or a timedelta."""
+
+RequestId: TypeAlias = str | UUID
+"""The result of request_id(), or another version 7 UUID."""
 
 
 class Level(str, Enum):
@@ -32,6 +36,10 @@ def to_bytes(data: Data) -> bytes:
     if isinstance(data, (bytes, bytearray, memoryview)):
         return bytes(data)
     raise TypeError(f"keys and values are str or bytes, not {type(data).__name__}; serialize it")
+
+
+def to_text(once: RequestId | None) -> str | None:
+    return None if once is None else str(once)
 
 
 def check_range(name: str, number: int | None, least: int, most: int) -> None:

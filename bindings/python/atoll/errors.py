@@ -32,7 +32,7 @@ class InvalidError(AtollError, ValueError):
 
 
 class WrongTypeError(InvalidError):
-    """A string was asked for, and the key holds a Redis collection."""
+    """The key holds a collection where a string was asked for, or another type than an edit's."""
 
 
 class DeniedError(AtollError):
@@ -98,6 +98,18 @@ class CursorExpiredError(InvalidError):
 
 class QuotaExceededError(InvalidError):
     """The keyspace has reached its storage quota. Delete data, or raise the quota."""
+
+
+class RequestExpiredError(InvalidError):
+    """The ID in once= is not from the last ten minutes. An earlier attempt may have counted."""
+
+
+class TooManyTalliesError(InvalidError):
+    """The key tracks too many request IDs or counted fields. Wait, or use several keys."""
+
+
+class StaleContextError(InvalidError):
+    """A counter or collection has changed since the context was read. Read it again."""
 
 
 class StaleError(AtollError):

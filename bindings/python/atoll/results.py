@@ -97,7 +97,7 @@ class TypedVersions:
         for value in self.values:
             if not isinstance(value.data, bytes):
                 raise WrongTypeError(
-                    f"the key holds a Redis {value.type}; change it with a Redis client"
+                    f"the key holds a Redis {value.type}; use an edit method or a Redis client"
                 )
             strings.append(Value(value.data, value.written_at, value.expires_at))
         return Versions(tuple(strings), self.context)

@@ -22,6 +22,12 @@ fn version_of(context: &str) -> Option<u64> {
     Some(context.parse::<atoll_client::Context>().ok()?.version()?.0)
 }
 
+/// Return a new ID for once=. Additions with the same ID count once, for ten minutes.
+#[pyfunction]
+fn request_id() -> String {
+    atoll_client::RequestId::new().to_string()
+}
+
 // Locks are taken only while the GIL is held, so `fork` never copies one in its locked state.
 #[pymodule(gil_used = true)]
 fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
@@ -32,5 +38,6 @@ fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<feed::Feed>()?;
     module.add_class::<mirror::Mirror>()?;
     module.add_function(wrap_pyfunction!(version_of, module)?)?;
+    module.add_function(wrap_pyfunction!(request_id, module)?)?;
     module.add_class::<request::Request>()
 }

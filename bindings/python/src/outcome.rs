@@ -26,6 +26,8 @@ pub(crate) enum Outcome {
     /// An object of a higher module.
     Deferred(Box<Convert>),
     Sum(i64),
+    /// The sums of an edit, as decimal text.
+    Sums(Vec<String>),
     Lease(Lease),
     Failed(Error),
 }
@@ -78,14 +80,8 @@ impl Outcome {
             }
             Self::FeedPage(page) => feed_page(py, &page),
             Self::Deferred(convert) => convert(py),
-            Self::Failed(error) if error.code() == Some(ErrorCode::CursorExpired) => {
-                py.import("atoll.errors")?.call_method1("CursorExpiredError", (error.to_string(),))
-            }
-            Self::Failed(error) if error.code() == Some(ErrorCode::QuotaExceeded) => {
-                let arguments = (error.to_string(), error.may_have_applied());
-                py.import("atoll.errors")?.call_method1("QuotaExceededError", arguments)
-            }
             Self::Sum(sum) => sum.into_bound_py_any(py),
+            Self::Sums(sums) => sums.into_bound_py_any(py),
             Self::Lease(lease) => lease.into_bound_py_any(py),
             Self::Failed(error) if error.is_typed_value() => {
                 // The node's own advice is for clients that cannot read collections.
@@ -102,7 +98,7 @@ impl Outcome {
                     error.is_retryable(),
                     retry_after,
                 );
-                let exception = error_class(py, error.kind())?.call1(arguments)?;
+                let exception = class_of(py, &error)?.call1(arguments)?;
                 match error {
                     Error::ConditionFailed { current } => {
                         exception.setattr("version", current.map(|version| version.0))?
@@ -143,6 +139,20 @@ pub(crate) fn mirror_error(error: MirrorError) -> PyErr {
         _ => Ok(invalid(error)),
     });
     raised.unwrap_or_else(|error| error)
+}
+
+/// The class for the code of `error`, or else for its kind.
+fn class_of<'py>(py: Python<'py>, error: &Error) -> PyResult<Bound<'py, PyAny>> {
+    let name = match error.code() {
+        Some(ErrorCode::CursorExpired) => "CursorExpiredError",
+        Some(ErrorCode::QuotaExceeded) => "QuotaExceededError",
+        Some(ErrorCode::WrongType) => "WrongTypeError",
+        Some(ErrorCode::RequestExpired) => "RequestExpiredError",
+        Some(ErrorCode::TooManyTallies) => "TooManyTalliesError",
+        Some(ErrorCode::StaleContext) => "StaleContextError",
+        _ => return error_class(py, error.kind()),
+    };
+    py.import("atoll.errors")?.getattr(name)
 }
 
 fn error_class(py: Python<'_>, kind: ErrorKind) -> PyResult<Bound<'_, PyAny>> {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use atoll_client::{
-    Batch, BatchRequest, BatchResult, Context, Cursor, Error, Keyspace, Level, Precondition,
-    TraceContext, ValueType, Version,
+    Batch, BatchRequest, BatchResult, Context, Cursor, Error, FieldEdit, Keyspace, Level,
+    Precondition, RequestId, TraceContext, ValueType, Version,
 };
 use bytes::Bytes;
 use pyo3::prelude::*;
@@ -37,7 +37,8 @@ pub(crate) enum Work {
     Page(Range),
     FeedPage(NextPage),
     Mirror { prefix: Vec<u8>, bytes_max: usize, max_staleness: Duration },
-    Add { key: Vec<u8>, amount: i64, min: Option<i64>, max: Option<i64>, ttl: Option<Duration> },
+    Add(Addition),
+    Edit(Edit),
     Acquire { key: Vec<u8>, ttl: Duration, wait: Option<Duration>, label: Option<String> },
     Release(Option<Arc<atoll_client::Lease>>),
 }
@@ -69,6 +70,23 @@ enum Verb {
     Touch(Duration),
 }
 
+pub(crate) struct Addition {
+    key: Vec<u8>,
+    amount: i64,
+    min: Option<i64>,
+    max: Option<i64>,
+    ttl: Option<Duration>,
+    once: Option<RequestId>,
+}
+
+pub(crate) struct Edit {
+    key: Vec<u8>,
+    value_type: ValueType,
+    fields: Vec<(Bytes, FieldEdit)>,
+    ttl: Option<Duration>,
+    once: Option<RequestId>,
+}
+
 pub(crate) struct Range {
     bounds: [Vec<u8>; 3],
     page_size: u32,
@@ -82,6 +100,9 @@ type RawTarget = (String, Option<String>, Option<f64>, Option<String>, bool);
 /// Verb, key, value, flags, TTL, expiry in Unix microseconds, context, if absent, if version.
 type RawOperation =
     (String, Vec<u8>, Vec<u8>, u32, Option<f64>, Option<u64>, Option<String>, bool, Option<u64>);
+
+/// Type, fields to remove, fields with values to set, fields with amounts to add.
+type RawChanges = (String, Vec<Vec<u8>>, Vec<(Vec<u8>, Vec<u8>)>, Vec<(Vec<u8>, Vec<u8>)>);
 
 /// Prefix, start, end, page size, form.
 type RawRange = (Vec<u8>, Vec<u8>, Vec<u8>, u32, String);
@@ -131,8 +152,34 @@ impl Request {
         min: Option<i64>,
         max: Option<i64>,
         ttl: Option<f64>,
+        once: Option<String>,
     ) -> PyResult<Self> {
-        Self::data(target, Work::Add { key, amount, min, max, ttl: duration("ttl", ttl)? })
+        let (ttl, once) = (duration("ttl", ttl)?, parse(once)?);
+        Self::data(target, Work::Add(Addition { key, amount, min, max, ttl, once }))
+    }
+
+    #[staticmethod]
+    fn edit(
+        target: RawTarget,
+        key: Vec<u8>,
+        changes: RawChanges,
+        ttl: Option<f64>,
+        once: Option<String>,
+    ) -> PyResult<Self> {
+        let (type_name, remove, set, add) = changes;
+        let value_type = match type_name.as_str() {
+            "hash" => ValueType::Hash,
+            "set" => ValueType::Set,
+            "zset" => ValueType::SortedSet,
+            other => return Err(invalid(format!("unknown type `{other}`"))),
+        };
+        let remove = remove.into_iter().map(|field| (field, FieldEdit::Remove));
+        let set = set.into_iter().map(|(field, value)| (field, FieldEdit::Set(value.into())));
+        let add = add.into_iter().map(|(field, amount)| (field, FieldEdit::Add(amount.into())));
+        let all = remove.chain(set).chain(add);
+        let fields = all.map(|(field, edit)| (Bytes::from(field), edit)).collect();
+        let (ttl, once) = (duration("ttl", ttl)?, parse(once)?);
+        Self::data(target, Work::Edit(Edit { key, value_type, fields, ttl, once }))
     }
 
     #[staticmethod]
@@ -228,17 +275,8 @@ impl Work {
                     operations.iter().zip(results).map(|(of, result)| of.outcome(result));
                 Ok(Outcome::Batch(outcomes.collect()))
             }
-            Self::Add { key, amount, min, max, ttl } => {
-                let add =
-                    with!(keyspace.add(key, *amount), at_least(*min), at_most(*max), ttl(*ttl));
-                let add = with!(
-                    add,
-                    level(options.level),
-                    deadline(options.timeout),
-                    trace(options.trace)
-                );
-                Ok(Outcome::Sum(add.await?.sum()))
-            }
+            Self::Add(addition) => addition.execute(keyspace, options).await,
+            Self::Edit(edit) => edit.execute(keyspace, options).await,
             Self::Acquire { key, ttl, wait, label } => {
                 let acquire = with!(keyspace.lease(key, *ttl), wait(*wait), label(label));
                 Ok(Outcome::Lease(Lease::new(acquire.await?)))
@@ -276,6 +314,24 @@ impl Work {
                 scan.page().await.map(|page| Outcome::Page(page, *form))
             }
         }
+    }
+}
+
+impl Addition {
+    async fn execute(&self, keyspace: &Keyspace, options: &Options) -> Result<Outcome, Error> {
+        let add = keyspace.add(&self.key, self.amount);
+        let add = with!(add, at_least(self.min), at_most(self.max), ttl(self.ttl), once(self.once));
+        let add = with!(add, level(options.level), deadline(options.timeout), trace(options.trace));
+        Ok(Outcome::Sum(add.await?.sum()))
+    }
+}
+
+impl Edit {
+    async fn execute(&self, keyspace: &Keyspace, options: &Options) -> Result<Outcome, Error> {
+        let edit = keyspace.edit(&self.key, self.value_type, self.fields.clone());
+        let edit = with!(edit, ttl(self.ttl), once(self.once), level(options.level));
+        let edit = with!(edit, deadline(options.timeout), trace(options.trace));
+        Ok(Outcome::Sums(edit.await?.sums().to_vec()))
     }
 }
 
