@@ -7,8 +7,9 @@ use atoll_protocol::units::parse_span;
 use crate::dev::parse_percent;
 
 /// Words that are no commands of Atoll, with what to do instead.
-const WORDS: [(&[&str], &str); 11] = [
+const WORDS: [(&[&str], &str); 12] = [
     (&["decr", "incr", "increment"], "`atoll add KEY N` adds to a counter"),
+    (&["hdel", "hincrby", "hset", "sadd", "srem", "zadd"], "`atoll edit KEY` changes a collection"),
     (&["lock"], "`atoll lease run NAME -- COMMAND` runs a command under a lock"),
     (&["insert", "store", "update", "upsert", "write"], "`atoll set KEY VALUE` writes a value"),
     (&["cat", "fetch", "read", "select"], "`atoll get KEY` reads a value"),

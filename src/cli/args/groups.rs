@@ -9,7 +9,10 @@ pub(super) const GROUPS: [(&str, &[&str]); 8] = [
     ("Development commands", &["dev", "demo", "fault", "sim"]),
     (
         "Data commands",
-        &["set", "get", "delete", "put", "touch", "add", "lease", "scan", "watch", "changes"],
+        &[
+            "set", "get", "delete", "put", "touch", "add", "edit", "lease", "scan", "watch",
+            "changes",
+        ],
     ),
     ("Import and backup commands", &["load", "export", "backup"]),
     ("Set-up commands", &["init", "install", "node", "config", "cert"]),

@@ -60,8 +60,12 @@ pub(super) enum Command {
     Put(data::PutArgs),
     /// Extend a key's TTL
     Touch(data::TouchArgs),
-    /// Add to an exact counter in a serial keyspace, and print the sum
+    /// Add to a counter in a serial keyspace or one with data types, and print the sum
     Add(data::AddArgs),
+    /// Change a map, set or sorted set in a serial keyspace or one with data types
+    ///
+    /// The options can be repeated, and apply atomically: removals first, additions last. Prints the sum of each --add on its own line.
+    Edit(data::EditArgs),
     /// Run a command under a lock with a fencing number, in a serial keyspace
     Lease(super::lease::LeaseArgs),
     /// Scan a key group, a range, a prefix or a whole keyspace

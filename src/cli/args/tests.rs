@@ -36,6 +36,8 @@ fn what_can_be_typed() {
         "get k --level LOCAL_QUORUM+2 -o raw --profile p --dc eu --deadline 500ms",
         "get k -o context",
         "delete k -o table",
+        "add k -1 --once new",
+        "edit k --type hash --add a=-1 --add b=2 --set c=d --remove e --ttl 1h",
         "load f.csv --concurrency 256 --progress p --format tsv",
         "status --check -o json",
         "status --storage",
@@ -108,6 +110,8 @@ fn what_cannot_be_typed_says_why() {
         ("storage dump f --limit 0", "1.."),
         ("fault loss 0% eu", "not a percentage"),
         ("get", "required"),
+        ("edit k", "required"),
+        ("add k 1 --once 7", "UUID"),
     ];
     for (line, text) in rows {
         let error = parse(line).expect_err(line);

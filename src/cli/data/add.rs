@@ -1,4 +1,4 @@
-//! `atoll add`: adds to an exact counter, and prints the sum.
+//! `atoll add`: adds to a counter, and prints the sum.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::print::failed_write;
 use super::session::{RequestTarget, SessionFile};
-use super::{KeyArgs, trace};
+use super::{KeyArgs, OnceArg, trace};
 use crate::cli::common::key_bytes;
 use crate::cli::context::connect_for;
 use crate::cli::exit::Error;
@@ -22,20 +22,22 @@ pub(in crate::cli) struct AddArgs {
     /// The amount, which may be negative; a missing key counts as 0
     #[arg(value_name = "N", value_parser = parse_amount)]
     amount: i64,
-    /// Lowest permitted sum (inclusive); otherwise exit with code 9
+    /// Lowest permitted sum (inclusive); otherwise exit with code 9. Needs a serial keyspace
     #[arg(long, value_name = "N")]
     min: Option<i64>,
-    /// Highest permitted sum (inclusive); otherwise exit with code 9
+    /// Highest permitted sum (inclusive); otherwise exit with code 9. Needs a serial keyspace
     #[arg(long, value_name = "N")]
     max: Option<i64>,
     /// Time to live if this creates the counter; an existing one keeps its expiry [default: the keyspace's TTL]
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_span)]
     ttl: Option<Duration>,
+    #[command(flatten)]
+    once: OnceArg,
 }
 
 /// `atoll add`.
 pub(in crate::cli) async fn add(args: AddArgs, console: &mut Console) -> Result<(), Error> {
-    let AddArgs { at: KeyArgs { key, how: at }, amount, min, max, ttl } = args;
+    let AddArgs { at: KeyArgs { key, how: at }, amount, min, max, ttl, once } = args;
     let (min, max) = (min.unwrap_or(i64::MIN), max.unwrap_or(i64::MAX));
     if min > max {
         return Err(Error::usage(format!("--min {min} is above --max {max}"), "swap them"));
@@ -46,6 +48,9 @@ pub(in crate::cli) async fn add(args: AddArgs, console: &mut Console) -> Result<
     let mut add = target.keyspace.add(key_bytes(key), amount).at_least(min).at_most(max);
     if let Some(ttl) = ttl {
         add = add.ttl(ttl);
+    }
+    if let Some(id) = once.announce(console) {
+        add = add.once(id);
     }
     if let Some(level) = at.level {
         add = add.level(level);

@@ -5,7 +5,7 @@
 use std::ffi::OsString;
 
 use atoll_client::{
-    Batch, BatchResult, BatchResults, Client, Context, Delete, Deleted, Error as ClientError,
+    Batch, BatchResult, BatchResults, Client, Context, Delete, Deleted, Error as ClientError, Get,
     Keyspace, Scan,
 };
 use clap::Args;
@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::print::{item_json, items_table};
 use super::scan::Shown;
-use super::{RequestArgs, SloppyArg};
+use super::{RequestArgs, SloppyArg, or_typed};
 use crate::cli::common::key_bytes;
 use crate::cli::context::connect_for;
 use crate::cli::exit::Error;
@@ -67,7 +67,11 @@ pub(super) async fn get_many(
     if let Some(level) = how.level {
         gets = gets.level(level);
     }
-    let results = gets.await;
+    let level = how.level;
+    let reads = keys.iter().zip(gets.await).map(|(key, plain)| {
+        or_typed(plain, level.into_iter().fold(keyspace.get(key).with_types(), Get::level))
+    });
+    let results = futures_util::future::join_all(reads).await;
     client.close().await;
     let (mut found, mut missing, mut failed) = (Vec::new(), Vec::new(), None);
     for (key, result) in keys.iter().zip(results) {

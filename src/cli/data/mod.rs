@@ -23,7 +23,9 @@ use std::io::{self, IsTerminal, Read};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use atoll_client::{Client, Context, Deleted, Level, Precondition, TraceContext, Version};
+use atoll_client::{
+    Client, Context, Deleted, Level, Precondition, RequestId, RequestIdError, TraceContext, Version,
+};
 use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
 use atoll_protocol::units::parse_positive_span;
 use clap::{ArgAction, Args};
@@ -34,6 +36,7 @@ use super::exit::Error;
 use super::output::{Console, Format};
 
 mod add;
+mod edit;
 mod export;
 mod feed;
 mod slices;
@@ -50,6 +53,7 @@ use print::{failed_write, print_deleted, print_found, print_set, print_written, 
 use session::{RequestTarget, SessionFile};
 
 pub(super) use add::{AddArgs, add};
+pub(super) use edit::{EditArgs, edit};
 pub(super) use export::{ExportArgs, export};
 pub(super) use feed::{ChangesArgs, WatchArgs, changes, watch};
 pub(super) use scan::{ScanArgs, scan};
@@ -145,6 +149,27 @@ impl ConditionArgs {
             (_, version) => Precondition::unchanged(version),
         }
     }
+}
+
+/// The request ID of an addition.
+#[derive(Clone, Copy, Debug, Args)]
+struct OnceArg {
+    /// Request ID that makes additions safe to retry for ten minutes: a version 7 UUID, or `new`. Needs a keyspace with data types
+    #[arg(long, value_name = "ID", value_parser = parse_request_id)]
+    once: Option<RequestId>,
+}
+
+impl OnceArg {
+    /// Prints the ID before it is sent, so that a failed or interrupted command can be repeated.
+    fn announce(self, console: &mut Console) -> Option<RequestId> {
+        let id: RequestId = self.once?;
+        console.talk(format!("to retry safely, use --once {id}"));
+        Some(id)
+    }
+}
+
+fn parse_request_id(text: &str) -> Result<RequestId, RequestIdError> {
+    if text == "new" { Ok(RequestId::new()) } else { text.parse() }
 }
 
 /// Whether fallbacks count.
@@ -277,7 +302,7 @@ pub(super) async fn get(args: GetArgs, console: &mut Console) -> Result<(), Erro
     if let Some(trace) = trace(traced, &client, console) {
         get = get.trace(trace);
     }
-    let found = get.await.map_err(Error::read)?;
+    let found = or_typed(get.clone().await, get.with_types()).await.map_err(Error::read)?;
     target.save()?;
     client.close().await;
     print_found(&keyspace, &key, &found, output, console)
@@ -341,10 +366,21 @@ pub(super) async fn touch(args: TouchArgs, console: &mut Console) -> Result<(), 
     if let Some(trace) = trace(at.trace, &client, console) {
         touch = touch.trace(trace);
     }
-    let found = touch.await.map_err(Error::read)?;
+    let found = or_typed(touch.clone().await, touch.with_types()).await.map_err(Error::read)?;
     target.save()?;
     client.close().await;
     print_found(&at.keyspace.keyspace, &key, &found, at.output, console)
+}
+
+/// Runs `typed` if a plain read has found a collection.
+async fn or_typed<T>(
+    plain: Result<T, atoll_client::Error>,
+    typed: impl IntoFuture<Output = Result<T, atoll_client::Error>>,
+) -> Result<T, atoll_client::Error> {
+    match plain {
+        Err(error) if error.is_typed_value() => typed.await,
+        found => found,
+    }
 }
 
 /// The trace of a command, if it was asked for one: the given one, or a new one. Says which, whatever becomes of the request.

@@ -237,6 +237,11 @@ pub(super) fn print_found(
         Format::Table => {}
         Format::Context => console.data(found.context().to_base64url())?,
         Format::Raw => match found {
+            Versions::One { value, .. } if value.value_type().is_collection() => {
+                let (key, name) = (brief(key), value.value_type().name());
+                let what = format!("`{key}` holds a {name}, but raw output needs a string");
+                return Err(Error::usage(what, "get it as a table or as JSON"));
+            }
             Versions::One { value, .. } => console.bytes(value.bytes())?,
             Versions::Many { values, .. } => {
                 let what = format!(
@@ -291,13 +296,7 @@ pub(super) fn items_table<'a>(
         for value in versions.values() {
             let expires = value.expires_at().map_or_else(|| NOTHING.to_owned(), moment);
             let bytes = value.bytes().len().to_string();
-            let label = collection_name(value).map(|name| format!("{name} ")).unwrap_or_default();
-            table.row([
-                brief(key),
-                label + &brief(&readable(value.value_type(), value.bytes())),
-                bytes,
-                expires,
-            ]);
+            table.row([brief(key), value_cell(value), bytes, expires]);
         }
     }
     table.render(0)
@@ -313,7 +312,7 @@ fn print_table(found: &Versions, console: &mut Console) -> Result<(), Error> {
     ]);
     for value in found.values() {
         table.row([
-            brief(value.bytes()),
+            value_cell(value),
             value.bytes().len().to_string(),
             moment(value.written_at()),
             value.expires_at().map_or_else(|| NOTHING.to_owned(), moment),
@@ -330,7 +329,7 @@ fn print_table(found: &Versions, console: &mut Console) -> Result<(), Error> {
     }
     // What follows is about what stands above it.
     console.flush()?;
-    if found.values().iter().any(|value| is_cut(value.bytes())) {
+    if found.values().iter().any(|value| is_cut(&readable(value.value_type(), value.bytes()))) {
         console.talk("not every value is shown as it is; -o json has them whole, -o raw a single one as its bytes");
     }
     if found.is_conflict() {
@@ -340,6 +339,12 @@ fn print_table(found: &Versions, console: &mut Console) -> Result<(), Error> {
         );
     }
     Ok(())
+}
+
+/// A value in a table. A collection is shown as its type and a JSON array.
+fn value_cell(value: &Value) -> String {
+    let label = collection_name(value).map(|name| format!("{name} ")).unwrap_or_default();
+    label + &brief(&readable(value.value_type(), value.bytes()))
 }
 
 fn key_text(key: &[u8]) -> KeyText {
