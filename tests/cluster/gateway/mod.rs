@@ -4,6 +4,7 @@ mod audit;
 mod certificates;
 mod changes;
 mod data;
+mod edits;
 mod fairness;
 mod limits;
 mod logins;

@@ -18,6 +18,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 
+use super::body::parse_object;
 use super::endpoints::Operation;
 use super::json::{Value, values_of};
 use super::keys::{Outcome, execute, open};
@@ -180,16 +181,7 @@ pub(super) async fn serve(
 
 /// Reads the operations, and puts the session into `options`.
 fn parse(body: &[u8], options: &mut Options) -> Result<Vec<BatchOperation>, Problem> {
-    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
-    let malformed = |error: &dyn std::fmt::Display| {
-        Problem::invalid(format!(
-            "the body must be JSON such as {{\"operations\": [{{\"op\": \"get\", \"key\": \"a\"}}]}}: {error}"
-        ))
-    };
-    if !body.trim_ascii_start().starts_with(b"{") {
-        return Err(malformed(&"it is not an object"));
-    }
-    let batch: Batch<'_> = serde_json::from_slice(body).map_err(|error| malformed(&error))?;
+    let batch: Batch<'_> = parse_object(body, r#"{"operations": [{"op": "get", "key": "a"}]}"#)?;
     if batch.operations.len() > OPERATIONS_MAX {
         return Err(Problem::invalid(format!(
             "a batch has at most {OPERATIONS_MAX} operations; split it"
@@ -280,11 +272,12 @@ impl Collected<'_> {
             Outcome::Found(found) => (found.context(), Some(values_of(found)), None),
             Outcome::Written(written) => (written.context(), None, Some(written.siblings())),
             Outcome::Added(added) => (added.written().context(), None, None),
+            Outcome::Edited(written, _) => (written.context(), None, None),
             Outcome::Deleted(context) => (context, None, None),
         };
         let version = match &outcome {
             Outcome::Found(found) => found.version(),
-            Outcome::Written(_) | Outcome::Added(_) => context.version(),
+            Outcome::Written(_) | Outcome::Added(_) | Outcome::Edited(..) => context.version(),
             Outcome::Deleted(_) => None,
         };
         let result = BatchResult {

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::HeaderMap;
 use hyper::header::{CONTENT_ENCODING, CONTENT_RANGE, IF_UNMODIFIED_SINCE};
+use serde::Deserialize;
 
 use super::problem::{Code, Problem};
 use crate::memory::Reservation;
@@ -40,6 +41,21 @@ pub(super) fn check_write_headers(headers: &HeaderMap) -> Result<(), Problem> {
             "`{name}` is not supported: a write replaces the whole value, and its only conditions are If-Match and If-None-Match"
         ))),
     }
+}
+
+/// Parses a body that must be a JSON object like `example`.
+pub(super) fn parse_object<'a, T: Deserialize<'a>>(
+    body: &'a [u8],
+    example: &str,
+) -> Result<T, Problem> {
+    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
+    let malformed = |error: &dyn std::fmt::Display| {
+        Problem::invalid(format!("the body must be JSON such as {example}: {error}"))
+    };
+    if !body.trim_ascii_start().starts_with(b"{") {
+        return Err(malformed(&"it is not an object"));
+    }
+    serde_json::from_slice(body).map_err(|error| malformed(&error))
 }
 
 /// Reads at most `limit` bytes. Memory is reserved as they arrive, so announcing a length holds none.

@@ -23,10 +23,13 @@ pub(super) struct Keyspaces {
 
 /// The settings of a keyspace.
 #[derive(Serialize, JsonSchema)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent JSON members")]
 pub(super) struct Keyspace {
     name: String,
     /// How concurrent writes are handled: `siblings` or `lww`.
     conflict: &'static str,
+    /// Whether counters, maps and sets merge across datacenters.
+    data_types: bool,
     /// Replicas by datacenter.
     replication_factor: BTreeMap<String, u8>,
     /// The default TTL; null if values do not expire.
@@ -167,6 +170,7 @@ async fn visible_keyspaces(
     let describe = |of: KeyspaceDefinition| Keyspace {
         name: of.name.to_string(),
         conflict: of.conflict_name(),
+        data_types: topology.has_data_types(of.id),
         replication_factor: of
             .replication_factor
             .iter()

@@ -11,6 +11,9 @@ use super::params::Param::{
 /// The body of a batch: two values of the largest size in base64, or a thousand of 4 KiB.
 const BATCH_BYTES_MAX: usize = 4 << 20;
 
+/// The body of an edit: a collection of the largest size in base64, with room for the JSON syntax.
+const EDIT_BYTES_MAX: usize = 2 * RECORD_BYTES_MAX_CEILING;
+
 /// The body of a feed request: a cursor with three positions for each of 1,024 nodes.
 const CHANGES_BYTES_MAX: usize = 256 << 10;
 
@@ -22,6 +25,7 @@ pub(super) enum Operation {
     Delete,
     Touch,
     Add,
+    Edit,
     Batch,
     Scan,
     Changes,
@@ -37,7 +41,7 @@ pub(super) struct Endpoint {
     pub(super) path: &'static str,
 }
 
-pub(super) const ENDPOINTS: [Endpoint; 16] = [
+pub(super) const ENDPOINTS: [Endpoint; 18] = [
     Operation::Get.at("/v1/keyspaces/{keyspace}/keys/{key}"),
     Operation::Put.at("/v1/keyspaces/{keyspace}/keys/{key}"),
     Operation::Delete.at("/v1/keyspaces/{keyspace}/keys/{key}"),
@@ -48,6 +52,8 @@ pub(super) const ENDPOINTS: [Endpoint; 16] = [
     Operation::Touch.at("/v1/keyspaces/{keyspace}/touch"),
     Operation::Add.at("/v1/keyspaces/{keyspace}/add/{key}"),
     Operation::Add.at("/v1/keyspaces/{keyspace}/add"),
+    Operation::Edit.at("/v1/keyspaces/{keyspace}/edit/{key}"),
+    Operation::Edit.at("/v1/keyspaces/{keyspace}/edit"),
     Operation::Batch.at("/v1/keyspaces/{keyspace}/batch"),
     Operation::Scan.at("/v1/keyspaces/{keyspace}/scan"),
     Operation::Changes.at("/v1/keyspaces/{keyspace}/changes"),
@@ -69,6 +75,7 @@ impl Operation {
             Self::Delete => "delete",
             Self::Touch => "touch",
             Self::Add => "add",
+            Self::Edit => "edit",
             Self::Batch => "batch",
             Self::Scan => "scan",
             Self::Changes => "changes",
@@ -84,7 +91,8 @@ impl Operation {
             Self::Put => "Write a value. Without a context it replaces the current ones",
             Self::Delete => "Delete a key. This succeeds for a key that does not exist",
             Self::Touch => "Extend a key's TTL, and read its value",
-            Self::Add => "Add to a counter in a serial keyspace, and read the sum",
+            Self::Add => "Add to a counter, and read the sum",
+            Self::Edit => "Change a map, set or sorted set atomically",
             Self::Batch => {
                 "Run several operations, each with its own result. A batch is not atomic"
             }
@@ -102,7 +110,7 @@ impl Operation {
         match self {
             Self::Put => Method::PUT,
             Self::Delete => Method::DELETE,
-            Self::Touch | Self::Add | Self::Batch | Self::Changes => Method::POST,
+            Self::Touch | Self::Add | Self::Edit | Self::Batch | Self::Changes => Method::POST,
             Self::Get | Self::Scan | Self::Keyspaces | Self::Keyspace | Self::Status => Method::GET,
         }
     }
@@ -115,6 +123,7 @@ impl Operation {
             Self::Delete => &[Key, Level, Timeout, Session, Context, Sloppy],
             Self::Touch => &[Key, Level, Timeout, Session, Ttl, Types],
             Self::Add => &[Key, Level, Timeout, Session, Ttl, By, Min, Max],
+            Self::Edit => &[Key, Level, Timeout, Session, Ttl],
             Self::Batch => &[Level, Timeout, Session, Sloppy, Types],
             Self::Scan => {
                 &[Level, Timeout, Prefix, From, To, Limit, Cursor, KeysOnly, SiblingsOnly, Types]
@@ -124,9 +133,15 @@ impl Operation {
         }
     }
 
+    /// Whether it takes an `Idempotency-Key` header.
+    pub(super) fn takes_request_id(self) -> bool {
+        matches!(self, Self::Add | Self::Edit)
+    }
+
     pub(super) fn body_bytes_max(self) -> usize {
         match self {
             Self::Put => RECORD_BYTES_MAX_CEILING,
+            Self::Edit => EDIT_BYTES_MAX,
             Self::Batch => BATCH_BYTES_MAX,
             Self::Changes => CHANGES_BYTES_MAX,
             _ => 0,

@@ -3,6 +3,7 @@
 use atoll_client::{Added, Client, Context, ErrorKind, Keyspace, Session, Versions, Written};
 use bytes::Bytes;
 
+use super::edit::{EditRequest, EditResult};
 use super::endpoints::Operation;
 use super::json::{Value, flags_of, rfc3339, values_of};
 use super::params::{Options, Replaces, Types};
@@ -16,6 +17,7 @@ pub(super) enum Outcome {
     Written(Written),
     Deleted(Context),
     Added(Added),
+    Edited(Written, EditResult),
 }
 
 /// Applies to an SDK request the options that all have, and those that are named. The builders share no trait.
@@ -59,6 +61,7 @@ pub(super) async fn serve(
     let reply = match execute(&keyspace, operation, options, value).await {
         Ok(Outcome::Found(found)) => reply_of(found, operation),
         Ok(Outcome::Added(added)) => Reply::json(&added.sum()).tagged(added.written().version()),
+        Ok(Outcome::Edited(written, result)) => Reply::json(&result).tagged(written.version()),
         Ok(Outcome::Written(written)) => Reply::no_content()
             .tagged(written.version())
             .with(CONTEXT, written.context().to_base64url())
@@ -74,7 +77,7 @@ pub(super) fn open(client: &Client, session: Option<&Session>, keyspace: &str) -
     session.map_or_else(|| client.keyspace(keyspace), |session| session.keyspace(keyspace))
 }
 
-/// Executes a put, delete, addition, touch or get.
+/// Executes a put, delete, addition, edit, touch or get.
 pub(super) async fn execute(
     keyspace: &Keyspace,
     operation: Operation,
@@ -116,7 +119,13 @@ pub(super) async fn execute(
         }
         Operation::Add => {
             let add = keyspace.add(key, options.amount.unwrap_or(1));
-            Ok(Outcome::Added(configured!(add, options, ttl, at_least, at_most).await?))
+            Ok(Outcome::Added(configured!(add, options, ttl, at_least, at_most, once).await?))
+        }
+        Operation::Edit => {
+            let request = EditRequest::parse(&value)?;
+            let edit = keyspace.edit(key, request.value_type(), request.fields()?);
+            let edited = configured!(edit, options, ttl, once).await?;
+            Ok(Outcome::Edited(edited.written().clone(), request.into_result(&edited)))
         }
         Operation::Touch => touch(keyspace, key, options).await.map(Outcome::Found),
         _ => {

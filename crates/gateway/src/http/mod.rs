@@ -16,6 +16,7 @@ mod origin;
 mod batch;
 mod changes;
 mod keys;
+mod edit;
 mod scan;
 mod cluster;
 mod session_tokens;

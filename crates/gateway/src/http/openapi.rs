@@ -12,8 +12,10 @@ use super::batch::{Batch, BatchResults};
 use super::changes::{ChangesPage, ChangesRequest};
 use super::cluster::{Keyspace, Keyspaces, Status};
 use super::console::{ConsoleSession, SESSION_PATH};
+use super::edit::{EditRequest, EditResult};
 use super::endpoints::{ENDPOINTS, Endpoint, Operation};
 use super::params::{HEADER_PREFIX, Param};
+use super::preconditions::IDEMPOTENCY_KEY;
 use super::problem::{Code, Problem};
 use super::reply::{BINARY, CONTEXT, EXPIRES_AT, FLAGS, JSON, PROBLEM, SESSION, SIBLINGS, TYPE};
 use super::scan::Page;
@@ -181,6 +183,14 @@ fn parameters(endpoint: Endpoint) -> Vec<Value> {
             all.push(describe(param, "header", HEADER_PREFIX));
         }
     }
+    if endpoint.operation.takes_request_id() {
+        all.push(json!({
+            "name": IDEMPOTENCY_KEY,
+            "in": "header",
+            "description": "Keyspaces with data types: a version 7 UUID from the last ten minutes. Additions with the same one count once.",
+            "schema": {"type": "string", "format": "uuid"},
+        }));
+    }
     if matches!(endpoint.operation, Operation::Put | Operation::Delete) {
         for (name, pattern, description) in [
             (
@@ -211,6 +221,9 @@ fn request_body(operation: Operation, schemas: &mut SchemaGenerator) -> Option<V
         Operation::Changes => {
             Some(json!({"content": {JSON: {"schema": schemas.subschema_for::<ChangesRequest>()}}}))
         }
+        Operation::Edit => Some(
+            json!({"required": true, "content": {JSON: {"schema": schemas.subschema_for::<EditRequest>()}}}),
+        ),
         Operation::Batch => Some(
             json!({"required": true, "content": {JSON: {"schema": schemas.subschema_for::<Batch<'_>>()}}}),
         ),
@@ -254,6 +267,7 @@ fn success(operation: Operation, schemas: &mut SchemaGenerator) -> (u16, Value) 
             );
         }
         Operation::Add => schemas.subschema_for::<i64>(),
+        Operation::Edit => schemas.subschema_for::<EditResult>(),
         Operation::Batch => schemas.subschema_for::<BatchResults>(),
         Operation::Scan => schemas.subschema_for::<Page>(),
         Operation::Changes => schemas.subschema_for::<ChangesPage>(),

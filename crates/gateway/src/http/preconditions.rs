@@ -1,13 +1,27 @@
 //! `If-Match` and `If-None-Match` (RFC 9110, section 13). The entity tag of a serial key is its version.
+//! `Idempotency-Key` is here too: it makes an addition conditional on not having been counted.
 //!
 //! Invariant: a precondition of a write is enforced or refused, never ignored. Reads ignore them, as they are not cacheable.
 
-use atoll_client::Precondition;
+use atoll_client::{Precondition, RequestId};
 use hyper::HeaderMap;
 use hyper::header::{IF_MATCH, IF_NONE_MATCH};
 
 use super::endpoints::Operation;
 use super::problem::Problem;
+
+pub(super) const IDEMPOTENCY_KEY: &str = "idempotency-key";
+
+/// The request ID in the headers of an addition or edit. It may be quoted.
+pub(super) fn request_id(headers: &HeaderMap) -> Result<Option<RequestId>, Problem> {
+    let mut values = headers.get_all(IDEMPOTENCY_KEY).iter();
+    let Some(value) = values.next() else { return Ok(None) };
+    if values.next().is_some() {
+        return Err(Problem::invalid("`Idempotency-Key` is given twice"));
+    }
+    let parsed = String::from_utf8_lossy(value.as_bytes()).trim_matches('"').parse::<RequestId>();
+    parsed.map(Some).map_err(|error| Problem::invalid(format!("`Idempotency-Key`: {error}")))
+}
 
 /// The condition in the headers of a request.
 pub(super) fn condition(

@@ -46,6 +46,8 @@ macro_rules! codes {
 codes! {
     Invalid = "invalid-request", BAD_REQUEST;
     SessionTooLarge = "session-too-large", BAD_REQUEST;
+    NeedsDataTypes = "needs-data-types", BAD_REQUEST;
+    RequestExpired = "request-expired", BAD_REQUEST;
     Unauthenticated = "unauthenticated", UNAUTHORIZED;
     Denied = "denied", FORBIDDEN;
     CrossSite = "cross-site", FORBIDDEN;
@@ -61,6 +63,9 @@ codes! {
     LevelImpossible = "level-impossible", CONFLICT;
     NotAnInteger = "not-an-integer", CONFLICT;
     OutOfBounds = "out-of-bounds", CONFLICT;
+    NotANumber = "not-a-number", CONFLICT;
+    WrongType = "wrong-type", CONFLICT;
+    StaleContext = "stale-context", CONFLICT;
     StalePlan = "stale-plan", CONFLICT;
     CursorNotLocal = "cursor-not-local", CONFLICT;
     CursorExpired = "cursor-expired", GONE;
@@ -69,6 +74,7 @@ codes! {
     UnsupportedEncoding = "unsupported-encoding", UNSUPPORTED_MEDIA_TYPE;
     LoginThrottled = "too-many-failed-logins", TOO_MANY_REQUESTS;
     RateLimited = "rate-limited", TOO_MANY_REQUESTS;
+    TooManyTallies = "too-many-tallies", TOO_MANY_REQUESTS;
     Internal = "internal", INTERNAL_SERVER_ERROR;
     Storage = "storage", SERVICE_UNAVAILABLE;
     Unavailable = "unavailable", SERVICE_UNAVAILABLE;
@@ -209,13 +215,20 @@ fn code_of(error: &Error) -> Code {
     if let Error::Invalid(invalid) | Error::Failed { failure: Failure::Invalid(invalid), .. } =
         error
     {
-        return match invalid {
-            Invalid::TooLarge { .. } => Code::TooLarge,
-            Invalid::UnknownKeyspace { .. } => Code::KeyspaceNotFound,
-            Invalid::Level { .. } => Code::LevelImpossible,
-            Invalid::Context { .. } => Code::TokenMismatch,
-            Invalid::TooManySiblings { .. } => Code::TooManySiblings,
-            _ if error.code() == Some(ErrorCode::QuotaExceeded) => Code::QuotaExceeded,
+        return match (invalid, error.code()) {
+            (_, Some(ErrorCode::QuotaExceeded)) => Code::QuotaExceeded,
+            (_, Some(ErrorCode::WrongType)) => Code::WrongType,
+            (_, Some(ErrorCode::NotANumber)) => Code::NotANumber,
+            (_, Some(ErrorCode::OutOfRange)) => Code::OutOfBounds,
+            (_, Some(ErrorCode::RequestExpired)) => Code::RequestExpired,
+            (_, Some(ErrorCode::TooManyTallies)) => Code::TooManyTallies,
+            (_, Some(ErrorCode::StaleContext)) => Code::StaleContext,
+            (_, Some(ErrorCode::NeedsDataTypes)) => Code::NeedsDataTypes,
+            (Invalid::TooLarge { .. }, _) => Code::TooLarge,
+            (Invalid::UnknownKeyspace { .. }, _) => Code::KeyspaceNotFound,
+            (Invalid::Level { .. }, _) => Code::LevelImpossible,
+            (Invalid::Context { .. }, _) => Code::TokenMismatch,
+            (Invalid::TooManySiblings { .. }, _) => Code::TooManySiblings,
             _ => Code::Invalid,
         };
     }

@@ -92,10 +92,14 @@ impl Api {
             // The credential may have been revoked during the wait.
             Box::pin(self.authenticate(head, self.host.env().mono())).await?;
         }
-        // The result of a write is never dropped: a batch has reserved its own, and the others are short.
+        // The result of a write is never dropped: a batch has reserved its own, an edit's resembles its body, and the others are short.
         if !matches!(
             operation,
-            Operation::Add | Operation::Batch | Operation::Put | Operation::Delete
+            Operation::Add
+                | Operation::Edit
+                | Operation::Batch
+                | Operation::Put
+                | Operation::Delete
         ) {
             memory.grow(reply.body.len()).map_err(|full| Problem::from(full).after(operation))?;
         }
@@ -118,7 +122,8 @@ impl Api {
             | Operation::Put
             | Operation::Delete
             | Operation::Touch
-            | Operation::Add => {
+            | Operation::Add
+            | Operation::Edit => {
                 keys::serve(&self.tokens, client, keyspace, operation, options, body).await
             }
             Operation::Batch => {
@@ -158,6 +163,9 @@ fn parse(endpoint: Endpoint, head: &Parts) -> Result<(&str, Options), Problem> {
     let mut options =
         Options::parse(endpoint.params(), head.uri.query().unwrap_or_default(), &head.headers)?;
     options.condition = preconditions::condition(endpoint.operation, &head.headers)?;
+    if endpoint.operation.takes_request_id() {
+        options.once = preconditions::request_id(&head.headers)?;
+    }
     if let Some(key) = key {
         options.set(Param::Key, &percent_decode(key)?)?;
     }

@@ -11,8 +11,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use atoll_client::{
-    Client, Context, Cursor, Level, Precondition, Session, SessionToken, TraceContext, ValueType,
-    Versions,
+    Client, Context, Cursor, Level, Precondition, RequestId, Session, SessionToken, TraceContext,
+    ValueType, Versions,
 };
 use atoll_protocol::limits::{DCS_MAX, KEY_BYTES_MAX};
 use hyper::HeaderMap;
@@ -76,6 +76,7 @@ pub(super) struct Options {
     pub(super) amount: Option<i64>,
     pub(super) at_least: Option<i64>,
     pub(super) at_most: Option<i64>,
+    pub(super) once: Option<RequestId>,
     pub(super) types: Types,
     pub(super) value_type: Option<ValueType>,
 }

@@ -1,0 +1,95 @@
+//! Counters and edits of collections, over HTTP and on the command line.
+
+use atoll_client::RequestId;
+use serde_json::json;
+
+use super::{Gateway, atoll};
+use crate::harness::{Cli, Cluster};
+use crate::openapi::OpenApi;
+
+const SHOP: &str = "/v1/keyspaces/shop";
+
+const ADD: &str = r#"{"type": "hash", "add": {"n": 2}}"#;
+
+/// A version 7 UUID from the year 2022.
+const EXPIRED: &str = "017f22e2-79b0-7cc3-98c4-dc0c0c07398f";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn collections_are_edited_and_retries_count_once() {
+    let mut cluster = Cluster::single().await;
+    atoll(&cluster.cli(), "keyspace create shop --data-types").await;
+    atoll(&cluster.cli(), "keyspace create exact --conflict serial").await;
+    let gateway = Gateway::enable(&mut cluster, "").await;
+    assert_eq!(gateway.get(SHOP).await.is(200).json()["data_types"], true);
+    for keyspace in ["shop", "exact"] {
+        edits_are_atomic(&gateway, keyspace).await;
+    }
+    retries_count_once(&gateway).await;
+    the_command_line_edits_and_reads(&cluster.cli()).await;
+}
+
+async fn edits_are_atomic(gateway: &Gateway, keyspace: &str) {
+    let edit = format!("POST /v1/keyspaces/{keyspace}/edit/cart");
+    gateway.send(&edit, r#"{"type": "hash", "set": {"name": "ada"}}"#).await.is(200);
+    let added = gateway.send(&edit, ADD).await.is(200);
+    assert_eq!(added.json(), json!({"sums": {"n": "2"}, "repeated": false}));
+    assert_eq!(added.header("etag").is_empty(), keyspace == "shop");
+    for (body, status, code) in [
+        (r#"{"type": "hash", "add": {"n": 1, "name": 1}}"#, 409, "not-a-number"),
+        (r#"{"type": "set", "insert": ["a"]}"#, 409, "wrong-type"),
+        (r#"{"type": "hash"}"#, 400, "invalid-request"),
+    ] {
+        gateway.send(&edit, body).await.refused(status, code);
+    }
+    let cart = gateway.get(&format!("/v1/keyspaces/{keyspace}/keys/cart?types=true")).await;
+    let elements = json!([{"field": "n", "value": "2"}, {"field": "name", "value": "ada"}]);
+    assert_eq!(cart.is(200).json()["elements"], elements);
+}
+
+async fn retries_count_once(gateway: &Gateway) {
+    let openapi = OpenApi(gateway.get("/v1/openapi.json").await.json());
+    let once = format!("Idempotency-Key: \"{}\"", RequestId::new());
+    for repeated in [false, true] {
+        let edited = gateway.send(&format!("POST {SHOP}/edit/cart\n{once}"), ADD).await.is(200);
+        assert_eq!(edited.json(), json!({"sums": {"n": "4"}, "repeated": repeated}));
+        openapi.check("post", "/v1/keyspaces/{keyspace}/edit/{key}", &edited.json()).unwrap();
+        let added = gateway.send(&format!("POST {SHOP}/add/views\n{once}"), "").await;
+        assert_eq!(added.is(200).json(), 1);
+    }
+    for (request, code) in [
+        (format!("POST {SHOP}/edit/cart\nIdempotency-Key: {EXPIRED}"), "request-expired"),
+        (format!("POST {SHOP}/edit/cart\nIdempotency-Key: 7"), "invalid-request"),
+        (format!("POST {SHOP}/edit/cart\n{once}\n{once}"), "invalid-request"),
+        (format!("POST /v1/keyspaces/exact/edit/cart\n{once}"), "needs-data-types"),
+        ("POST /v1/keyspaces/default/edit/cart".to_owned(), "needs-data-types"),
+    ] {
+        gateway.send(&request, ADD).await.refused(400, code);
+    }
+    let read = gateway.get(&format!("{SHOP}/keys/views")).await.is(200);
+    gateway.send(&format!("POST {SHOP}/add/views"), "").await.is(200);
+    let delete = format!("DELETE {SHOP}/keys/views?context={}", read.header("atoll-context"));
+    gateway.send(&delete, "").await.refused(409, "stale-context");
+}
+
+async fn the_command_line_edits_and_reads(cli: &Cli) {
+    let first = atoll(cli, "add views 5 -k shop --once new").await;
+    let id: &str = first.stderr.split_whitespace().next_back().unwrap();
+    assert_eq!(atoll(cli, &format!("add views 5 -k shop --once {id}")).await.text().trim(), "7");
+    let edited = atoll(cli, "edit cart -k shop --add n=-1 --remove name --set q=a=b").await;
+    assert_eq!(edited.text().trim(), "3");
+    let cart = atoll(cli, "get cart -k shop -o json").await.json();
+    assert_eq!(cart["values"][0]["value"], r#"["n","3","q","a=b"]"#);
+    atoll(cli, "edit tags -k shop --insert new").await;
+    for line in ["get tags views -k shop", "touch tags --ttl 1h -k shop"] {
+        let shown = atoll(cli, line).await;
+        assert!(shown.text().contains("set ["), "{shown}");
+    }
+    for (line, words) in [
+        ("edit cart -k shop --add n", "FIELD=N"),
+        ("edit cart -k shop --add n=1 --insert a", "different types"),
+        ("edit tags -k shop --remove new", "--type"),
+        ("get cart -k shop -o raw", "holds a hash"),
+    ] {
+        cli.run(&Vec::from_iter(line.split(' '))).await.expect_code(2).expect_words(&[words]);
+    }
+}
