@@ -34,6 +34,12 @@ const DEADLINE: Duration = Duration::from_secs(5);
 /// takes two round trips of 120 ms, and a busy machine multiplies them.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How long a request is retried.
+pub(super) const RETRY_MAX: Duration = Duration::from_secs(30);
+
+/// Pause before a retry.
+const PAUSE: Duration = Duration::from_millis(100);
+
 /// The cluster and its clients.
 pub(super) struct DemoCluster<'a> {
     pub(super) env: Env,
@@ -48,7 +54,7 @@ pub(super) fn options(dir: &Path) -> DevOptions {
         dir: dir.to_path_buf(),
         wan: Wan::Emulated,
         restart: Restart::AfterPause,
-        faults: FaultPolicy::Refused,
+        faults: FaultPolicy::Allowed,
         requests_max: None,
     }
 }
@@ -115,6 +121,20 @@ impl<'a> DemoCluster<'a> {
         let client = self.clients.iter().find(|(name, _)| name == dc);
         let (_, client) = client.expect("every datacenter has a client");
         client
+    }
+
+    /// Runs `request` until it succeeds, or [`RETRY_MAX`] has passed.
+    pub(super) async fn retry<T, E>(
+        &self,
+        request: impl AsyncFn() -> Result<T, E>,
+    ) -> Result<T, E> {
+        let deadline = self.env.mono().after(RETRY_MAX);
+        loop {
+            match request().await {
+                Err(_) if self.env.mono() < deadline => self.env.sleep(PAUSE).await,
+                result => return result,
+            }
+        }
     }
 
     /// Emulated round-trip times from the home datacenter to the others, shortest first.

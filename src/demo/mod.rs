@@ -9,9 +9,10 @@
 //! 3. Measure what each consistency level costs (`latency.rs`).
 //! 4. Let two writers collide, see both values, merge them (`siblings.rs`).
 //! 5. Kill a datacenter while the others write; bring it back; find every acknowledged write (`outage.rs`).
-//! 6. Let two datacenters race for one name while the third dies (`race.rs`).
-//! 7. Have nodes join and leave while all datacenters write; find every write (`growth.rs`).
-//! 8. Print the summary, stop the cluster, remove the folder.
+//! 6. Count on both sides of a partition; read the exact sum everywhere (`counting.rs`).
+//! 7. Let two datacenters race for one name while the third dies (`race.rs`).
+//! 8. Have nodes join and leave while all datacenters write; find every write (`growth.rs`).
+//! 9. Print the summary, stop the cluster, remove the folder.
 //!
 //! Invariants
 //! - Success means that every acknowledged write was found again and every expectation held; anything else is an error.
@@ -26,6 +27,7 @@ use tempfile::TempDir;
 use crate::dev::{DevCluster, Interrupts};
 
 mod error;
+mod counting;
 mod growth;
 mod latency;
 mod ledger;
@@ -126,6 +128,7 @@ async fn tour(
     outage::lose(reporter, &site, ledger).await?;
     outage::refuse(reporter, &site).await?;
     outage::recover(reporter, &site, ledger).await?;
+    counting::count(reporter, &site).await?;
     race::race(reporter, &site).await?;
     growth::grow(reporter, &site, ledger).await
 }

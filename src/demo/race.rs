@@ -2,15 +2,13 @@
 //!
 //! Invariant: exactly one claim wins, and every datacenter reads that claim afterwards.
 
-use std::time::Duration;
-
 use atoll_client::admin::{Grouping, KeyspaceRequest};
 use atoll_client::{Conflict, Error, Keyspace};
 use atoll_protocol::ids::Name;
 use futures_util::future::join_all;
 
 use super::DemoError;
-use super::cluster::{DemoCluster, LOST};
+use super::cluster::{DemoCluster, LOST, RETRY_MAX};
 use super::reporter::Reporter;
 use crate::dev::Verb;
 
@@ -19,12 +17,6 @@ const NAMES: &str = "names";
 
 /// The key that both want.
 const NAME: &str = "ada";
-
-/// How long a request is retried.
-const RETRY_MAX: Duration = Duration::from_secs(30);
-
-/// Pause before a retry.
-const PAUSE: Duration = Duration::from_millis(100);
 
 /// Runs the race, and restarts the killed datacenter.
 pub(super) async fn race(
@@ -88,11 +80,6 @@ async fn retry(
     dc: &Name,
     request: impl AsyncFn(&Keyspace, &Name) -> Result<bool, Error>,
 ) -> Result<bool, Error> {
-    let (names, deadline) = (site.client(dc).keyspace(NAMES), site.env.mono().after(RETRY_MAX));
-    loop {
-        match request(&names, dc).await {
-            Err(_) if site.env.mono() < deadline => site.env.sleep(PAUSE).await,
-            result => return result,
-        }
-    }
+    let names = site.client(dc).keyspace(NAMES);
+    site.retry(async || request(&names, dc).await).await
 }

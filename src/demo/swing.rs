@@ -14,6 +14,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use atoll_client::{Client, Keyspace, Level, ScaleEdit, ScaleRules, Topology, TopologyEdit};
+use atoll_node::cluster::net::FaultPolicy;
 use atoll_node::runtime::env::Env;
 use atoll_node::server::node::Wan;
 use atoll_protocol::ids::Name;
@@ -80,6 +81,7 @@ pub(super) fn options(dir: &Path) -> Result<DevOptions, DemoError> {
         topology: Some(topology),
         wan: Wan::Real,
         requests_max: Some(REQUESTS_MAX),
+        faults: FaultPolicy::Refused,
         ..tour_options(&dir.join("cluster"))
     })
 }
