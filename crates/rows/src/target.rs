@@ -22,23 +22,36 @@ pub enum Target {
 impl Target {
     /// Checks that the keyspace can hold this type. The error continues a sentence that starts with the key.
     pub(crate) fn check_type(self, value_type: ValueType) -> Result<(), String> {
-        match (self.kind(), Requirement::of_type(value_type)) {
-            (Kind::Serial, _) | (_, Requirement::Any) | (Kind::Available, Requirement::Fields) => {
-                Ok(())
-            }
-            _ => Err(format!(
-                "is a {0}, and this keyspace cannot hold a {0}; use a serial one: atoll redis create NUMBER KEYSPACE",
-                value_type.name()
-            )),
+        let requirement = Requirement::of_type(value_type);
+        if self.kind() == Kind::Serial || requirement == Requirement::Any || self.merges(value_type)
+        {
+            return Ok(());
         }
+        let alternative = if requirement == Requirement::DataTypes {
+            ", or add --available --data-types"
+        } else {
+            ""
+        };
+        Err(format!(
+            "is a {0}, and this keyspace cannot hold a {0}; use a serial one: atoll redis create NUMBER KEYSPACE{alternative}",
+            value_type.name()
+        ))
     }
 
-    /// True if the record size limit does not apply: a hash or set can exceed it when concurrent writes are merged.
+    /// True if the record size limit does not apply: a collection can exceed it when concurrent writes are merged.
     pub(crate) fn allows_oversized(self, value: &ExpiringValue, limits: &Limits) -> bool {
-        self.kind() == Kind::Available
-            && Requirement::of_type(value.value_type) == Requirement::Fields
+        self.merges(value.value_type)
             && limits.record_bytes == RECORD_BYTES_MAX_CEILING
             && value.value.len() < PIECE_BYTES_MIN
+    }
+
+    /// Whether this type is a collection whose concurrent writes the keyspace merges.
+    fn merges(self, value_type: ValueType) -> bool {
+        matches!(
+            (self.kind(), Requirement::of_type(value_type)),
+            (Kind::Available | Kind::DataTypes, Requirement::Fields)
+                | (Kind::DataTypes, Requirement::DataTypes)
+        )
     }
 
     fn kind(self) -> Kind {

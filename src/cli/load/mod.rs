@@ -194,7 +194,9 @@ async fn find_keyspace(
 async fn find_target(client: &Client, keyspace: &KeyspaceDefinition) -> Result<Target, Error> {
     let databases = retry::run(|| client.databases()).await.map_err(Error::read)?;
     let is_database = databases.iter().any(|database| database.keyspace.id == keyspace.id);
-    let kind = Kind::of(keyspace);
+    let settings = retry::run(|| client.keyspace_settings()).await.map_err(Error::read)?;
+    let data_types = settings.get(&keyspace.id).and_then(|settings| settings.data_types);
+    let kind = Kind::of(keyspace).with_data_types(data_types == Some(true));
     Ok(if is_database { Target::RedisDatabase(kind) } else { Target::Keyspace(kind) })
 }
 

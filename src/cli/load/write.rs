@@ -4,7 +4,8 @@
 //! 2. Each row is written over what its key has: over what a get sees, or over the row before it. The first attempt is shared
 //!    with other rows, and retries are single requests.
 //! 3. A put that failed for the moment is repeated after a pause, with the same context: if the first attempt was applied
-//!    after all, nothing that came in between is overwritten.
+//!    after all, nothing that came in between is overwritten. The exception is a keyspace with data types, where a put
+//!    replaces the whole value.
 //! 4. When a row fails for good nothing more is begun; those under way are waited for, and what is done is written down.
 //!
 //! Invariants
@@ -14,7 +15,9 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use atoll_client::{Context, Error as ClientError, Keyspace, Level, Overwrite, Put, Written};
+use atoll_client::{
+    Context, Error as ClientError, ErrorCode, Keyspace, Level, Overwrite, Put, Written,
+};
 use atoll_node::runtime::env::Env;
 use atoll_rows::{ExpiringValue, Row, Source};
 use futures_util::future::LocalBoxFuture;
@@ -255,9 +258,7 @@ impl Loader<'_> {
                         None
                     })
                 }
-                Some(context) => {
-                    self.put(&placed.row, placed.row.first()).after(context).await.map(Some)
-                }
+                Some(context) => self.replace(&placed.row, context).await.map(Some),
             };
             match tried {
                 Ok(None) => {}
@@ -278,6 +279,17 @@ impl Loader<'_> {
             }
         };
         Ended { placed, result }
+    }
+
+    /// Writes the first value of `row` over what `context` covers.
+    async fn replace(&self, row: &Row, context: &Context) -> Result<Written, ClientError> {
+        match self.put(row, row.first()).after(context).await {
+            // A busy counter would outdate every new context too. With data types, a put without one replaces the whole value.
+            Err(error) if error.code() == Some(ErrorCode::StaleContext) => {
+                self.put(row, row.first()).await
+            }
+            result => result,
+        }
     }
 
     fn put(

@@ -10,7 +10,7 @@ use super::disasters::{FUTURE, fence};
 use super::{Vault, fill, pairs, run, run_all, shop, values};
 use crate::harness::{Cli, Cluster, Process, ROOT, Seats, http, until};
 
-const FOLLOW: &str = "backup create --every 1h --follow --metrics 127.0.0.1:0";
+pub(super) const FOLLOW: &str = "backup create --every 1h --follow --metrics 127.0.0.1:0";
 
 /// These times have a fixed width, so they compare as text.
 fn now() -> String {
@@ -29,7 +29,7 @@ async fn periods(cli: &Cli, keyspace: &str) -> Vec<Value> {
 }
 
 /// Waits until the follower's metric says that all earlier writes can be restored.
-async fn caught_up(follower: &Process) {
+pub(super) async fn caught_up(follower: &Process) {
     let written = RealEnv::create().wall().as_micros() as f64 / 1e6;
     let output = follower.prints(&["/metrics"]).await;
     let address = output.split("http://").nth(1).unwrap().split('/').next().unwrap();

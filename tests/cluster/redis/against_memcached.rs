@@ -8,8 +8,8 @@ use tokio::net::UnixStream;
 
 use super::connection::{Connection, packet};
 use super::grammar::{Grammar, assert_none, rounds};
-use super::{OPEN, single};
-use crate::harness::{Process, is_available, until};
+use super::{Gateways, OPEN, single, single_with_data_types};
+use crate::harness::{Cluster, Process, is_available, until};
 
 const NOOP: u8 = 0x0a;
 
@@ -29,7 +29,12 @@ async fn random_commands_have_the_replies_of_memcached() {
     if !is_available("memcached --version | grep -Fw 1.6.18", "a test against memcached 1.6.18") {
         return;
     }
-    let (cluster, gateways) = single(OPEN).await;
+    compare(single(OPEN).await, &["text", "meta", "binary"], rounds()).await;
+    compare(single_with_data_types().await, &["counters"], rounds() / 5).await;
+}
+
+/// Compares `count` random sequences of each of `rules`.
+async fn compare((cluster, gateways): (Cluster, Gateways), rules: &[&str], count: u64) {
     let (socket, mut command) = (cluster.path("memcached.sock"), Command::new("memcached"));
     // The user is ignored unless root starts it.
     command.args(["--user=root", "--threads=1", "-s"]).arg(&socket);
@@ -38,18 +43,18 @@ async fn random_commands_have_the_replies_of_memcached() {
     let _real = Process::spawn(&mut command, &cluster.log("memcached")).unwrap();
     let (mut grammar, mut differences) = (Grammar::load("memcached.txt"), Vec::new());
     gateways.database(0).await;
-    for protocol in ["text", "meta", "binary"] {
+    for &rule in rules {
         let real = until("memcached listens", async || {
             UnixStream::connect(&socket).await.map_err(|error| error.to_string())
         });
         let connections = [Connection::to(&gateways.memcached).await, Connection::over(real.await)];
         let [mut ours, mut theirs] =
             connections.map(|connection| Side { connection, cas: UNUSED_CAS });
-        for _ in 0..rounds() {
+        for _ in 0..count {
             (ours.cas, theirs.cas) = (UNUSED_CAS, UNUSED_CAS);
-            let (commands, mut first) = (grammar.commands(protocol), None);
+            let (commands, mut first) = (grammar.commands(rule), None);
             for command in &commands {
-                let (ours, theirs) = match protocol {
+                let (ours, theirs) = match rule {
                     "binary" => (ours.binary(command).await, theirs.binary(command).await),
                     _ => (ours.text(command).await, theirs.text(command).await),
                 };

@@ -8,7 +8,7 @@ use atoll_protocol::redis::{COMMANDS, Command, KeyPositions, Requirement};
 
 use super::connection::{Connection, Reply, encode};
 use super::grammar::{Grammar, assert_none, cases, rounds};
-use super::{OPEN, RealRedis, atoll, single};
+use super::{OPEN, RealRedis, atoll, single, single_with_data_types};
 
 /// A connection to each server.
 struct Pair {
@@ -32,37 +32,51 @@ async fn random_commands_have_the_replies_of_redis() {
     for (rule, database, version) in [("serial", 0, 2), ("serial", 0, 3), ("available", 1, 3)] {
         let mut own = Pair::new(gateways.database(database).await, &real, version).await;
         let mut other = Pair::new(gateways.database(database).await, &real, version).await;
-        let table =
-            COMMANDS.iter().filter(|it| rule == "serial" || it.requirement != Requirement::Serial);
-        // Every second sequence has the next command of the table.
-        for (round, command) in (0..2 * rounds()).zip(table.flat_map(|it| [it; 2]).cycle()) {
-            let commands = if round % 2 == 0 {
-                grammar.commands(rule)
-            } else {
-                any_call(&mut grammar, command, rule)
-            };
-            let is_pipelined = grammar.random.per_mille(500);
-            let mut found = Vec::new();
-            let is_own = |command: &str| !command.starts_with("other: ");
-            for batch in commands.chunk_by(|a, b| is_pipelined && is_own(a) && is_own(b)) {
-                found.extend(match batch[0].strip_prefix("other: ") {
-                    Some(command) => other.compare(&[command.to_owned()]).await,
-                    None => own.compare(batch).await,
-                });
-            }
-            if let Some(first) = found.first() {
-                differences.push(format!(
-                    "{first}\n  within ({rule}, RESP{version}) {}",
-                    commands.join(" ; ")
-                ));
-                own.compare(&["FLUSHDB".to_owned()]).await;
-            }
+        let is_available =
+            |it: &Command| !matches!(it.requirement, Requirement::Serial | Requirement::DataTypes);
+        let table = COMMANDS.iter().filter(|it| rule == "serial" || is_available(it));
+        for (commands, is_pipelined) in sequences(&mut grammar, rule, table) {
+            let found = own.compare_sequence(&mut other, &commands, is_pipelined).await;
+            differences.extend(found.map(|found| format!("({rule}, RESP{version}) {found}")));
         }
         eprintln!("{} commands compared ({rule}, RESP{version})", own.compared + other.compared);
         untested.retain(|name| !own.succeeded.contains(*name));
     }
     assert_none(&differences);
     assert!(untested.is_empty(), "no valid call of {untested:?}; see cases/redis.txt");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn data_types_have_the_replies_of_redis() {
+    let (cluster, gateways) = single_with_data_types().await;
+    let Some(real) = RealRedis::start(&cluster).await else { return };
+    let mut own = Pair::new(gateways.database(0).await, &real, 3).await;
+    let mut other = Pair::new(gateways.database(0).await, &real, 3).await;
+    let (mut grammar, mut differences) = (Grammar::load("redis.txt"), Vec::new());
+    // The commands of a pipeline share a round, while separate commands read what the previous one has stored.
+    for is_pipelined in [false, true] {
+        for line in cases("data-types.txt") {
+            let commands = Vec::from_iter(line.split(" ; ").chain(["DEL k"]).map(str::to_owned));
+            differences.extend(own.compare_sequence(&mut other, &commands, is_pipelined).await);
+        }
+    }
+    let table = COMMANDS.iter().filter(|it| it.requirement == Requirement::DataTypes);
+    for Command { name, .. } in table.clone() {
+        assert!(own.succeeded.contains(*name), "no valid call of {name}; see cases/data-types.txt");
+    }
+    for script in cases("scripts.txt").iter().filter(|script| !needs_serial(script)) {
+        let eval = format!("EVAL `{script}` 1 k 7 text");
+        differences.extend(own.compare(&[eval, "DEL k".to_owned()]).await);
+    }
+    // Sums are limited to 64 bits before the decimal point, and to 17 places after it.
+    grammar.remove("score", &["-inf", "+inf", "1e100", "1e-7"]);
+    grammar.remove("exact", &["inf"]);
+    for (mut commands, is_pipelined) in sequences(&mut grammar, "serial", table) {
+        commands.retain(|command| !needs_serial(command));
+        differences.extend(own.compare_sequence(&mut other, &commands, is_pipelined).await);
+    }
+    assert_none(&differences);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -108,6 +122,32 @@ async fn hyperloglogs_have_the_format_of_redis() {
     }
 }
 
+/// Whether a command or script uses something that only a serial database accepts.
+fn needs_serial(text: &str) -> bool {
+    let text = text.trim_start_matches("other: ").to_lowercase();
+    let words = BTreeSet::from_iter(text.split([' ', '\'']));
+    words.contains("watch")
+        || (text.starts_with("set ") && words.contains("get"))
+        || COMMANDS
+            .iter()
+            .any(|it| it.requirement == Requirement::Serial && words.contains(it.name))
+}
+
+/// Random sequences of commands, and whether each is pipelined. Every second one has the next command of `table`.
+fn sequences<'a>(
+    grammar: &mut Grammar,
+    rule: &str,
+    table: impl Iterator<Item = &'a Command> + Clone,
+) -> Vec<(Vec<String>, bool)> {
+    let mut drawn = Vec::new();
+    for (round, command) in (0..2 * rounds()).zip(table.flat_map(|it| [it; 2]).cycle()) {
+        let commands =
+            if round % 2 == 0 { grammar.commands(rule) } else { any_call(grammar, command, rule) };
+        drawn.push((commands, grammar.random.per_mille(500)));
+    }
+    drawn
+}
+
 /// A call of `command` on any type, with as many arbitrary arguments as it needs.
 fn any_call(grammar: &mut Grammar, command: &Command, rule: &str) -> Vec<String> {
     let keys = match command.name {
@@ -134,6 +174,26 @@ impl Pair {
             side.check(&format!("HELLO {version} => …$proto :{version}…\nFLUSHDB => +OK")).await;
         }
         Self { sides, queued: Vec::new(), succeeded: BTreeSet::new(), compared: 0 }
+    }
+
+    /// Describes the first difference in a sequence. After a difference, it empties both databases.
+    async fn compare_sequence(
+        &mut self,
+        other: &mut Self,
+        commands: &[String],
+        is_pipelined: bool,
+    ) -> Option<String> {
+        let mut found = Vec::new();
+        let is_own = |command: &str| !command.starts_with("other: ");
+        for batch in commands.chunk_by(|a, b| is_pipelined && is_own(a) && is_own(b)) {
+            found.extend(match batch[0].strip_prefix("other: ") {
+                Some(command) => other.compare(&[command.to_owned()]).await,
+                None => self.compare(batch).await,
+            });
+        }
+        let first = found.first()?;
+        self.compare(&["FLUSHDB".to_owned()]).await;
+        Some(format!("{first}\n  within {}", commands.join(" ; ")))
     }
 
     /// Sends one pipeline, and describes the differences.

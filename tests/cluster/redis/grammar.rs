@@ -51,6 +51,11 @@ impl Grammar {
         Self { rules, random: Prng::stream(seed(), file) }
     }
 
+    /// Removes `alternatives` from `rule`.
+    pub(super) fn remove(&mut self, rule: &str, alternatives: &[&str]) {
+        self.rules.get_mut(rule).unwrap().retain(|text| !alternatives.contains(&text.as_str()));
+    }
+
     pub(super) fn commands(&mut self, rule: &str) -> Vec<String> {
         self.sequence(&format!("<{rule}>"))
     }

@@ -2,6 +2,8 @@
 
 mod against_memcached;
 mod against_redis;
+mod data_types;
+mod data_types_setting;
 mod databases;
 mod expiry;
 mod import;
@@ -47,9 +49,19 @@ async fn atoll(cli: &Cli, line: &str) -> Outcome {
 
 /// One node with these gateway `settings`, and the serial database 0 in the keyspace `app`.
 async fn single(settings: &str) -> (Cluster, Gateways) {
+    single_with(settings, "redis create 0 app").await
+}
+
+/// One node with open gateways, whose database 0 accepts every command that an available database can.
+async fn single_with_data_types() -> (Cluster, Gateways) {
+    let create = "redis create 0 app --available --data-types --if-absent local --across-keys each";
+    single_with(OPEN, create).await
+}
+
+async fn single_with(settings: &str, create: &str) -> (Cluster, Gateways) {
     let mut cluster = Cluster::single().await;
     let gateways = Gateways::enable(&mut cluster, 0, settings).await;
-    atoll(&cluster.cli(), "redis create 0 app").await;
+    atoll(&cluster.cli(), create).await;
     (cluster, gateways)
 }
 

@@ -11,7 +11,7 @@ use atoll_protocol::wire::{Catalog, Failure, Feature, Invalid, PutRequest};
 use futures_util::future::try_join_all;
 
 use super::source::Source;
-use super::target::Target;
+use super::target::{RESTORE_ELSEWHERE, Target};
 use super::{Job, RestoredCounts};
 use crate::cluster::SendError;
 use crate::error::Error;
@@ -45,6 +45,9 @@ impl Job<'_> {
         }
         let targets = selected.iter().map(|backup| self.live_target(backup, catalog));
         let targets: Vec<_> = targets.collect::<Result<_, _>>()?;
+        for target in &targets {
+            self.check_data_types(target, RESTORE_ELSEWHERE).await?;
+        }
         self.repository
             .host
             .report(Event::Begin(selected.iter().map(|backup| self.bytes(backup)).sum()));

@@ -280,6 +280,8 @@ impl Job<'_> {
         let mut targets = Vec::new();
         for backup in admitted {
             let target = self.create_target(backup, catalog).await?;
+            let discard = target::how_to_discard(&target.keyspace);
+            self.check_data_types(&target, &format!("{discard}; then repeat the restore")).await?;
             report.warnings.extend(self.raise_versions(&target).await?);
             targets.push(target);
         }

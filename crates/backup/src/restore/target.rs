@@ -9,9 +9,9 @@ use atoll_protocol::limits::NAME_BYTES_MAX;
 use atoll_protocol::scan::Segment;
 use atoll_protocol::token::Grouping;
 use atoll_protocol::topology::{Database, DatabaseEdit, KeyspaceSettings, Right};
-use atoll_protocol::wire::methods::AlterKeyspace;
+use atoll_protocol::wire::methods::{AlterKeyspace, CreateKeyspace};
 use atoll_protocol::wire::{
-    Catalog, Failure, KeyspaceReport, KeyspaceRequest, RecordDetail, Request, to_json,
+    Call, Catalog, Failure, KeyspaceReport, KeyspaceRequest, RecordDetail, Request, to_json,
 };
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -22,6 +22,10 @@ use crate::cluster::SendError;
 use crate::error::{Error, ErrorKind};
 use crate::format::KeyspaceBackup;
 use crate::reader::Reader;
+
+/// The fix when a keyspace in use is of another kind than the saved one.
+pub(super) const RESTORE_ELSEWHERE: &str =
+    "restore it under a new name with --as NAME, without --only-missing";
 
 /// A keyspace of the backup, and where it goes.
 pub(super) struct Target<'a> {
@@ -64,8 +68,28 @@ impl Job<'_> {
         target: &Target<'_>,
     ) -> Result<Option<String>, Error> {
         let mut settings = target.backup.settings.clone();
+        // These two were set before the first write.
         settings.version_floor = None;
+        settings.data_types = None;
         self.alter(target, &settings).await
+    }
+
+    /// Fails with `fix` if the saved keyspace has data types and `target` does not.
+    pub(super) async fn check_data_types(
+        &self,
+        target: &Target<'_>,
+        fix: &str,
+    ) -> Result<(), Error> {
+        let Keyspace { id, name, .. } = &target.keyspace;
+        if !has_data_types(&target.backup.settings)
+            || self.cluster.settings().await?.get(id).is_some_and(has_data_types)
+        {
+            return Ok(());
+        }
+        Err(Error::invalid(
+            format!("the saved keyspace has data types, but keyspace `{name}` does not"),
+            fix,
+        ))
     }
 
     /// Makes the versions of a serial `target` exceed the saved ones. Without a saved bound, the backup's date is the best estimate.
@@ -123,7 +147,7 @@ impl Job<'_> {
         {
             return Err(Error::invalid(
                 format!("keyspace `{name}` has another conflict mode than the saved one"),
-                "restore it under a new name with --as NAME, without --only-missing",
+                RESTORE_ELSEWHERE,
             ));
         }
         self.check_placement(source, &keyspace)?;
@@ -164,6 +188,9 @@ impl Job<'_> {
         }
         if source.conflict != Conflict::Siblings || source.id.grouping() != Ok(Grouping::WholeKey) {
             return Err(refuse("cannot have the conflict mode or the key groups of the backup"));
+        }
+        if has_data_types(&backup.settings) {
+            return Err(refuse("cannot have the data types of the backup"));
         }
         match RestoreMarker::in_grants(grants.as_ref()) {
             Some(marker) if marker == self.marker => return Ok(true),
@@ -256,13 +283,18 @@ impl Job<'_> {
             ttl: source.ttl,
             record_bytes_max: Some(source.record_bytes_max),
         };
-        let create = if source.id.is_serial() {
-            Request::CreateSerialKeyspace
+        let create = if has_data_types(&backup.settings) {
+            let mut create = CreateKeyspace::from(request);
+            create.grouping = grouping;
+            create.settings.data_types = Some(true);
+            Request::Call(Call::new(&create))
+        } else if source.id.is_serial() {
+            Request::CreateSerialKeyspace(request, grouping)
         } else {
-            Request::CreateGroupedKeyspace
+            Request::CreateGroupedKeyspace(request, grouping)
         };
         // A retry finds the name taken, so the catalog decides whether this has worked.
-        let created = self.cluster.send(create(request, grouping), Bytes::new()).await;
+        let created = self.cluster.send(create, Bytes::new()).await;
         let Some(found) = find(&self.cluster.catalog(None).await?, &temporary).cloned() else {
             created?;
             return Err(Error::new(
@@ -319,6 +351,10 @@ pub(super) fn how_to_discard(keyspace: &Keyspace) -> String {
         DEFAULT_KEYSPACE_ID => "to discard it: atoll delete -k default --prefix '' --yes && atoll keyspace open default; then set its grants, TTL and size limit again".to_owned(),
         _ => format!("to discard it: atoll keyspace drop {0} --confirm {0}", keyspace.name),
     }
+}
+
+fn has_data_types(settings: &KeyspaceSettings) -> bool {
+    settings.data_types == Some(true)
 }
 
 fn find<'a>(catalog: &'a Catalog, name: &Name) -> Option<&'a KeyspaceReport> {

@@ -337,6 +337,7 @@ export interface Keyspace {
   name: string;
   /** `siblings`, `lww` or `serial`. */
   conflict: string;
+  data_types: boolean;
   replication_factor: Record<string, number>;
   ttl_seconds: number | null;
   record_bytes_max: number;

@@ -186,16 +186,17 @@ fn atoll(Figures { config, node, databases, key_counts, .. }: &Figures, fields: 
     }
 }
 
-fn describe(Database { open, pipelines, .. }: &Database) -> String {
+fn describe(Database { open, pipelines, has_data_types, .. }: &Database) -> String {
     let kind = Kind::of(&open.keyspace);
     let modes = open.database.modes;
     format!(
-        "keyspace={},kind={},across_keys={},if_absent={},read_level={},pipelines={}",
+        "keyspace={},kind={},across_keys={},if_absent={},read_level={},pipelines={}{}",
         open.keyspace.name,
         kind.name(),
         modes.across_keys.name(),
         modes.if_absent.name(),
         modes.read_level.unwrap_or(kind.level()),
-        pipelines.name()
+        pipelines.name(),
+        if *has_data_types { ",data_types=yes" } else { "" }
     )
 }

@@ -41,17 +41,17 @@ const MISSING: &[(&str, &str)] = &[
 pub fn command_table() -> String {
     let keyed = COMMANDS.iter().map(|command| (command.group, command.name, command.requirement));
     let builtins = BUILTINS.iter().map(|builtin| {
-        let is_serial = builtin.group == "script" || builtin.name == "watch";
-        (
-            builtin.group,
-            builtin.name,
-            if is_serial { Requirement::Serial } else { Requirement::Any },
-        )
+        let requirement = match (builtin.group, builtin.name) {
+            ("script", _) => Requirement::DataTypes,
+            (_, "watch") => Requirement::Serial,
+            _ => Requirement::Any,
+        };
+        (builtin.group, builtin.name, requirement)
     });
     let (mut commands, mut table) = (
         Vec::from_iter(keyed.chain(builtins)),
         String::from(
-            "| group | serial and available | available only with `--if-absent local` | serial only |\n|---|---|---|---|\n",
+            "| group | serial and available | available only with `--if-absent local` | available only with `--data-types` | serial only |\n|---|---|---|---|---|\n",
         ),
     );
     while let Some(&(group, ..)) = commands.first() {
@@ -63,6 +63,7 @@ pub fn command_table() -> String {
         let cells = [
             &[Requirement::Any, Requirement::Fields][..],
             &[Requirement::Existence],
+            &[Requirement::DataTypes],
             &[Requirement::Serial],
         ]
         .map(cell);

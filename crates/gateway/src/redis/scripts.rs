@@ -5,7 +5,7 @@ use std::sync::Arc;
 use atoll_lua::{SOURCE_BYTES_MAX, hex, sha1};
 use atoll_node::request::coordinator::ScriptId;
 use atoll_node::telemetry::audit::{Action, Outcome};
-use atoll_protocol::redis::{NoScripts, Reply, Requirement, Script, Step, number};
+use atoll_protocol::redis::{NoScripts, Reply, Script, Step, number};
 use atoll_protocol::topology::Right;
 use bytes::Bytes;
 
@@ -118,7 +118,7 @@ fn for_scripts(
 ) -> Result<Arc<Database>, Reply> {
     let database = redis.database.open(context)?;
     database.require(Right::Write)?;
-    database.rules(&[]).require(Requirement::Serial, command)?;
+    database.rules(&[]).require_scripts(command)?;
     if redis.config.runs_lua() { Ok(database) } else { Err(NoScripts::refusal()) }
 }
 

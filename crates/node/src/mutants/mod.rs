@@ -384,6 +384,11 @@ background::mutants_with_background! {
     ExpiredStateOmitted = "expired-state-omitted", "feeds Atoll design", "P3", Cluster,
         "a feed consumer keeps the previous value of an expired key";
 
+    /// A plain get or scan does not merge the siblings of a counter (`request/service/values`).
+    /// Circumstance: two regions add to one counter concurrently.
+    SiblingSumsShown = "sibling-sums-shown", "types Atoll design", "P3", Tests("atoll_node", "request::service::values::"),
+        "a read returns each region's partial sum instead of the total";
+
     /// All gets of a batch take the answer for its first key (`request/coordinator/batch`).
     /// Circumstance: pipelined gets.
     BatchMixesKeys = "batch-mixes-keys", "Atoll design", "P3", Cluster,

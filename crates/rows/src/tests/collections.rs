@@ -134,6 +134,7 @@ fn legacy_and_rare_encodings_load() {
 fn the_target_decides_which_types_load() {
     for (target, expected) in [
         (Target::RedisDatabase(Kind::Available), "hash set string"),
+        (Target::RedisDatabase(Kind::DataTypes), "hash set string zset"),
         (Target::RedisDatabase(Kind::Lww), "string"),
         (Target::Keyspace(Kind::Serial), "string"),
     ] {
@@ -215,6 +216,7 @@ fn an_oversized_merge_loads_where_a_node_accepts_it() {
     for (name, kind, record_bytes, valid) in [
         ("hash", Kind::Available, ceiling, 1),
         ("set", Kind::Available, ceiling, 1),
+        ("hash", Kind::DataTypes, ceiling, 1),
         ("string", Kind::Available, ceiling, 0),
         ("hash", Kind::Available, ceiling - 1, 0),
         ("hash", Kind::Serial, ceiling, 0),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use atoll_client::{Error as ClientError, Invalid, Keyspace, Level};
+use atoll_client::{Error as ClientError, ErrorCode, Invalid, Keyspace, Level, Put};
 use atoll_protocol::redis::Kind;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
@@ -58,14 +58,18 @@ impl Writer {
         }
     }
 
-    async fn attempt(&self, entry: &Entry) -> Result<(), ClientError> {
+    fn put(&self, entry: &Entry) -> Put {
         let put = self
             .keyspace
             .put(&entry.key, entry.data.clone())
             .value_type(entry.value_type)
             .level(Level::Quorum)
             .deadline(self.timeout);
-        let put = entry.expires_at.into_iter().fold(put, atoll_client::Put::expires_at);
+        entry.expires_at.into_iter().fold(put, Put::expires_at)
+    }
+
+    async fn attempt(&self, entry: &Entry) -> Result<(), ClientError> {
+        let put = self.put(entry);
         if self.kind == Kind::Serial {
             return if self.replaces { put } else { put.if_absent() }.await.map(drop);
         }
@@ -79,6 +83,13 @@ impl Writer {
         if !self.replaces && !found.is_none() {
             return Err(ClientError::ConditionFailed { current: None });
         }
-        put.resolves(&found).await.map(drop)
+        match put.resolves(&found).await {
+            // The keyspace has data types, and a client has written the key since the get.
+            Err(error) if error.code() == Some(ErrorCode::StaleContext) => match self.replaces {
+                true => self.put(entry).await.map(drop),
+                false => Err(ClientError::ConditionFailed { current: None }),
+            },
+            result => result.map(drop),
+        }
     }
 }

@@ -16,6 +16,11 @@ export interface Choice {
   scope: Scope;
 }
 
+/** How concurrent writes are handled. A keyspace with data types stores siblings, but shows only their merged value. */
+export function conflictMode({ conflict, data_types }: Keyspace): string {
+  return data_types ? "merged" : conflict;
+}
+
 export function WithKeyspace({ dc, children }: { dc: string; children: (choice: Choice) => ComponentChildren }) {
   const { params, link } = useRoute();
   const list = useResource(() => call("GET /v1/keyspaces"), { everyMs: 10_000 });

@@ -7,7 +7,7 @@ import { useScan } from "../../hooks/useScan";
 import { Card } from "../../ui/Card";
 import { Button, Form } from "../../ui/controls";
 import { Loaded } from "../../ui/feedback";
-import { KeyspaceSelect, LevelSelect, WithKeyspace } from "../../ui/keyspaces";
+import { conflictMode, KeyspaceSelect, LevelSelect, WithKeyspace } from "../../ui/keyspaces";
 import { Conflict } from "./Conflict";
 
 const CONFLICTS_PER_PAGE = 10;
@@ -36,7 +36,7 @@ export function ConflictsPage({ session }: PageProps) {
               <button type="submit">Search</button>
             </Form>
           </Card>
-          {choice.chosen.conflict === "siblings" ? (
+          {conflictMode(choice.chosen) === "siblings" ? (
             <Results
               key={JSON.stringify([choice.scope, prefix, searches])}
               scope={choice.scope}
@@ -45,7 +45,7 @@ export function ConflictsPage({ session }: PageProps) {
             />
           ) : (
             <p class="card empty">
-              {choice.chosen.name} never has siblings: its conflict mode is {choice.chosen.conflict}.
+              {choice.chosen.name} never has siblings: its conflict mode is {conflictMode(choice.chosen)}.
             </p>
           )}
         </>

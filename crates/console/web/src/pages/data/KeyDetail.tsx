@@ -10,6 +10,7 @@ import { Card } from "../../ui/Card";
 import { Confirm } from "../../ui/Confirm";
 import { Button } from "../../ui/controls";
 import { Loaded } from "../../ui/feedback";
+import { conflictMode } from "../../ui/keyspaces";
 import { ValueView } from "../../ui/ValueView";
 import { ReplicaVersions } from "./ReplicaVersions";
 import { type Edit, editOf, ValueEditor } from "./ValueEditor";
@@ -17,6 +18,7 @@ import { type Edit, editOf, ValueEditor } from "./ValueEditor";
 /** What happens to a write that arrives after the key was read, by conflict mode. */
 const NEWER_WRITES: Record<string, string> = {
   siblings: "A value that was written meanwhile is kept.",
+  merged: "This may fail if a counter or collection has changed meanwhile. A string written meanwhile may be lost.",
   serial: "This fails if the key has changed meanwhile.",
   lww: "A value that was written meanwhile is lost too.",
 };
@@ -31,7 +33,7 @@ interface Props {
 
 export function KeyDetail({ scope, item, keyspace, onListChange }: Props) {
   const { writable } = keyspace;
-  const newerWrites = NEWER_WRITES[keyspace.conflict] ?? "";
+  const newerWrites = NEWER_WRITES[conflictMode(keyspace)] ?? "";
   const [edit, setEdit] = useState<Edit | null>(null);
   const [version, setVersion] = useState(0);
   const panel = useRef<HTMLDivElement | null>(null);

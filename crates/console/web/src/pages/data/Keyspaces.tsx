@@ -4,10 +4,16 @@ import { bytes, plural, seconds } from "../../format";
 import { useResource } from "../../hooks/useResource";
 import { href } from "../../hooks/useRoute";
 import { Card } from "../../ui/Card";
+import { conflictMode } from "../../ui/keyspaces";
 import { Table } from "../../ui/Table";
 import { AccessBadge } from "../access/grants";
 
-const POLICIES: Record<string, string> = { siblings: "kept as siblings", lww: "last write wins", serial: "serialized" };
+const POLICIES: Record<string, string> = {
+  siblings: "kept as siblings",
+  merged: "merged (data types)",
+  lww: "last write wins",
+  serial: "serialized",
+};
 
 export function Keyspaces({ all, chosen, admin }: { all: Keyspace[]; chosen: string; admin: boolean }) {
   const access = useResource(async () => (admin ? call("GET /v1/admin/access") : null), { everyMs: 10_000 });
@@ -46,7 +52,7 @@ export function Keyspaces({ all, chosen, admin }: { all: Keyspace[]; chosen: str
                 .map(([dc, factor]) => `${dc}\u00a0${factor}`)
                 .join(", "),
           },
-          { title: "Conflicts", cell: (row) => POLICIES[row.conflict] ?? row.conflict },
+          { title: "Conflicts", cell: (row) => POLICIES[conflictMode(row)] ?? row.conflict },
           { title: "Default TTL", cell: (row) => (row.ttl_seconds ? seconds(row.ttl_seconds) : "none") },
           { title: "Record limit", cell: (row) => bytes(row.record_bytes_max) },
         ]}

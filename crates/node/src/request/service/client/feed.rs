@@ -199,9 +199,10 @@ fn state(feed: &Feed, changed: &Changed, now: WallTime) -> Result<FeedState, Fai
     let mut state = FeedState::default();
     state.key = stored.user_key();
     state.digest = *digest;
-    // The consumer applies expiry, but cannot remove an expired sibling from a merged value.
-    let is_merged = record.is_typed() && record.sibling_count() > 1;
-    let at = if is_merged { now } else { WallTime::default() };
+    // The consumer applies expiry, but cannot remove an expired sibling from a merged value. A mergeable record expires as a whole.
+    let expires_in_parts =
+        record.is_typed() && !record.is_mergeable() && record.sibling_count() > 1;
+    let at = if expires_in_parts { now } else { WallTime::default() };
     state.values = values(stored, record, at, ValueForm::Tagged)?.into_vec();
     state.values.sort_unstable_by_key(|(cell, _)| (cell.timestamp, cell.dot));
     let mut bytes = 0;

@@ -13,7 +13,7 @@ use super::ClientService;
 use crate::request::coordinator::{Found, Scan, ScanPage, ScanPurpose};
 use crate::request::service::params::RequestParams;
 use crate::request::service::reply::ReplyTo;
-use crate::request::service::values::{ValueForm, visible_cells};
+use crate::request::service::values::{ValueForm, is_sent_in_pieces, visible_cells};
 use crate::store::replica::StoredKey;
 
 /// The default number of items per page.
@@ -139,7 +139,7 @@ fn item(
         return Ok(Some(ScanItem { key, context: Bytes::new(), cells: Vec::new(), value_bytes }));
     };
     let mut whole_bytes = None;
-    if record.encoded_len() > PIECE_BYTES_MAX {
+    if is_sent_in_pieces(&record) {
         // Like a get, return only the first piece of an oversized record.
         (whole_bytes, record) = (record.value_bytes(now), record.piece(None));
     }
