@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use atoll_client::admin::{
-    Change, Database, DatabaseEdit, DatabaseModes, DatabaseReport, Grouping, KeyspaceReport,
-    KeyspaceRequest,
+    Change, CreateKeyspace, Database, DatabaseEdit, DatabaseModes, DatabaseReport, Grouping,
+    KeyspaceReport, KeyspaceRequest,
 };
 use atoll_client::{Client, Conflict, Error, Invalid, KeyspaceDefinition, Name};
 use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
@@ -47,6 +47,11 @@ pub(crate) async fn ensure_keyspace(
         match kind {
             Kind::Serial => client.create_serial_keyspace(request, Grouping::WholeKey).await?,
             Kind::Available | Kind::Lww => client.create_keyspace(request).await?,
+            Kind::DataTypes => {
+                let mut params = CreateKeyspace::from(request);
+                params.settings.data_types = Some(true);
+                client.create_keyspace_with(&params).await?
+            }
         };
         found = find(client, &name).await?;
     }

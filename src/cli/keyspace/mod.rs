@@ -87,6 +87,9 @@ struct CreateArgs {
     /// Conflict resolution for concurrent writes: siblings (keep all), lww (last write wins) or serial (consensus per key, for conditions, counters and leases)
     #[arg(long, value_name = "siblings|lww|serial", default_value = "siblings", value_parser = parse_mode)]
     conflict: Mode,
+    /// Merge counters, maps and sets that all regions write, instead of keeping siblings; cannot be changed later
+    #[arg(long)]
+    data_types: bool,
     #[command(flatten)]
     settings: SettingsArgs,
     #[command(flatten)]
@@ -202,7 +205,7 @@ pub(super) async fn keyspace(args: KeyspaceArgs, console: &mut Console) -> Resul
 }
 
 async fn create(args: CreateArgs, console: &mut Console) -> Result<(), Error> {
-    let CreateArgs { name, rf, conflict, settings, grouping, .. } = args;
+    let CreateArgs { name, rf, conflict, data_types, settings, grouping, .. } = args;
     let (output, connection) = (args.output, args.connect);
     let client = connect(&connection, Role::Admin).await?;
     let named: Vec<Name> = rf.iter().map(|(dc, _)| dc.clone()).collect();
@@ -210,6 +213,7 @@ async fn create(args: CreateArgs, console: &mut Console) -> Result<(), Error> {
     params.replication_factor = rf;
     params.grouping = grouping.grouping();
     params.settings = settings.into();
+    params.settings.data_types = data_types.then_some(true);
     match conflict {
         Mode::Available(conflict) => params.conflict = conflict,
         Mode::Serial => params.serial = true,

@@ -26,9 +26,11 @@ pub(super) struct CreateArgs {
     number: u16,
     /// Keyspace name; it is created if it does not exist
     keyspace: Name,
-    /// Answer from the client's own region and merge concurrent writes, without counters, locks or scripts [default: serial]
+    /// Answer from the client's own region and merge concurrent writes, without locks or lists [default: serial]
     #[arg(long)]
     available: bool,
+    #[command(flatten)]
+    merging: MergingArgs,
     /// Replication factor per datacenter, such as eu=3,us=0; unlisted datacenters use the topology's default
     #[arg(long, value_name = "DC=N,…", value_delimiter = ',', value_parser = parse_replicas)]
     rf: Vec<(Name, u8)>,
@@ -51,6 +53,13 @@ pub(super) struct CreateArgs {
     pub(super) reach: ReachArgs,
 }
 
+#[derive(Debug, Args)]
+struct MergingArgs {
+    /// With --available, also merge counters, sorted sets and HyperLogLogs; INCR then gives no unique IDs. Only for a new keyspace
+    #[arg(long, requires = "available")]
+    data_types: bool,
+}
+
 pub(super) async fn create(
     client: &Client,
     existing: &[DatabaseReport],
@@ -67,22 +76,23 @@ pub(super) async fn create(
             fix,
         ));
     }
-    if let Some(found) = databases::find(client, &name).await.map_err(Error::read)? {
-        args.check_existing(&found.definition)?;
-    }
-    let modes = args.modes(current.map(|report| report.database.modes).unwrap_or_default());
-    let new = NewKeyspace {
-        name,
-        kind: if args.available { Kind::Available } else { Kind::Serial },
-        factors: args.rf.clone(),
-        ttl: args.ttl,
+    let kind: Kind = match databases::find(client, &name).await.map_err(Error::read)? {
+        Some(found) => {
+            let kind: Kind = PipelineModes::read(client).await?.kind(&found.definition);
+            args.check_existing(&found.definition, kind)?;
+            kind
+        }
+        None if args.available => Kind::Available.with_data_types(args.merging.data_types),
+        None => Kind::Serial,
     };
+    let modes = args.modes(current.map(|report| report.database.modes).unwrap_or_default());
+    let new = NewKeyspace { name, kind, factors: args.rf.clone(), ttl: args.ttl };
     let keyspace = databases::ensure_keyspace(client, new).await.map_err(Error::change)?;
     // Before the number, so that no client sees a new database in another mode.
     let mode = args.apply_pipelines(client, &keyspace, existing, console).await?;
     let report = databases::define(client, number, keyspace, modes).await.map_err(Error::change)?;
     if current.is_none() {
-        notes(&report.keyspace, &client.topology().await.map_err(Error::read)?)
+        notes(&report.keyspace, kind, &client.topology().await.map_err(Error::read)?)
             .for_each(|note| console.talk(note));
     }
     if let Ok(Some(keyspace)) = databases::find(client, &args.keyspace).await {
@@ -90,8 +100,8 @@ pub(super) async fn create(
     }
     console.talk(pipelines::explain(&report.keyspace, mode));
     match args.reach.output.output {
-        ReportFormat::Json => console.json(&to_json(&report, mode)),
-        ReportFormat::Table => console.data(table(&[(&report, mode)])),
+        ReportFormat::Json => console.json(&to_json(&report, kind, mode)),
+        ReportFormat::Table => console.data(table(&[(&report, kind, mode)])),
     }
 }
 
@@ -109,7 +119,8 @@ pub(in crate::cli) async fn create_default(
         NewKeyspace { name: name.clone(), kind: Kind::Serial, factors: Vec::new(), ttl: None };
     let keyspace: KeyspaceDefinition =
         databases::ensure_keyspace(client, new).await.map_err(Error::change)?;
-    if Kind::of(&keyspace) == Kind::Serial
+    let kind: Kind = PipelineModes::read(client).await?.kind(&keyspace);
+    if kind == Kind::Serial
         && let Outcome::Unsupported(reason) =
             pipelines::set(client, &keyspace, Pipelines::Ordered).await?
     {
@@ -122,7 +133,7 @@ pub(in crate::cli) async fn create_default(
             .await
             .map_err(Error::change)?;
     console.talk(format!("created database {number} with keyspace `{name}`"));
-    notes(&report.keyspace, &client.topology().await.map_err(Error::read)?)
+    notes(&report.keyspace, kind, &client.topology().await.map_err(Error::read)?)
         .for_each(|note| console.talk(note));
     Ok(number)
 }
@@ -173,12 +184,18 @@ None => console.talk(format!("{problem}; once all nodes are upgraded, run: atoll
         }
     }
 
-    fn check_existing(&self, keyspace: &KeyspaceDefinition) -> Result<(), Error> {
+    fn check_existing(&self, keyspace: &KeyspaceDefinition, kind: Kind) -> Result<(), Error> {
         let name = &keyspace.name;
-        if self.available && Kind::of(keyspace) == Kind::Serial {
+        if self.available && kind == Kind::Serial {
             return Err(Error::usage(
                 format!("keyspace `{name}` is serial, and that is permanent"),
                 "omit --available, or name a new keyspace",
+            ));
+        }
+        if self.merging.data_types && kind != Kind::DataTypes {
+            return Err(Error::usage(
+                format!("keyspace `{name}` has no data types, and that is permanent"),
+                "omit --data-types, or name a new keyspace",
             ));
         }
         let has_factors = self
@@ -198,14 +215,16 @@ None => console.talk(format!("{problem}; once all nodes are upgraded, run: atoll
 
 fn notes(
     keyspace: &KeyspaceDefinition,
+    kind: Kind,
     topology: &Topology,
 ) -> impl Iterator<Item = String> + use<> {
     let name = &keyspace.name;
-    let kind = match Kind::of(keyspace) {
+    let kind = match kind {
         Kind::Serial => (topology.dcs().len() > 1).then(|| {
             format!("a read takes one round trip to a majority of the replicas{}, and a write one or two; for sessions and caches, use a database with --available", round_trips(keyspace, topology))
         }),
         Kind::Available => Some("this is an available database: requests do not wait for other regions; counters, locks, lists and scripts are refused".to_owned()),
+        Kind::DataTypes => Some("this is an available database with data types: each region counts on its own, and the sums are merged; do not use it for unique IDs, locks or exact limits".to_owned()),
         Kind::Lww => Some("it is an lww keyspace: only strings work, and the last write wins".to_owned()),
     };
     let ttl = keyspace.ttl.is_none().then(|| format!("nothing is evicted; for a cache, set a default TTL: atoll keyspace alter {name} --ttl 7d"));

@@ -78,15 +78,19 @@ async fn list(
     console: &mut Console,
 ) -> Result<(), Error> {
     let modes = PipelineModes::read(client).await?;
-    let rows = Vec::from_iter(databases.iter().map(|report| (report, modes.of(&report.keyspace))));
+    let rows = Vec::from_iter(
+        databases
+            .iter()
+            .map(|report| (report, modes.kind(&report.keyspace), modes.of(&report.keyspace))),
+    );
     match format {
-        ReportFormat::Json => {
-            console.json(&Vec::from_iter(rows.iter().map(|(report, mode)| to_json(report, *mode))))
-        }
+        ReportFormat::Json => console.json(&Vec::from_iter(
+            rows.iter().map(|(report, kind, mode)| to_json(report, *kind, *mode)),
+        )),
         ReportFormat::Table => {
             console.data(table(&rows))?;
             let notes =
-                rows.iter().map(|(report, mode)| pipelines::explain(&report.keyspace, *mode));
+                rows.iter().map(|(report, _, mode)| pipelines::explain(&report.keyspace, *mode));
             BTreeSet::from_iter(notes).into_iter().for_each(|note| console.talk(note));
             Ok(())
         }
@@ -117,14 +121,15 @@ async fn remove(
 
 fn cells(
     DatabaseReport { database, keyspace }: &DatabaseReport,
+    kind: Kind,
     pipelines: Pipelines,
 ) -> [String; 7] {
-    let (kind, modes) = (Kind::of(keyspace), database.modes);
+    let modes = database.modes;
     let level = modes.read_level.unwrap_or(kind.level()).to_string();
     [
         &database.number.to_string(),
         keyspace.name.as_str(),
-        kind.name(),
+        if kind == Kind::DataTypes { "available, data types" } else { kind.name() },
         modes.across_keys.name(),
         modes.if_absent.name(),
         &level,
@@ -133,17 +138,17 @@ fn cells(
     .map(str::to_owned)
 }
 
-fn to_json(report: &DatabaseReport, pipelines: Pipelines) -> serde_json::Value {
-    let [_, keyspace, kind, across_keys, if_absent, read_level, pipelines] =
-        cells(report, pipelines);
+fn to_json(report: &DatabaseReport, kind: Kind, pipelines: Pipelines) -> serde_json::Value {
+    let [_, keyspace, _, across_keys, if_absent, read_level, pipelines] =
+        cells(report, kind, pipelines);
     json!({
-        "number": report.database.number, "keyspace": keyspace, "kind": kind,
+        "number": report.database.number, "keyspace": keyspace, "kind": kind.name(),
         "across_keys": across_keys, "if_absent": if_absent, "read_level": read_level,
-        "pipelines": pipelines,
+        "pipelines": pipelines, "data_types": kind == Kind::DataTypes,
     })
 }
 
-fn table(rows: &[(&DatabaseReport, Pipelines)]) -> String {
+fn table(rows: &[(&DatabaseReport, Kind, Pipelines)]) -> String {
     let mut table = Columns::new(&[
         ("NUMBER", Align::Right),
         ("KEYSPACE", Align::Left),
@@ -153,6 +158,6 @@ fn table(rows: &[(&DatabaseReport, Pipelines)]) -> String {
         ("READ LEVEL", Align::Left),
         ("PIPELINES", Align::Left),
     ]);
-    rows.iter().for_each(|(report, pipelines)| table.row(cells(report, *pipelines)));
+    rows.iter().for_each(|(report, kind, pipelines)| table.row(cells(report, *kind, *pipelines)));
     table.render(0)
 }

@@ -25,6 +25,13 @@ impl PipelineModes {
         client.keyspace_settings().await.map(Self).map_err(Error::read)
     }
 
+    /// The kind of a database on `keyspace`, which also depends on a setting.
+    pub(super) fn kind(&self, keyspace: &KeyspaceDefinition) -> Kind {
+        let data_types: Option<bool> =
+            self.0.get(&keyspace.id).and_then(|settings| settings.data_types);
+        Kind::of(keyspace).with_data_types(data_types == Some(true))
+    }
+
     pub(super) fn of(&self, keyspace: &KeyspaceDefinition) -> Pipelines {
         self.0.get(&keyspace.id).and_then(|settings| settings.pipelines).unwrap_or_default()
     }

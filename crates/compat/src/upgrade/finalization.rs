@@ -9,12 +9,13 @@ use super::cluster::{Build, Cluster, Nodes};
 use crate::Result;
 
 const FINALIZE: &str = "atoll upgrade finalize --confirm upgrade";
+const CREATE_WITH_DATA_TYPES: &str = "atoll keyspace create merged --data-types";
 
 const EXIT_USAGE: i32 = 2;
 const EXIT_DEGRADED: i32 = 8;
 
 /// The cluster version of the new build.
-const NEW_VERSION: u32 = 4;
+const NEW_VERSION: u32 = 5;
 
 /// A release that has `atoll upgrade` has finalized its new cluster at its own version. An older one cannot be finalized.
 pub(super) async fn check_all_old(cluster: &Cluster) -> Result<()> {
@@ -35,6 +36,10 @@ pub(super) async fn check_blocked(cluster: &Cluster, old: &[&str]) -> Result<()>
 
 /// The cluster must wait for the operator, although all nodes are new.
 pub(super) async fn check_ready(cluster: &Cluster) -> Result<()> {
+    let refused = cluster.programs(Build::New).run(&cluster.home, CREATE_WITH_DATA_TYPES).await?;
+    if refused.code == 0 || !refused.stderr.contains("atoll upgrade finalize") {
+        return Err(format!("data types are not refused before finalization: {refused:?}").into());
+    }
     check_status(cluster, "ready", &[]).await
 }
 
@@ -44,7 +49,22 @@ pub(super) async fn finalize(cluster: &Cluster) -> Result<()> {
     if status.get("version") != Some(&json!(NEW_VERSION)) {
         return Err(format!("expected cluster version {NEW_VERSION}: {status}").into());
     }
-    check_status(cluster, "finalized", &[]).await
+    check_status(cluster, "finalized", &[]).await?;
+    check_data_types(cluster).await
+}
+
+/// The old command line must be able to count in a keyspace with data types.
+async fn check_data_types(cluster: &Cluster) -> Result<()> {
+    cluster.programs(Build::New).stdout(&cluster.home, CREATE_WITH_DATA_TYPES).await?;
+    cluster.healthy().await;
+    for build in [Build::New, Build::Old] {
+        cluster.atoll(build, "add views 2 -k merged").await?;
+    }
+    let sum: String = cluster.atoll(Build::Old, "get views -k merged").await?;
+    if sum.trim() != "4" {
+        return Err(format!("expected the sum 4, not `{sum}`").into());
+    }
+    Ok(())
 }
 
 /// Tries the old build on the data of `node`, and then on a blank disk. Leaves the node stopped, with its data.

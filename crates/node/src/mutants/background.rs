@@ -150,6 +150,16 @@ macro_rules! mutants_with_background { ($($others:tt)*) => { atoll_seeded_bug::m
     NewLeaderSkipsCount = "new-leader-skips-count", "Atoll 2026-12", "P6", Tests("scenarios", "purges::a_new_leader"),
         "tombstones are not purged after their partition gets another leader";
 
+    /// A node takes a settled time without fetching the writes that were in flight during its round (`healing/purge/round`).
+    /// Circumstance: an addition or a reset reads its key before the round, is minted after it, and is then delayed.
+    SettledWithoutLateWrites = "settled-without-late-writes", "Atoll design", "P1", Tests("atoll_node", "any_owner_settles"),
+        "a tally is folded before its last change has arrived";
+
+    /// A write applies a settled time to a record that was read earlier (`request/coordinator/serial/available`).
+    /// Circumstance: a late write is fetched while the get of another write waits for a replica.
+    SettledReadAfterGet = "settled-read-after-get", "Atoll design", "P1", Tests("atoll_node", "a_settled_time_never_applies"),
+        "a tally is folded from an outdated record";
+
     /// A round continues without a fallback of its partition (`healing/purge/round`).
     /// Circumstance: a fallback is down with an `lww` value of a retired incarnation, which is deleted meanwhile.
     PurgeSkipsFallback = "purge-skips-fallback", "B5 CASSANDRA-4905", "P6", Tests("scenarios", "dead_node::a_returning_fallback"),

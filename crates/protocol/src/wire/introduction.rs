@@ -77,6 +77,8 @@ pub enum Feature {
     PubSubResend = 34,
     /// Cluster version 4, keyspace sizes, storage quotas, and anti-entropy that sends only deletions to a full replica.
     Quotas = 37,
+    /// Cluster version 5, keyspaces with data types, and native edits.
+    DataTypes = 38,
     /// Deltas to the last record that their coordinator sent, which the receiver keeps for each coordinator.
     SenderBases = 39,
 }
@@ -108,6 +110,7 @@ impl Feature {
             version_floor,
             keep_deletions,
             quota_bytes,
+            data_types,
             keep_deletions_lowered: _,
             unknown: _,
         } = settings;
@@ -117,6 +120,7 @@ impl Feature {
             version_floor.is_some().then_some(Self::Recovery),
             keep_deletions.is_some().then_some(Self::Feeds),
             quota_bytes.is_some().then_some(Self::Quotas),
+            data_types.is_some().then_some(Self::DataTypes),
         ]
         .into_iter()
         .flatten()
@@ -131,7 +135,8 @@ impl Feature {
             SectionEdit::Finalize { version: ClusterVersion::V3 } | SectionEdit::Tables(_) => {
                 Self::LargeClusters
             }
-            SectionEdit::Finalize { .. } => Self::Quotas,
+            SectionEdit::Finalize { version: ClusterVersion::V4 } => Self::Quotas,
+            SectionEdit::Finalize { .. } => Self::DataTypes,
         }
     }
 }
@@ -177,6 +182,7 @@ impl Features {
         .with(Feature::SenderBases)
         .with(Feature::Finalization)
         .with(Feature::Quotas)
+        .with(Feature::DataTypes)
         .with(Feature::LargeClusters);
 
     /// Returns the set with `feature` added.
@@ -203,7 +209,9 @@ impl Features {
 
     /// The newest cluster version that a node with these features supports.
     pub const fn cluster_version(self) -> ClusterVersion {
-        if self.has(Feature::Quotas) {
+        if self.has(Feature::DataTypes) {
+            ClusterVersion::V5
+        } else if self.has(Feature::Quotas) {
             ClusterVersion::V4
         } else if self.has(Feature::LargeClusters) {
             ClusterVersion::V3
@@ -216,17 +224,9 @@ impl Features {
 
     /// The features that a node needs to read `topology`.
     pub fn required_by(topology: &Topology) -> Self {
-        let of_version = match topology.cluster_version() {
-            ClusterVersion::V1 => Self::NONE,
-            ClusterVersion::V2 => Self::NONE.with(Feature::Finalization),
-            ClusterVersion::V3 => {
-                Self::NONE.with(Feature::Finalization).with(Feature::LargeClusters)
-            }
-            _ => Self::NONE
-                .with(Feature::Finalization)
-                .with(Feature::LargeClusters)
-                .with(Feature::Quotas),
-        };
+        let of_version: Self = (ClusterVersion::V2.0..=topology.cluster_version().0)
+            .map(|number| SectionEdit::Finalize { version: ClusterVersion(number) })
+            .fold(Self::NONE, |all, edit| all.with(Feature::required_by_edit(&edit)));
         topology.parts().fold(of_version, |all, part| match part {
             Part::Owners => all.with(Feature::Moves),
             Part::Scaling => all.with(Feature::Scaling),
@@ -247,7 +247,7 @@ mod tests {
 
     #[test]
     fn a_set_has_what_was_put_in() {
-        assert_eq!(Features::OWN, Features(0xa6_3dff_ffff));
+        assert_eq!(Features::OWN, Features(0xe6_3dff_ffff));
         assert!(Features::OWN.has(Feature::Introductions));
         assert!(!Features::NONE.has(Feature::Introductions));
         assert!(!Features(0b1).has(Feature::Traces), "a node that only knows introductions");

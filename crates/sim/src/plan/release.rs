@@ -36,6 +36,9 @@ pub enum Release {
     /// `c1c2ad13`: cluster version 3.
     #[serde(rename = "c1c2ad13")]
     Eighth,
+    /// `7df8fc9c`: cluster version 4.
+    #[serde(rename = "7df8fc9c")]
+    Ninth,
     /// This build.
     #[serde(rename = "current")]
     Current,
@@ -69,6 +72,7 @@ impl Release {
             Self::Sixth => Features(0xdff_ffff),
             Self::Seventh => Features(0x1dff_ffff),
             Self::Eighth => Features(0x6_3dff_ffff),
+            Self::Ninth => Features(0x26_3dff_ffff),
             Self::Current => Features::OWN,
         }
     }
@@ -113,6 +117,7 @@ impl Display for Release {
             Self::Sixth => "40105c18",
             Self::Seventh => "297eb6ba",
             Self::Eighth => "c1c2ad13",
+            Self::Ninth => "7df8fc9c",
             Self::Current => "the current release",
         })
     }

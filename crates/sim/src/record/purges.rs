@@ -21,13 +21,13 @@ impl Recorder {
             // A request without partitions only checks whether the topology has changed.
             PurgeRequest::Cut { partitions } if partitions.is_empty() => {}
             PurgeRequest::Cut { partitions } => {
-                let cut = (self.exec.now(), partitions.clone());
-                if std::mem::replace(&mut self.state().purges.cut, cut.clone()) == cut {
+                let cut = (leader, self.exec.now(), partitions.clone());
+                if self.state().purges.cut.replace(cut.clone()) == Some(cut) {
                     return;
                 }
                 let waiting =
                     self.hints_in(|_, partition| partitions.iter().any(|p| p.0 == partition));
-                self.state().purges.at_cut = waiting;
+                self.state().purges.at_cut.insert(leader, waiting);
             }
             PurgeRequest::Adopt { frontiers, keyspaces, .. } => {
                 self.reach("owners agree on a purge frontier");
@@ -35,9 +35,9 @@ impl Recorder {
                     keyspaces.contains(&keyspace) && frontiers.iter().any(|(p, _)| p.0 == partition)
                 };
                 let waiting = self.hints_in(is_meant);
-                let still: Vec<_> =
-                    waiting.intersection(&self.state().purges.at_cut).copied().collect();
-                for (holder, target, key, _) in still {
+                let at_cut: BTreeSet<Waiting> =
+                    self.state().purges.at_cut.get(&leader).cloned().unwrap_or_default();
+                for (holder, target, key, _) in waiting.intersection(&at_cut).copied() {
                     let detail = format!(
                         "n{} has owners agree on a purge, while n{} keeps a hint for n{} since before",
                         leader.0, holder.0, target.0

@@ -109,10 +109,10 @@ pub(super) struct Watched {
 pub(super) struct Purges {
     /// Keys that an owner was told to purge.
     pub(super) ordered: BTreeSet<(NodeIndex, KeyId)>,
-    /// The hints for owners that were pending at the last `PurgeRequest::Cut`.
-    pub(super) at_cut: BTreeSet<Waiting>,
-    /// The time and partitions of the last `PurgeRequest::Cut`, which is sent to many nodes at the same instant.
-    pub(super) cut: (MonoTime, Vec<Partition>),
+    /// The hints for owners that were pending at each node's last `PurgeRequest::Cut`. Rounds of one partition can overlap.
+    pub(super) at_cut: BTreeMap<NodeIndex, BTreeSet<Waiting>>,
+    /// The sender, time and partitions of the last `PurgeRequest::Cut`, which is sent to many nodes at the same instant.
+    pub(super) cut: Option<(NodeIndex, MonoTime, Vec<Partition>)>,
 }
 
 /// A pending hint: holder, target, key and creation time. The time distinguishes a hint that was recreated after delivery.

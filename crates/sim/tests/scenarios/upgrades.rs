@@ -15,6 +15,7 @@ fn a_rolling_upgrade_from_each_release_loses_no_write() {
         Release::Sixth,
         Release::Seventh,
         Release::Eighth,
+        Release::Ninth,
     ] {
         Scenario::nodes(3)
             .old_node(0, release, Some(500))

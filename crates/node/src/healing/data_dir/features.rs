@@ -111,6 +111,7 @@ impl Directory {
                 | Feature::Feeds
                 | Feature::LargeClusters
                 | Feature::Quotas
+                | Feature::DataTypes
                 | Feature::Wan => !member.never_came(),
                 _ => member.added.is_none(),
             };

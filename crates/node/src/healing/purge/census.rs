@@ -27,6 +27,8 @@ use crate::store::replica::{ReplicaError, StoredKey};
 #[derive(Default)]
 pub(super) struct Purgeable {
     pub(super) keys: Vec<Bytes>,
+    /// Keys with data types that show no value, but need a deletion before their cells can be purged.
+    pub(super) undeleted: Vec<StoredKey>,
     /// Whether any of the keys has siblings with Redis data types, or may get one from a Redis command in flight.
     pub(super) has_typed: bool,
 }
@@ -99,6 +101,7 @@ impl Purge {
         frontier: &PurgeFrontier,
     ) -> Result<Purgeable, ReplicaError> {
         let mut found = Purgeable::default();
+        let cutoff = WallTime::from_micros(frontier.timestamp().0);
         let databases = BTreeSet::from_iter(
             self.deps().cluster.view().topology.databases().map(|database| database.keyspace),
         );
@@ -109,9 +112,11 @@ impl Purge {
                 found.has_typed |= (is_in_database || record.is_typed())
                     && record.conflict() == Conflict::Siblings;
                 found.keys.push(key);
+            } else if record.is_mergeable() && record.needs_sweep(cutoff) {
+                found.has_typed = true;
+                found.undeleted.extend(StoredKey::parse(key));
             }
         };
-        let cutoff = WallTime::from_micros(frontier.timestamp().0);
         self.deps().replica.visit_dead(tree.partition, run, keyspaces, cutoff, visit).await?;
         Ok(found)
     }

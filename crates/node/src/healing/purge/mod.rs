@@ -17,6 +17,8 @@
 //!    A keyspace's `keep_deletions` extends that wait for change feeds (`retention.rs`).
 //! 4. The leader records which node blocks a purge and why, for `atoll tombstones` (`ledger.rs`).
 //!
+//! The same rounds tell the writers of counters which tallies they may fold (`settle.rs`).
+//!
 //! Invariants
 //! - Elapsed time alone never causes a purge: every owner must agree.
 //! - A round needs every node that may hold a hinted record for an owner (`clearance.rs`).
@@ -24,6 +26,7 @@
 //! - A moving partition is not purged. Its new owner copies it early and serves gets before the final comparison, so it would
 //!   resurrect keys that were deleted and purged in between.
 
+mod settle;
 mod leadership;
 mod retention;
 mod round;
@@ -36,7 +39,7 @@ mod ledger;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use atoll_protocol::ids::{KeyspaceId, NodeIndex};
@@ -58,6 +61,8 @@ use crate::runtime::workers::{Next, Report, Worker};
 use crate::telemetry::counters::Counter;
 
 use ledger::Ledger;
+
+pub(crate) use sweep::KeySweeper;
 
 /// The timeout of a call. Storing frontiers takes one or two syncs on a possibly busy disk.
 const CALL_DEADLINE: Duration = Duration::from_secs(10);
@@ -98,6 +103,8 @@ struct Inner {
     ledgers: Mutex<BTreeMap<Duration, Ledger>>,
     retention: Mutex<retention::Retention>,
     clearances: Mutex<clearance::Clearances>,
+    settling: Mutex<settle::Settling>,
+    key_sweeper: OnceLock<Box<dyn KeySweeper>>,
     /// The keyspace families of the last step, and the view that they were computed from.
     families: Mutex<Option<(Arc<View>, Families)>>,
 }
@@ -124,6 +131,8 @@ impl Purge {
             ledgers: Mutex::default(),
             retention: Mutex::default(),
             clearances: Mutex::default(),
+            settling: Mutex::default(),
+            key_sweeper: OnceLock::new(),
             families: Mutex::default(),
         };
         let purge = Self { inner: Arc::new(inner) };
@@ -253,6 +262,7 @@ impl Worker for Purge {
             waiting += self.run_due_steps(&view, family).await;
         }
         self.store_waits(&families).await;
+        self.settle(&view, &families).await;
         report.pending(waiting);
         self.pause()
     }

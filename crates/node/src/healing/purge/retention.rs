@@ -56,10 +56,15 @@ impl Purge {
         family: &Family,
         owners: impl Iterator<Item = &'a NodeIndex>,
     ) -> Duration {
+        let kept = Some(family.keep_deletions).filter(|_| !seeded_bug(Mutant::RetentionIgnored));
+        self.longest_get(owners).max(kept.unwrap_or_default())
+    }
+
+    /// The longest `purge_after` of this node and `owners`, which limits their gets.
+    pub(super) fn longest_get<'a>(&self, owners: impl Iterator<Item = &'a NodeIndex>) -> Duration {
         let retention = self.inner.retention.lock();
         let announced = owners.filter_map(|owner| retention.announced.get(owner).copied());
-        let kept = Some(family.keep_deletions).filter(|_| !seeded_bug(Mutant::RetentionIgnored));
-        announced.chain(kept).fold(self.inner.pacing.after, Duration::max)
+        announced.fold(self.inner.pacing.after, Duration::max)
     }
 
     /// Loads the stored waits in the first step, and later adapts the ledgers to changes of `keep_deletions`.

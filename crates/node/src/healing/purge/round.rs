@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use atoll_protocol::ids::{KeyspaceId, NodeIndex};
 use atoll_protocol::purge::PurgeFrontier;
-use atoll_protocol::time::WallTime;
+use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::Topology;
 use atoll_protocol::version::is_of_life;
@@ -41,8 +41,20 @@ use crate::mutants::{Mutant, seeded_bug};
 /// timer once.
 const SKIP_DELAY: Duration = atoll_quic::IDLE_TIMEOUT.saturating_mul(2);
 
+/// The first repair pass brings all writes to this node, and the second to every other owner.
+const PASSES_FOR_ALL: usize = 2;
+
+/// What a round is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Goal {
+    Purge,
+    /// A settled time (`settle.rs`). This node may not be the leader, so the ledger does not record obstacles.
+    Settle,
+}
+
 /// The state of a round. `left` holds the partitions that are not blocked so far.
 struct Round<'a> {
+    goal: Goal,
     view: &'a View,
     family: &'a Family,
     left: Vec<Partition>,
@@ -56,11 +68,12 @@ struct Round<'a> {
 }
 
 impl<'a> Round<'a> {
-    fn new(view: &'a View, family: &'a Family, partitions: &[Partition]) -> Self {
+    fn new(goal: Goal, view: &'a View, family: &'a Family, partitions: &[Partition]) -> Self {
         let owners = partitions.iter().map(|partition| {
             (*partition, owners_of(view, family, *partition).into_iter().collect())
         });
         Self {
+            goal,
             view,
             family,
             left: partitions.to_vec(),
@@ -89,6 +102,16 @@ impl<'a> Round<'a> {
         affected
     }
 
+    fn skip_delay(&self) -> Duration {
+        if self.skipped.is_empty() { Duration::ZERO } else { SKIP_DELAY }
+    }
+
+    /// The earliest clock among the cuts of `partition`.
+    fn time_of(&self, partition: Partition) -> WallTime {
+        let cuts = self.cuts.values().filter(|(partitions, _)| partitions.contains(&partition));
+        cuts.map(|(_, cut)| cut.wall).min().unwrap_or_default()
+    }
+
     /// The remaining partitions, grouped by owner.
     fn by_owner(&self) -> BTreeMap<NodeIndex, Vec<Partition>> {
         let mut owned = BTreeMap::<_, Vec<_>>::new();
@@ -104,29 +127,70 @@ impl<'a> Round<'a> {
 impl Purge {
     /// Runs a round for `partitions`, and records the agreed frontier or the obstacle of each.
     pub(super) async fn agree(&self, view: &View, family: &Family, partitions: &[Partition]) {
-        let mut round = Round::new(view, family, partitions);
-        self.check_preconditions(&mut round);
-        self.cut_all(&mut round).await;
-        self.wait_for_hints(&mut round).await;
-        if !seeded_bug(Mutant::PurgeUnrepaired) {
-            for _ in 0..2 {
-                self.repair_all(&mut round).await;
-            }
-        }
-        self.confirm_owners(&mut round).await;
+        let mut round = Round::new(Goal::Purge, view, family, partitions);
+        let passes: usize = if seeded_bug(Mutant::PurgeUnrepaired) { 0 } else { PASSES_FOR_ALL };
+        self.cut_and_repair(&mut round, passes).await;
         let left =
             round.left.iter().map(|partition| (*partition, self.frontier(&round, *partition)));
         let mut frontiers: BTreeMap<Partition, PurgeFrontier> = left.collect();
         let keyspaces = self.dead_keyspaces(family, &round.left);
         self.adopt_all(&mut round, &keyspaces, &frontiers).await;
         let due = self.deps().env.mono().after(self.delay(family, round.cuts.keys()));
-        let due = if round.skipped.is_empty() { due } else { due.after(SKIP_DELAY) };
+        let due = due.after(round.skip_delay());
         frontiers.retain(|partition, _| round.left.contains(partition));
         for (partition, frontier) in frontiers {
             let tree = MerkleTreeId { sets: family.group, partition };
             let agreed = Agreed { frontier, keyspaces: keyspaces.clone(), due };
             self.ledger(family).set_agreed(tree, Some(agreed));
         }
+    }
+
+    /// Runs a round whose frontiers have only a timestamp. Returns those that all owners have stored, and the time by which
+    /// every request that is now in flight has ended.
+    pub(super) async fn agree_on_time(
+        &self,
+        view: &View,
+        family: &Family,
+        keyspaces: &BTreeSet<KeyspaceId>,
+        partitions: &[Partition],
+    ) -> (BTreeMap<Partition, PurgeFrontier>, MonoTime) {
+        let mut round = Round::new(Goal::Settle, view, family, partitions);
+        self.cut_and_repair(&mut round, PASSES_FOR_ALL).await;
+        let mut frontiers: BTreeMap<Partition, PurgeFrontier> =
+            round.left.iter().map(|of| (*of, PurgeFrontier::at(round.time_of(*of)))).collect();
+        self.adopt_all(&mut round, keyspaces, &frontiers).await;
+        frontiers.retain(|partition, _| round.left.contains(partition));
+        let wait: Duration = self.longest_get(round.cuts.keys()).saturating_add(round.skip_delay());
+        (frontiers, self.deps().env.mono().after(wait))
+    }
+
+    /// Fetches the writes of `partitions` from all owners, including those in hints. Returns the ID of this node's cut, and the
+    /// partitions that succeeded.
+    pub(super) async fn fetch_late_writes(
+        &self,
+        view: &View,
+        family: &Family,
+        partitions: &[Partition],
+    ) -> Option<(u64, Vec<Partition>)> {
+        let mut round = Round::new(Goal::Settle, view, family, partitions);
+        if seeded_bug(Mutant::SettledWithoutLateWrites) {
+            let cut = self.cut_at(self.deps().cluster.own(), partitions.to_vec()).await.ok()?;
+            return Some((cut.id, round.left));
+        }
+        self.cut_and_repair(&mut round, 1).await;
+        let (_, cut) = round.cuts.get(&self.deps().cluster.own())?;
+        Some((cut.id, round.left))
+    }
+
+    /// Steps 1 to 4 and 6 of a round.
+    async fn cut_and_repair(&self, round: &mut Round<'_>, passes: usize) {
+        self.check_preconditions(round);
+        self.cut_all(round).await;
+        self.wait_for_hints(round).await;
+        for _ in 0..passes {
+            self.repair_all(round).await;
+        }
+        self.confirm_owners(round).await;
     }
 
     /// Fetches all writes that the owners of `partition` have minted so far. On failure, records the cause and returns false.
@@ -136,7 +200,7 @@ impl Purge {
         family: &Family,
         partition: Partition,
     ) -> bool {
-        let mut round = Round::new(view, family, &[partition]);
+        let mut round = Round::new(Goal::Purge, view, family, &[partition]);
         self.check_preconditions(&mut round);
         self.cut_all(&mut round).await;
         self.repair_all(&mut round).await;
@@ -156,7 +220,9 @@ impl Purge {
         let mut ledger = self.ledger(round.family);
         round.left.retain(|partition| {
             let is_meant = is_meant(*partition);
-            if is_meant {
+            if is_meant && round.goal == Goal::Settle {
+                tracing::debug!(node = %name, partition = partition.0, reason, "settling is delayed");
+            } else if is_meant {
                 let tree = MerkleTreeId { sets: round.family.group, partition: *partition };
                 let obstacle = Obstacle { node: name.clone(), reason: reason.to_owned() };
                 ledger.block(tree, obstacle, now);
@@ -322,8 +388,7 @@ impl Purge {
             Some((cut, *cut.minted.get(at)?))
         });
         let cuts: Vec<(&Cut, u64)> = cuts.collect();
-        let at = cuts.iter().map(|(cut, _)| cut.wall).min();
-        let mut frontier = PurgeFrontier::at(at.unwrap_or(WallTime::from_micros(0)));
+        let mut frontier = PurgeFrontier::at(round.time_of(partition));
         for (cut, minted) in &cuts {
             frontier.raise(cut.incarnation, *minted);
         }

@@ -3,26 +3,40 @@
 //! A write to a Redis hash or set copies the fields that it has read. A write that read a field before its deletion can still be
 //! minted after the purge round, for up to `purge_after`. The leader fetches such writes before it sweeps Redis records, so that
 //! the deleted fields do not return.
+//!
+//! With data types, a key can expire although one of its siblings does not. The leader deletes such a key, and a later sweep purges it.
 
 use std::sync::Arc;
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::purge::PurgeFrontier;
-use atoll_protocol::wire::{PurgeReply, PurgeRequest, RECORDS_MAX};
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::wire::{Failure, PurgeReply, PurgeRequest, RECORDS_MAX};
 use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::ledger::{Agreed, Obstacle};
-use super::{Family, MOVING, Purge, is_moving, owners_of};
+use super::{CALL_DEADLINE, Family, MOVING, Purge, is_moving, owners_of};
 use crate::cluster::state::View;
 use crate::healing::repair::{MerkleTreeId, runs_of};
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::env::BoxFuture;
 use crate::runtime::pacer::WorkClass;
+use crate::store::replica::StoredKey;
 use crate::telemetry::counters::Counter;
 
 /// The reason shown to operators while an agreed purge waits for `keep_deletions` to pass.
 const KEPT: &str =
     "deletions are kept for change feeds; see keep_deletions in `atoll keyspace show`";
+
+/// The number of deletions in flight. They share a sync, and take a small part of a stripe's queue.
+const DELETIONS_MAX: usize = 64;
+
+/// Writes the deletions that a sweep needs. The coordinator implements it.
+pub(crate) trait KeySweeper: Send + Sync {
+    /// Deletes a key with data types, unless it has a value.
+    fn sweep(&self, key: StoredKey, deadline: MonoTime) -> BoxFuture<'_, Result<(), Failure>>;
+}
 
 /// Why a page of keys was not swept.
 enum SweepError {
@@ -33,6 +47,11 @@ enum SweepError {
 }
 
 impl Purge {
+    /// Connects the coordinator, which starts after purging.
+    pub(crate) fn set_key_sweeper(&self, sweeper: Box<dyn KeySweeper>) {
+        self.inner.key_sweeper.get_or_init(|| sweeper);
+    }
+
     /// Asks every owner of `tree` to delete the dead records, once the wait after the agreement has passed.
     pub(super) async fn sweep_if_due(&self, view: &View, family: &Family, tree: MerkleTreeId) {
         let env = &self.deps().env;
@@ -70,14 +89,15 @@ impl Purge {
                 has_fetched = true;
                 found = self.purgeable(&keyspaces, (tree, run), &frontier).await;
             }
-            let keys = match found {
-                Ok(found) => found.keys,
+            let found = match found {
+                Ok(found) => found,
                 Err(error) => {
                     let own = self.deps().cluster.own();
                     return self.note_obstacle(view, family, tree, own, error.to_string());
                 }
             };
-            match self.sweep_keys(&owners, &frontier, &keys).await {
+            self.delete_keys(&found.undeleted).await;
+            match self.sweep_keys(&owners, &frontier, &found.keys).await {
                 Ok(()) => {}
                 Err((node, SweepError::Refused(reason))) => {
                     // The agreement is no longer valid.
@@ -90,6 +110,21 @@ impl Purge {
             }
         }
         self.ledger(family).note_swept(tree, &leaves);
+    }
+
+    /// A key whose deletion fails is still counted as dead, so the next sweep finds it again.
+    async fn delete_keys(&self, keys: &[StoredKey]) {
+        let Some(sweeper) = self.inner.key_sweeper.get() else { return };
+        for keys in keys.chunks(DELETIONS_MAX) {
+            let began: MonoTime = self.deps().env.mono();
+            let deadline: MonoTime = began.after(CALL_DEADLINE.min(self.get_max()));
+            let deletions =
+                Vec::from_iter(keys.iter().map(|key| sweeper.sweep(key.clone(), deadline)));
+            if let Some(failure) = join_all(deletions).await.into_iter().find_map(Result::err) {
+                tracing::debug!(%failure, "an expired key is not deleted yet");
+            }
+            self.deps().replica.pace(WorkClass::Cleanup, began).await;
+        }
     }
 
     async fn sweep_keys(

@@ -1,5 +1,7 @@
 //! Tests of purge rounds, and of an owner's replies to the leader.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::keyspace::DEFAULT_KEYSPACE_ID;
@@ -55,10 +57,9 @@ impl Owner {
     }
 }
 
-/// Runs a round that the first of `owners` leads, in a cluster of three. Returns the obstacle unless they agree.
-async fn run_round(owners: &[Owner]) -> Result<(), String> {
-    let leader = &owners[0].purge;
-    let peers = &leader.deps().peers;
+/// Connects the first of `owners` to the others, and runs `work` while they answer it.
+async fn with_owners(owners: &[Owner], work: impl Future<Output = ()>) {
+    let peers = &owners[0].purge.deps().peers;
     for (index, owner) in (1..).zip(&owners[1..]) {
         peers.adopt(NodeIndex(index), owner.link.clone());
     }
@@ -73,14 +74,20 @@ async fn run_round(owners: &[Owner]) -> Result<(), String> {
             tokio::task::yield_now().await;
         }
     };
+    tokio::select! {
+        biased;
+        () = work => {}
+        never = answering => never,
+    }
+}
+
+/// Runs a round that the first of `owners` leads, in a cluster of three. Returns the obstacle unless they agree.
+async fn run_round(owners: &[Owner]) -> Result<(), String> {
+    let leader = &owners[0].purge;
     let view = leader.deps().cluster.view();
     let family = &Family::all(&view, NodeIndex(0))[0];
     let partitions = [*family.led.first().unwrap()];
-    tokio::select! {
-        biased;
-        () = leader.agree(&view, family, &partitions) => {}
-        never = answering => never,
-    }
+    with_owners(owners, Box::pin(leader.agree(&view, family, &partitions))).await;
     let agreed = leader.ledger(family).agreed(&family.tree(partitions[0]).unwrap());
     agreed.map(drop).ok_or_else(|| leader.status().obstacles[0].reason.clone())
 }
@@ -238,4 +245,41 @@ async fn a_wait_for_feeds_survives_a_restart_and_ends_when_the_setting_is_lowere
     let topology = &keep(6).1.topology;
     assert_eq!(topology.keep_deletions_lowered(DEFAULT_KEYSPACE_ID, Epoch(2)), Some(HOUR * 2));
     assert_eq!(topology.keep_deletions_lowered(DEFAULT_KEYSPACE_ID, Epoch(3)), None);
+}
+
+#[tokio::test]
+async fn any_owner_settles_after_a_round_with_all_owners_and_a_wait() {
+    static REFUSES_REPAIR: AtomicBool = AtomicBool::new(false);
+    let refuses: fn(&PeerRequest) -> bool =
+        |request| matches!(request, PeerRequest::Tree(_)) && REFUSES_REPAIR.load(Ordering::Relaxed);
+    let owners = [Owner::new(), Owner::new(), Owner { refuses, ..Owner::new() }];
+    let writer: &Purge = &owners[0].purge;
+    let view = writer.deps().cluster.view();
+    let families = Family::all(&view, NodeIndex(0));
+    let (keyspace, partition) = (DEFAULT_KEYSPACE_ID, Partition(1));
+    assert!(!families[0].led.contains(&partition));
+    let frontiers = writer.deps().replica.frontiers();
+    let step = || Box::pin(writer.settle(&view, &families));
+
+    frontiers.request_settling(keyspace, partition);
+    step().await;
+    assert_eq!(frontiers.get(keyspace, partition), None, "the other owners are not connected");
+    assert!(writer.status().obstacles.is_empty(), "no purge is blocked");
+
+    let connected = async {
+        step().await;
+        let agreed = owners[2].purge.deps().replica.frontiers().get(keyspace, partition).unwrap();
+        step().await;
+        assert_eq!(frontiers.settled_time(keyspace, partition), None, "writes may be in flight");
+        let now = writer.deps().env.mono();
+        writer.inner.settling.lock().agreed.values_mut().for_each(|(_, due)| *due = now);
+        REFUSES_REPAIR.store(true, Ordering::Relaxed);
+        step().await;
+        assert_eq!(frontiers.settled_time(keyspace, partition), None, "late writes are missing");
+        REFUSES_REPAIR.store(false, Ordering::Relaxed);
+        step().await;
+        assert_eq!(frontiers.settled_time(keyspace, partition), Some(agreed.timestamp()));
+        assert!(writer.inner.settling.lock().agreed.is_empty(), "an idle key needs no more rounds");
+    };
+    with_owners(&owners, connected).await;
 }

@@ -34,6 +34,9 @@ impl Coordinator {
                 None => self.get_serial(get, Box::new(answer)),
             };
         }
+        if let Some(ttl) = get.ttl.filter(|_| get.target.has_data_types()) {
+            return self.touch_by_edit(get, ttl, Box::new(answer));
+        }
         if let Some(record) = self.read_alone(&get) {
             self.count_get();
             return answer(Ok(GetAnswer { record, answered: 1, touched_at: None }));

@@ -97,6 +97,7 @@ pub use redis::{RedisCall, RedisScan};
 pub use request::{Get, GetAnswer, Put};
 pub use scan::{Found, Scan, ScanPage, ScanPurpose};
 pub use scripts::{ScriptId, Scripts};
+pub(crate) use serial::EditCall;
 pub use serial::{Decided, SerialChange};
 pub use slots::{OPERATIONS_MAX, OperationSlot};
 pub use target::Target;

@@ -10,6 +10,7 @@ use super::failure::put_failure;
 use super::replan::Attempt;
 use super::request::{Put, PutParams};
 use super::running_put::{PutOperation, RunningPut};
+use super::session::with_session;
 use super::slots::OperationSlot;
 use super::{Answer, Coordinator, Target, quorum_spec};
 use crate::store::replica::{CLOCK_AHEAD_MAX, MintRequest};
@@ -57,7 +58,11 @@ impl Coordinator {
                 );
             }
         };
-        if put.at_least.is_none() && (self.is_ahead(&put) || self.may_replace_collection(&put)) {
+        if put.is_replacement() {
+            put.at_least = Some(with_session(&put.context, put.at_least.as_ref()));
+        } else if put.at_least.is_none()
+            && (self.is_ahead(&put) || self.may_replace_collection(&put))
+        {
             put.at_least = Some(put.context.clone());
         }
         if put.at_least.is_none() {

@@ -68,6 +68,11 @@ pub(super) struct PutParams {
 }
 
 impl Put {
+    /// Whether this is a plain put or delete of a key with data types, which replaces whatever the local replica has.
+    pub(super) fn is_replacement(&self) -> bool {
+        self.target.has_data_types() && !self.body.is_mergeable()
+    }
+
     pub(super) fn params(&self) -> PutParams {
         let Self { level, local, quorum, deadline, arrival, .. } = *self;
         PutParams { level, local, quorum, deadline, arrival }

@@ -342,7 +342,7 @@ impl RunningPut {
 
     /// The number of distinct siblings, including this write.
     fn siblings(&self, record: &Record) -> u16 {
-        if record.sibling_count() <= 1 {
+        if record.sibling_count() <= 1 || record.is_mergeable() {
             return 1;
         }
         let values = record.distinct_values(self.coordinator.inner.env.wall()).len();
@@ -353,7 +353,9 @@ impl RunningPut {
     /// The context for the acknowledgement: the versions that the client has now seen.
     fn seen(&self, record: &Record) -> Context {
         let context = &self.operation.context;
-        if record.sibling_count() > 1 && seeded_bug(Mutant::AckCoversRecord) {
+        // With data types, a put also replaces the cells that the client has not read.
+        let has_replaced_all: bool = record.sibling_count() == 1 && record.is_mergeable();
+        if has_replaced_all || record.sibling_count() > 1 && seeded_bug(Mutant::AckCoversRecord) {
             return record.context(context.token());
         }
         record.context_of_put(context)
@@ -367,6 +369,11 @@ impl RunningPut {
             }
             MintError::Context { detail } => Invalid::Context { detail }.into(),
             MintError::Expired => self.nothing_acked(),
+            // The other requests of the round are still valid, so the failure must be one that clients retry.
+            MintError::RequestExpired => self.coordinator.not_serving(
+                "a request ID for the key expired just before the write; retry, and check the clocks if this persists",
+            ),
+            MintError::NotReplaced(failure) => *failure,
             MintError::Storage { detail } => Failure::Storage { detail },
         }
     }
@@ -378,6 +385,10 @@ impl RunningPut {
 }
 
 impl Minter for RunningPut {
+    fn has_data_types(&self) -> bool {
+        self.operation.target.has_data_types()
+    }
+
     fn minted(self: Arc<Self>, minted: Result<Minted, MintError>) {
         let mut run = self.lock();
         let minted = match minted {

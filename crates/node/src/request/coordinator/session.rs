@@ -6,20 +6,26 @@
 //!
 //! Writes that have since been purged are not required, because every replica under the purge frontier has seen them. This holds
 //! for a result only if it includes the local record, so that record must be readable.
+//!
+//! In a keyspace with data types, a put cancels the additions in the local record, because a context contains no totals. It first
+//! reads the key at its own level, so that it cancels every addition that a get would have shown.
 
 use atoll_protocol::limits::Limit;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::version::Context;
-use atoll_protocol::wire::Failure;
+use atoll_protocol::wire::{Failure, QuorumKind};
 use tokio::sync::oneshot;
 
 use super::failure::overloaded;
-use super::{Coordinator, Get, Put, Target};
+use super::{Answer, Coordinator, Get, GetAnswer, Put, Target};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::replica::ReplicaError;
 use crate::telemetry::Arrival;
+
+/// The read before a sloppy put gets this fraction of the remaining time, so that the put can still reach fallbacks.
+const SLOPPY_READ_DIVISOR: u32 = 4;
 
 impl Coordinator {
     /// Returns once the local replica durably covers the session's versions.
@@ -31,17 +37,15 @@ impl Coordinator {
         let Put { target, deadline, at_least: Some(session), .. } = put else {
             return Ok(());
         };
+        if put.is_replacement() {
+            Box::pin(self.read_before_replacing(put)).await?;
+        }
         let unpurged = self.unpurged(target, session);
         let session = match &unpurged {
             Some(unpurged) if self.can_read_own(target, *deadline).await? => unpurged,
             _ => session,
         };
-        // Read even if the replica is being refilled, because it still accepts puts.
-        let own = match self.inner.replica.read_own(&target.stored).await {
-            Ok(own) => own,
-            Err(ReplicaError::Overloaded(limit)) => return Err(overloaded(limit)),
-            Err(error) => return Err(storage(&error)),
-        };
+        let own: Option<Record> = self.own_record(target).await?;
         let has_seen = match &own {
             Some(record) => record.has_seen(session),
             None => session.entries().next().is_none(),
@@ -50,8 +54,44 @@ impl Coordinator {
             return Ok(());
         }
         let found = self.fetch(put, session).await?;
-        let applied = self.inner.replica.apply(target.stored.clone(), found.encode());
-        match self.inner.env.until(*deadline, applied).await {
+        self.store_found(put, &found).await
+    }
+
+    /// Joins the result of a get at the level of `put` into the local record. A sloppy put continues if the get fails.
+    async fn read_before_replacing(&self, put: &Put) -> Result<(), Failure> {
+        let mut get: Get = self.get_for(put);
+        let is_sloppy: bool = put.quorum == QuorumKind::Sloppy;
+        if is_sloppy {
+            let now: MonoTime = get.arrival.at;
+            get.deadline = now.after(put.deadline.since(now) / SLOPPY_READ_DIVISOR);
+        }
+        let found: Record = match self.await_get(get).await {
+            Ok(found) => found.record,
+            Err(_) if is_sloppy => return Ok(()),
+            Err(failure) => return Err(failure),
+        };
+        if found.is_empty()
+            || self.own_record(&put.target).await?.is_some_and(|own| own.absorbs(&found))
+        {
+            return Ok(());
+        }
+        for piece in found.pieces() {
+            self.store_found(put, &piece).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads the local record, even if the replica is being refilled, because it still accepts puts.
+    pub(super) async fn own_record(&self, target: &Target) -> Result<Option<Record>, Failure> {
+        self.inner.replica.read_own(&target.stored).await.map_err(|error| match error {
+            ReplicaError::Overloaded(limit) => overloaded(limit),
+            error => storage(&error),
+        })
+    }
+
+    async fn store_found(&self, put: &Put, found: &Record) -> Result<(), Failure> {
+        let applied = self.inner.replica.apply(put.target.stored.clone(), found.encode());
+        match self.inner.env.until(put.deadline, applied).await {
             Some(Ok(_)) => Ok(()),
             Some(Err(ReplicaError::Overloaded(limit))) => Err(overloaded(limit)),
             Some(Err(ReplicaError::Stopping)) => Err(self.stopping()),
@@ -86,30 +126,47 @@ impl Coordinator {
 
     /// Fetches a record that covers `session`.
     async fn fetch(&self, put: &Put, session: &Context) -> Result<Record, Failure> {
-        let (sender, answered) = oneshot::channel();
-        let get = Get {
+        let get = Get { level: Level::One, at_least: Some(session.clone()), ..self.get_for(put) };
+        match self.await_get(get).await {
+            Ok(found) => Ok(found.record),
+            Err(Failure::Deadline { answered, .. }) => Err(Failure::SessionBehind { answered }),
+            Err(Failure::Unavailable { alive, .. }) => {
+                Err(Failure::SessionBehind { answered: alive })
+            }
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// A get with the key, level and deadline of `put`.
+    fn get_for(&self, put: &Put) -> Get {
+        Get {
             target: put.target.clone(),
-            level: Level::One,
+            level: put.level,
             local: put.local,
-            at_least: Some(session.clone()),
+            at_least: None,
             ttl: None,
             deadline: put.deadline,
             arrival: Arrival { at: self.inner.env.mono(), trace: put.arrival.trace },
-        };
-        self.get(get, move |result| {
-            // Sending fails only if the put is no longer waiting for the result.
-            let _ = sender.send(result);
-        });
-        match answered.await {
-            Ok(Ok(found)) => Ok(found.record),
-            Ok(Err(Failure::Deadline { answered, .. })) => Err(Failure::SessionBehind { answered }),
-            Ok(Err(Failure::Unavailable { alive, .. })) => {
-                Err(Failure::SessionBehind { answered: alive })
-            }
-            Ok(Err(failure)) => Err(failure),
-            Err(_) => Err(self.stopping()),
         }
     }
+
+    pub(super) async fn await_get(&self, get: Get) -> Result<GetAnswer, Failure> {
+        let (sender, answered) = oneshot::channel();
+        // Sending fails only if the caller is no longer waiting for the result.
+        let answer: Answer<GetAnswer> = Box::new(move |result| drop(sender.send(result)));
+        self.get(get, answer);
+        answered.await.unwrap_or_else(|_| Err(self.stopping()))
+    }
+}
+
+/// The versions in either `context` or `session`.
+pub(super) fn with_session(context: &Context, session: Option<&Context>) -> Context {
+    let mut both = Context::new(context.token());
+    for part in session.into_iter().chain([context]) {
+        part.entries().for_each(|(incarnation, counter)| both.observe(incarnation, counter));
+        both.observe_timestamp(part.timestamp());
+    }
+    both
 }
 
 fn storage(error: &ReplicaError) -> Failure {

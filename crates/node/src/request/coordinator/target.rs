@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use atoll_protocol::ids::{DcIndex, Epoch, Name, NodeIndex};
 use atoll_protocol::keyspace::Keyspace;
+use atoll_protocol::redis::{Kind, Rules};
 use atoll_protocol::token::Partition;
+use atoll_protocol::topology::IfAbsent;
 use atoll_protocol::wire::Invalid;
 use bytes::Bytes;
 
@@ -59,6 +61,21 @@ impl Target {
     /// The epoch that the request was planned in.
     pub fn planned(&self) -> Epoch {
         self.view.topology.epoch()
+    }
+
+    /// Whether the keyspace has data types.
+    pub(crate) fn has_data_types(&self) -> bool {
+        self.view.topology.has_data_types(self.keyspace.id)
+    }
+
+    /// How the keyspace treats concurrent writes.
+    pub(crate) fn kind(&self) -> Kind {
+        Kind::of(&self.keyspace).with_data_types(self.has_data_types())
+    }
+
+    /// The rules for Redis operations and edits of the key.
+    pub(crate) fn rules(&self, if_absent: IfAbsent) -> Rules {
+        Rules::new(&self.keyspace, if_absent, &self.key).with_data_types(self.has_data_types())
     }
 
     /// The fallback nodes of each datacenter, in the partition's preference order.

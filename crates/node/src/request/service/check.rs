@@ -58,13 +58,10 @@ pub(super) fn check_typed(
 ) -> Result<(), Invalid> {
     let (keyspace, name) = (&target.keyspace, value_type.name());
     let has_largest_limit = keyspace.record_bytes_max as usize == RECORD_BYTES_MAX_CEILING;
-    match (Kind::of(keyspace), Requirement::of_type(value_type)) {
-        // Merged siblings can exceed the limit, and their backup must still be restorable.
-        (Kind::Available, Requirement::Fields)
-            if has_largest_limit && value.len() < PIECE_BYTES_MIN => {}
-        (Kind::Serial, _) | (_, Requirement::Any) | (Kind::Available, Requirement::Fields) => {
-            check_size(keyspace, &target.key, value)?
-        }
+    let is_merged: bool = match (target.kind(), Requirement::of_type(value_type)) {
+        (Kind::Available | Kind::DataTypes, Requirement::Fields)
+        | (Kind::DataTypes, Requirement::DataTypes) => true,
+        (Kind::Serial, _) | (_, Requirement::Any) => false,
         _ => {
             let detail = format!(
                 "keyspace `{}` cannot hold a {name}; use a serial one: atoll redis create NUMBER KEYSPACE",
@@ -72,6 +69,11 @@ pub(super) fn check_typed(
             );
             return Err(Invalid::Keyspace { detail });
         }
+    };
+    // Merged siblings can exceed the limit, and their backup must still be restorable.
+    let is_exempt: bool = is_merged && has_largest_limit && value.len() < PIECE_BYTES_MIN;
+    if !is_exempt {
+        check_size(keyspace, &target.key, value)?;
     }
     redis::is_valid(value_type, value)
         .then_some(())

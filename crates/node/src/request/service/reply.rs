@@ -13,7 +13,6 @@ use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::limits::Limit;
 use atoll_protocol::quorum::Level;
-use atoll_protocol::record::PIECE_BYTES_MAX;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::difference::KnownTopology;
 use atoll_protocol::version::Context;
@@ -28,7 +27,7 @@ use super::accounts::Slot;
 use super::audited::outcome_of;
 use super::keyspace_sync::KeyspaceSync;
 use super::reports::Reports;
-use super::values::{ValueForm, visible_cells};
+use super::values::{ValueForm, is_sent_in_pieces, visible_cells};
 use crate::cluster::net::{ClientLink, Link, RequestPermit, SendFailure};
 use crate::request::coordinator::{Answer, GetAnswer, overloaded};
 use crate::store::replica::StoredKey;
@@ -144,13 +143,14 @@ impl ReplyTo {
     /// Sends the result of a get of `key`.
     pub(super) fn found(self, answer: &GetAnswer, key: &StoredKey, form: ValueForm) {
         let GetAnswer { record, touched_at, .. } = answer;
-        if record.encoded_len() > PIECE_BYTES_MAX {
+        if is_sent_in_pieces(record) {
             // Send only the first piece. The client sees the other siblings after it merges these and writes the result.
             let answer = GetAnswer { record: record.piece(None), ..*answer };
             return self.found(&answer, key, form);
         }
-        // Read the clock only if a value has an expiry.
-        let expires = record.cells().any(|(_, cell)| cell.expires_at.is_some());
+        // Read the clock only if a value may have an expiry.
+        let expires =
+            record.is_mergeable() || record.cells().any(|(_, cell)| cell.expires_at.is_some());
         let now = if expires { self.context.parts.deps.env.wall() } else { WallTime::default() };
         self.found_at(
             answer,

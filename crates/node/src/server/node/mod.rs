@@ -212,8 +212,7 @@ impl Node {
         let purge = Purge::start(&deps, repair.clone(), handoff.clone(), parts.purge);
         let directory = Directory::new(&deps, repair.clone(), boot, parts.life.directory);
         let scrub = Scrub::start(&deps, engine.clone(), repair.clone(), parts.scrub);
-        let coordinator = Coordinator::new(&deps, handoff.clone());
-        coordinator.probe_datacenters();
+        let coordinator = start_coordinator(&deps, handoff.clone(), &purge);
         let (detection, inputs) = Detection::new();
         let Deps { env, workers, peers, cluster, .. } = &deps;
         start_store_workers(&deps);
@@ -400,4 +399,11 @@ fn start_store_workers(deps: &Deps) {
         replica.clone().watch_disk(env.clone(), conditions.clone()),
     );
     workers.start(tasks, "key-index", KeyIndexer::new(replica.clone()));
+}
+
+fn start_coordinator(deps: &Deps, handoff: Handoff, purge: &Purge) -> Coordinator {
+    let coordinator = Coordinator::new(deps, handoff);
+    purge.set_key_sweeper(Box::new(coordinator.clone()));
+    coordinator.probe_datacenters();
+    coordinator
 }

@@ -4,9 +4,9 @@
 //! Invariants
 //! - A frontier is here only while this replica has seen every write up to it: a replica that loses records forgets it
 //!   ([`Frontiers::forget`]).
-//! - A cut is valid until the process ends or records are lost.
+//! - A cut is valid until the process ends or records are lost. So is a settled time (`healing/purge/settle.rs`).
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use atoll_protocol::ids::KeyspaceId;
@@ -32,6 +32,10 @@ pub struct Frontiers {
     cuts: Sharded<BTreeMap<Partition, VecDeque<OpenCut>>>,
     /// For each partition, the timestamp up to which the Paxos terms of serial keys have ended.
     ended: RwLock<BTreeMap<Partition, Timestamp>>,
+    /// The settled times of keyspaces with data types. This lock is taken before that of `cuts`.
+    settled: RwLock<BTreeMap<(KeyspaceId, Partition), Timestamp>>,
+    /// Where writers wait for a later settled time, sharded by partition.
+    unsettled: Sharded<BTreeSet<(KeyspaceId, Partition)>>,
 }
 
 /// A cut (a snapshot of a partition's counter for a purge round). It tracks the timestamps of the writes minted after it.
@@ -128,17 +132,55 @@ impl Frontiers {
         stored.keys().copied().filter(|(_, partition)| is_meant(*partition)).collect()
     }
 
-    /// Removes the `lost` frontiers and all cuts after a loss of records.
+    /// Removes the `lost` frontiers, all cuts and all settled times after a loss of records.
     pub fn forget(&self, lost: &[(KeyspaceId, Partition)]) {
         self.stored.write().retain(|of, _| !lost.contains(of));
         self.cuts.each().for_each(|mut cuts| cuts.clear());
+        self.settled.write().clear();
     }
 
-    /// Removes the cuts of `partitions`, whose records are about to be dropped.
+    /// Removes the cuts and settled times of `partitions`, whose records are about to be dropped.
     pub fn forget_cuts(&self, partitions: &[Partition]) {
         for partition in partitions {
             self.cuts.lock(partition.0.into()).remove(partition);
         }
+        self.settled.write().retain(|(_, partition), _| !partitions.contains(partition));
+    }
+
+    /// The time up to which a writer on this replica may fold tallies.
+    pub(crate) fn settled_time(
+        &self,
+        keyspace: KeyspaceId,
+        partition: Partition,
+    ) -> Option<Timestamp> {
+        self.settled.read().get(&(keyspace, partition)).copied()
+    }
+
+    /// Raises a settled time, unless records were lost since the cut `id`. Returns whether the cut is still valid.
+    pub(crate) fn settle(
+        &self,
+        id: u64,
+        keyspace: KeyspaceId,
+        partition: Partition,
+        time: Timestamp,
+    ) -> bool {
+        let mut settled = self.settled.write();
+        let is_intact: bool = self.is_later(id, partition, time).is_some();
+        if is_intact {
+            let known: &mut Timestamp = settled.entry((keyspace, partition)).or_default();
+            *known = time.max(*known);
+        }
+        is_intact
+    }
+
+    /// Asks the purge worker for a later settled time.
+    pub(crate) fn request_settling(&self, keyspace: KeyspaceId, partition: Partition) {
+        self.unsettled.lock(partition.0.into()).insert((keyspace, partition));
+    }
+
+    /// Removes and returns the requests for later settled times.
+    pub(crate) fn take_settling_requests(&self) -> Vec<(KeyspaceId, Partition)> {
+        self.unsettled.each().flat_map(|mut requests| std::mem::take(&mut *requests)).collect()
     }
 
     /// Registers the cut (counter snapshot) `id`, and starts tracking the timestamps that are minted in `partitions` after it.
@@ -213,6 +255,23 @@ mod tests {
         }
         assert_eq!(frontiers.is_later(7, here, Timestamp(0)), None, "too old");
         assert_eq!(frontiers.is_later(100, here, Timestamp(0)), Some(true));
+    }
+
+    #[test]
+    fn a_settled_time_only_grows_and_does_not_survive_a_loss_of_records() {
+        let (keyspace, partition) = (KeyspaceId(3), Partition(1));
+        let losses: [fn(&Frontiers); 2] =
+            [|all| all.forget(&[]), |all| all.forget_cuts(&[Partition(1)])];
+        for lose in losses {
+            let frontiers = Frontiers::default();
+            frontiers.begin_cut(7, &[partition]);
+            assert!(frontiers.settle(7, keyspace, partition, Timestamp(20)));
+            assert!(frontiers.settle(7, keyspace, partition, Timestamp(10)));
+            assert_eq!(frontiers.settled_time(keyspace, partition), Some(Timestamp(20)));
+            lose(&frontiers);
+            assert!(!frontiers.settle(7, keyspace, partition, Timestamp(30)));
+            assert_eq!(frontiers.settled_time(keyspace, partition), None);
+        }
     }
 
     #[test]

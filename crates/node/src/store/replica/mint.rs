@@ -8,8 +8,10 @@ use atoll_protocol::ids::Incarnation;
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::limits::{SIBLINGS_MAX, VERSION_ENTRIES_MAX};
 use atoll_protocol::record::{Cell, CellBody, Record};
+use atoll_protocol::redis::replacement;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::version::{Context, Dot, Timestamp, is_of_life};
+use atoll_protocol::wire::Failure;
 
 use crate::mutants::{Mutant, seeded_bug};
 
@@ -73,6 +75,12 @@ pub enum MintError {
     /// The deadline passed while the request waited.
     #[error("the deadline passed before the write began")]
     Expired,
+    /// The write counts a request ID whose deadline is before the write's timestamp.
+    #[error("a request ID expired before the write began")]
+    RequestExpired,
+    /// The put cannot replace the value of a key with data types.
+    #[error("{0}")]
+    NotReplaced(Box<Failure>),
     /// The local record cannot be read, or the disk rejects writes.
     #[error("{detail}")]
     Storage {
@@ -110,7 +118,46 @@ pub(super) fn mint(
     check_siblings(record, &request.context)?;
     check_context(&request.context, life, *counter)?;
     let timestamp = timestamp(record, request, time)?;
-    let incarnation = record.actor_of(life, &request.context);
+    add_cell(record, request, life, counter, timestamp, time.now)
+}
+
+/// Like [`mint`], for a key with data types. A plain put or delete replaces the whole of `record`, and cancels its additions.
+pub(super) fn mint_mergeable(
+    record: &mut Record,
+    request: &MintRequest,
+    life: Incarnation,
+    counter: &mut u64,
+    time: MintTime,
+) -> Result<CounterHistory, MintError> {
+    if request.body.is_mergeable() {
+        return mint(record, request, life, counter, time);
+    }
+    check_context(&request.context, life, *counter)?;
+    // The client's context decides whether a backfill is still allowed.
+    let timestamp: Timestamp = timestamp(record, request, time)?;
+    let expires_at: Option<WallTime> = request.expiry.map(|expiry| expiry.moment(time.now));
+    let (body, context) =
+        replacement(record, &request.body, expires_at, &request.context, time.now)
+            .map_err(|failure| MintError::NotReplaced(Box::new(failure)))?;
+    add_cell(record, &MintRequest { body, context, ..*request }, life, counter, timestamp, time.now)
+}
+
+fn add_cell(
+    record: &mut Record,
+    request: &MintRequest,
+    life: Incarnation,
+    counter: &mut u64,
+    timestamp: Timestamp,
+    now: WallTime,
+) -> Result<CounterHistory, MintError> {
+    let incarnation: Option<Incarnation> = if request.body.is_mergeable() {
+        if request.body.mint_deadline().is_some_and(|deadline| timestamp > deadline) {
+            return Err(MintError::RequestExpired);
+        }
+        record.informed_actor(life, &request.context)
+    } else {
+        record.actor_of(life, &request.context)
+    };
     let incarnation = incarnation.ok_or_else(|| too_many(record))?;
     let seen = highest_counter(life, record.counters())
         .max(highest_counter(life, request.context.entries()));
@@ -123,7 +170,7 @@ pub(super) fn mint(
     *counter += 1;
     let cell = Cell {
         timestamp,
-        expires_at: request.expiry.map(|expiry| expiry.moment(time.now)),
+        expires_at: request.expiry.map(|expiry| expiry.moment(now)),
         body: request.body.clone(),
     };
     record.apply_put(Dot { incarnation, counter: *counter }, cell, &request.context);

@@ -175,6 +175,11 @@ pub trait Minter: Send + Sync {
 
     /// Receives the outcome of the local write.
     fn settled(self: Arc<Self>, outcome: WriteOutcome);
+
+    /// Whether the keyspace of the put has data types.
+    fn has_data_types(&self) -> bool {
+        false
+    }
 }
 
 /// The outcome of writing a minted record locally.

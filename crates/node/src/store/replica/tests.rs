@@ -8,8 +8,12 @@ use atoll_protocol::ids::{Incarnation, KeyspaceId};
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::purge::{PurgeFrontier, Trimmed};
 use atoll_protocol::record::{Cell, CellBody, Record, RoundId, Term};
+use atoll_protocol::redis::{
+    EditAction, KeyEdit, Kind, NoScripts, RequestId, Round, Rules, Update,
+};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Partitions;
+use atoll_protocol::topology::IfAbsent;
 use atoll_protocol::version::{Context, Dot, Timestamp};
 use atoll_storage::{Durability, Engine, Options, RealDisk};
 use bytes::Bytes;
@@ -645,4 +649,35 @@ fn a_backfill_loses_to_a_write_that_it_has_not_seen_whatever_the_clocks() {
             assert!(put(&written, 3, old.clone(), backfill, 9_000).is_err());
         }
     }
+}
+
+#[test]
+fn a_request_id_is_not_minted_after_its_deadline() {
+    let now = WallTime::from_micros(1_000_000_000);
+    let id = RequestId::from_parts(now, 1);
+    let rules = Rules {
+        kind: Kind::DataTypes,
+        if_absent: IfAbsent::Refuse,
+        bytes_max: 100,
+        default_ttl: None,
+    };
+    let mut record = Record::empty(Conflict::Siblings);
+    let mut round = Round::new(&record, rules, now, Timestamp(0));
+    let mut edit = KeyEdit::new(EditAction::Add(1));
+    edit.request = Some(id);
+    round.run(&[edit.into()], rules, &NoScripts);
+    let context: Context = round.context(0);
+    let Update::Put(body, _) = round.finish() else { panic!("an addition writes") };
+    let request =
+        MintRequest { conflict: Conflict::Siblings, body, context, expiry: None, deadline: FAR };
+
+    // The purge frontier has passed the deadline, although this node's clock has not.
+    let late = MintTime { now, later_than: Timestamp(id.deadline().as_micros()) };
+    assert_eq!(
+        mint(&mut record, &request, Incarnation(1), &mut 0, late),
+        Err(MintError::RequestExpired)
+    );
+    assert!(record.is_empty());
+    mint(&mut record, &request, Incarnation(1), &mut 0, MintTime { now, ..MintTime::default() })
+        .unwrap();
 }

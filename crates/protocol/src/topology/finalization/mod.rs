@@ -60,8 +60,10 @@ impl ClusterVersion {
     pub const V3: Self = Self(3);
     /// Storage quotas, and the formats and rules for reclaiming space.
     pub const V4: Self = Self(4);
+    /// Keyspaces with data types, and their records.
+    pub const V5: Self = Self(5);
     /// The newest version that this build supports.
-    pub const LATEST: Self = Self::V4;
+    pub const LATEST: Self = Self::V5;
 }
 
 impl fmt::Display for ClusterVersion {

@@ -27,7 +27,7 @@ const VERSION_FLOOR_MAX: u64 = 1 << 62;
 /// The longest retention of deletions: a year.
 const KEEP_DELETIONS_MAX: Duration = Duration::from_hours(365 * 24);
 
-/// The settings of a keyspace that can change after its creation.
+/// The settings of a keyspace. All except `data_types` can change after its creation.
 ///
 /// A field that is `None` is not specified: creating a keyspace uses the default, and altering one keeps the current value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,6 +55,9 @@ pub struct KeyspaceSettings {
     /// The size of one copy in bytes, from which writes that add data are refused. By default it is zero, which means no quota.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quota_bytes: Option<u64>,
+    /// Whether counters, maps and sets merge across regions. Only for a `siblings` keyspace, and fixed at its creation. Off by default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub data_types: Option<bool>,
     /// Only in a topology: the last epoch that lowered `keep_deletions`, and the lowest value that it was ever lowered to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) keep_deletions_lowered: Option<(Epoch, Duration)>,
@@ -96,6 +99,7 @@ impl KeyspaceSettings {
             version_floor: Some(0),
             keep_deletions: Some(Duration::ZERO),
             quota_bytes: Some(0),
+            data_types: Some(false),
             keep_deletions_lowered: None,
             unknown: BTreeMap::new(),
         }

@@ -70,6 +70,12 @@ impl Topology {
         self.settings.0.get(&keyspace)
     }
 
+    /// Whether a keyspace was created with data types.
+    #[doc(hidden)]
+    pub fn has_data_types(&self, keyspace: KeyspaceId) -> bool {
+        self.extended_settings(keyspace).is_some_and(|settings| settings.data_types == Some(true))
+    }
+
     /// The storage quota of a keyspace in bytes.
     #[doc(hidden)]
     pub fn quota(&self, keyspace: KeyspaceId) -> Option<u64> {
@@ -115,6 +121,9 @@ impl Topology {
         members.retain(|name, value| defaults.get(name) != Some(value));
         let mut changed = parse(&Value::from_iter(members).to_string())?;
         changed.check_extended()?;
+        if self.has_data_types(keyspace) && changed.data_types.is_none() {
+            return Err(Refusal::new("data types cannot be turned off", "create a new keyspace"));
+        }
         let keep = changed.keep_deletions.unwrap_or_default();
         if keep < self.keep_deletions(keyspace) {
             let lowest =

@@ -115,3 +115,17 @@ fn a_quota_keeps_its_stored_form() {
     assert_eq!(stored.values().next().unwrap().quota_bytes, Some(4_096));
     assert_eq!(stored.encode(), json);
 }
+
+#[test]
+fn data_types_are_permanent_and_need_their_feature() {
+    use crate::wire::{Feature, Features};
+
+    let plain = set(&open(RELEASED[0]), r#"{"data_types":false}"#).unwrap();
+    assert_eq!(plain.extended_settings(CARTS), None);
+    let typed = set(&plain, r#"{"data_types":true}"#).unwrap();
+    let typed = Topology::from_document(&typed.to_document().unwrap()).unwrap();
+    assert!(typed.has_data_types(CARTS) && !plain.has_data_types(CARTS));
+    assert!(Features::required_by(&typed).has(Feature::DataTypes));
+    assert!(set(&typed, r#"{"comment":"carts"}"#).unwrap().has_data_types(CARTS));
+    assert!(set(&typed, r#"{"data_types":false}"#).is_err());
+}

@@ -88,6 +88,9 @@ const EIGHTH_METHODS: &[&str] = &[
     "topology.tables",
 ];
 
+/// The methods that [`Release::Ninth`] added.
+const NINTH_METHODS: &[&str] = &["keyspace.sizes", "node.sizes"];
+
 /// The bit of an extension's tag that forbids a receiver to skip it.
 const CRITICAL: u16 = 1 << 15;
 
@@ -251,6 +254,7 @@ fn of_request(request: &PeerRequest, payload: &[u8]) -> Release {
         }
         PeerRequest::Call(call) if SEVENTH_METHODS.contains(&&*call.method) => Release::Seventh,
         PeerRequest::Call(call) if EIGHTH_METHODS.contains(&&*call.method) => Release::Eighth,
+        PeerRequest::Call(call) if NINTH_METHODS.contains(&&*call.method) => Release::Ninth,
         PeerRequest::Call(call) if !SIXTH_METHODS.contains(&&*call.method) => Release::Current,
         PeerRequest::Keyspaces(keyspaces) => of_keyspaces(keyspaces),
         PeerRequest::Tree(request) => variant(request, REPAIR_REQUESTS),
@@ -298,6 +302,7 @@ fn of_section_edit(json: &str) -> Release {
         Ok(SectionEdit::Finalize { version: ClusterVersion::V3 } | SectionEdit::Tables(_)) => {
             Release::Eighth
         }
+        Ok(SectionEdit::Finalize { version: ClusterVersion::V4 }) => Release::Ninth,
         _ => Release::Current,
     }
 }
@@ -327,6 +332,7 @@ fn of_document(document: &[u8]) -> Release {
         (FINALIZATION_SECTION, [3, 0, 0, 0, ..]) | (TABLES_SECTION..=SHARES_SECTION, _) => {
             Release::Eighth
         }
+        (FINALIZATION_SECTION, [4, 0, 0, 0, ..]) => Release::Ninth,
         _ => Release::Current,
     });
     match document.first() {

@@ -75,7 +75,8 @@ fn the_hello_is_a_probe_but_each_cluster_version_needs_its_release() {
     for (version, release) in [
         (ClusterVersion::V2, Release::Seventh),
         (ClusterVersion::V3, Release::Eighth),
-        (ClusterVersion::V4, Release::Current),
+        (ClusterVersion::V4, Release::Ninth),
+        (ClusterVersion::V5, Release::Current),
     ] {
         let edit = SectionEdit::Finalize { version }.to_edit();
         assert_eq!((finalized_by(&edit), release.cluster_version()), (Some(version), version));
@@ -85,7 +86,8 @@ fn the_hello_is_a_probe_but_each_cluster_version_needs_its_release() {
         (12, 0, Release::Sixth),
         (13, 2, Release::Seventh),
         (13, 3, Release::Eighth),
-        (13, 4, Release::Current),
+        (13, 4, Release::Ninth),
+        (13, 5, Release::Current),
         (14, 2, Release::Eighth),
         (17, 2, Release::Current),
     ] {

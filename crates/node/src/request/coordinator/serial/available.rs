@@ -1,29 +1,41 @@
-//! Rounds of a Redis database that is not serial: one get, all waiting operations on the merged siblings, and one put or touch.
+//! Rounds of a keyspace that is not serial: one get, all waiting operations on the merged siblings, and one put or touch.
 //!
-//! Invariant: another node may run a round for the same key at the same time. The two writes become siblings.
+//! Invariants
+//! - Another round may run for the same key at the same time. The two writes become siblings.
+//! - Once its put is minted, a round can fail only with an unknown outcome, so no other replica repeats its additions.
 
 use std::time::Duration;
 
 use atoll_protocol::codec;
-use atoll_protocol::redis::{Key, LineageVersion, Merged, NoScripts, Operation, Reply, Update};
+use atoll_protocol::directory::ServingState;
+use atoll_protocol::record::Record;
+use atoll_protocol::redis::{
+    Key, Kind, LineageVersion, Merged, NoScripts, Operation, Reply, Round, Rules, ScriptEngine,
+    Update,
+};
 use atoll_protocol::serial::{Action, Outcome, Version};
 use atoll_protocol::time::WallTime;
-use atoll_protocol::version::Context;
+use atoll_protocol::topology::IfAbsent;
+use atoll_protocol::version::{Context, Timestamp};
 use atoll_protocol::wire::{Acknowledged, Failure, Feature, QuorumKind, SerialReply};
 use tokio::sync::oneshot;
 
 use super::{Decided, Pending, SerialChange};
-use crate::request::coordinator::{Answer, Coordinator, Get, Put};
+use crate::mutants::{Mutant, seeded_bug};
+use crate::request::coordinator::{Answer, Coordinator, Get, Put, Target};
 use crate::store::replica::Expiry;
+
+/// The replies to each request of a round, and the acknowledgement of its write.
+type Answers = (Vec<Vec<Reply>>, Acknowledged);
+
+/// The operations of one request.
+type Commands = (Rules, Vec<Operation>);
 
 impl Coordinator {
     pub(super) async fn merge_and_write(&self, batch: Vec<Pending>) {
         let requests = Vec::from_iter(batch.iter().map(|pending| &pending.request));
         match self.run_round(&requests).await {
-            Ok(all) => {
-                // The acknowledgement is a placeholder: only the Redis replies reach the client.
-                let acknowledged =
-                    Acknowledged { context: Default::default(), siblings: 0, acked: 0, held: 0 };
+            Ok((all, acknowledged)) => {
                 let reply = SerialReply { outcome: Outcome::Applied(Version(0)), acknowledged };
                 for (pending, replies) in batch.into_iter().zip(all) {
                     (pending.answer)(Ok(Decided { reply: reply.clone(), record: None, replies }));
@@ -35,11 +47,11 @@ impl Coordinator {
         }
     }
 
-    async fn run_round(&self, requests: &[&SerialChange]) -> Result<Vec<Vec<Reply>>, Failure> {
+    pub(super) async fn run_round(&self, requests: &[&SerialChange]) -> Result<Answers, Failure> {
         let Some(&&SerialChange { ref target, level, deadline, arrival, .. }) =
             requests.iter().max_by_key(|request| request.deadline)
         else {
-            return Ok(Vec::new());
+            return Ok((Vec::new(), no_acknowledgement()));
         };
         let get = Get {
             target: self.retarget(target)?,
@@ -50,15 +62,22 @@ impl Coordinator {
             deadline,
             arrival,
         };
+        let has_data_types: bool = get.target.has_data_types();
+        // The settled time is read first, because it describes only records that are read later.
+        let settled: Option<Timestamp> =
+            if has_data_types { self.settled_time(target) } else { None };
         let record = self.wait(&get, |answer| self.get(get.clone(), answer)).await?.record;
+        let all: Vec<Commands> = requests.iter().copied().map(commands_of).collect();
+        // The sender of a request, or an earlier writer, may have learned of the setting before this node.
+        if has_data_types
+            || record.is_mergeable()
+            || all.iter().any(|(rules, _)| rules.kind == Kind::DataTypes)
+        {
+            return self.run_with_data_types(all, record, settled, &get).await;
+        }
         let (now, mut key, mut replies) = (self.inner.env.wall(), None, Vec::new());
         let merged = Merged::new(&record, now);
-        for request in requests {
-            let Action::Redis(rules) = request.change.action else {
-                unreachable!("other changes need a serial keyspace")
-            };
-            let operations: Vec<Operation> =
-                codec::decode_payload(&request.value).unwrap_or_default();
+        for (rules, operations) in all {
             replies.push(key.get_or_insert_with(|| Key::new(&merged.cell, rules, now)).run(
                 &operations,
                 rules,
@@ -66,7 +85,78 @@ impl Coordinator {
             ));
         }
         let update = key.map_or(Ok(Update::None), |key| self.readable_update(&merged, &key))?;
-        self.store(update, record.context(target.stored.binding()), &get).await.map(|()| replies)
+        self.store(update, record.context(target.stored.binding()), &get).await?;
+        Ok((replies, no_acknowledgement()))
+    }
+
+    /// Runs the operations on the `record` that `get` has found, and writes the result.
+    async fn run_with_data_types(
+        &self,
+        all: Vec<Commands>,
+        mut record: Record,
+        settled: Option<Timestamp>,
+        get: &Get,
+    ) -> Result<Answers, Failure> {
+        let target: &Target = &get.target;
+        let settled: Option<Timestamp> = self.join_settled(target, &mut record, settled).await;
+        let rules: Rules = target.rules(IfAbsent::Refuse).with_data_types(true);
+        let mut round =
+            Round::new(&record, rules, self.inner.env.wall(), settled.unwrap_or_default());
+        if round.awaits_settling() {
+            self.inner.replica.frontiers().request_settling(target.keyspace.id, target.partition);
+        }
+        let has_script: bool =
+            all.iter().flat_map(|(_, operations)| operations).any(Operation::has_script);
+        let run = move |engine: &dyn ScriptEngine| {
+            let replies: Vec<Vec<Reply>> = all
+                .into_iter()
+                .map(|(rules, operations)| {
+                    round.run(&operations, rules.with_data_types(true), engine)
+                })
+                .collect();
+            (round, replies)
+        };
+        let (round, replies) = if has_script {
+            Box::pin(self.scripts().with_engine(get.deadline, run)).await
+        } else {
+            run(&NoScripts)
+        };
+        let token: u64 = target.stored.binding();
+        let context: Context = round.context(token);
+        let written: Option<Acknowledged> = self.store(round.finish(), context, get).await?;
+        let read = || Acknowledged {
+            context: record.context(token).encode(),
+            siblings: 1,
+            acked: 0,
+            held: 0,
+        };
+        Ok((replies, written.unwrap_or_else(read)))
+    }
+
+    fn settled_time(&self, target: &Target) -> Option<Timestamp> {
+        self.inner.replica.frontiers().settled_time(target.keyspace.id, target.partition)
+    }
+
+    /// Adds the local record to `record`, because other replicas may have answered the get, and a settled time describes only
+    /// this one. Returns `settled` if it is still valid.
+    pub(super) async fn join_settled(
+        &self,
+        target: &Target,
+        record: &mut Record,
+        settled: Option<Timestamp>,
+    ) -> Option<Timestamp> {
+        if seeded_bug(Mutant::SettledReadAfterGet) {
+            return self.settled_time(target);
+        }
+        let settled: Timestamp = settled?;
+        let own: Record = self.own_record(target).await.ok()??;
+        let is_valid: bool = own.conflict() == record.conflict()
+            && self.inner.replica.standing() == ServingState::Serving
+            && self.settled_time(target) >= Some(settled);
+        if is_valid && !record.absorbs(&own) {
+            record.join(&own);
+        }
+        is_valid.then_some(settled)
     }
 
     /// The update for `key` in the newest format that all nodes read. The older format has weaker rules for expiry, so a node that
@@ -85,10 +175,16 @@ impl Coordinator {
         Err(self.not_serving("it does not know the releases of all other nodes yet"))
     }
 
-    async fn store(&self, update: Update, context: Context, get: &Get) -> Result<(), Failure> {
+    /// Returns the acknowledgement if `update` is a put.
+    async fn store(
+        &self,
+        update: Update,
+        context: Context,
+        get: &Get,
+    ) -> Result<Option<Acknowledged>, Failure> {
         let Get { level, local, deadline, arrival, .. } = *get;
         match update {
-            Update::None => Ok(()),
+            Update::None => Ok(None),
             Update::Touch(until) => {
                 let left = until.as_micros().saturating_sub(self.inner.env.wall().as_micros());
                 let ttl = Some(if until == WallTime::MAX {
@@ -104,7 +200,7 @@ impl Coordinator {
                             .next()
                             .is_some() =>
                     {
-                        Ok(())
+                        Ok(None)
                     }
                     // The touch found no value: it expired or was deleted after the read, so the computed replies are invalid.
                     Ok(_) => Err(self.not_serving("the key has changed meanwhile")),
@@ -127,12 +223,12 @@ impl Coordinator {
                     deadline,
                     arrival,
                 };
-                self.wait(get, |answer| self.put(put, answer)).await.map(drop)
+                self.wait(get, |answer| self.put(put, answer)).await.map(Some)
             }
         }
     }
 
-    async fn wait<T: Send + 'static>(
+    pub(super) async fn wait<T: Send + 'static>(
         &self,
         get: &Get,
         begin: impl FnOnce(Answer<T>),
@@ -141,4 +237,16 @@ impl Coordinator {
         begin(Box::new(move |answer| drop(sender.send(answer))));
         result.await.unwrap_or_else(|_| Err(Failure::nothing_acked(get.level)))
     }
+}
+
+fn commands_of(request: &SerialChange) -> Commands {
+    let Action::Redis(rules) = request.change.action else {
+        unreachable!("other changes need a serial keyspace")
+    };
+    (rules, codec::decode_payload(&request.value).unwrap_or_default())
+}
+
+/// A placeholder for keys without data types, whose clients get only the Redis replies.
+fn no_acknowledgement() -> Acknowledged {
+    Acknowledged { context: Default::default(), siblings: 0, acked: 0, held: 0 }
 }

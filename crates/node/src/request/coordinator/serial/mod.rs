@@ -6,17 +6,20 @@
 //! read.rs: a get whose result is not settled
 //! ```
 //!
-//! Writes of available Redis databases use the same routes and queues, and end in `available.rs`.
+//! Writes of available Redis databases and edits of data types use the same routes and queues, and end in `available.rs`.
 //!
 //! Invariants
 //! - Safety does not depend on which replica proposes. Routing only avoids prepares and contention.
 //! - A change goes to a second proposer only after the first has answered that it had no effect.
 
+mod edit;
 mod read;
 mod route;
 mod propose;
 mod available;
 mod queue;
+#[cfg(test)]
+mod tests;
 
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
@@ -30,6 +33,7 @@ use super::slots::OperationSlot;
 use super::{Answer, Target};
 use crate::telemetry::Arrival;
 
+pub(crate) use edit::EditCall;
 pub(super) use queue::SerialKeys;
 
 /// A change of a serial key.

@@ -56,9 +56,14 @@ impl AdminService {
         // The first decision of a new cluster also finalizes it, at the version that all its nodes support.
         let is_new: bool =
             !view.topology.has_known_voters() && self.parts.epochs.is_founding(&view.topology);
-        if settings.quota_bytes > Some(0) && !is_new {
+        let versions: [Option<(ClusterVersion, &str)>; 2] = [
+            (settings.data_types == Some(true))
+                .then_some((ClusterVersion::V5, "a keyspace with data types")),
+            (settings.quota_bytes > Some(0)).then_some((ClusterVersion::V4, "a storage quota")),
+        ];
+        for (version, setting) in versions.into_iter().flatten().filter(|_| !is_new) {
             view.topology
-                .require_version(ClusterVersion::V4, "a storage quota")
+                .require_version(version, setting)
                 .map_err(|refusal| Invalid::Keyspace { detail: refusal.to_string() })?;
         }
         Feature::required_by(settings).try_for_each(|feature| self.parts.check_versions(feature))
@@ -84,6 +89,14 @@ impl AdminService {
             if meant.any(|other| other != Ok(id)) {
                 let detail =
                     "these edits are about different keyspaces; make them one by one".to_owned();
+                return Err(Failure::from(Invalid::Keyspace { detail }).into());
+            }
+            let data_types: Option<bool> = settings.and_then(|settings| settings.data_types);
+            if data_types.is_some_and(|wanted| wanted != view.topology.has_data_types(id)) {
+                let detail = format!(
+                    "the setting `data_types` of keyspace `{name}` cannot be changed; create a new keyspace, and copy the data \
+                     with `atoll export` and `atoll load`"
+                );
                 return Err(Failure::from(Invalid::Keyspace { detail }).into());
             }
             *changed.lock() = view.keyspaces.by_id(id).cloned();

@@ -25,6 +25,12 @@ impl AdminService {
         request: CreateKeyspace,
         deadline: MonoTime,
     ) -> Result<u16, Failure> {
+        let has_data_types: bool = request.settings.data_types == Some(true);
+        if has_data_types && (request.serial || request.conflict != Conflict::Siblings) {
+            let detail = "data types need the conflict mode siblings; omit --conflict, or omit --data-types: a serial keyspace \
+                          has counters, maps and sets without it";
+            return Err(Invalid::Keyspace { detail: detail.to_owned() }.into());
+        }
         self.check_settings(&request.settings)?;
         let (keyspace, known_by) = self.add_definition(&request, deadline).await?;
         let Some(edit) = Edit::for_extended_settings(keyspace, &request.settings) else {
@@ -34,7 +40,12 @@ impl AdminService {
         let (_, topology) = self.parts.changes.decide(plan, deadline).await.map_err(|error| {
             let name = &request.name;
             let settings = Vec::from_iter(request.settings.extended().members().into_keys()).join(", ");
-            let detail = format!("keyspace `{name}` was created, but may lack these settings: {settings}. Set them with `atoll keyspace alter {name}`. Cause: {error}");
+            let fix: String = if has_data_types {
+                format!("If `atoll keyspace show {name}` does not list them, drop the keyspace and create it again")
+            } else {
+                format!("Set them with `atoll keyspace alter {name}`")
+            };
+            let detail = format!("keyspace `{name}` was created, but may lack these settings: {settings}. {fix}. Cause: {error}");
             // This is the only failure that both means an unknown outcome and carries a message.
             Failure::Internal { detail }
         })?;

@@ -13,7 +13,7 @@ use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::keyspace::ExpectedKeyspace;
 use atoll_protocol::quorum::Level;
-use atoll_protocol::serial::{Precondition, write_level};
+use atoll_protocol::serial::{Action, Precondition, write_level};
 use atoll_protocol::sharing::Step;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Grouping;
@@ -28,6 +28,7 @@ use bytes::Bytes;
 
 use super::admission::{Requirements, kind_of};
 use super::load::KeyRequest;
+use crate::cluster::state::View;
 use crate::request::service::admin::{AdminRequest, Form, call_params, decode_call};
 use crate::request::service::reply::ReplyTo;
 use crate::request::service::reports::Report;
@@ -68,7 +69,11 @@ pub(super) enum Operation {
 }
 
 /// Decodes `frame`, and notes in `reply_to` whether the client accepts extensions.
-pub(super) fn decode(frame: &Frame, reply_to: &mut ReplyTo) -> Result<ClientRequest, Failure> {
+pub(super) fn decode(
+    frame: &Frame,
+    view: &View,
+    reply_to: &mut ReplyTo,
+) -> Result<ClientRequest, Failure> {
     let malformed = |error: CodecError| Failure::unsupported(error.to_string());
     let mut request = wire::from_extended_frame::<Request>(frame).map_err(malformed)?;
     reply_to.accepts_extensions = request.extensions.accepts_extensions;
@@ -81,7 +86,7 @@ pub(super) fn decode(frame: &Frame, reply_to: &mut ReplyTo) -> Result<ClientRequ
     let request = request.refuse_critical().map_err(malformed)?;
     let mut requirements = Requirements::from(request.message.access());
     let operation = convert(request.message, expected)?;
-    requirements.kind = operation.kind();
+    requirements.kind = operation.kind(view);
     requirements.count = operation.count();
     requirements.step = operation.step();
     if let Operation::Admin(admin) = &operation
@@ -131,6 +136,7 @@ impl Operation {
     /// Describes the operation for its admission gate, if it has one.
     pub(super) fn key_request(
         &self,
+        view: &View,
         bytes: usize,
         deadline: MonoTime,
         priority: Priority,
@@ -140,7 +146,7 @@ impl Operation {
             Self::Put(put) => Some(put.level),
             Self::Contexts(batch) => Some(batch.level),
             Self::Puts(batch) => Some(batch.level),
-            Self::Serial(serial) => Some(write_level(serial.level)),
+            Self::Serial(serial) => Some(level_of_change(view, serial)),
             Self::Redis(redis) => redis.level,
             Self::Scan(..)
             | Self::Records(..)
@@ -175,11 +181,11 @@ impl Operation {
         }
     }
 
-    fn kind(&self) -> Option<RequestKind> {
+    fn kind(&self, view: &View) -> Option<RequestKind> {
         match self {
             Self::Get { get, .. } => Some(RequestKind::Get(get.level)),
             Self::Put(put) => Some(RequestKind::Put(put.level)),
-            Self::Serial(serial) => Some(RequestKind::Put(write_level(serial.level))),
+            Self::Serial(serial) => Some(RequestKind::Put(level_of_change(view, serial))),
             Self::Redis(redis) => Some(kind_of(redis.right, redis.level.unwrap_or(Level::Quorum))),
             Self::Contexts(_)
             | Self::Puts(_)
@@ -190,6 +196,15 @@ impl Operation {
             | Self::Admin(_) => None,
         }
     }
+}
+
+/// The level at which `request` runs. An addition needs no majority in a keyspace with data types.
+pub(super) fn level_of_change(view: &View, request: &SerialRequest) -> Level {
+    let is_edit: bool = matches!(request.change.action, Action::Add(_))
+        && view
+            .keyspace(&request.keyspace)
+            .is_some_and(|keyspace| view.topology.has_data_types(keyspace.id));
+    if is_edit { request.level } else { write_level(request.level) }
 }
 
 fn convert(request: Request, expected: Option<Epoch>) -> Result<Operation, Failure> {

@@ -93,6 +93,7 @@ pub(super) fn bytes_of(operations: &[Operation]) -> usize {
             _ => 0,
         },
         RedisStep::Restore(value, _) => value.len(),
+        RedisStep::Edit(edit) => edit.size(),
         RedisStep::Watch | RedisStep::Dump => 0,
     };
     operations.iter().flat_map(Operation::steps).map(bytes).sum()

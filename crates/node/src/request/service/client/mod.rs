@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::frame::Frame;
-use atoll_protocol::serial::{Action, write_level};
+use atoll_protocol::serial::Action;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{
@@ -41,7 +41,7 @@ use crate::telemetry::counters::Counter;
 use crate::telemetry::request_latency::RequestKind;
 
 use admission::NotAdmitted;
-use decode::{ClientRequest, Operation, decode};
+use decode::{ClientRequest, Operation, decode, level_of_change};
 use load::KeyRequest;
 
 use stopping::Stopping;
@@ -78,20 +78,20 @@ impl ClientService {
         if let Err(limit) = admitted {
             return reply_to.fail(overloaded(limit));
         }
+        let view = self.parts.deps.cluster.view();
         let ClientRequest { operation, mut requirements, trace, expected, priority, is_step, shed } =
-            match decode(&frame, &mut reply_to) {
+            match decode(&frame, &view, &mut reply_to) {
                 Ok(request) => request,
                 Err(failure) => return reply_to.fail(failure),
             };
         let params =
             RequestParams { expected, ..RequestParams::new(&self.parts.deps, &frame, trace) };
         requirements.keys = operation
-            .key_request(frame.payload.len(), params.deadline, priority)
+            .key_request(&view, frame.payload.len(), params.deadline, priority)
             .map(|keys| KeyRequest { is_step, ..keys });
         if let Some(shed) = shed {
             self.parts.deps.replica.counters().add(Counter::ShedByClients, shed.get().into());
         }
-        let view = self.parts.deps.cluster.view();
         let refusal = match self.admit(
             &view,
             reply_to.client(),
@@ -222,7 +222,8 @@ impl ClientService {
             return reply_to.fail(failure);
         }
         self.parts.deps.replica.pacer().note_request(params.arrival.at);
-        let (asked, parts) = (RequestKind::Put(write_level(request.level)), self.parts.clone());
+        let level = level_of_change(&self.parts.deps.cluster.view(), &request);
+        let (asked, parts) = (RequestKind::Put(level), self.parts.clone());
         self.puts.change(
             request,
             value,

@@ -1,4 +1,4 @@
-//! Requests of Redis databases, from a frame or directly from a gateway.
+//! Requests of Redis databases, from a frame or directly from a gateway. Native edits use the same request, without a database.
 //!
 //! Invariant: both ways pass `ClientService::admit`, and take the modes of a database from the topology.
 
@@ -10,7 +10,7 @@ use atoll_protocol::codec;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::keyspace::{ExpectedKeyspace, Keyspace};
 use atoll_protocol::quorum::Level;
-use atoll_protocol::redis::{Kind, Operation, Reply, Rules, ScanOptions, Step, encode_replies};
+use atoll_protocol::redis::{KeyEdit, Kind, Operation, Reply, ScanOptions, Step, encode_replies};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Database, Pipelines, Right};
 use atoll_protocol::wire::{
@@ -96,6 +96,11 @@ impl RedisService {
         let view = self.0.parts.deps.cluster.view();
         let settings = view.topology.extended_settings(open.keyspace.id);
         settings.and_then(|settings| settings.pipelines).unwrap_or_default()
+    }
+
+    /// Whether `keyspace` was created with data types.
+    pub fn has_data_types(&self, keyspace: &Keyspace) -> bool {
+        self.0.parts.deps.cluster.view().topology.has_data_types(keyspace.id)
     }
 
     /// Runs `operations`, and returns a reply for each.
@@ -187,7 +192,7 @@ impl RedisService {
         let level = level.unwrap_or_else(|| {
             service.default_level(&target.view, &target.keyspace, database, Right::Read)
         });
-        let rules = Rules::new(&target.keyspace, database.modes.if_absent, key);
+        let rules = target.rules(database.modes.if_absent);
         let get = Get {
             target,
             level,
@@ -336,6 +341,12 @@ impl ClientService {
         answer: impl FnOnce(Result<Vec<Reply>, Failure>) + Send + 'static,
     ) {
         let right = request.right;
+        if let [operation] = operations.as_slice()
+            && let Some(edit) = operation.as_edit()
+            && right >= operation.right()
+        {
+            return self.edit(request, edit.clone(), params, Box::new(answer));
+        }
         let call = match self.check_redis(request, operations, params) {
             Ok(call) => call,
             Err(invalid) => return answer(Err(invalid.into())),
@@ -353,6 +364,44 @@ impl ClientService {
                 Err(failure) => self.redis_at_quota(call, &failure, Box::new(answer)),
             },
         }
+    }
+
+    /// Runs a native edit. Its errors are failures of the request, and not Redis replies.
+    fn edit(
+        &self,
+        request: RedisRequest,
+        edit: KeyEdit,
+        params: RequestParams,
+        answer: Answer<Vec<Reply>>,
+    ) {
+        let RedisRequest { keyspace, key, level, .. } = request;
+        let located: Result<Target, Invalid> = check_key(&key)
+            .and_then(|()| Target::locate(&self.parts.deps.cluster, &keyspace, key))
+            .and_then(|target| params.check_keyspace(&target.keyspace).map(|()| target));
+        let target: Target = match located {
+            Ok(target) => target,
+            Err(invalid) => return answer(Err(invalid.into())),
+        };
+        self.parts.deps.replica.pacer().note_request(params.arrival.at);
+        let level: Level = level.unwrap_or_else(|| target.kind().level());
+        let parts = self.parts.clone();
+        self.puts.edit(
+            target,
+            edit,
+            level,
+            params,
+            Box::new(move |result| {
+                parts.record_latency(
+                    RequestKind::Put(level),
+                    params.arrival.at,
+                    result.as_ref().err(),
+                );
+                answer(result.map(|(mut edited, acknowledged)| {
+                    edited.acknowledged = Some(acknowledged);
+                    vec![edited.to_reply()]
+                }));
+            }),
+        );
     }
 
     /// Refuses the operations that may add data, and runs the others.
@@ -389,6 +438,10 @@ impl ClientService {
             );
             return Err(Invalid::Message { detail });
         }
+        if operations.iter().flat_map(Operation::steps).any(|step| matches!(step, Step::Edit(_))) {
+            let detail = "an edit must be the only operation of its request; send it separately";
+            return Err(Invalid::Message { detail: detail.to_owned() });
+        }
         if right == Right::Read
             || !key.is_empty()
             || operations.iter().flat_map(Operation::steps).any(Step::needs_key)
@@ -399,7 +452,7 @@ impl ClientService {
         params.check_keyspace(&target.keyspace)?;
         let database = database_of(&target.view, &target.keyspace, number)?;
         Ok(RedisCall {
-            rules: Rules::new(&target.keyspace, database.modes.if_absent, &target.key),
+            rules: target.rules(database.modes.if_absent),
             level: level.unwrap_or_else(|| {
                 self.default_level(&target.view, &target.keyspace, database, right)
             }),

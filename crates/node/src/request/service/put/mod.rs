@@ -2,6 +2,7 @@
 
 mod forward;
 mod serial;
+mod edit;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -43,7 +43,7 @@ impl PutRouter {
                 let detail = || "Redis operations need a Redis request".to_owned();
                 return forwarded.map(|_| target).ok_or_else(|| Invalid::Message { detail: detail() });
             }
-            if !target.keyspace.id.is_serial() {
+            if !target.keyspace.id.is_serial() && !target.has_data_types() {
                 let detail = format!(
                     "conditions, counters and leases need a serial keyspace, and `{name}` has the conflict mode {}; create one with \
                      `atoll keyspace create NAME --conflict serial`",
@@ -60,6 +60,9 @@ impl PutRouter {
             Ok(target)
         });
         match target {
+            Ok(target) if !matches!(change.action, Action::Redis(_)) && target.has_data_types() => {
+                self.add(target, change, level, params, answer);
+            }
             Ok(target) => {
                 if forwarded.is_none()
                     && quota::refuses(&change, value.len())

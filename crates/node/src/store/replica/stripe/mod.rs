@@ -43,7 +43,9 @@ use tokio::sync::mpsc;
 use super::backlog::RoundTime;
 use super::commit::Committer;
 use super::mint::{self, CounterHistory, MintTime};
-use super::{DELTA_BASE_BYTES_MIN, Inner, MintError, MintRequest, Minted, ReplicaError, StoredKey};
+use super::{
+    DELTA_BASE_BYTES_MIN, Inner, MintError, MintRequest, Minted, Minter, ReplicaError, StoredKey,
+};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::tasks::Tasks;
 use crate::telemetry::counters::Counter;
@@ -170,7 +172,7 @@ impl Stripe {
     fn begin(&mut self, draft: &mut Draft, job: Job) -> Option<Job> {
         match job {
             Job::Mint { key, request, minter, since } => {
-                match self.mint(draft, key.clone(), &request) {
+                match self.mint(draft, key.clone(), &request, &*minter) {
                     Err(NotMinted::Cold) => return Some(Job::Mint { key, request, minter, since }),
                     Err(NotMinted::Refused(error)) => minter.minted(Err(error)),
                     Ok(minted) => {
@@ -241,6 +243,7 @@ impl Stripe {
         draft: &mut Draft,
         key: StoredKey,
         request: &MintRequest,
+        minter: &dyn Minter,
     ) -> Result<Minted, NotMinted> {
         self.may_mint(&key, space::purpose_of_put(&request.body), request.deadline)?;
         let unread = seeded_bug(Mutant::OnlyNewCellShipped) && !draft.writes.contains_key(&key);
@@ -263,7 +266,11 @@ impl Stripe {
             let frontier = self.inner.frontiers.of(&key, self.inner.partitions);
             let later_than = frontier.map(|frontier| frontier.timestamp()).unwrap_or_default();
             let time = MintTime { now: self.inner.env.wall(), later_than };
-            mint::mint(&mut record, request, incarnation, counter, time)?
+            if minter.has_data_types() || record.is_mergeable() {
+                mint::mint_mergeable(&mut record, request, incarnation, counter, time)?
+            } else {
+                mint::mint(&mut record, request, incarnation, counter, time)?
+            }
         };
         self.inner.frontiers.note_minted(partition, record.timestamp_max());
         if history == CounterHistory::RolledBack {

@@ -1,0 +1,112 @@
+//! Native edits of counters, maps and sets. An edit is a Redis operation that needs no database, and takes the same route.
+//!
+//! In a keyspace with data types, the expiry is merged like a field, so touches and the deletion of expired keys are edits too.
+
+use std::time::Duration;
+
+use atoll_protocol::codec;
+use atoll_protocol::quorum::Level;
+use atoll_protocol::redis::{EditAction, Edited, KeyEdit, Operation};
+use atoll_protocol::serial::{Action, Change};
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::topology::IfAbsent;
+use atoll_protocol::version::Context;
+use atoll_protocol::wire::{Acknowledged, Failure, Invalid};
+
+use super::propose::not_applied;
+use super::{Decided, SerialChange};
+use crate::healing::purge::KeySweeper;
+use crate::request::coordinator::session::with_session;
+use crate::request::coordinator::{Answer, Coordinator, Get, GetAnswer, Target};
+use crate::runtime::env::BoxFuture;
+use crate::store::replica::StoredKey;
+use crate::telemetry::Arrival;
+
+/// An edit of one key.
+pub(crate) struct EditCall {
+    pub(crate) target: Target,
+    pub(crate) edit: KeyEdit,
+    pub(crate) level: Level,
+    /// At most `purge_after` from now, because purging and settling assume that earlier rounds have ended by then.
+    pub(crate) deadline: MonoTime,
+    pub(crate) arrival: Arrival,
+}
+
+impl EditCall {
+    fn into_change(self) -> Result<SerialChange, Failure> {
+        let Self { target, edit, level, deadline, arrival } = self;
+        let operations: Vec<Operation> = vec![edit.into()];
+        let value = codec::encode_payload(&operations)
+            .map_err(|error| Invalid::Message { detail: error.to_string() })?;
+        let change = Change::always(Action::Redis(target.rules(IfAbsent::Refuse)));
+        Ok(SerialChange { target, level, change, value, hops: 0, deadline, arrival })
+    }
+}
+
+impl Coordinator {
+    /// Runs an edit at the first live replica of its key.
+    pub(crate) fn edit(&self, call: EditCall, answer: Answer<(Edited, Acknowledged)>) {
+        match call.into_change() {
+            Ok(change) => {
+                self.change(change, Box::new(|decided| answer(decided.and_then(result_of))))
+            }
+            Err(failure) => answer(Err(failure)),
+        }
+    }
+
+    /// Raises the TTL of a key with data types to at least `ttl`, and then reads the key.
+    pub(in crate::request::coordinator) fn touch_by_edit(
+        &self,
+        get: Get,
+        ttl: Duration,
+        answer: Answer<GetAnswer>,
+    ) {
+        let this: Self = self.clone();
+        self.inner.tasks.spawn("touch", async move {
+            // A touch can be repeated, so an unknown outcome is reported like the timeout of a get.
+            answer(this.touch_and_get(Get { ttl: None, ..get }, ttl).await.map_err(not_applied));
+        });
+    }
+
+    async fn touch_and_get(&self, get: Get, ttl: Duration) -> Result<GetAnswer, Failure> {
+        if get.at_least.is_some() {
+            // A round knows no session. The read repair of this get brings the session's writes to the nearby replicas.
+            self.await_get(get.clone()).await?;
+        }
+        let Get { level, deadline, arrival, .. } = get;
+        let edit = KeyEdit::new(EditAction::Touch(ttl));
+        let call = EditCall { target: get.target.clone(), edit, level, deadline, arrival };
+        let (_, acknowledged) = self.wait(&get, |answer| self.edit(call, answer)).await?;
+        let touched: Context = Context::decode(&acknowledged.context, get.target.stored.binding())
+            .map_err(|error| Failure::Internal { detail: error.to_string() })?;
+        let at_least: Option<Context> = Some(with_session(&touched, get.at_least.as_ref()));
+        self.await_get(Get { at_least, ..get }).await
+    }
+}
+
+impl KeySweeper for Coordinator {
+    /// The round runs on this node, whose replica has just fetched the writes of all owners.
+    fn sweep(&self, key: StoredKey, deadline: MonoTime) -> BoxFuture<'_, Result<(), Failure>> {
+        Box::pin(async move {
+            let view = self.inner.cluster.view();
+            let id = StoredKey::keyspace_in(key.as_bytes());
+            // A dropped keyspace takes no writes.
+            let Some(keyspace) = id.and_then(|id| view.in_use.by_id(id).cloned()) else {
+                return Ok(());
+            };
+            let target = Target::at((view, keyspace), key.user_key(), key);
+            self.check_clock(&target)?;
+            let edit = KeyEdit::new(EditAction::Sweep);
+            let arrival = Arrival { at: self.inner.env.mono(), trace: None };
+            let change: SerialChange =
+                EditCall { target, edit, level: Level::One, deadline, arrival }.into_change()?;
+            self.run_round(&[&change]).await.map(drop)
+        })
+    }
+}
+
+fn result_of(decided: Decided) -> Result<(Edited, Acknowledged), Failure> {
+    let missing = || Failure::Internal { detail: "the proposer returned no reply".to_owned() };
+    let edited: Edited = Edited::from_reply(decided.replies.first().ok_or_else(missing)?)?;
+    Ok((edited, decided.reply.acknowledged))
+}

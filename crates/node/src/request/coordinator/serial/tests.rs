@@ -1,0 +1,129 @@
+//! Edits, puts and touches of a key with data types, on one replica.
+
+use std::time::Duration;
+
+use atoll_protocol::keyspace::DEFAULT_KEYSPACE_ID;
+use atoll_protocol::quorum::Level;
+use atoll_protocol::record::{Cell, CellBody, Record};
+use atoll_protocol::redis::{EditAction, KeyEdit, RequestId, portable};
+use atoll_protocol::time::WallTime;
+use atoll_protocol::topology::{Edit, KeyspaceSettings};
+use atoll_protocol::version::{Context, Timestamp};
+use atoll_protocol::wire::{ErrorCode, Failure};
+use bytes::Bytes;
+use tempfile::TempDir;
+
+use super::EditCall;
+use crate::deps::Deps;
+use crate::deps::tests::first_of_three;
+use crate::healing::purge::KeySweeper;
+use crate::request::coordinator::tests::{coordinator, requests};
+use crate::request::coordinator::{Coordinator, Get, Put};
+
+const HOUR: Duration = Duration::from_hours(1);
+
+struct Bench {
+    deps: Deps,
+    node: Coordinator,
+    get: Get,
+    _folder: TempDir,
+}
+
+impl Bench {
+    fn new() -> Self {
+        let folder = TempDir::new().unwrap();
+        let deps = first_of_three(&folder);
+        let mut settings = KeyspaceSettings::default();
+        settings.data_types = Some(true);
+        let edit = Edit::for_extended_settings(DEFAULT_KEYSPACE_ID, &settings).unwrap();
+        deps.cluster.change_topology(deps.cluster.view().topology.after(&[edit]).unwrap()).unwrap();
+        let get = Get { level: Level::One, ..requests(&deps, None).0 };
+        Self { node: coordinator(&folder, &deps), deps, get, _folder: folder }
+    }
+
+    /// Returns the sum. A new key gets a TTL of an hour.
+    async fn add(&self, amount: i64, request: Option<RequestId>) -> Bytes {
+        let mut edit = KeyEdit::new(EditAction::Add(amount));
+        (edit.ttl, edit.request) = (Some(HOUR), request);
+        let Get { target, level, deadline, arrival, .. } = self.get.clone();
+        let call = EditCall { target, edit, level, deadline, arrival };
+        let (edited, _) =
+            self.node.wait(&self.get, |answer| self.node.edit(call, answer)).await.unwrap();
+        edited.sums[0].clone()
+    }
+
+    /// Returns the context of the acknowledgement.
+    async fn put(&self, body: CellBody, context: Option<Context>) -> Result<Context, Failure> {
+        let token: u64 = self.get.target.stored.binding();
+        let context: Context = context.unwrap_or_else(|| Context::new(token));
+        let put = Put { level: Level::One, body, context, ..requests(&self.deps, None).1 };
+        let acknowledged = self.node.wait(&self.get, |answer| self.node.put(put, answer)).await?;
+        Ok(Context::decode(&acknowledged.context, token).unwrap())
+    }
+
+    async fn read(&self, ttl: Option<Duration>) -> Record {
+        self.node.await_get(Get { ttl, ..self.get.clone() }).await.unwrap().record
+    }
+}
+
+fn shown(record: &Record) -> Cell {
+    portable(record, WallTime::default())[0].1.clone()
+}
+
+#[tokio::test]
+async fn a_put_cancels_additions_unless_its_context_has_missed_them() {
+    let bench = Bench::new();
+    let hundred = || CellBody::Value(Bytes::from_static(b"100"));
+    let first: Context = bench.put(hundred(), None).await.unwrap();
+    assert!(bench.read(None).await.is_mergeable());
+    assert_eq!(bench.add(3, None).await, "103");
+    let refused: Failure = bench.put(hundred(), Some(first)).await.unwrap_err();
+    assert_eq!(refused.code(), Some(ErrorCode::StaleContext));
+
+    let blind: Context = bench.put(hundred(), None).await.unwrap();
+    let record: Record = bench.read(None).await;
+    assert_eq!((record.sibling_count(), shown(&record).body), (1, hundred()));
+    bench.put(CellBody::Tombstone, Some(blind)).await.unwrap();
+    assert_eq!(bench.add(2, None).await, "2");
+}
+
+#[tokio::test]
+async fn a_request_id_counts_once_and_its_tally_asks_for_a_settled_time() {
+    let bench = Bench::new();
+    let id = RequestId::from_parts(bench.deps.env.wall(), 7);
+    for _ in 0..2 {
+        assert_eq!(bench.add(5, Some(id)).await, "5");
+    }
+    let requested = bench.deps.replica.frontiers().take_settling_requests();
+    assert_eq!(requested, [(DEFAULT_KEYSPACE_ID, bench.get.target.partition)]);
+}
+
+#[tokio::test]
+async fn a_touch_only_extends_and_a_sweep_spares_a_live_key() {
+    let bench = Bench::new();
+    assert!(bench.read(Some(HOUR)).await.is_empty(), "a touch creates no key");
+    bench.add(1, None).await;
+    let before: Record = bench.read(None).await;
+    assert!(shown(&before).expires_at.is_some());
+    bench.node.sweep(bench.get.target.stored.clone(), bench.get.deadline).await.unwrap();
+    assert_eq!(bench.read(Some(Duration::from_secs(1))).await, before);
+    assert_eq!(shown(&bench.read(Some(Duration::MAX)).await).expires_at, None);
+    assert_eq!(bench.add(1, None).await, "2");
+}
+
+#[tokio::test]
+async fn a_settled_time_never_applies_to_an_outdated_record() {
+    let bench = Bench::new();
+    let (target, frontiers) = (&bench.get.target, bench.deps.replica.frontiers());
+    bench.add(1, None).await;
+    let mut read: Record = bench.read(None).await;
+    bench.add(2, None).await;
+    let time = Timestamp(5);
+    frontiers.begin_cut(1, &[target.partition]);
+    assert!(frontiers.settle(1, DEFAULT_KEYSPACE_ID, target.partition, time));
+    assert_eq!(bench.node.join_settled(target, &mut read, None).await, None, "the get was earlier");
+    assert_eq!(bench.node.join_settled(target, &mut read, Some(time)).await, Some(time));
+    assert_eq!(read, bench.read(None).await, "the local record is joined");
+    frontiers.forget(&[]);
+    assert_eq!(bench.node.join_settled(target, &mut read, Some(time)).await, None);
+}
