@@ -70,6 +70,7 @@ mod sessions;
 mod sick_nodes;
 mod single;
 mod typed;
+mod data_types;
 
 mod hints;
 mod long_siblings;

@@ -49,6 +49,16 @@ pub enum Disks {
     Intact,
     /// A minority of all replicas has lost data. Those replicas may still form a majority within one datacenter.
     MinorityForgot,
+    /// At least half of the replicas may have lost data, so any write may be gone.
+    MajorityForgot,
+}
+
+/// What is wrong with a field in an answer.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Verdict {
+    Lost,
+    Unwritten,
+    Returned,
 }
 
 /// One operation.
@@ -67,10 +77,11 @@ pub struct Operation {
 }
 
 impl Operation {
-    fn is_visible_to(&self, later: &Self, disks: Disks) -> bool {
+    pub(super) fn is_visible_to(&self, later: &Self, disks: Disks) -> bool {
         let overlaps = match disks {
             Disks::Intact => later.reach == self.reach || later.reach == Reach::All,
             Disks::MinorityForgot => (self.reach, later.reach) == (Reach::Quorum, Reach::All),
+            Disks::MajorityForgot => false,
         };
         overlaps && self.found.is_some() && self.end < later.begin
     }
@@ -86,6 +97,10 @@ impl Operation {
 
 /// `None` if `history` keeps the invariant; otherwise the first wrong answer and the operations before it.
 pub fn judge(history: &[Operation], disks: Disks) -> Option<String> {
+    first_violation(history, disks).map(|(_, detail)| detail)
+}
+
+pub(super) fn first_violation(history: &[Operation], disks: Disks) -> Option<(Verdict, String)> {
     history.iter().find_map(|reader| {
         let found = reader.found.as_ref()?;
         let begun = || history.iter().filter(|it| it.begin <= reader.end);
@@ -105,19 +120,24 @@ pub fn judge(history: &[Operation], disks: Disks) -> Option<String> {
         };
         let lost = visible().filter_map(|it| match it.effect {
             Effect::Add(field) if !found.contains(&field) && !may_be_gone(field) => {
-                Some((field, "is lost"))
+                Some((field, Verdict::Lost))
             }
             _ => None,
         });
         let surplus = found.iter().filter_map(|&field| {
             if !begun().any(|it| [Effect::Add(field), Effect::Set(field)].contains(&it.effect)) {
-                return Some((field, "was refused or never written"));
+                return Some((field, Verdict::Unwritten));
             }
-            visible().any(|it| it.may_remove(field)).then_some((field, "has returned"))
+            visible().any(|it| it.may_remove(field)).then_some((field, Verdict::Returned))
         });
         let (field, verdict) = lost.chain(surplus).next()?;
         let lines: String = begun().map(|it| format!("\n  {it:?}")).collect();
-        Some(format!("field {field} {verdict} in the answer at {}:{lines}", reader.end))
+        let words: &str = match verdict {
+            Verdict::Lost => "is lost",
+            Verdict::Unwritten => "was refused or never written",
+            Verdict::Returned => "has returned",
+        };
+        Some((verdict, format!("field {field} {words} in the answer at {}:{lines}", reader.end)))
     })
 }
 

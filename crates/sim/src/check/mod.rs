@@ -12,6 +12,7 @@
 //! | `available` | I32 a request succeeds if enough replicas for its level serve |
 //! | `applications` | I39 one sick node fails no request; I40 one wrong clock expires nothing; I51 a new value lives for its TTL |
 //! | `pubsub` | I41 to I43, I56 published messages arrive once and in order, and cross once |
+//! | `sums` | I65 to I69 counters count each addition once, until it is reset or expires |
 //! | `converged` | I3/P7 owners end with identical bytes |
 //!
 //! 1. [`check`] examines each key separately (`view`), using independent quorum arithmetic (`levels`), and includes the
@@ -39,6 +40,7 @@ mod phantom_values;
 mod reply_claims;
 pub mod keyspaces;
 pub mod backups;
+pub(crate) mod sums;
 pub mod fields;
 pub mod serial;
 pub(crate) mod pubsub;

@@ -20,9 +20,10 @@ use serde::{Deserialize, Serialize};
 
 pub use check::{PlanError, Problem};
 pub use draw::{
-    ALTERATIONS, BACKUPS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, FEEDS, HINTS_ALONE, LOSSY_READS,
-    LOST_DC, LOST_MACHINES, LOST_NODE, MANY_PARTITIONS, MIXED, MOVES, OVERLOAD, PUBSUB, PURGES,
-    REDIS, REGROUPING, RETIRED_NODES, SCANS, SERIAL, SICK, THREE_REGIONS, TOUCHES, WAN,
+    ALTERATIONS, BACKUPS, COLD_KEYS, DATA_TYPES, ELASTIC, EMPTIED_FOUNDER, FEEDS, HINTS_ALONE,
+    LOSSY_READS, LOST_DC, LOST_MACHINES, LOST_NODE, MANY_PARTITIONS, MIXED, MOVES, OVERLOAD,
+    PUBSUB, PURGES, REDIS, REGROUPING, RETIRED_NODES, SCANS, SERIAL, SICK, THREE_REGIONS, TOUCHES,
+    WAN,
 };
 pub use file::{FailureFile, FileError};
 pub use overload::{Bottleneck, Overload};
@@ -240,6 +241,8 @@ pub struct DataFeatures {
     pub serial_clients: u32,
     /// The number of Redis clients. They are a subset of the serial clients, or use an available database if there are none.
     pub redis_clients: u32,
+    /// Clients of a keyspace with data types. They need the current release on all nodes, and no other Redis database.
+    pub counter_clients: u32,
     /// The messages that each node publishes in one burst; 0 without publish and subscribe.
     pub publish_burst: u32,
     /// Consumers of change feeds. With any, the run also has replication barriers, and backups follow a feed.

@@ -46,6 +46,7 @@ impl Admin {
             + workload.data.keyspace_changes
             + workload.data.backups
             + workload.data.redis_clients
+            + workload.data.counter_clients
             + workload.data.publish_burst
             + workload.data.feeds
             == 0

@@ -14,6 +14,7 @@ use atoll_protocol::topology::Edit;
 use atoll_protocol::wire::{GetRequest, Reply, Request};
 use bytes::Bytes;
 
+use super::data_types;
 use super::epochs::RETRY_DELAY;
 use super::phases::LWW;
 use super::recovery::{Doing, Operator, wait_for, wait_until_settled};
@@ -124,7 +125,8 @@ fn set_factors(world: &World, factor: u8) -> Vec<Change> {
         world.topology.dcs().iter().map(|dc| (dc.name.clone(), factor)).collect();
     let names = [DEFAULT_KEYSPACE_NAME]
         .into_iter()
-        .chain((world.plan().workload.lww_keys > 0).then_some(LWW));
+        .chain((world.plan().workload.lww_keys > 0).then_some(LWW))
+        .chain((world.plan().workload.data.counter_clients > 0).then_some(data_types::KEYSPACE));
     let change = |name| {
         Some(Change::Keyspace {
             keyspace: Name::new(name).ok()?,

@@ -23,6 +23,7 @@ mod pubsub;
 mod feeds;
 mod barrier;
 mod serial;
+mod data_types;
 mod keyspaces;
 mod epochs;
 mod factors;

@@ -40,7 +40,7 @@ use super::rest::{
 };
 use super::scaling::{begin_scaling, check_scaling};
 use super::scans::check_scans;
-use super::serial::{Serial, check_serial, start_serial};
+use super::serial::{Counters, Serial, check_serial, start_serial};
 use super::steering::{resume_moves, steer_moves};
 use super::visitor::{PATIENCE, READ_DEADLINE, new_client};
 use super::wan::{check_drains, start_load};
@@ -62,6 +62,7 @@ struct Done {
     backups: Backups,
     losses: Losses,
     serial: Serial,
+    counters: Option<Arc<Counters>>,
     incident: Doing,
     feeds: Arc<Feeds>,
     barrier: Barrier,
@@ -233,6 +234,7 @@ pub(super) fn stop_clients(world: &mut World, control: &Control) {
 fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     let workload = world.plan().workload.clone();
     start_pubsub(world);
+    let counters = Counters::start(world);
     let serial = start_serial(world);
     let deadline = Duration::from_millis(workload.deadline_ms);
     let (control, draw) = start_clients(world, keys);
@@ -263,16 +265,18 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     if let Some(load) = load {
         check_drains(world, &load);
     }
-    Done { ledger, changes, altered, backups, losses, serial, incident, feeds, barrier }
+    Done { ledger, changes, altered, backups, losses, serial, counters, incident, feeds, barrier }
 }
 
 /// Checks that the healed cluster recovers and that every key can be read.
 fn liveness(
     world: &mut World,
-    (keys, Done { ledger, changes, altered, backups, losses, serial, feeds, barrier, .. }): (
-        &[KeyId],
-        &Done,
-    ),
+    (
+        keys,
+        Done {
+            ledger, changes, altered, backups, losses, serial, counters, feeds, barrier, ..
+        },
+    ): (&[KeyId], &Done),
     resting: &[BTreeMap<&'static str, usize>],
 ) {
     world.heal();
@@ -301,6 +305,9 @@ fn liveness(
                 .recorder
                 .find("I13 liveness", format!("round {round}: not every key could be read at ALL"));
         }
+    }
+    if let Some(counters) = counters {
+        counters.check(world);
     }
     check_feeds(world, feeds);
     // Disk jobs that began during a stall still wait out their delay after healing.

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use atoll_node::store::replica::StoredKey;
+use atoll_protocol::record::Record;
 use atoll_protocol::time::MonoTime;
 
 use crate::history::KeyId;
@@ -30,6 +32,26 @@ pub(super) fn heal_without_reads(world: &mut World, keys: &[KeyId]) {
         }
         let step = world.exec.now().after(HEALING_STEP).min(end);
         world.run_until(step, |_| false);
+    }
+}
+
+/// Waits until no node stores `key`, or at least `replicas` do and all agree. The error lists the copies at the time `end`.
+pub(super) fn await_equal_copies(
+    world: &mut World,
+    key: &StoredKey,
+    replicas: usize,
+    end: MonoTime,
+) -> Result<Option<Record>, String> {
+    loop {
+        let copies = world.recorder.copies(key);
+        let Some((_, first)) = copies.first() else { return Ok(None) };
+        if copies.len() >= replicas && copies.iter().all(|(_, copy)| copy == first) {
+            return Ok(Some(first.clone()));
+        }
+        if world.exec.now() >= end {
+            return Err(format!("{copies:?}"));
+        }
+        world.run_until(world.exec.now().after(HEALING_STEP), |_| false);
     }
 }
 

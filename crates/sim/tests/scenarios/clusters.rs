@@ -72,6 +72,7 @@ fn quiet(seed: u64) -> Plan {
                 backups: 0,
                 serial_clients: 0,
                 redis_clients: 0,
+                counter_clients: 0,
                 publish_burst: 0,
                 feeds: 0,
                 pipelined_gets: 2,

@@ -14,6 +14,7 @@
 mod barrier;
 mod clocks;
 mod clusters;
+mod data_types;
 mod dead_node;
 mod detection;
 mod feeds;

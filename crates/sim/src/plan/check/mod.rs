@@ -217,6 +217,7 @@ impl Check {
 
     fn workload(&mut self, workload: &Workload) {
         self.range("workload.clients", workload.clients, 1..=CLIENTS_MAX);
+        self.range("workload.data.counter_clients", workload.data.counter_clients, 0..=CLIENTS_MAX);
         self.range("workload.data.redis_clients", workload.data.redis_clients, 0..=CLIENTS_MAX);
         self.range("workload.data.feeds", workload.data.feeds, 0..=16);
         self.range("workload.data.publish_burst", workload.data.publish_burst, 0..=100);

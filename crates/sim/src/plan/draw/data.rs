@@ -21,6 +21,12 @@ pub const BACKUPS: &str = "backups";
 /// Consumers follow change feeds. Drawn only on request.
 pub const FEEDS: &str = "feeds";
 
+/// Clients add to counters, beside the ordinary workload. Drawn only on request.
+pub const DATA_TYPES: &str = "data_types";
+
+/// The clients of counters: enough for a reset beside two concurrent additions.
+const COUNTER_CLIENTS: u32 = 3;
+
 /// There are many keys, each used a few times, and some share a leaf of a Merkle tree.
 pub const COLD_KEYS: &str = "cold_keys";
 
@@ -67,6 +73,15 @@ impl Plan {
         if is_durable && self.knobs.disk_bytes >= ample && share.draws(&mut prng, BACKUPS_PER_MILLE)
         {
             self.workload.data.backups = small(&mut prng, 2, 5);
+        }
+    }
+
+    /// Adds clients of counters, and changes nothing else. Plans with older releases or another Redis database get none.
+    pub(super) fn draw_data_types(&mut self, share: Share) {
+        let data = &mut self.workload.data;
+        let has_database: bool = data.redis_clients + data.publish_burst > 0;
+        if share == Share::All && !has_database && self.knobs.old_nodes.is_empty() {
+            data.counter_clients = COUNTER_CLIENTS;
         }
     }
 

@@ -35,7 +35,7 @@ use atoll_prng::Prng;
 
 use super::{DcShape, Fault, FaultKind, Healers, Knobs, Mix, Plan, Tier};
 
-pub use data::{ALTERATIONS, BACKUPS, COLD_KEYS, FEEDS, SCANS, TOUCHES};
+pub use data::{ALTERATIONS, BACKUPS, COLD_KEYS, DATA_TYPES, FEEDS, SCANS, TOUCHES};
 pub use incidents::{EMPTIED_FOUNDER, LOST_DC, LOST_NODE, REGROUPING};
 pub use lossy_reads::LOSSY_READS;
 pub use mixed::MIXED;
@@ -152,6 +152,7 @@ impl Plan {
                 BACKUPS,
                 SERIAL,
                 REDIS,
+                DATA_TYPES,
                 PUBSUB,
                 FEEDS,
                 MIXED,
@@ -237,6 +238,7 @@ impl Plan {
         if share(OVERLOAD) == Share::All {
             plan.draw_overload();
         }
+        plan.draw_data_types(share(DATA_TYPES));
         debug_assert_eq!(plan.check(), Ok(()), "seed {seed} draws a plan that cannot be run");
         plan
     }

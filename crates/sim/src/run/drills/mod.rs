@@ -3,6 +3,7 @@
 //! A function that returns `None` has recorded a finding, and ends the drill.
 
 mod clocks;
+mod counters;
 mod damage;
 mod dead_node;
 mod deltas;
@@ -58,6 +59,18 @@ pub enum Drill {
     UnreadableReplica,
     /// Three datacenters, in which every node is a replica, edit one hash of 1,000 fields concurrently.
     ContendedHash,
+    /// Three datacenters of one node add, reset and set TTLs on both sides of a partition. `purge_after` must be one second.
+    PartitionedCounters,
+    /// The same cluster gets one addition repeatedly: during a partition, after a delete, and after its deadline.
+    RetriedAddition,
+    /// In the same cluster, one node folds tallies while another resets their counters.
+    ResetBesideFold,
+    /// In the same cluster, a slow get or a partition overlaps the settling of a counter.
+    InterruptedSettling,
+    /// In the same cluster, a counter moves, and its replicas restart as often as the plan has operations.
+    CounterChurn,
+    /// A cluster with an old node is asked for a keyspace with data types.
+    EarlyDataTypes,
 }
 
 impl Drill {
@@ -83,6 +96,12 @@ impl Drill {
             Self::QuotaFlood => quotas::flood,
             Self::UnreadableReplica => damage::overwrite_unreadable,
             Self::ContendedHash => deltas::edit_one_hash,
+            Self::PartitionedCounters => counters::write_on_both_sides,
+            Self::RetriedAddition => counters::retry_everywhere,
+            Self::ResetBesideFold => counters::reset_beside_folds,
+            Self::InterruptedSettling => counters::write_while_settling,
+            Self::CounterChurn => counters::restart_and_move,
+            Self::EarlyDataTypes => counters::create_before_finalization,
             Self::ClusterRollback => roll_back,
             Self::SlowNewcomers => newcomers::start_slowly,
             Self::ManyNewcomers => newcomers::start_together,

@@ -19,7 +19,7 @@ use super::redis::{Failed, command};
 use crate::check::fields::{Disks, Effect, INVARIANT, Operation, Reach, judge};
 use crate::plan::Release;
 use crate::run::epochs::RETRY_DELAY;
-use crate::run::rest::{HEALING, HEALING_STEP};
+use crate::run::rest::{HEALING, await_equal_copies};
 use crate::world::World;
 
 /// The number of beats in a run. A beat is a time at which all clients send a request.
@@ -82,22 +82,15 @@ impl Collections {
         let end = world.exec.now().after(HEALING);
         for key in 0..self.keys {
             let stored = StoredKey::new(self.keyspace, key.to_string().as_bytes());
-            loop {
-                let copies = world.recorder.copies(&stored);
-                let Some((_, first)) = copies.first() else { break };
-                if copies.len() >= replicas && copies.iter().all(|(_, copy)| copy == first) {
-                    if first.sibling_count() > 1 {
-                        world.recorder.reach("collection with siblings");
-                    }
-                    break;
+            match await_equal_copies(world, &stored, replicas, end) {
+                Ok(Some(record)) if record.sibling_count() > 1 => {
+                    world.recorder.reach("collection with siblings");
                 }
-                if world.exec.now() >= end {
-                    return world.recorder.find(
-                        "I3/P7 replicas heal without reads",
-                        format!("Redis key {key}: {copies:?}"),
-                    );
+                Ok(_) => {}
+                Err(copies) => {
+                    let detail = format!("Redis key {key}: {copies}");
+                    return world.recorder.find("I3/P7 replicas heal without reads", detail);
                 }
-                world.run_until(world.exec.now().after(HEALING_STEP), |_| false);
             }
         }
     }

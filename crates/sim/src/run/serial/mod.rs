@@ -3,9 +3,10 @@
 //! Once the cluster is at rest, every key is read and written once more, and its history is judged (I23, I25).
 //!
 //! Writes of an available Redis database take the same routes and queues, so its workload is here too (`available.rs`, I35;
-//! `deletes.rs`, I53).
+//! `deletes.rs`, I53; `counters`, I65 to I69).
 
 mod applications;
+mod counters;
 mod leases;
 mod deletes;
 mod available;
@@ -35,6 +36,7 @@ use crate::plan::Release;
 use crate::world::World;
 use available::Collections;
 use client::{SerialClient, keyspace};
+pub(super) use counters::Counters;
 use deletes::Deletes;
 use workload::{Protocol, Workload};
 

@@ -1,0 +1,72 @@
+//! Whether a counter with data types counts the right additions (I65 to I69).
+//!
+//! Addition number `n` has the amount ±4ⁿ, so a sum shows how often it counts each one. The additions in a sum then behave like
+//! the fields of an observed-remove map, and `fields.rs` judges them.
+
+use std::collections::BTreeSet;
+
+use super::fields::{Disks, Effect, Operation, Reach, Verdict, first_violation};
+
+pub(crate) const COUNTED: &str = "I65 an acknowledged addition counts until it is removed";
+pub(crate) const ONCE: &str = "I66 nothing counts twice";
+pub(crate) const RESET: &str = "I67 a reset removes exactly what it saw";
+pub(crate) const WINDOW: &str = "I68 windows end";
+pub(crate) const MERGED: &str = "I69 replicas show one value, and tallies shrink";
+
+/// The most additions to one counter. Their sum is below 2⁵³, so it is also exact as the score of a sorted set.
+pub(crate) const ADDITIONS_MAX: u64 = 26;
+
+/// The amount of an addition. Every third one is negative, so that a later total is not always a larger one.
+pub(crate) fn amount_of(number: u64) -> i64 {
+    let size: i64 = 1 << (2 * number);
+    if number % 3 == 2 { -size } else { size }
+}
+
+/// The additions that make up `sum`; `None` if it counts one repeatedly, or subtracts one.
+pub(crate) fn additions_in(mut sum: i64) -> Option<BTreeSet<u64>> {
+    let mut numbers = BTreeSet::new();
+    for number in 0..ADDITIONS_MAX {
+        if sum % amount_of(number + 1) != 0 {
+            sum = sum.checked_sub(amount_of(number))?;
+            numbers.insert(number);
+        }
+    }
+    (sum == 0).then_some(numbers)
+}
+
+/// The invariant that `history` violates, with the first wrong answer.
+pub(crate) fn judge(history: &[Operation], disks: Disks) -> Option<(&'static str, String)> {
+    let (verdict, detail) = first_violation(history, disks)?;
+    let invariant: &'static str = match verdict {
+        Verdict::Lost => COUNTED,
+        Verdict::Unwritten => ONCE,
+        Verdict::Returned => RESET,
+    };
+    Some((invariant, detail))
+}
+
+/// Whether a final read must have seen a write that gave the existing counter a TTL.
+pub(crate) fn was_given_ttl(history: &[Operation], disks: Disks) -> bool {
+    let Some(last) = history.iter().rfind(|it| it.reach == Reach::All) else { return false };
+    history.iter().any(|it| {
+        let has_existed: bool = it.found.as_ref().is_some_and(|found| !found.is_empty());
+        it.effect == Effect::Renew && has_existed && it.is_visible_to(last, disks)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sum_shows_how_often_it_counts_each_addition() {
+        let all: i64 = (0..ADDITIONS_MAX).map(amount_of).sum();
+        assert_eq!(additions_in(all), Some((0..ADDITIONS_MAX).collect()));
+        assert_eq!(additions_in(0), Some(BTreeSet::new()));
+        for number in 0..ADDITIONS_MAX {
+            assert_eq!(additions_in(amount_of(number)), Some([number].into()));
+            assert_eq!(additions_in(all + amount_of(number)), None);
+            assert_eq!(additions_in(-amount_of(number)), None);
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Counters that every datacenter can write (I65 to I69).
+
+use atoll_sim::plan::Release;
+use atoll_sim::run::Drill;
+
+use crate::builder::Scenario;
+use crate::trouble::{cut, kill, power_loss};
+
+/// The default for `ATOLL_RESTARTS`: enough for two moves, and for three times as many writers as a counter keeps.
+const RESTARTS: u32 = 30;
+
+fn three_regions() -> Scenario {
+    Scenario::dcs(&[1, 1, 1])
+        .adjusted(|plan| (plan.knobs.purge_after_ms, plan.shape.partitions) = (Some(1_000), 8))
+        .seeds(1..=1)
+}
+
+#[test]
+#[ignore = "slow"]
+fn both_sides_of_a_partition_merge_as_documented() {
+    three_regions().drill(Drill::PartitionedCounters);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_retry_counts_once_across_a_partition_and_a_purge() {
+    three_regions().drill(Drill::RetriedAddition);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_reset_removes_what_another_node_folds() {
+    three_regions().drill(Drill::ResetBesideFold);
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_era_waits_for_late_writes() {
+    three_regions().drill(Drill::InterruptedSettling);
+}
+
+#[test]
+#[ignore = "slow"]
+fn tallies_stay_small_through_restarts_and_moves() {
+    let restarts: u32 = std::env::var("ATOLL_RESTARTS")
+        .map_or(RESTARTS, |text| text.parse().expect("ATOLL_RESTARTS is a number"));
+    three_regions().adjusted(|plan| plan.workload.operations = restarts).drill(Drill::CounterChurn);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_mixed_cluster_refuses_the_setting() {
+    Scenario::nodes(3).old_node(2, Release::Ninth, None).seeds(1..=1).drill(Drill::EarlyDataTypes);
+}
+
+#[test]
+#[ignore = "slow"]
+fn sums_survive_crashes_and_a_partition() {
+    three_regions()
+        .adjusted(|plan| plan.workload.data.counter_clients = 3)
+        .lasting(16_000)
+        .at(2_000, power_loss(0))
+        .at(4_000, kill(1))
+        .during(9_000..12_000, cut(&[0], &[1, 2]))
+        .during(9_000..12_000, cut(&[1, 2], &[0]))
+        .at(10_000, power_loss(0))
+        .seeds(1..=4)
+        .run()
+        .all_had(&["cut", "power loss", "addition acknowledged"]);
+}
