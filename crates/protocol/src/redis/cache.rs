@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::reply::Outcome;
 use super::value::Value;
 use super::{ItemStatus, Key, Requirement, number};
+use crate::record::{Field, Range};
 
 /// The greatest expiration time that counts from now: 30 days in seconds. Greater ones are Unix times.
 const RELATIVE_MAX: i64 = 30 * 24 * 60 * 60;
@@ -73,8 +74,8 @@ impl CacheCommand {
             CacheAction::Store(StoreMode::Replace, ..) => (Requirement::Existence, "replace"),
             CacheAction::Store(StoreMode::Append, ..) => (Requirement::Serial, "append"),
             CacheAction::Store(StoreMode::Prepend, ..) => (Requirement::Serial, "prepend"),
-            CacheAction::Count { delta: ..0, .. } => (Requirement::Serial, "decr"),
-            CacheAction::Count { .. } => (Requirement::Serial, "incr"),
+            CacheAction::Count { delta: ..0, .. } => (Requirement::DataTypes, "decr"),
+            CacheAction::Count { .. } => (Requirement::DataTypes, "incr"),
         }
     }
 
@@ -163,13 +164,34 @@ fn count(
     let written = if let Some(old) = old {
         let old: u64 = number::parse(old.trim_ascii()).ok_or(ItemStatus::NotNumeric)?;
         let sum = Bytes::from((delta.saturating_add(old.into()).max(0) % (1 << 64)).to_string());
-        key.replace_bytes(sum.clone()).map(|()| sum)
+        key.add(Field::STRING, sum.clone(), Range::Unsigned).map(|()| sum)
     } else {
         let (first, exptime) = initial.ok_or(ItemStatus::NotFound)?;
-        let first = Bytes::from(first.to_string());
-        key.set(Value::String(first.clone(), 0), expiry(key, exptime)).map(|()| first)
+        create_counter(key, first, delta, exptime)
     };
     written.map_err(|_| ItemStatus::TooLarge)
+}
+
+/// Creates a counter with the value `first`, and returns that value.
+fn create_counter(key: &mut Key, first: u64, delta: i128, exptime: i64) -> Outcome<Bytes> {
+    let text = Bytes::from(first.to_string());
+    let expiry: Option<i64> = expiry(key, exptime);
+    if key.journal.is_none() {
+        return key.set(Value::String(text.clone(), 0), expiry).map(|()| text);
+    }
+    // With data types, assign the value before this request and then add to it. If several regions create the counter, the
+    // assignment applies once, and each request counts. The draft keeps a failed addition from leaving the assignment behind.
+    let base: i128 = i128::from(first).saturating_sub(delta).clamp(0, i128::from(u64::MAX));
+    let mut draft: Key = key.clone();
+    if base > 0 {
+        draft.replace_bytes(base.to_string())?;
+    }
+    draft.add(Field::STRING, text.clone(), Range::Unsigned)?;
+    if expiry.is_some() {
+        draft.touch(expiry);
+    }
+    *key = draft;
+    Ok(text)
 }
 
 fn expiry(key: &Key, exptime: i64) -> Option<i64> {
