@@ -19,7 +19,7 @@ const COUNTERS: &str = "counters";
 const KEY: &str = "views";
 
 /// The number of additions in each datacenter.
-const ADDITIONS: usize = 50;
+const ADDITIONS: usize = 20;
 
 /// Counts on both sides of a partition, and heals it.
 pub(super) async fn count(
@@ -31,18 +31,22 @@ pub(super) async fn count(
     let admin = admin.map_err(|error| reporter.failure(error.to_string()))?;
     count_apart(site, &admin).await.map_err(|what| reporter.failure(what))?;
     for dc in site.dcs() {
-        let side: usize = if dc.as_str() == LOST { 1 } else { site.survivors().count() };
+        // These levels overlap all writes of a side, so no read waits for background repair.
+        let (side, level) = match dc.as_str() {
+            LOST => (1, Level::LocalQuorum),
+            _ => (site.survivors().count(), Level::Quorum),
+        };
         let sum: usize = side * ADDITIONS;
-        await_sum(site, dc, sum).await.map_err(|what| reporter.failure(what))?;
+        check_sum(site, dc, level, sum).await.map_err(|what| reporter.failure(what))?;
         reporter.say(&format!("{dc}: added 1 to `{KEY}` {ADDITIONS} times, and reads {sum}"))?;
     }
 
-    apply(&admin, &FaultOrder::Heal).await.map_err(|error| reporter.failure(error.to_string()))?;
+    order_all(site, &admin, &FaultOrder::Heal).await.map_err(|what| reporter.failure(what))?;
     admin.close().await;
     site.cluster.wait_ready().await?;
     let total: usize = site.dcs().count() * ADDITIONS;
     for dc in site.dcs() {
-        await_sum(site, dc, total).await.map_err(|what| reporter.failure(what))?;
+        check_sum(site, dc, Level::All, total).await.map_err(|what| reporter.failure(what))?;
     }
     Ok(reporter.done(format!("after healing, every datacenter reads exactly {total}"))?)
 }
@@ -55,7 +59,7 @@ async fn count_apart(site: &DemoCluster<'_>, admin: &Client) -> Result<(), Strin
     // Adding 0 waits until each datacenter knows the keyspace.
     try_join_all(site.dcs().map(|dc| add(site, dc, 0))).await?;
     let cut = FaultOrder::Set { one: LOST.to_owned(), other: None, fault: LinkFault::Block };
-    apply(admin, &cut).await.map_err(|error| error.to_string())?;
+    order_all(site, admin, &cut).await?;
     for _ in 0..ADDITIONS {
         try_join_all(site.dcs().map(|dc| add(site, dc, 1))).await?;
     }
@@ -70,17 +74,32 @@ async fn add(site: &DemoCluster<'_>, dc: &Name, amount: i64) -> Result<(), Strin
     added.map(drop).map_err(|error| format!("in {dc}: {error}"))
 }
 
-/// Waits until the replicas in `dc` show `expected`.
-async fn await_sum(site: &DemoCluster<'_>, dc: &Name, expected: usize) -> Result<(), String> {
-    let counters = site.client(dc).keyspace(COUNTERS);
+/// Repeats `order` until every node has confirmed it, because [`apply`] skips silent nodes.
+async fn order_all(
+    site: &DemoCluster<'_>,
+    admin: &Client,
+    order: &FaultOrder,
+) -> Result<(), String> {
     site.retry(async || {
-        let found = counters.get(KEY).level(Level::LocalQuorum).await;
-        let found = found.map_err(|error| format!("in {dc}: {error}"))?;
-        let sum = found.bytes().map(|sum| String::from_utf8_lossy(sum)).unwrap_or_default();
-        if sum.parse() == Ok(expected) {
-            return Ok(());
-        }
-        Err(format!("{dc} must read {expected}, and reads `{sum}`"))
+        let reports = apply(admin, order).await.map_err(|error| error.to_string())?;
+        reports.into_iter().find_map(|report| report.skipped).map_or(Ok(()), Err)
     })
     .await
+}
+
+/// Checks that the first successful read in `dc` returns `expected`.
+async fn check_sum(
+    site: &DemoCluster<'_>,
+    dc: &Name,
+    level: Level,
+    expected: usize,
+) -> Result<(), String> {
+    let get = site.client(dc).keyspace(COUNTERS).get(KEY).level(level);
+    let found = site.retry(async || get.clone().await).await;
+    let found = found.map_err(|error| format!("in {dc}: {error}"))?;
+    let sum = found.bytes().map(|sum| String::from_utf8_lossy(sum)).unwrap_or_default();
+    if sum == expected.to_string() {
+        return Ok(());
+    }
+    Err(format!("{dc} must read {expected}, and reads `{sum}`"))
 }

@@ -83,7 +83,7 @@ pub(in crate::cli) async fn edit(args: EditArgs, console: &mut Console) -> Resul
     let edited = edit.await.map_err(|error| match error.code() {
         Some(ErrorCode::WrongType) if collection.is_none() => Error::usage(
             format!("the key does not hold a {}; nothing was written", value_type.name()),
-            "name its type with --type map, set or zset; `atoll get KEY` shows it",
+            "name its type with --type map, set or zset; `atoll get KEY --types` shows it",
         ),
         _ => Error::write(error),
     })?;

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::print::{item_json, items_table};
 use super::scan::Shown;
-use super::{RequestArgs, SloppyArg, or_typed};
+use super::{RequestArgs, SloppyArg, TypesArg, failed_read};
 use crate::cli::common::key_bytes;
 use crate::cli::context::connect_for;
 use crate::cli::exit::Error;
@@ -58,6 +58,7 @@ async fn connected(how: &RequestArgs) -> Result<(Client, Keyspace), Error> {
 /// `atoll get A B C`: a row for each value, or a line of JSON for each key that has one.
 pub(super) async fn get_many(
     keys: Vec<OsString>,
+    shown: TypesArg,
     how: RequestArgs,
     console: &mut Console,
 ) -> Result<(), Error> {
@@ -67,11 +68,15 @@ pub(super) async fn get_many(
     if let Some(level) = how.level {
         gets = gets.level(level);
     }
-    let level = how.level;
-    let reads = keys.iter().zip(gets.await).map(|(key, plain)| {
-        or_typed(plain, level.into_iter().fold(keyspace.get(key).with_types(), Get::level))
-    });
-    let results = futures_util::future::join_all(reads).await;
+    let mut results = Vec::with_capacity(keys.len());
+    for (key, result) in keys.iter().zip(gets.await) {
+        results.push(match result {
+            Err(error) if shown.types && error.is_typed_value() => {
+                how.level.into_iter().fold(keyspace.get(key).with_types(), Get::level).await
+            }
+            result => result,
+        });
+    }
     client.close().await;
     let (mut found, mut missing, mut failed) = (Vec::new(), Vec::new(), None);
     for (key, result) in keys.iter().zip(results) {
@@ -94,7 +99,7 @@ pub(super) async fn get_many(
     }
     console.flush()?;
     if let Some(error) = failed {
-        return Err(Error::read(error));
+        return Err(failed_read(error));
     }
     if missing.is_empty() {
         return Ok(());

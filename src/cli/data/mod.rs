@@ -172,6 +172,14 @@ fn parse_request_id(text: &str) -> Result<RequestId, RequestIdError> {
     if text == "new" { Ok(RequestId::new()) } else { text.parse() }
 }
 
+/// Whether a read accepts collections.
+#[derive(Clone, Copy, Debug, Args)]
+struct TypesArg {
+    /// Also show maps, sets, sorted sets and lists, instead of exiting with code 2
+    #[arg(long)]
+    types: bool,
+}
+
 /// Whether fallbacks count.
 #[derive(Clone, Copy, Debug, Args)]
 struct SloppyArg {
@@ -188,6 +196,8 @@ pub(super) struct GetArgs {
     /// One or more keys, 1 to 1024 bytes each
     #[arg(value_name = "KEY", required = true)]
     keys: Vec<OsString>,
+    #[command(flatten)]
+    shown: TypesArg,
     #[command(flatten)]
     how: RequestArgs,
 }
@@ -222,6 +232,8 @@ pub(super) struct TouchArgs {
     /// Minimum time to live from now, such as 30m
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_span)]
     ttl: Duration,
+    #[command(flatten)]
+    shown: TypesArg,
 }
 
 /// `atoll set`.
@@ -285,9 +297,9 @@ pub(super) async fn put(args: PutArgs, console: &mut Console) -> Result<(), Erro
 
 /// `atoll get`.
 pub(super) async fn get(args: GetArgs, console: &mut Console) -> Result<(), Error> {
-    let GetArgs { mut keys, how } = args;
+    let GetArgs { mut keys, shown, how } = args;
     if keys.len() > 1 {
-        return get_many(keys, how, console).await;
+        return get_many(keys, shown, how, console).await;
     }
     let key = keys.pop().unwrap_or_default();
     let RequestArgs { keyspace, level, output, session, trace: traced, connect: connection } = how;
@@ -302,7 +314,10 @@ pub(super) async fn get(args: GetArgs, console: &mut Console) -> Result<(), Erro
     if let Some(trace) = trace(traced, &client, console) {
         get = get.trace(trace);
     }
-    let found = or_typed(get.clone().await, get.with_types()).await.map_err(Error::read)?;
+    if shown.types {
+        get = get.with_types();
+    }
+    let found = get.await.map_err(failed_read)?;
     target.save()?;
     client.close().await;
     print_found(&keyspace, &key, &found, output, console)
@@ -354,7 +369,7 @@ pub(super) async fn delete(args: DeleteArgs, console: &mut Console) -> Result<()
 
 /// `atoll touch`.
 pub(super) async fn touch(args: TouchArgs, console: &mut Console) -> Result<(), Error> {
-    let TouchArgs { at: KeyArgs { key, how: at }, ttl } = args;
+    let TouchArgs { at: KeyArgs { key, how: at }, ttl, shown } = args;
     let session = at.session.map(SessionFile::open).transpose()?;
     let client = connect_for(&at.connect, &at.keyspace.keyspace).await?;
     let target = RequestTarget::new(&client, &at.keyspace.keyspace, session);
@@ -366,21 +381,24 @@ pub(super) async fn touch(args: TouchArgs, console: &mut Console) -> Result<(), 
     if let Some(trace) = trace(at.trace, &client, console) {
         touch = touch.trace(trace);
     }
-    let found = or_typed(touch.clone().await, touch.with_types()).await.map_err(Error::read)?;
+    if shown.types {
+        touch = touch.with_types();
+    }
+    let found = touch.await.map_err(failed_read)?;
     target.save()?;
     client.close().await;
     print_found(&at.keyspace.keyspace, &key, &found, at.output, console)
 }
 
-/// Runs `typed` if a plain read has found a collection.
-async fn or_typed<T>(
-    plain: Result<T, atoll_client::Error>,
-    typed: impl IntoFuture<Output = Result<T, atoll_client::Error>>,
-) -> Result<T, atoll_client::Error> {
-    match plain {
-        Err(error) if error.is_typed_value() => typed.await,
-        found => found,
+/// The error of a get or touch.
+fn failed_read(error: atoll_client::Error) -> Error {
+    if error.is_typed_value() {
+        // The node's advice, which follows the cause, is for clients that cannot read collections.
+        let text: String = error.to_string();
+        let cause: &str = text.rsplit_once("; ").map_or(text.as_str(), |(cause, _)| cause);
+        return Error::usage(cause, "add --types to show it");
     }
+    Error::read(error)
 }
 
 /// The trace of a command, if it was asked for one: the given one, or a new one. Says which, whatever becomes of the request.

@@ -25,6 +25,7 @@ async fn collections_are_edited_and_retries_count_once() {
         edits_are_atomic(&gateway, keyspace).await;
     }
     retries_count_once(&gateway).await;
+    serial_additions_ignore_the_header(&gateway).await;
     the_command_line_edits_and_reads(&cluster.cli()).await;
 }
 
@@ -71,24 +72,37 @@ async fn retries_count_once(gateway: &Gateway) {
     gateway.send(&delete, "").await.refused(409, "stale-context");
 }
 
+async fn serial_additions_ignore_the_header(gateway: &Gateway) {
+    let valid: String = RequestId::new().to_string();
+    for (sum, id) in [(1, valid.as_str()), (2, valid.as_str()), (3, EXPIRED), (4, "any text")] {
+        let add = format!("POST /v1/keyspaces/exact/add/views?max=9\nIdempotency-Key: {id}");
+        assert_eq!(gateway.send(&add, "").await.is(200).json(), sum);
+        let add = format!("POST /v1/keyspaces/missing/add/views\nIdempotency-Key: {id}");
+        gateway.send(&add, "").await.is(404);
+    }
+    let malformed = format!("POST {SHOP}/add/views\nIdempotency-Key: 7");
+    gateway.send(&malformed, "").await.refused(400, "invalid-request");
+}
+
 async fn the_command_line_edits_and_reads(cli: &Cli) {
     let first = atoll(cli, "add views 5 -k shop --once new").await;
     let id: &str = first.stderr.split_whitespace().next_back().unwrap();
     assert_eq!(atoll(cli, &format!("add views 5 -k shop --once {id}")).await.text().trim(), "7");
     let edited = atoll(cli, "edit cart -k shop --add n=-1 --remove name --set q=a=b").await;
     assert_eq!(edited.text().trim(), "3");
-    let cart = atoll(cli, "get cart -k shop -o json").await.json();
+    let cart = atoll(cli, "get cart -k shop --types -o json").await.json();
     assert_eq!(cart["values"][0]["value"], r#"["n","3","q","a=b"]"#);
     atoll(cli, "edit tags -k shop --insert new").await;
-    for line in ["get tags views -k shop", "touch tags --ttl 1h -k shop"] {
-        let shown = atoll(cli, line).await;
+    for line in ["get tags -k shop", "get tags views -k shop", "touch tags --ttl 1h -k shop"] {
+        cli.run(&Vec::from_iter(line.split(' '))).await.expect_code(2).expect_words(&["--types"]);
+        let shown = atoll(cli, &format!("{line} --types")).await;
         assert!(shown.text().contains("set ["), "{shown}");
     }
     for (line, words) in [
         ("edit cart -k shop --add n", "FIELD=N"),
         ("edit cart -k shop --add n=1 --insert a", "different types"),
         ("edit tags -k shop --remove new", "--type"),
-        ("get cart -k shop -o raw", "holds a hash"),
+        ("get cart -k shop --types -o raw", "holds a hash"),
     ] {
         cli.run(&Vec::from_iter(line.split(' '))).await.expect_code(2).expect_words(&[words]);
     }

@@ -1,5 +1,5 @@
 //! `If-Match` and `If-None-Match` (RFC 9110, section 13). The entity tag of a serial key is its version.
-//! `Idempotency-Key` is here too: it makes an addition conditional on not having been counted.
+//! `Idempotency-Key` is here too: with data types, it makes an addition conditional on not having been counted.
 //!
 //! Invariant: a precondition of a write is enforced or refused, never ignored. Reads ignore them, as they are not cacheable.
 
@@ -12,8 +12,26 @@ use super::problem::Problem;
 
 pub(super) const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
-/// The request ID in the headers of an addition or edit. It may be quoted.
-pub(super) fn request_id(headers: &HeaderMap) -> Result<Option<RequestId>, Problem> {
+/// The request ID of an addition or edit. `has_data_types` returns `None` for an unknown keyspace.
+pub(super) fn request_id(
+    operation: Operation,
+    headers: &HeaderMap,
+    has_data_types: impl FnOnce() -> Option<bool>,
+) -> Result<Option<RequestId>, Problem> {
+    if !operation.takes_request_id() || !headers.contains_key(IDEMPOTENCY_KEY) {
+        return Ok(None);
+    }
+    match (operation, has_data_types()) {
+        // Earlier releases ignored the header, and some HTTP libraries send it with every POST.
+        (Operation::Add, Some(false)) => Ok(None),
+        // The node reports an unknown keyspace. If it has just been created, the ID must apply.
+        (Operation::Add, None) => Ok(parse_request_id(headers).unwrap_or_default()),
+        _ => parse_request_id(headers),
+    }
+}
+
+/// Parses `Idempotency-Key`, which may be quoted.
+fn parse_request_id(headers: &HeaderMap) -> Result<Option<RequestId>, Problem> {
     let mut values = headers.get_all(IDEMPOTENCY_KEY).iter();
     let Some(value) = values.next() else { return Ok(None) };
     if values.next().is_some() {

@@ -79,6 +79,9 @@ impl Api {
         let role = self.authenticate(head, *started).await?;
         let (keyspace, mut options) = parse(endpoint, head)?;
         let operation = endpoint.operation;
+        options.once = preconditions::request_id(operation, &head.headers, || {
+            self.host.has_data_types(&role, &Name::new(keyspace).ok()?)
+        })?;
         let mut memory = self.reserve(&role)?;
         let body = match body.is_end_stream() {
             true => Bytes::new(),
@@ -163,9 +166,6 @@ fn parse(endpoint: Endpoint, head: &Parts) -> Result<(&str, Options), Problem> {
     let mut options =
         Options::parse(endpoint.params(), head.uri.query().unwrap_or_default(), &head.headers)?;
     options.condition = preconditions::condition(endpoint.operation, &head.headers)?;
-    if endpoint.operation.takes_request_id() {
-        options.once = preconditions::request_id(&head.headers)?;
-    }
     if let Some(key) = key {
         options.set(Param::Key, &percent_decode(key)?)?;
     }

@@ -120,6 +120,13 @@ impl GatewayHost {
         self.service.may_see(&Identity { cluster: self.cluster(), role: caller.clone() }, keyspace)
     }
 
+    /// Whether `keyspace` has data types, or `None` if it is unknown or hidden from `caller`.
+    pub fn has_data_types(&self, caller: &Role, keyspace: &Name) -> Option<bool> {
+        let view = self.deps.cluster.view();
+        let id: KeyspaceId = view.keyspace(keyspace)?.id;
+        self.may_see(caller, id).then(|| view.topology.has_data_types(id))
+    }
+
     /// Whether `caller` has the right to write to `keyspace`.
     pub fn may_write(&self, caller: &Role, keyspace: KeyspaceId) -> bool {
         self.service
