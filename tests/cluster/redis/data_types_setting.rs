@@ -1,5 +1,7 @@
 //! Which keyspaces can have data types, and how the command line shows them.
 
+use atoll_client::{AlterKeyspace, KeyspaceSettings, Name};
+
 use super::{atoll, run, single_with_data_types};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -15,5 +17,17 @@ async fn only_a_new_siblings_keyspace_gets_data_types() {
         ("redis create 1 other --data-types", "--available"),
     ] {
         run(&cli, line).await.expect_code(2).expect_words(&[reason]);
+    }
+
+    let client = cluster.client().await;
+    let alter = async |name: &str, wanted: bool| {
+        let mut settings = KeyspaceSettings::default();
+        settings.data_types = Some(wanted);
+        client.alter_keyspace(&AlterKeyspace::new(Name::new(name).unwrap(), settings)).await
+    };
+    for (name, is_set) in [("app", true), ("default", false)] {
+        let refusal: String = alter(name, !is_set).await.unwrap_err().to_string();
+        assert!(refusal.contains("cannot be changed"), "{refusal}");
+        alter(name, is_set).await.unwrap();
     }
 }

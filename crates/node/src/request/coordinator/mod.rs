@@ -101,6 +101,7 @@ pub(crate) use serial::EditCall;
 pub use serial::{Decided, SerialChange};
 pub use slots::{OPERATIONS_MAX, OperationSlot};
 pub use target::Target;
+pub(crate) use target::needs_other_dcs;
 
 /// Added to 5/4 of the round-trip time before another replica or relay is tried. It covers ten syncs on a busy disk and a
 /// scheduling delay.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use atoll_protocol::ids::{DcIndex, Epoch, Name, NodeIndex};
 use atoll_protocol::keyspace::Keyspace;
+use atoll_protocol::quorum::Level;
 use atoll_protocol::redis::{Kind, Rules};
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::IfAbsent;
@@ -86,5 +87,34 @@ impl Target {
             let nodes = topology.eligible_fallbacks(dc, self.partition, &primaries);
             nodes.into_iter().map(move |node| (node, dc))
         })
+    }
+}
+
+/// Whether `level` needs more replicas of `keyspace` than the datacenter `own` has.
+pub(crate) fn needs_other_dcs(
+    view: &View,
+    keyspace: &Keyspace,
+    level: Level,
+    own: DcIndex,
+) -> bool {
+    if view.topology.dcs().len() == 1 || level.is_local() {
+        return false;
+    }
+    let (mut local, mut all): (u16, u16) = (0, 0);
+    for (dc, factor) in keyspace.pairs(&view.topology) {
+        all += u16::from(factor);
+        local += if dc == own { u16::from(factor) } else { 0 };
+    }
+    local < replicas_needed(level, all)
+}
+
+/// How many of `all` replicas one datacenter must have to meet `level` alone.
+fn replicas_needed(level: Level, all: u16) -> u16 {
+    match level {
+        Level::One | Level::LocalOne | Level::LocalQuorum => 1,
+        Level::Two => 2,
+        Level::Three => 3,
+        Level::Quorum => all / 2 + 1,
+        Level::EachQuorum | Level::All | Level::LocalQuorumPlus(_) => all,
     }
 }

@@ -33,7 +33,9 @@ impl Coordinator {
         if let Err(failure) = self.check_proposer(&pending.request) {
             return self.pass_on(pending, failure);
         }
-        let Some(mut turn) = self.inner.serial.push(pending) else { return };
+        let Some(mut turn) = self.inner.serial.push(pending, self.inner.cluster.own_dc()) else {
+            return;
+        };
         let this = self.clone();
         self.inner.tasks.spawn_until_stopped("propose", async move {
             while let Some(batch) = turn.next_batch() {

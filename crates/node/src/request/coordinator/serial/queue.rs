@@ -1,17 +1,19 @@
 //! The serial keys that this node is proposing for, with the changes that wait, and the keys that it has lost to other proposers.
 //!
-//! Invariant: a key has a queue exactly while one [`Turn`] exists for it. Queues are bounded by the operation slots.
+//! Invariant: a queue exists exactly while one [`Turn`] exists for it. Queues are bounded by the operation slots.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::ids::DcIndex;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Token;
 use parking_lot::Mutex;
 
-use super::Pending;
+use super::{Pending, SerialChange};
+use crate::request::coordinator::needs_other_dcs;
 use crate::runtime::sharded::Sharded;
 use crate::store::replica::StoredKey;
 
@@ -29,6 +31,8 @@ type Queues = Arc<Sharded<BTreeMap<StoredKey, VecDeque<Pending>>>>;
 #[derive(Default)]
 pub(in crate::request::coordinator) struct SerialKeys {
     queues: Queues,
+    /// The edits of data types that wait for other datacenters. They have their own queues, so that they never delay local edits.
+    remote_edits: Queues,
     contended_until: Mutex<BTreeMap<Token, MonoTime>>,
 }
 
@@ -40,13 +44,13 @@ pub(super) struct Turn {
 }
 
 impl SerialKeys {
-    /// Queues a change. Returns the turn if no proposal runs for its key.
-    pub(super) fn push(&self, pending: Pending) -> Option<Turn> {
-        match self
-            .queues
-            .lock(pending.request.target.stored.token().0)
-            .entry(pending.request.target.stored.clone())
-        {
+    /// Queues a change at a node of the datacenter `own`. Returns the turn if no proposal runs for its queue.
+    pub(super) fn push(&self, pending: Pending, own: DcIndex) -> Option<Turn> {
+        let SerialChange { target, level, .. } = &pending.request;
+        let is_remote: bool =
+            target.has_data_types() && needs_other_dcs(&target.view, &target.keyspace, *level, own);
+        let queues: &Queues = if is_remote { &self.remote_edits } else { &self.queues };
+        match queues.lock(target.stored.token().0).entry(target.stored.clone()) {
             Entry::Occupied(mut queue) => {
                 queue.get_mut().push_back(pending);
                 None
@@ -54,7 +58,7 @@ impl SerialKeys {
             Entry::Vacant(vacant) => {
                 let key = Some(vacant.key().clone());
                 vacant.insert([pending].into());
-                Some(Turn { queues: self.queues.clone(), key })
+                Some(Turn { queues: queues.clone(), key })
             }
         }
     }

@@ -2,23 +2,29 @@
 
 use std::time::Duration;
 
+use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::keyspace::DEFAULT_KEYSPACE_ID;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::{Cell, CellBody, Record};
-use atoll_protocol::redis::{EditAction, KeyEdit, RequestId, portable};
+use atoll_protocol::redis::{
+    EditAction, KeyEdit, NoScripts, Operation, RequestId, Round, Step, Update, portable,
+};
 use atoll_protocol::time::WallTime;
-use atoll_protocol::topology::{Edit, KeyspaceSettings};
+use atoll_protocol::topology::{Edit, IfAbsent, KeyspaceSettings};
 use atoll_protocol::version::{Context, Timestamp};
 use atoll_protocol::wire::{ErrorCode, Failure};
 use bytes::Bytes;
 use tempfile::TempDir;
 
 use super::EditCall;
+use crate::cluster::net::fake_link::FakeLink;
 use crate::deps::Deps;
-use crate::deps::tests::first_of_three;
-use crate::healing::purge::KeySweeper;
+use crate::deps::tests::first_of;
+use crate::healing::purge::{KeySweeper, Purge, PurgePacing};
+use crate::healing::repair::{Repair, RepairPacing};
 use crate::request::coordinator::tests::{coordinator, requests};
 use crate::request::coordinator::{Coordinator, Get, Put};
+use crate::store::replica::Expiry;
 
 const HOUR: Duration = Duration::from_hours(1);
 
@@ -31,13 +37,22 @@ struct Bench {
 
 impl Bench {
     fn new() -> Self {
+        Self::in_dcs(&["eu"])
+    }
+
+    /// The first node of a cluster with one node in each datacenter.
+    fn in_dcs(names: &[&str]) -> Self {
+        let mut text: String = "cluster = 'demo'\npartitions = 256\n".to_owned();
+        text.extend(names.iter().map(|dc| {
+            format!("[[dc]]\nname = '{dc}'\nreplication_factor = 1\n[[node]]\nid = '{dc}-1'\ndc = '{dc}'\nrack = 'a'\n")
+        }));
         let folder = TempDir::new().unwrap();
-        let deps = first_of_three(&folder);
+        let deps = first_of(&folder, &text);
         let mut settings = KeyspaceSettings::default();
         settings.data_types = Some(true);
         let edit = Edit::for_extended_settings(DEFAULT_KEYSPACE_ID, &settings).unwrap();
         deps.cluster.change_topology(deps.cluster.view().topology.after(&[edit]).unwrap()).unwrap();
-        let get = Get { level: Level::One, ..requests(&deps, None).0 };
+        let get = Get { level: Level::LocalQuorum, ..requests(&deps, None).0 };
         Self { node: coordinator(&folder, &deps), deps, get, _folder: folder }
     }
 
@@ -59,6 +74,19 @@ impl Bench {
         let put = Put { level: Level::One, body, context, ..requests(&self.deps, None).1 };
         let acknowledged = self.node.wait(&self.get, |answer| self.node.put(put, answer)).await?;
         Ok(Context::decode(&acknowledged.context, token).unwrap())
+    }
+
+    /// Stores the result of a Redis command that has read `record` long ago.
+    async fn write_after(&self, record: &Record, command: &'static str) {
+        let rules = self.get.target.rules(IfAbsent::Refuse);
+        let mut round = Round::new(record, rules, WallTime::from_micros(1), Timestamp(0));
+        let step = Step::Command(command.split(' ').map(Bytes::from).collect());
+        round.run(&[Operation::Single(step)], rules, &NoScripts);
+        let context: Context = round.context(self.get.target.stored.binding());
+        let Update::Put(body, expires_at) = round.finish() else { panic!("`{command}` writes") };
+        let expiry: Option<Expiry> = expires_at.map(Expiry::At);
+        let put = Put { body, context, expiry, ..requests(&self.deps, None).1 };
+        self.node.wait(&self.get, |answer| self.node.put(put, answer)).await.unwrap();
     }
 
     async fn read(&self, ttl: Option<Duration>) -> Record {
@@ -126,4 +154,41 @@ async fn a_settled_time_never_applies_to_an_outdated_record() {
     assert_eq!(read, bench.read(None).await, "the local record is joined");
     frontiers.forget(&[]);
     assert_eq!(bench.node.join_settled(target, &mut read, Some(time)).await, None);
+}
+
+#[tokio::test]
+async fn a_local_edit_overtakes_one_that_waits_for_another_datacenter() {
+    let bench = Bench::in_dcs(&["eu", "us"]);
+    let silent = FakeLink::create();
+    bench.deps.peers.adopt(NodeIndex(1), silent.clone());
+    let Get { target, deadline, arrival, .. } = bench.get.clone();
+    let edit = KeyEdit::new(EditAction::Add(10));
+    let call = EditCall { target, edit, level: Level::Quorum, deadline, arrival };
+    let (sender, mut remote) = tokio::sync::oneshot::channel();
+    bench.node.edit(call, Box::new(move |result| drop(sender.send(result))));
+    assert_eq!(bench.add(1, None).await, "1");
+    assert!(remote.try_recv().is_err() && !silent.sent.lock().is_empty(), "it is still waiting");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn an_expired_merge_is_purged_although_a_sibling_has_no_ttl() {
+    const PURGE_AFTER: Duration = Duration::from_millis(250);
+    let bench = Bench::new();
+    bench.write_after(&bench.read(None).await, "incr k").await;
+    let created: Record = bench.read(None).await;
+    for command in ["expire k 60", "incr k"] {
+        bench.write_after(&created, command).await;
+    }
+    assert!(bench.read(None).await.needs_sweep(bench.deps.env.wall()));
+
+    let repair = Repair::new(&bench.deps, RepairPacing { cycle: HOUR });
+    let handoff = bench.node.inner.handoff.clone();
+    let purge = Purge::start(&bench.deps, repair, handoff, PurgePacing { after: PURGE_AFTER });
+    purge.set_key_sweeper(Box::new(bench.node.clone()));
+    // bounded poll: the runner ends a test that hangs.
+    while !bench.read(None).await.is_empty() {
+        bench.deps.env.sleep(PURGE_AFTER).await;
+    }
+    assert_eq!(bench.add(1, None).await, "1");
 }

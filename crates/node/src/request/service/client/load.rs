@@ -11,6 +11,7 @@ use atoll_protocol::wire::Failure;
 
 use super::ClientService;
 use crate::cluster::state::View;
+use crate::request::coordinator::needs_other_dcs;
 use crate::request::service::accounts::{AccessKind, Load, RequestClass};
 use crate::telemetry::counters::Counter;
 use crate::telemetry::request_latency::RequestKind;
@@ -57,14 +58,7 @@ impl ClientService {
             _ => (write, None, priority),
         };
         let own: DcIndex = self.parts.deps.cluster.own_dc();
-        let is_remote: bool = !has_one_dc && !level.is_local() && {
-            let (mut local, mut all): (u16, u16) = (0, 0);
-            for (dc, factor) in keyspace.pairs(&view.topology) {
-                all += u16::from(factor);
-                local += if dc == own { u16::from(factor) } else { 0 };
-            }
-            local < replicas_needed(level, all)
-        };
+        let is_remote: bool = needs_other_dcs(view, keyspace, level, own);
         let class = RequestClass { level, access, is_remote };
         Some(Load { class, cost: cost(count, bytes), deadline, priority, then })
     }
@@ -97,15 +91,4 @@ pub(super) fn bytes_of(operations: &[Operation]) -> usize {
         RedisStep::Watch | RedisStep::Dump => 0,
     };
     operations.iter().flat_map(Operation::steps).map(bytes).sum()
-}
-
-/// How many of `all` replicas one datacenter must have to meet `level` alone.
-fn replicas_needed(level: Level, all: u16) -> u16 {
-    match level {
-        Level::One | Level::LocalOne | Level::LocalQuorum => 1,
-        Level::Two => 2,
-        Level::Three => 3,
-        Level::Quorum => all / 2 + 1,
-        Level::EachQuorum | Level::All | Level::LocalQuorumPlus(_) => all,
-    }
 }
