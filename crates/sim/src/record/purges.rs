@@ -27,16 +27,19 @@ impl Recorder {
                 }
                 let waiting =
                     self.hints_in(|_, partition| partitions.iter().any(|p| p.0 == partition));
-                self.state().purges.at_cut.insert(leader, waiting);
+                self.state().purges.at_cut = waiting;
             }
             PurgeRequest::Adopt { frontiers, keyspaces, .. } => {
                 self.reach("owners agree on a purge frontier");
+                // Another node may be settling the same partition, and its cut includes later hints.
+                if self.state().purges.cut.as_ref().is_none_or(|(sender, ..)| *sender != leader) {
+                    return;
+                }
                 let is_meant = |keyspace, partition| {
                     keyspaces.contains(&keyspace) && frontiers.iter().any(|(p, _)| p.0 == partition)
                 };
                 let waiting = self.hints_in(is_meant);
-                let at_cut: BTreeSet<Waiting> =
-                    self.state().purges.at_cut.get(&leader).cloned().unwrap_or_default();
+                let at_cut: BTreeSet<Waiting> = self.state().purges.at_cut.clone();
                 for (holder, target, key, _) in waiting.intersection(&at_cut).copied() {
                     let detail = format!(
                         "n{} has owners agree on a purge, while n{} keeps a hint for n{} since before",

@@ -109,8 +109,8 @@ pub(super) struct Watched {
 pub(super) struct Purges {
     /// Keys that an owner was told to purge.
     pub(super) ordered: BTreeSet<(NodeIndex, KeyId)>,
-    /// The hints for owners that were pending at each node's last `PurgeRequest::Cut`. Rounds of one partition can overlap.
-    pub(super) at_cut: BTreeMap<NodeIndex, BTreeSet<Waiting>>,
+    /// The hints for owners that were pending at the last `PurgeRequest::Cut`.
+    pub(super) at_cut: BTreeSet<Waiting>,
     /// The sender, time and partitions of the last `PurgeRequest::Cut`, which is sent to many nodes at the same instant.
     pub(super) cut: Option<(NodeIndex, MonoTime, Vec<Partition>)>,
 }

@@ -1,6 +1,7 @@
 //! An administrator's client, which sends requests sequentially to explicitly chosen nodes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use atoll_node::cluster::net::Link;
 use atoll_node::runtime::env::Env;
@@ -29,6 +30,8 @@ pub(super) struct Admin {
     /// Whether the clients' topology is complete apart from the cluster version. It omits autoscaling state and keyspace changes,
     /// and renumbers the nodes after many retirements.
     pub(super) sees_all: bool,
+    /// The deadline of each request.
+    pub(super) budget: Duration,
     pub(super) dial: Arc<dyn Dial>,
     link: Option<(usize, Arc<dyn Link>)>,
 }
@@ -52,7 +55,10 @@ impl Admin {
             == 0
             && !world.plan().has_churn()
             && world.plan().knobs.all_run_at_least(Release::Sixth);
-        Some((Self { env, dial, prng, link: None, requests: 0, sees_all }, owner))
+        Some((
+            Self { env, dial, prng, link: None, requests: 0, sees_all, budget: READ_DEADLINE },
+            owner,
+        ))
     }
 
     /// Another client on the same machine, for a concurrent request.
@@ -90,7 +96,7 @@ impl Admin {
         request: Extended<&Request>,
         payload: Bytes,
     ) -> Option<(Reply, Bytes)> {
-        let patience = self.env.mono().after(READ_DEADLINE + CONNECT_DEADLINE);
+        let patience = self.env.mono().after(self.budget + CONNECT_DEADLINE);
         let env = self.env.clone();
         let answered = env.until(patience, self.exchange(node, request, payload)).await.flatten();
         if answered.is_none() {
@@ -113,7 +119,7 @@ impl Admin {
         self.link = Some((node, link.clone()));
         self.requests += 1;
         let envelope =
-            Envelope { request: self.requests, epoch: Epoch(1), budget: Some(READ_DEADLINE) };
+            Envelope { request: self.requests, epoch: Epoch(1), budget: Some(self.budget) };
         clients::exchange_frame(&*link, request.to_frame(payload, envelope).ok()?).await
     }
 }

@@ -23,6 +23,9 @@ use crate::world::World;
 pub(super) const KEYSPACE: &str = "counters";
 const DATABASE: u16 = 0;
 
+/// A creation cannot be repeated after a timeout, and its vote may have to wait for other topology changes.
+const CREATION_DEADLINE: Duration = Duration::from_secs(30);
+
 /// A request that returns a number. A missing key or field is 0.
 #[derive(Clone, Debug)]
 pub(super) enum Query {
@@ -109,10 +112,12 @@ pub(super) fn creation() -> Request {
 pub(super) fn create(world: &mut World) -> Option<KeyspaceId> {
     // A new cluster reaches its version with its first topology change.
     world.run_until(world.exec.now().after(PATIENCE), |world| {
-        world.topologies().iter().all(|of| of.cluster_version() >= ClusterVersion::V5)
+        world.has_one_topology()
+            && world.topologies().iter().all(|of| of.cluster_version() >= ClusterVersion::V5)
     });
     let doing = Operator::start(world, 1, async move |mut operator: Operator| {
         let request: Request = creation();
+        operator.admin.budget = CREATION_DEADLINE;
         while !matches!(operator.ask(&request).await, Some((Reply::Call(_), _))) {
             operator.admin.env.sleep(RETRY_DELAY).await;
         }

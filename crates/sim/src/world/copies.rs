@@ -100,12 +100,15 @@ impl World {
     pub(crate) fn roll_back_all(&mut self) {
         self.count("cluster rolled back");
         self.crash_all();
-        for number in 0..self.nodes.len() {
-            if let Some(member) = self.nodes.get_mut(number)
-                && let DiskCopy::Taken(disk) = std::mem::replace(&mut member.copy, DiskCopy::None)
-            {
-                self.put_copy(number, disk, LossKind::Unnoticed);
-            }
+        (0..self.nodes.len()).for_each(|number| self.roll_back_disk(number));
+    }
+
+    /// Replaces the disk of a node that is down with its copy.
+    pub(crate) fn roll_back_disk(&mut self, number: usize) {
+        if let Some(member) = self.nodes.get_mut(number)
+            && let DiskCopy::Taken(disk) = std::mem::replace(&mut member.copy, DiskCopy::None)
+        {
+            self.put_copy(number, disk, LossKind::Unnoticed);
         }
     }
 

@@ -2,8 +2,8 @@
 
 use atoll_prng::Prng;
 
-use super::Share;
 use super::workload::small;
+use super::{PURGE_AFTER_MS, Share};
 use crate::plan::{Healers, Incident, Knobs, Plan};
 
 /// A client scans while the others write.
@@ -76,12 +76,15 @@ impl Plan {
         }
     }
 
-    /// Adds clients of counters, and changes nothing else. Plans with older releases or another Redis database get none.
+    /// Adds clients of counters. Plans with older releases or another Redis database get none.
     pub(super) fn draw_data_types(&mut self, share: Share) {
         let data = &mut self.workload.data;
         let has_database: bool = data.redis_clients + data.publish_burst > 0;
         if share == Share::All && !has_database && self.knobs.old_nodes.is_empty() {
             data.counter_clients = COUNTER_CLIENTS;
+            // A tally is folded only after three purge delays, which must fit in the run.
+            self.knobs.purge_after_ms =
+                self.knobs.purge_after_ms.map(|ms| (ms / 2).max(PURGE_AFTER_MS.0));
         }
     }
 

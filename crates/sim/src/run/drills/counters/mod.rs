@@ -14,6 +14,7 @@ use bytes::Bytes;
 
 use super::steps::{FOUNDER, accepts, command, grow, name, require, settle};
 use crate::check::sums::{COUNTED, MERGED, ONCE, RESET, WINDOW};
+use crate::exec::ProcessId;
 use crate::history::LossKind;
 use crate::record::REVERSIBLE;
 use crate::run::data_types::{Query, creation, keyspace, request_id, stored};
@@ -26,6 +27,9 @@ const SETTLING: Duration = Duration::from_secs(4);
 
 /// How long the retried request is valid: through a partition, its healing and two purge rounds.
 const REQUEST_VALID: Duration = Duration::from_secs(25);
+
+/// How long a disk hangs: beyond the deadline of one addition, which is `purge_after`, but not of two.
+const DISK_HANG: Duration = Duration::from_millis(1_300);
 
 /// The most eras before a reset. A tally is folded in its third.
 const ERAS: i64 = 5;
@@ -65,6 +69,7 @@ const RACES: [(&str, [&str; 4], i64); 12] = [
 pub(super) fn write_on_both_sides(world: &mut World) -> Option<()> {
     let mut regions = Regions::new(world)?;
     add_locally(&mut regions)?;
+    add_on_hanging_disk(&mut regions)?;
     for (_, race @ [before, ..], _) in RACES {
         regions.write(LEFT, &race.join("|"), Level::All, before)?;
     }
@@ -126,6 +131,7 @@ pub(super) fn retry_everywhere(world: &mut World) -> Option<()> {
 pub(super) fn reset_beside_folds(world: &mut World) -> Option<()> {
     let mut regions = Regions::new(world)?;
     let keys = |age: i64| ["added", "deleted", "replaced"].map(|fate| format!("{fate}-{age}"));
+    regions.world.snapshot_all();
     for youngest in (1..=ERAS).rev() {
         for key in (youngest..=ERAS).flat_map(keys) {
             regions.write(LEFT, &key, Level::All, "incrby 10")?;
@@ -153,7 +159,20 @@ pub(super) fn reset_beside_folds(world: &mut World) -> Option<()> {
         regions.check(RESET, &deleted, &GET, 1)?;
         regions.check(RESET, &replaced, &GET, 501)?;
     }
-    Some(())
+    let [oldest, ..] = keys(ERAS);
+    add_on_older_disk(&mut regions, &oldest)
+}
+
+/// A node restarts in a partition, on a snapshot from before the counter existed. Its write lacks the folded sum, but is no reset.
+fn add_on_older_disk(regions: &mut Regions<'_>, key: &str) -> Option<()> {
+    let before: i64 = regions.run(RIGHT, key, Level::All, &GET)?;
+    regions.partition();
+    regions.world.crash_all();
+    regions.world.roll_back_disk(LEFT);
+    regions.wait(SETTLING);
+    regions.write(LEFT, key, Level::LocalQuorum, "incrby 4")?;
+    regions.reconnect()?;
+    regions.check(COUNTED, key, &GET, before + 4)
 }
 
 /// Every replica adds once after each restart. The first node then keeps adding until the surplus tallies are folded.
@@ -214,6 +233,18 @@ fn add_locally(regions: &mut Regions<'_>) -> Option<()> {
         &format!("two local additions take {taken:?}"),
         |world| taken < Duration::from_millis(world.plan().shape.rtt_ms),
     )
+}
+
+/// An addition times out after it was minted. The next one reads the counter without it, so it must not extend the same tally.
+fn add_on_hanging_disk(regions: &mut Regions<'_>) -> Option<()> {
+    let (node, key) = (regions.nearest, "unread");
+    regions.write(node, key, Level::All, "incrby 10")?;
+    regions.world.exec.hang_disk(ProcessId(node), DISK_HANG);
+    let (request, payload) =
+        Query::Edit(EditAction::Add(100), None).encode(key, Level::LocalQuorum);
+    regions.ask(node, request, payload)?;
+    regions.write(node, key, Level::LocalQuorum, "incrby 1")?;
+    regions.check(COUNTED, key, &GET, 111)
 }
 
 /// Adds 1 through `node`, checks the sum and the size of the tallies, and returns their number.

@@ -20,7 +20,7 @@ use atoll_protocol::wire::Reply;
 use parking_lot::Mutex;
 
 use super::client::SerialClient;
-use super::run_to_end;
+use super::{fetch_cluster, run_to_end};
 use crate::check::fields::{Disks, Effect, Operation, Reach};
 use crate::check::sums::MERGED;
 use crate::plan::Incident;
@@ -79,9 +79,7 @@ impl Counters {
             return world.recorder.find("I13 liveness", "an addition did not end".to_owned());
         }
         let disks: Disks = disks_of(world);
-        // If all nodes lose their disks, they found a cluster without the keyspace.
-        let is_gone: bool = disks == Disks::MajorityForgot
-            && !world.topologies().iter().any(|of| of.has_data_types(self.keyspace));
+        let is_gone: bool = self.is_gone(world);
         let records: [Option<Record>; 4] = self.all.each_ref().map(|counter| {
             let usage: Usage = counter.lock().usage;
             if is_gone { None } else { self.converged_record(world, usage) }
@@ -92,6 +90,20 @@ impl Counters {
         for (counter, record) in self.all.iter().zip(records) {
             counter.lock().judge(record.as_ref(), disks, &world.recorder);
         }
+    }
+
+    /// Whether all nodes have lost their disks, and with them the keyspace's definition or its setting, which spread separately.
+    fn is_gone(&self, world: &mut World) -> bool {
+        if !self
+            .founders
+            .iter()
+            .all(|(node, _)| world.recorder.state().history.has_forgotten(*node))
+        {
+            return false;
+        }
+        !world.topologies().iter().any(|of| of.has_data_types(self.keyspace))
+            || fetch_cluster(world)
+                .is_some_and(|view| view.keyspaces.by_id(self.keyspace).is_none())
     }
 
     fn converged_record(&self, world: &mut World, usage: Usage) -> Option<Record> {
