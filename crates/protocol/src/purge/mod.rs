@@ -17,6 +17,7 @@
 //! - New writes have timestamps above the frontier's, and an `lww` keyspace purges only cells up to it. A new write therefore
 //!   beats a tombstone that some replica has not purged yet.
 //! - The cells of a typed record are purged together, and its dead cells are accepted beside any other cell.
+//! - A cell is kept until the deadlines of its request IDs, so that a retry cannot count again.
 //! - Expiry is evaluated at the frontier's timestamp, which all owners share, and not by any node's clock.
 //!
 //! Source: Almeida et al., "Scalable and Accurate Causality Tracking for Eventually Consistent Stores", 2014, for causally
@@ -117,6 +118,7 @@ impl PurgeFrontier {
                 && is_seen
                 && !cell.is_visible(now)
                 && (!is_lww || cell.timestamp <= self.timestamp)
+                && !cell.awaits_retry(self.timestamp)
         };
         let due: Vec<Dot> = record.cells().filter(is_due).map(|(dot, _)| dot).collect();
         if record.is_typed()
@@ -235,12 +237,19 @@ pub enum Dead {
 impl Dead {
     /// Whether `record` is dead at `now`.
     pub fn of(record: &Record, now: WallTime) -> Self {
+        let since =
+            |cell: &Cell| cell.expires_at.unwrap_or(WallTime::from_micros(cell.timestamp.0));
+        match record.merged_cell() {
+            Some((_, cell)) if cell.is_visible(now) => {
+                return Self::No { expires_at: cell.expires_at };
+            }
+            Some((_, cell)) => return Self::Since(since(&cell)),
+            None => {}
+        }
         if record.values(now).next().is_some() {
             let expires_at = record.values(now).filter_map(|(_, cell)| cell.expires_at).min();
             return Self::No { expires_at };
         }
-        let since =
-            |cell: &Cell| cell.expires_at.unwrap_or(WallTime::from_micros(cell.timestamp.0));
         Self::Since(record.cells().map(|(_, cell)| since(cell)).max().unwrap_or(now))
     }
 }

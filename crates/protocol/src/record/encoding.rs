@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! offset size                      all integers little-endian
-//!      0    1 version              1, or 2 if a cell is typed
+//!      0    1 version              1; 2 if a cell is typed; 3 if one is mergeable
 //!      1    1 conflict mode        0 siblings, 1 lww, 2 serial
 //!      2    2 entry count
 //!   then per entry, in order of incarnation:
@@ -13,7 +13,7 @@
 //!           8 counter
 //!           8 timestamp            microseconds
 //!           8 expires at           microseconds since the Unix epoch; 0 = never (always for a tombstone)
-//!           1 body                 0 value, 1 tombstone, 2 typed (`typed.rs`)
+//!           1 body                 0 value, 1 tombstone, 2 typed, 3 mergeable (both in `typed.rs`)
 //!           4 value length         0 for a tombstone
 //!           … value
 //!   then, if serial:
@@ -43,6 +43,9 @@ const RECORD_VERSION: u8 = 1;
 
 /// Version byte of a record with a typed cell.
 const TYPED_VERSION: u8 = 2;
+
+/// Version byte of a record with a mergeable cell.
+const MERGEABLE_VERSION: u8 = 3;
 
 /// The conflict mode byte of a serial record.
 const SERIAL_MODE: u8 = 2;
@@ -92,8 +95,7 @@ impl Record {
             Conflict::Lww => 1,
         };
         let [low, high] = count_u16(self.entries.len()).to_le_bytes();
-        let version = if self.has_typed_body() { TYPED_VERSION } else { RECORD_VERSION };
-        out(&[version, conflict, low, high]);
+        out(&[self.format_version(), conflict, low, high]);
         for (incarnation, entry) in self.entries.iter() {
             let mut head = [0; ENTRY_HEAD_BYTES];
             let mut rest = head.as_mut_slice();
@@ -107,6 +109,15 @@ impl Record {
         }
         if let Some(paxos) = &self.paxos {
             paxos.encode(out);
+        }
+    }
+
+    /// The oldest version that can hold this record.
+    fn format_version(&self) -> u8 {
+        match self.has_typed_body() {
+            false => RECORD_VERSION,
+            true if self.is_mergeable() => MERGEABLE_VERSION,
+            true => TYPED_VERSION,
         }
     }
 
@@ -128,7 +139,7 @@ impl Record {
         let length = bytes.len();
         need(&bytes, HEAD_BYTES)?;
         let version = bytes.get_u8();
-        if !(RECORD_VERSION..=TYPED_VERSION).contains(&version) {
+        if !(RECORD_VERSION..=MERGEABLE_VERSION).contains(&version) {
             return Err(wrong("unknown version"));
         }
         let mode = bytes.get_u8();
@@ -155,8 +166,11 @@ impl Record {
         if !bytes.is_empty() {
             return Err(wrong("bytes after the end"));
         }
-        if record.has_typed_body() != (version == TYPED_VERSION) {
+        if record.format_version() != version {
             return Err(wrong("the version does not match the cells"));
+        }
+        if version == MERGEABLE_VERSION && conflict != Conflict::Siblings {
+            return Err(wrong("a mergeable cell in an lww or serial record"));
         }
         let lww_shape =
             record.sibling_count() <= 1 && record.entries.values().all(|e| e.floor == 0);
@@ -205,6 +219,7 @@ fn encode_cell(counter: u64, cell: &Cell, out: &mut impl FnMut(&[u8])) {
     let (kind, value) = match &cell.body {
         CellBody::Value(value) => (0, value.as_ref()),
         CellBody::Tombstone => (1, [].as_slice()),
+        CellBody::Typed(_) if cell.body.is_mergeable() => (3, [].as_slice()),
         CellBody::Typed(_) => (2, [].as_slice()),
     };
     assert!(
@@ -256,10 +271,10 @@ fn decode_cell(bytes: &mut Bytes) -> Result<(u64, Cell), RecordError> {
             CellBody::Value(bytes.split_to(length))
         }
         1 if length == 0 && expires_micros == 0 => CellBody::Tombstone,
-        2 => {
+        2 | 3 => {
             need(bytes, length)?;
-            let typed = TypedBody::decode(bytes.split_to(length))
-                .map(|typed| CellBody::Typed(typed.into()));
+            let decode = if kind == 2 { TypedBody::decode } else { TypedBody::decode_mergeable };
+            let typed = decode(bytes.split_to(length)).map(|typed| CellBody::Typed(typed.into()));
             typed
                 .filter(|body| !body.is_deletion() || expires_micros == 0)
                 .ok_or(wrong("malformed typed cell"))?

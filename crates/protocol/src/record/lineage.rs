@@ -143,6 +143,16 @@ impl Lineage {
         Some(Self { seen, fields: FieldOrigins { writes, indices, hidden }, history })
     }
 
+    /// Whether `encoded` can be the lineage of a mergeable cell: version 1, with a sorted context.
+    pub(super) fn is_mergeable(encoded: &Bytes) -> bool {
+        let is_valid = |Self { seen, history, .. }: Self| {
+            seen.is_sorted_by(|left, right| left.incarnation < right.incarnation)
+                && history.copy_of.is_none()
+                && history.expired.is_empty()
+        };
+        !Self::is_context(encoded) && Self::decode(encoded.clone()).is_some_and(is_valid)
+    }
+
     fn put_context(&self, out: &mut Vec<u8>) {
         debug_assert!(self.seen.is_sorted(), "contexts are sorted");
         out.put_u64_le(self.seen.len() as u64);

@@ -26,6 +26,7 @@ mod backfill;
 mod encoding;
 mod entries;
 mod entry;
+mod ledger;
 mod lineage;
 mod paxos;
 mod pieces;
@@ -51,6 +52,7 @@ use entries::Entries;
 use entry::Entry;
 
 pub use encoding::RecordError;
+pub(crate) use ledger::{Account, Field, Ledger, Range};
 pub(crate) use lineage::{
     ExpiredFields, ExpiryHistory, FieldOrigins, INDEX_BYTES, Lineage, ORIGIN_BYTES, Origin,
 };
@@ -137,8 +139,12 @@ impl Record {
     }
 
     /// Raises the expiry of the values visible at `now` to at least `until`. [`WallTime::MAX`] removes the expiry. Returns the
-    /// earliest original expiry of the changed values, or `None` if none changed.
+    /// earliest original expiry of the changed values, or `None` if none changed. A [mergeable](Self::is_mergeable) record is left
+    /// unchanged, because only a write changes its expiry.
     pub fn extend(&mut self, now: WallTime, until: WallTime) -> Option<WallTime> {
+        if self.is_mergeable() {
+            return None;
+        }
         let mut first: Option<WallTime> = None;
         for (_, entry) in self.entries.iter_mut() {
             for (_, cell) in &mut entry.cells {
@@ -273,7 +279,8 @@ impl Record {
     }
 
     /// The [`values`](Self::values) at `now`, without duplicates. Among equal values, keeps the one with the latest expiry, and
-    /// then the latest timestamp.
+    /// then the latest timestamp. A reader of a [mergeable](Self::is_mergeable) record gets [one value](crate::redis::portable)
+    /// instead.
     ///
     /// Cost: the common case of a single value allocates nothing.
     pub fn distinct_values(&self, now: WallTime) -> SmallVec<[(Dot, &Cell); 1]> {
@@ -296,10 +303,13 @@ impl Record {
 
     /// Bytes of the [values that a reader gets](Self::distinct_values) at `now`; `None` if it gets none.
     pub fn value_bytes(&self, now: WallTime) -> Option<u32> {
+        let length = |value: &Bytes| u32::try_from(value.len()).unwrap_or(u32::MAX);
+        if let Some((_, cell)) = self.merged_cell() {
+            return cell.body.value().filter(|_| cell.is_visible(now)).map(length);
+        }
         let values =
             self.distinct_values(now).into_iter().filter_map(|(_, cell)| cell.body.value());
-        let lengths = values.map(|value| u32::try_from(value.len()).unwrap_or(u32::MAX));
-        lengths.reduce(u32::saturating_add)
+        values.map(length).reduce(u32::saturating_add)
     }
 
     /// Live cells, tombstones included: what counts against the sibling limits.

@@ -15,6 +15,7 @@
 use super::{Cell, Record};
 use crate::ids::Incarnation;
 use crate::keyspace::Conflict;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::version::{Context, Dot, actors};
 
 /// How many incarnations one node start uses in a record before reusing them, unless unread siblings need more. Each costs 18
@@ -28,10 +29,7 @@ impl Record {
         if self.conflict == Conflict::Lww {
             return Some(life);
         }
-        let knows_all = |actor: Incarnation| {
-            self.counter_max(actor) <= context.counter(actor).unwrap_or_default()
-        };
-        let known = actors(life).enumerate().find(|(_, actor)| knows_all(*actor));
+        let known = actors(life).enumerate().find(|(_, actor)| self.is_read(*actor, context));
         if let Some((number, actor)) = known
             && (number < ACTORS_BEFORE_REUSE || self.counter_max(actor) > 0)
         {
@@ -47,6 +45,16 @@ impl Record {
         least_recent.or(known.map(|(_, actor)| actor))
     }
 
+    /// The incarnation for a mergeable put: one whose writes `context` all covers, so that the put can extend its tallies.
+    pub fn informed_actor(&self, life: Incarnation, context: &Context) -> Option<Incarnation> {
+        actors(life)
+            .find(|actor| self.is_read(*actor, context) || seeded_bug(Mutant::UnreadTallyExtended))
+    }
+
+    fn is_read(&self, actor: Incarnation, context: &Context) -> bool {
+        self.counter_max(actor) <= context.counter(actor).unwrap_or_default()
+    }
+
     /// The newest write and the floors. Replicated instead of the whole record after a put, if the record exceeds a frame.
     ///
     /// Its context covers no omitted cell, because the put superseded all other live cells of its incarnation.
@@ -54,7 +62,7 @@ impl Record {
         self.latest().map_or_else(|| self.clone(), |(dot, _)| self.only(dot))
     }
 
-    fn latest(&self) -> Option<(Dot, &Cell)> {
+    pub(crate) fn latest(&self) -> Option<(Dot, &Cell)> {
         self.cells().max_by_key(|(dot, cell)| (cell.timestamp, *dot))
     }
 

@@ -1,4 +1,4 @@
-//! Cells with a type, flags or a lineage. A record that has one is encoded in version 2.
+//! Cells with a type, flags or a lineage. A record that has one is encoded in version 2, or in version 3 if one has a ledger.
 //!
 //! ```text
 //! offset size
@@ -6,6 +6,7 @@
 //!      1    4 flags     of a string; otherwise 0
 //!      5    4 length of the data
 //!      9    … data      a string's own bytes, or the elements of a collection (`redis/collection.rs`)
+//!      …  4+… ledger    after its length, only in a mergeable cell (`ledger/`)
 //!      …    … lineage   see `lineage.rs`; may be empty
 //! ```
 
@@ -14,9 +15,10 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes};
 use serde::{Deserialize, Serialize};
 
-use super::{CellBody, Lineage, Record};
+use super::ledger::OwnWrite;
+use super::{CellBody, Ledger, Lineage, Record};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::version::Context;
+use crate::version::{Context, Timestamp};
 
 /// Bytes of a type and its flags.
 pub const TAG_BYTES: usize = 1 + 4;
@@ -46,6 +48,7 @@ pub struct TypedBody {
     value_type: Option<ValueType>,
     data: Bytes,
     lineage: Bytes,
+    ledger: Option<Bytes>,
 }
 
 impl Default for ValueType {
@@ -87,6 +90,10 @@ impl ValueType {
         Some((Self::from_tag(*tagged.first_chunk()?)?, tagged.slice(TAG_BYTES..)))
     }
 
+    pub(crate) fn without_flags(self) -> Self {
+        if self.is_collection() { self } else { Self::PLAIN }
+    }
+
     fn tag(self) -> [u8; TAG_BYTES] {
         let (number, flags) = match self {
             Self::String(flags) => (0, flags),
@@ -116,6 +123,7 @@ impl CellBody {
                 value_type: Some(value_type),
                 data,
                 lineage: Bytes::new(),
+                ledger: None,
             })),
         }
     }
@@ -127,7 +135,53 @@ impl CellBody {
             return Self::Tombstone;
         }
         let lineage = Lineage::after(context).encode_context();
-        Self::Typed(Arc::new(TypedBody { value_type: None, data: Bytes::new(), lineage }))
+        Self::Typed(Arc::new(TypedBody {
+            value_type: None,
+            data: Bytes::new(),
+            lineage,
+            ledger: None,
+        }))
+    }
+
+    /// A value or deletion in a keyspace with data types.
+    pub(crate) fn mergeable(
+        value: Option<(ValueType, Bytes)>,
+        lineage: &Lineage,
+        ledger: &Ledger,
+    ) -> Self {
+        let (value_type, data) = value.unzip();
+        Self::Typed(Arc::new(TypedBody {
+            value_type,
+            data: data.unwrap_or_default(),
+            lineage: lineage.encode(),
+            ledger: Some(ledger.encode()),
+        }))
+    }
+
+    /// Whether this body has the metadata of a keyspace with data types.
+    pub fn is_mergeable(&self) -> bool {
+        self.encoded_ledger().is_some()
+    }
+
+    /// The latest timestamp that this body may be minted with. After it, the key may have forgotten an earlier attempt of one of
+    /// the body's requests.
+    pub fn mint_deadline(&self) -> Option<Timestamp> {
+        OwnWrite::decode(&mut self.encoded_ledger()?.clone())?.deadline
+    }
+
+    /// The ledger as it was written, before the cell had a dot.
+    pub(crate) fn ledger(&self) -> Option<Ledger> {
+        let encoded: Bytes = self.encoded_ledger()?.clone();
+        Some(Ledger::decode(encoded).expect("decoding the record has checked its ledgers"))
+    }
+
+    pub(super) fn encoded_ledger(&self) -> Option<&Bytes> {
+        if let Self::Typed(typed) = self { typed.ledger.as_ref() } else { None }
+    }
+
+    /// The same value or deletion, without a lineage or ledger.
+    pub(crate) fn without_metadata(&self) -> Self {
+        self.typed_value().map_or(Self::Tombstone, |(of, data)| Self::of_type(of, data.clone()))
     }
 
     /// The type and bytes of its value; `None` for a deletion.
@@ -175,20 +229,24 @@ impl CellBody {
             value_type,
             data: data.cloned().unwrap_or_default(),
             lineage,
+            ledger: None,
         }))
     }
 }
 
 impl TypedBody {
     pub(super) fn encoded_len(&self) -> usize {
-        TAG_BYTES + 4 + self.data.len() + self.lineage.len()
+        let ledger: usize = self.ledger.as_ref().map_or(0, |ledger| 4 + ledger.len());
+        TAG_BYTES + 4 + self.data.len() + ledger + self.lineage.len()
     }
 
     pub(super) fn encode(&self, out: &mut impl FnMut(&[u8])) {
         assert!(self.value_type.is_some() || self.data.is_empty(), "a deletion has no data");
         out(&self.value_type.map_or(DELETED, ValueType::tag));
-        out(&u32::try_from(self.data.len()).unwrap_or(u32::MAX).to_le_bytes());
-        out(&self.data);
+        for part in [&self.data].into_iter().chain(&self.ledger) {
+            out(&u32::try_from(part.len()).unwrap_or(u32::MAX).to_le_bytes());
+            out(part);
+        }
         out(&self.lineage);
     }
 
@@ -202,7 +260,20 @@ impl TypedBody {
             value_type,
             data: bytes.split_to(length),
             lineage: bytes,
+            ledger: None,
         })
+    }
+
+    /// Decodes a body with a ledger. Its metadata is checked at once, because ignoring it later would change sums.
+    pub(super) fn decode_mergeable(bytes: Bytes) -> Option<Self> {
+        let mut body = Self::decode(bytes)?;
+        let length = body.lineage.try_get_u32_le().ok()? as usize;
+        let ledger: Bytes =
+            (length <= body.lineage.len()).then(|| body.lineage.split_to(length))?;
+        let is_valid: bool = body.value_type != Some(ValueType::List)
+            && Lineage::is_mergeable(&body.lineage)
+            && Ledger::is_valid(ledger.clone());
+        is_valid.then_some(Self { ledger: Some(ledger), ..body })
     }
 
     fn is_native_deletion(&self) -> bool {
@@ -219,7 +290,12 @@ impl Record {
         )
     }
 
-    /// Whether the record is encoded in version 2.
+    /// Whether the record has a cell of a keyspace with data types. Readers then get one merged value.
+    pub fn is_mergeable(&self) -> bool {
+        self.cells().any(|(_, cell)| cell.body.is_mergeable())
+    }
+
+    /// Whether the record is encoded in version 2 or later.
     pub(super) fn has_typed_body(&self) -> bool {
         self.cells().any(|(_, cell)| matches!(cell.body, CellBody::Typed(_)))
     }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::reply::Outcome;
-use super::{COMMANDS, Key, Kind, Reply, Requirement, Rules, number, strings};
+use super::{COMMANDS, Key, Kind, Reply, Requirement, Rules, number, sorted_sets, strings};
 use crate::topology::Right;
 
 /// A command's implementation. It receives the arguments after the first key, or all arguments if they begin with the number of
@@ -118,7 +118,12 @@ impl Command {
         if rules.kind != Kind::Serial {
             let of_options = match (command.name, words.get(3..).unwrap_or_default()) {
                 ("set", options) => strings::requirement_of_set(options),
-                ("expire" | "pexpire" | "expireat" | "pexpireat", [_, ..]) => Requirement::Serial,
+                ("expire" | "pexpire" | "expireat" | "pexpireat", [_, ..]) => {
+                    Requirement::DataTypes
+                }
+                ("zadd", _) if rules.kind == Kind::DataTypes => {
+                    sorted_sets::requirement_of_add(words.get(2..).unwrap_or_default())
+                }
                 ("hsetnx", _) => Requirement::Fields,
                 _ => Requirement::Any,
             };
@@ -129,7 +134,9 @@ impl Command {
     }
 
     pub(super) fn run(key: &mut Key, words: &[Bytes]) -> Outcome {
-        let command = Self::checked(words, &key.rules)?;
+        // Only the commands of a script can fail this check, because those of other operations were checked in advance.
+        let command = Self::checked(words, &key.rules)
+            .inspect_err(|refusal| key.refusal = Some(refusal.clone()))?;
         let before = key.stamp();
         let skipped = if command.key_arguments == KeyArguments::Counted { 1 } else { 2 };
         let outcome = (command.function)(key, words.get(skipped..).unwrap_or_default());

@@ -66,11 +66,7 @@ impl MergedFields {
         let expiries =
             cells.iter().filter(|cell| !cell.data.is_empty()).map(|cell| cell.expires_at);
         let expires_at = expiries.max_by_key(|at| at.unwrap_or(WallTime::MAX)).flatten();
-        let layers = cells
-            .into_iter()
-            .enumerate()
-            .flat_map(|(sibling, cell)| cell.into_layers(sibling, value_type));
-        let mut layers = Vec::from_iter(layers);
+        let mut layers = layers_of(cells, value_type);
         layers.sort_by_key(|layer| Reverse(layer.end));
         let alive_until = alive_until(&layers);
 
@@ -88,6 +84,21 @@ impl MergedFields {
         });
         let (data, origins) = encode(value_type, &shown);
         Self { data, origins, own: None, expires_at, expired: expired.collect() }
+    }
+
+    /// Merges the fields of `cells`, without those that had expired at `created`. Cells with data types record when their key was
+    /// created, so its lifetime need not be inferred.
+    pub(super) fn alive_at(
+        created: WallTime,
+        cells: impl IntoIterator<Item = Self>,
+        siblings: &[Lineage],
+        value_type: ValueType,
+    ) -> Self {
+        let layers: Vec<Layer> = layers_of(cells, value_type);
+        let mut versions: Vec<Version<'_>> = surviving(&layers, siblings);
+        versions.retain(|version| version.layer.end > created);
+        let (data, origins) = encode(value_type, &versions);
+        Self { data, origins, ..Self::default() }
     }
 
     fn of_cell(dot: Dot, cell: &Cell, lineage: &mut Lineage, value_type: ValueType) -> Self {
@@ -151,6 +162,11 @@ impl Layer {
             self.versions().map(|version| version.origin.0).min().unwrap_or_default().0,
         )
     }
+}
+
+fn layers_of(cells: impl IntoIterator<Item = MergedFields>, value_type: ValueType) -> Vec<Layer> {
+    let cells = cells.into_iter().enumerate();
+    cells.flat_map(|(sibling, cell)| cell.into_layers(sibling, value_type)).collect()
 }
 
 /// Returns the earliest expiry that a layer can have and still belong to the key's latest lifetime: first for the siblings'

@@ -7,6 +7,7 @@ use super::reply::Outcome;
 use super::scan::scan_whole;
 use super::{Key, Reply, number};
 use crate::record::ValueType::Hash;
+use crate::record::{Field, Range};
 
 pub(super) fn hset(key: &mut Key, args: &[Bytes], command: &str) -> Outcome {
     let (pairs, []) = args.as_chunks::<2>() else { return Err(Reply::wrong_arity(command)) };
@@ -55,7 +56,8 @@ pub(super) fn hincrby(key: &mut Key, args: &[Bytes]) -> Outcome {
         old.map_err(|_| Reply::error("hash value is not an integer"))?,
         amount,
     )?;
-    hset(key, &[name.clone(), sum.to_string().into()], "hincrby").map(|_| Reply::Integer(sum))
+    key.add(Field::new(Hash, name), sum.to_string().into(), Range::Signed)
+        .map(|()| Reply::Integer(sum))
 }
 
 pub(super) fn hincrbyfloat(key: &mut Key, args: &[Bytes]) -> Outcome {
@@ -66,7 +68,7 @@ pub(super) fn hincrbyfloat(key: &mut Key, args: &[Bytes]) -> Outcome {
     let old = field(key, args)?.unwrap_or(Bytes::from_static(b"0"));
     number::float(&old).map_err(|_| Reply::error("hash value is not a float"))?;
     let sum = Bytes::from(number::add_floats(&old, amount)?);
-    hset(key, &[name.clone(), sum.clone()], "hincrbyfloat").map(|_| Reply::Bulk(sum))
+    key.add(Field::new(Hash, name), sum.clone(), Range::Decimal).map(|()| Reply::Bulk(sum))
 }
 
 pub(super) fn hscan(key: &mut Key, args: &[Bytes]) -> Outcome {

@@ -43,6 +43,11 @@ pub(super) fn pfadd(key: &mut Key, elements: &[Bytes]) -> Outcome {
     elements.iter().for_each(|element| has_changed |= sketch.add(element));
     if has_changed {
         key.replace_bytes(sketch.encode())?;
+    } else if key.journal.is_some()
+        && let Some(unchanged) = key.string()?.cloned()
+    {
+        // Rewrite the value, so that the elements survive a concurrent deletion.
+        key.replace_bytes(unchanged)?;
     }
     Ok(Reply::Integer(has_changed.into()))
 }
@@ -57,11 +62,28 @@ pub(super) fn pfmerge(key: &mut Key, _: &[Bytes]) -> Outcome {
     key.replace_bytes(Sketch::of(key)?.encode()).map(|()| Reply::OK)
 }
 
+/// The register maxima of concurrent values; `None` unless `newest` and one of the others are HyperLogLogs.
+pub(super) fn union(newest: &[u8], others: impl Iterator<Item = Bytes>) -> Option<Bytes> {
+    let mut others = others.filter_map(|bytes| Sketch::decode(&bytes).ok()).peekable();
+    others.peek()?;
+    let mut union: Sketch = Sketch::decode(newest).ok()?;
+    for other in others {
+        for (ours, theirs) in union.registers.iter_mut().zip(other.registers) {
+            *ours = theirs.max(*ours);
+        }
+    }
+    Some(union.encode().into())
+}
+
 impl Sketch {
     fn of(key: &Key) -> Outcome<Self> {
         let Some(bytes) = key.string()? else {
             return Ok(Self { registers: vec![0; REGISTERS], is_dense: false });
         };
+        Self::decode(bytes)
+    }
+
+    fn decode(bytes: &[u8]) -> Outcome<Self> {
         match bytes.split_first_chunk::<HEADER_BYTES>() {
             Some(([b'H', b'Y', b'L', b'L', 0, ..], body)) if body.len() == DENSE_BYTES => {
                 let unpack = |&[a, b, c]: &[u8; 3]| {

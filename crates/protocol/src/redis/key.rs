@@ -12,10 +12,12 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::collection::{Collection, entry_size};
+use super::journal::Journal;
 use super::reply::Outcome;
 use super::value::Value;
 use super::{Item, ItemStatus, Kind, Reply, Rules, default_ttl};
-use crate::record::{Cell, CellBody, ValueType};
+use crate::outcome::{Failure, Invalid};
+use crate::record::{Cell, CellBody, Field, Range, ValueType};
 use crate::time::WallTime;
 use crate::version::Timestamp;
 
@@ -31,6 +33,10 @@ pub struct Key {
     pub(super) replied: usize,
     /// The error of a step that met one of Atoll's own limits. It aborts the enclosing script or transaction.
     pub(super) refusal: Option<Reply>,
+    /// The limit that a write has last exceeded, as a native edit reports it.
+    pub(super) exceeded: Option<Box<Failure>>,
+    /// Present in a `Round`.
+    pub(super) journal: Option<Box<Journal>>,
     stored: CellBody,
     value: Option<Value>,
     expires_at: Option<WallTime>,
@@ -77,6 +83,8 @@ impl Key {
             written: Written::Nothing,
             draws: 0,
             refusal: None,
+            exceeded: None,
+            journal: None,
             needs_default_ttl: false,
         }
     }
@@ -94,6 +102,14 @@ impl Key {
 
     pub(super) fn value(&self) -> Option<&Value> {
         self.value.as_ref()
+    }
+
+    pub(super) fn into_value(self) -> Option<Value> {
+        self.value
+    }
+
+    pub(super) fn expires_at(&self) -> Option<WallTime> {
+        self.expires_at
     }
 
     pub(super) fn exists(&self) -> bool {
@@ -151,6 +167,47 @@ impl Key {
         }
     }
 
+    /// The value of `field`; `None` if it is missing, or the key has another type.
+    pub(super) fn field(&self, field: &Field) -> Option<Bytes> {
+        match field.value_type {
+            ValueType::String(_) => self.string().ok()?.cloned(),
+            value_type => self.read(value_type).ok()?.get(&field.name),
+        }
+    }
+
+    /// Writes one field.
+    pub(super) fn assign(&mut self, field: &Field, value: Bytes) -> Outcome<()> {
+        if !field.value_type.is_collection() {
+            return self.replace_bytes(value);
+        }
+        self.upsert(field.value_type, [(field.name.clone(), value)].into())?;
+        self.note_fields(field.value_type, [&field.name]);
+        Ok(())
+    }
+
+    /// Writes `sum` as the result of an addition to `field`. With data types, the difference merges with concurrent additions.
+    pub(super) fn add(&mut self, field: Field, sum: Bytes, range: Range) -> Outcome<()> {
+        let Some(journal) = &self.journal else { return self.assign(&field, sum) };
+        let amount = journal.amount(&field, self.field(&field).as_ref(), &sum);
+        let amount: i128 = amount.map_err(|failure| {
+            self.exceeded = Some(Box::new(failure.clone()));
+            self.refuse(failure)
+        })?;
+        // Detach the journal, so that it does not record this write as an assignment.
+        let journal: Option<Box<Journal>> = self.journal.take();
+        let outcome: Outcome<()> = self.assign(&field, sum);
+        self.journal = journal;
+        outcome.map(|()| self.note(|journal| journal.add(field, amount, range)))
+    }
+
+    /// Records a change in the journal, if there is one.
+    pub(super) fn note(&mut self, record: impl FnOnce(&mut Journal)) {
+        if let Some(journal) = &mut self.journal {
+            journal.is_changed = true;
+            record(journal);
+        }
+    }
+
     /// Writes the collection, which grows by at most `growth` bytes.
     pub(super) fn edit<T>(
         &mut self,
@@ -171,6 +228,7 @@ impl Key {
         debug_assert!(entries.size() <= size, "the growth was declared");
         if entries.is_empty() {
             self.expires_at = None;
+            self.note(|journal| journal.replace(None));
         } else {
             self.value = Some(Value::Collection(entries));
         }
@@ -207,6 +265,12 @@ impl Key {
         if positions.is_empty() {
             return Ok(0);
         }
+        if self.journal.is_some() {
+            for position in &positions {
+                let field = Field { value_type, name: self.read(value_type)?.name(*position) };
+                self.note(|journal| journal.reset(field, None));
+            }
+        }
         self.edit(value_type, 0, |entries| entries.remove(positions))
     }
 
@@ -216,6 +280,13 @@ impl Key {
         value_type: ValueType,
         fields: impl IntoIterator<Item = &'a Bytes>,
     ) {
+        if self.journal.is_some() {
+            for field in fields.into_iter().map(|name| Field::new(value_type, name)) {
+                let value: Option<Bytes> = self.field(&field);
+                self.note(|journal| journal.reset(field, value));
+            }
+            return;
+        }
         let tracked =
             (self.rules.kind == Kind::Available).then_some(fields).into_iter().flatten().cloned();
         match &mut self.written {
@@ -238,6 +309,7 @@ impl Key {
         assert!(!value.is_empty(), "an empty collection is deleted");
         self.check_size(value.size())?;
         self.needs_default_ttl |= self.value.is_none();
+        self.note(|journal| journal.replace(Some(value.clone())));
         self.value = Some(value);
         self.written = Written::Whole;
         self.raise_version();
@@ -256,6 +328,7 @@ impl Key {
         debug_assert!(existed || self.expires_at.is_none(), "only a value expires");
         self.expires_at = None;
         self.written = Written::Whole;
+        self.note(|journal| journal.replace(None));
         if existed {
             self.raise_version();
         }
@@ -266,6 +339,7 @@ impl Key {
     pub(super) fn touch(&mut self, expiry: Option<i64>) {
         assert!(self.exists(), "only a value expires");
         self.needs_default_ttl = false;
+        self.note(|journal| journal.lifetime.sets_expiry = true);
         self.expires_at =
             expiry.map(|at| WallTime::from_micros(at.saturating_mul(1_000).cast_unsigned()));
         if expiry.is_some_and(|at| at <= self.now_millis()) {
@@ -310,12 +384,16 @@ impl Key {
     }
 
     pub(super) fn check_size(&mut self, size: usize) -> Outcome<()> {
-        match self.rules.bytes_max {
-            limit if size > limit => Err(self.refuse(format_args!(
-                "the value would be too large: {size} bytes, and the limit beside this key is {limit} (record_bytes_max, at most 1 MiB); split it over several keys"
-            ))),
-            _ => Ok(()),
+        let limit: usize = self.rules.bytes_max;
+        if size <= limit {
+            return Ok(());
         }
+        let narrow = |bytes: usize| u32::try_from(bytes).unwrap_or(u32::MAX);
+        let invalid = Invalid::TooLarge { limit: narrow(limit), got: narrow(size) };
+        self.exceeded = Some(Box::new(invalid.into()));
+        Err(self.refuse(format_args!(
+            "the value would be too large: {size} bytes, and the limit beside this key is {limit} (record_bytes_max, at most 1 MiB); split it over several keys"
+        )))
     }
 
     /// Records and returns the error for exceeding a limit that Redis does not have. It aborts the enclosing script or

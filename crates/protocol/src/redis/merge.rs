@@ -4,6 +4,7 @@
 //! - A cell that changed only the expiry ranks as the write whose value it copies, so it never wins over another value.
 //! - Of concurrent expiries of one value, the latest applies.
 //! - Siblings that only native clients wrote expire and are purged one by one, so the newest live one is shown.
+//! - A key with data types also has tallies, and its own rule for expiry (`tallied.rs`).
 //!
 //! Invariant: the result depends only on the set of cells, so it converges as records do.
 
@@ -16,6 +17,7 @@ use smallvec::SmallVec;
 use super::Key;
 use super::fields::MergedFields;
 use super::key::Written;
+use super::tallied::type_of;
 use crate::keyspace::Conflict;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::record::{Cell, CellBody, ExpiryHistory, Lineage, Origin, Record, ValueType};
@@ -58,6 +60,10 @@ pub enum LineageVersion {
 impl<'a> Merged<'a> {
     /// The value of `record` at `now`.
     pub fn new(record: &'a Record, now: WallTime) -> Self {
+        if let Some((_, cell)) = record.merged_cell() {
+            let merged = Self { record, cell, origin: None, fields: None };
+            return if merged.cell.is_visible(now) { merged } else { Self::missing(record) };
+        }
         if record.sibling_count() > 1 && !record.is_typed() {
             let newest = native_values(record, now)
                 .into_iter()
@@ -98,19 +104,20 @@ impl<'a> Merged<'a> {
                 fields: None,
             }),
         });
-        newest.filter(|merged| merged.cell.is_visible(now)).unwrap_or_else(|| {
-            let cell = Cell {
-                timestamp: record.timestamp_max(),
-                expires_at: None,
-                body: CellBody::Tombstone,
-            };
-            Self { record, cell, origin: None, fields: None }
-        })
+        newest.filter(|merged| merged.cell.is_visible(now)).unwrap_or_else(|| Self::missing(record))
+    }
+
+    fn missing(record: &'a Record) -> Self {
+        let cell =
+            Cell { timestamp: record.timestamp_max(), expires_at: None, body: CellBody::Tombstone };
+        Self { record, cell, origin: None, fields: None }
     }
 
     /// Whether a concurrent value is not shown.
     pub fn hides_a_value(&self, now: WallTime) -> bool {
         let is_shown = |cell: &Cell| match type_of(cell) {
+            Some(value_type) if cell.body.is_mergeable() => type_of(&self.cell)
+                .is_none_or(|shown| shown.without_flags() == value_type.without_flags()),
             Some(ValueType::Hash | ValueType::Set) => type_of(cell) == type_of(&self.cell),
             _ => {
                 cell.body.typed_value() == self.cell.body.typed_value()
@@ -128,6 +135,7 @@ impl<'a> Merged<'a> {
     /// The update that stores `key`, which was built from [`cell`](Self::cell).
     pub fn update_as(&self, key: &Key, version: LineageVersion) -> Update {
         assert!(!self.record.is_serial(), "a serial key is written by its proposer");
+        debug_assert!(!self.record.is_mergeable(), "a key with data types is written by a round");
         let Cell { expires_at, body, .. } = key.to_cell();
         assert_eq!(body.is_deletion(), !key.exists(), "the cell stores the key");
         let is_lww = self.record.conflict() == Conflict::Lww;
@@ -151,9 +159,7 @@ impl<'a> Merged<'a> {
             }
             _ => {}
         }
-        let body = body.typed_value().map_or(CellBody::Tombstone, |(value_type, data)| {
-            CellBody::of_type(value_type, data.clone())
-        });
+        let body = body.without_metadata();
         let mut lineage = if is_lww { Lineage::default() } else { self.lineage(key) };
         lineage.history.copy_of = self.origin.filter(|_| {
             *key.written() == Written::Nothing && !seeded_bug(Mutant::ExpiryCountsAsWrite)
@@ -201,10 +207,13 @@ impl<'a> Merged<'a> {
 }
 
 /// The values of `record` at `now` without their lineage, for clients that know types: the merged collection, or all strings.
-/// Written as siblings in the order of their timestamps, they show the same value.
+/// Written as siblings in the order of their timestamps, they show the same value. A mergeable record has at most one.
 pub fn portable(record: &Record, now: WallTime) -> SmallVec<[(Dot, Cell); 1]> {
     if !record.is_typed() {
         return native_values(record, now);
+    }
+    if let Some(merged) = record.merged_cell() {
+        return [merged].into_iter().filter(|(_, cell)| cell.is_visible(now)).collect();
     }
     let values = record.distinct_values(now).into_iter();
     let Merged { cell: shown, origin, .. } = Merged::new(record, now);
@@ -240,10 +249,6 @@ fn native_values(record: &Record, now: WallTime) -> SmallVec<[(Dot, Cell); 1]> {
         (dot, Cell { timestamp, ..cell.clone() })
     };
     record.distinct_values(now).into_iter().map(with_newest_write).collect()
-}
-
-fn type_of(cell: &Cell) -> Option<ValueType> {
-    cell.body.typed_value().map(|(value_type, _)| value_type)
 }
 
 fn origin_of(dot: Dot, cell: &Cell) -> Origin {

@@ -3,16 +3,20 @@
 //! ```text
 //! serial database      cell ───────────────▶ Key ─ operations ─▶ replies, next cell    (`serial::Proposal`)
 //! available database   siblings ─ Merged ──▶ Key ─ operations ─▶ replies, put or touch
+//! with data types      siblings ─ Tallied ─▶ Key ─ operations ─▶ replies, put          (`Round`)
 //! ```
 //!
 //! Invariants
 //! - An operation has no effect outside its [`Key`], so a proposer can run it again.
 //! - An operation keeps the promise of Redis 7.0, or is refused before it changes anything.
 
+mod round;
 mod merge;
+mod tallied;
 mod inherit;
 mod fields;
 mod operation;
+mod edit;
 mod script;
 mod command;
 mod table;
@@ -29,6 +33,9 @@ mod entries;
 mod keys;
 mod scan;
 mod key;
+mod journal;
+mod sums;
+mod request_id;
 pub(crate) mod default_ttl;
 mod rules;
 mod value;
@@ -39,10 +46,13 @@ mod reply;
 mod tests;
 
 pub use command::{Command, KeyPositions, accepts_count};
+pub use edit::{EditAction, Edited, FieldEdit, KeyEdit};
 pub use key::{Key, Stamp};
 pub use merge::{LineageVersion, Merged, Update, portable};
 pub use operation::{Operation, Step};
 pub use reply::{Item, ItemStatus, Reply, encode_replies};
+pub use request_id::{RequestId, RequestIdError};
+pub use round::{Round, replacement};
 pub use rules::{Kind, Requirement, Rules};
 pub use scan::{ScanOptions, glob_matches};
 pub use script::{NoScripts, Script, ScriptEngine};

@@ -7,6 +7,9 @@ use super::Reply;
 /// Decimal places that `INCRBYFLOAT` keeps.
 const PLACES: usize = 17;
 
+/// The number 1 in fixed point, with `PLACES` decimal places.
+pub(super) const ONE: i128 = 100_000_000_000_000_000;
+
 /// An integer in canonical decimal form: no plus sign, space or leading zero.
 ///
 /// # Errors
@@ -71,18 +74,29 @@ pub(super) fn add_floats(left: &[u8], right: &[u8]) -> Result<String, Reply> {
     if !rounded.is_finite() {
         return Err(Reply::error("increment would produce NaN or Infinity"));
     }
-    let scaled =
-        |text| fixed_point(text).or_else(|| fixed_point(float(text).ok()?.to_string().as_bytes()));
     let Some(sum) =
         scaled(left).zip(scaled(right)).and_then(|(left, right)| left.checked_add(right))
     else {
         return Ok(rounded.to_string());
     };
+    Ok(decimal_text(sum))
+}
+
+/// A valid float in fixed point; `None` if it is too large.
+pub(super) fn scaled(text: &[u8]) -> Option<i128> {
+    fixed_point(text).or_else(|| fixed_point(float(text).ok()?.to_string().as_bytes()))
+}
+
+/// A fixed-point number as text, without trailing zeros.
+pub(super) fn decimal_text(sum: i128) -> String {
+    if sum % ONE == 0 {
+        return (sum / ONE).to_string();
+    }
     let mut text =
         format!("{}{:02$}", if sum < 0 { "-" } else { "" }, sum.unsigned_abs(), PLACES + 1);
     text.insert(text.len() - PLACES, '.');
     debug_assert_eq!(fixed_point(text.as_bytes()), Some(sum), "a sum reads back");
-    Ok(trimmed(&text).to_owned())
+    trimmed(&text).to_owned()
 }
 
 fn fixed_point(text: &[u8]) -> Option<i128> {

@@ -8,7 +8,10 @@ use crate::mutants::{Mutant, seeded_bug};
 
 use super::reply::Outcome;
 use super::value::Value;
-use super::{Command, ItemStatus, Key, Reply, Requirement, Rules, Script, ScriptEngine, Stamp};
+use super::{
+    Command, EditAction, ItemStatus, Key, KeyEdit, Reply, Requirement, Rules, Script, ScriptEngine,
+    Stamp,
+};
 use crate::limits::RECORD_BYTES_MAX_CEILING;
 use crate::record::ValueType;
 use crate::time::WallTime;
@@ -72,6 +75,14 @@ pub enum Step {
     Dump,
     /// Writes a tagged value with its expiry.
     Restore(Bytes, Option<WallTime>),
+    /// A native edit. Only for nodes with `Feature::DataTypes`, and never in a transaction.
+    Edit(Box<KeyEdit>),
+}
+
+impl From<KeyEdit> for Operation {
+    fn from(edit: KeyEdit) -> Self {
+        Self::Single(Step::Edit(Box::new(edit)))
+    }
 }
 
 impl Requirement {
@@ -80,7 +91,8 @@ impl Requirement {
         match value_type {
             ValueType::String(_) => Self::Any,
             ValueType::Hash | ValueType::Set => Self::Fields,
-            ValueType::List | ValueType::SortedSet => Self::Serial,
+            ValueType::SortedSet => Self::DataTypes,
+            ValueType::List => Self::Serial,
         }
     }
 }
@@ -95,6 +107,11 @@ impl Operation {
             Self::Single(step) => std::slice::from_ref(step),
             Self::Transaction(_, steps) => steps,
         }
+    }
+
+    /// The native edit, if the operation is one.
+    pub fn as_edit(&self) -> Option<&KeyEdit> {
+        if let Self::Single(Step::Edit(edit)) = self { Some(edit) } else { None }
     }
 
     /// The grant that the operation needs. With [`Right::Read`] it runs on the result of a get.
@@ -114,6 +131,7 @@ impl Operation {
     pub fn needs_no_space(&self) -> bool {
         self.steps().iter().all(|step| match step {
             Step::Cache(cache) if cache.action == CacheAction::Delete => true,
+            Step::Edit(edit) => edit.action == EditAction::Sweep,
             _ => {
                 step.right() == Right::Read
                     || step
@@ -132,6 +150,7 @@ impl Operation {
             Step::Cache(cache) => !matches!(cache.action, CacheAction::Get | CacheAction::Delete),
             Step::Script(_) => step.needs_key(),
             Step::Restore(..) => true,
+            Step::Edit(edit) => edit.may_grow(),
             Step::Watch | Step::Dump => false,
         })
     }
@@ -174,10 +193,11 @@ impl Step {
     pub fn check(&self, rules: &Rules) -> Result<(), Reply> {
         let (requirement, name) = match self {
             Self::Command(words) => return Command::checked(words, rules).map(drop),
-            Self::Script(_) => (Requirement::Serial, "eval"),
+            Self::Script(_) => return rules.require_scripts("eval"),
             Self::Cache(cache) => cache.requirement(),
             Self::Watch => (Requirement::Serial, "watch"),
-            Self::Dump => return Ok(()),
+            // An edit reports its own failures when it runs.
+            Self::Dump | Self::Edit(_) => return Ok(()),
             Self::Restore(tagged, _) => {
                 let (value_type, _) = ValueType::untag(tagged).ok_or_else(malformed)?;
                 (Requirement::of_type(value_type), value_type.name())
@@ -194,7 +214,9 @@ impl Step {
                 Right::Read
             }
             Self::Dump => Right::Read,
-            Self::Cache(_) | Self::Script(_) | Self::Watch | Self::Restore(..) => Right::Write,
+            Self::Cache(_) | Self::Script(_) | Self::Watch | Self::Restore(..) | Self::Edit(_) => {
+                Right::Write
+            }
         }
     }
 
@@ -213,6 +235,7 @@ impl Step {
                     _ => 0,
                 },
                 Self::Restore(tagged, _) => tagged.len(),
+                Self::Edit(edit) => edit.size(),
                 Self::Watch | Self::Dump => 0,
             }
     }
@@ -232,6 +255,7 @@ impl Step {
             Self::Command(words) => Command::run(key, words),
             Self::Script(script) => script.run(key, engine),
             Self::Cache(cache) => cache.run(key),
+            Self::Edit(edit) => Ok(edit.run(key)),
             Self::Watch => Ok(key.item(ItemStatus::Done, Bytes::new())),
             Self::Dump => Ok(match key.value() {
                 Some(value) => {
@@ -288,6 +312,9 @@ impl Key {
     /// Runs the steps of an `EXEC`. As in Redis, a step that fails does not undo the others. But if a step exceeds a limit that
     /// only Atoll has, the whole transaction is discarded.
     fn run_transaction(&mut self, steps: &[Step], engine: &dyn ScriptEngine) -> Outcome {
+        if steps.iter().any(|step| matches!(step, Step::Edit(_))) {
+            return Err(Reply::error("a transaction cannot contain an edit; send it separately"));
+        }
         let mut draft = self.clone();
         let mut replies = Vec::with_capacity(steps.len());
         for step in steps {

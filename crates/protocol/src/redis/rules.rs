@@ -18,6 +18,8 @@ pub enum Kind {
     Available,
     /// Each datacenter accepts them, and the last one wins.
     Lww,
+    /// Like `Available`, and additions, sorted sets and HyperLogLogs are merged too.
+    DataTypes,
 }
 
 /// The consistency guarantee that a command requires to behave as in Redis.
@@ -31,6 +33,8 @@ pub enum Requirement {
     Existence,
     /// One order of all writes.
     Serial,
+    /// One order of all writes, or the merge rules of data types.
+    DataTypes,
 }
 
 /// The settings that the operations on one key run under.
@@ -47,7 +51,7 @@ pub struct Rules {
 }
 
 impl Kind {
-    /// The kind of a database on `keyspace`.
+    /// The kind of a database on `keyspace`, ignoring its [data types](Self::with_data_types).
     pub fn of(keyspace: &Keyspace) -> Self {
         match keyspace.conflict {
             _ if keyspace.id.is_serial() => Self::Serial,
@@ -56,11 +60,22 @@ impl Kind {
         }
     }
 
+    /// Applies the keyspace's `data_types` setting.
+    #[must_use]
+    pub fn with_data_types(self, is_set: bool) -> Self {
+        if is_set && self == Self::Available { Self::DataTypes } else { self }
+    }
+
+    /// Whether concurrent writes are merged.
+    pub fn is_available(self) -> bool {
+        matches!(self, Self::Available | Self::DataTypes)
+    }
+
     /// Its name in the manual.
     pub fn name(self) -> &'static str {
         match self {
             Self::Serial => "serial",
-            Self::Available => "available",
+            Self::Available | Self::DataTypes => "available",
             Self::Lww => "lww",
         }
     }
@@ -78,6 +93,21 @@ impl Rules {
         Self { kind: Kind::of(keyspace), if_absent, bytes_max, default_ttl: keyspace.ttl }
     }
 
+    /// Applies the keyspace's `data_types` setting.
+    #[must_use]
+    pub fn with_data_types(self, is_set: bool) -> Self {
+        Self { kind: self.kind.with_data_types(is_set), ..self }
+    }
+
+    /// Checks that the database can run scripts. Outside a serial database, their conditions see only one region's writes.
+    ///
+    /// # Errors
+    /// An error reply with the cause and the fix.
+    pub fn require_scripts(&self, command: &str) -> Result<(), Reply> {
+        self.require(Requirement::DataTypes, command)?;
+        self.require(Requirement::Existence, command)
+    }
+
     /// Checks that the database can run `command`.
     ///
     /// # Errors
@@ -92,12 +122,34 @@ impl Rules {
                 "callers in two regions could both pass its condition",
                 ", or accept that by repeating the command for this one with --if-absent local",
             ),
-            Requirement::Serial => ("as given, it would not be atomic across regions", ""),
+            Requirement::DataTypes if self.kind == Kind::DataTypes => return Ok(()),
+            Requirement::Serial if self.kind == Kind::DataTypes => (why_unmergeable(command), ""),
+            Requirement::Serial | Requirement::DataTypes => {
+                ("as given, it would not be atomic across regions", "")
+            }
             Requirement::Any | Requirement::Fields | Requirement::Existence => return Ok(()),
         };
         Err(Reply::error(format_args!(
             "'{command}' is refused in an {} database: {reason}; use a serial database (atoll redis create NUMBER KEYSPACE){alternative}",
             self.kind.name()
         )))
+    }
+}
+
+/// Why a command needs a serial database even with data types.
+fn why_unmergeable(command: &str) -> &'static str {
+    match command {
+        "spop" | "zpopmin" | "zpopmax" | "zmpop" | "getdel" | "getset" | "set" => {
+            "callers in two regions could both take the same value"
+        }
+        "append" | "prepend" | "setrange" | "setbit" | "bitfield" => {
+            "concurrent changes to parts of a string cannot be merged"
+        }
+        "watch" | "cas" => "it would not notice a write in another region",
+        // These prefixes match the name of the type and all of its commands.
+        _ if command.starts_with('l') || command.starts_with("rp") => {
+            "concurrent changes to a list cannot be merged"
+        }
+        _ => "as given, it would not be atomic across regions",
     }
 }

@@ -9,16 +9,27 @@ use super::keys::split;
 use super::ranges::{ALL, scores, select_ranks, with_score};
 use super::reply::Outcome;
 use super::scan::scan_whole;
-use super::{Key, Reply, number};
+use super::{Key, Reply, Requirement, number};
 use crate::record::ValueType::SortedSet;
+use crate::record::{Field, Range};
 
 const ADD_OPTIONS: [&[u8]; 6] = [b"nx", b"xx", b"gt", b"lt", b"ch", b"incr"];
 
-pub(super) fn zadd(key: &mut Key, args: &[Bytes]) -> Outcome {
+/// Which of `ADD_OPTIONS` the arguments of `ZADD` begin with, and the other arguments.
+fn add_options(args: &[Bytes]) -> ([bool; ADD_OPTIONS.len()], &[Bytes]) {
     let is_option = |arg: &&Bytes| ADD_OPTIONS.iter().any(|name| arg.eq_ignore_ascii_case(name));
     let (options, rest) = args.split_at(args.iter().take_while(is_option).count());
-    let [nx, xx, gt, lt, ch, incr] =
-        ADD_OPTIONS.map(|name| options.iter().any(|arg| arg.eq_ignore_ascii_case(name)));
+    (ADD_OPTIONS.map(|name| options.iter().any(|arg| arg.eq_ignore_ascii_case(name))), rest)
+}
+
+/// The guarantee that the options of `ZADD` require.
+pub(super) fn requirement_of_add(args: &[Bytes]) -> Requirement {
+    let ([nx, xx, gt, lt, ..], _) = add_options(args);
+    if nx || xx || gt || lt { Requirement::Existence } else { Requirement::Any }
+}
+
+pub(super) fn zadd(key: &mut Key, args: &[Bytes]) -> Outcome {
+    let ([nx, xx, gt, lt, ch, incr], rest) = add_options(args);
     let (pairs @ [_, ..], []) = rest.as_chunks() else { return Err(Reply::syntax_error()) };
     let conflicts = [
         (nx && xx, "XX and NX options at the same time are not compatible"),
@@ -53,13 +64,20 @@ pub(super) fn zadd(key: &mut Key, args: &[Bytes]) -> Outcome {
             return Err(Reply::error("resulting score is not a number (NaN)"));
         }
         last = Some(score);
-        if old != Some(score) {
-            counted += usize::from(ch || old.is_none());
+        counted += usize::from(old != Some(score) && (ch || old.is_none()));
+        // With data types, rewrite an unchanged score too: another region may be removing the member concurrently.
+        if old != Some(score) || key.journal.is_some() {
             new.insert(member.clone(), number::score_text(score));
         }
     }
     assert!(counted == 0 || !new.is_empty(), "only writes count");
-    key.upsert(SortedSet, new)?;
+    if incr && let Some((member, sum)) = new.pop_first() {
+        key.add(Field::new(SortedSet, &member), sum, Range::Decimal)?;
+    } else if !new.is_empty() {
+        let members: Vec<Bytes> = new.keys().cloned().collect();
+        key.upsert(SortedSet, new)?;
+        key.note_fields(SortedSet, &members);
+    }
     // Unlike a stored score, this reply keeps the sign of a zero.
     let sum = |score| Reply::Double(number::general(score, 17).into());
     Ok(if incr { last.map_or(Reply::Null, sum) } else { Reply::count(counted) })

@@ -9,6 +9,7 @@ use super::keys::{Unit, invalid_expiry, persist, split};
 use super::reply::Outcome;
 use super::value::Value;
 use super::{Key, Reply, Requirement, number};
+use crate::record::{self, Field};
 
 /// Redis's limit for a string. Atoll's own is lower.
 const REDIS_BYTES_MAX: usize = 512 << 20;
@@ -159,13 +160,14 @@ pub(super) fn add(key: &mut Key, args: &[Bytes], sign: i64) -> Outcome {
         amount.checked_mul(sign).ok_or_else(|| Reply::error("decrement would overflow"))?;
     let sum =
         number::add_integers(key.string()?.map_or(Ok(0), |old| number::integer(old))?, amount)?;
-    key.replace_bytes(sum.to_string())?;
+    key.add(Field::STRING, sum.to_string().into(), record::Range::Signed)?;
     Ok(Reply::Integer(sum))
 }
 
 pub(super) fn incrbyfloat(key: &mut Key, args: &[Bytes]) -> Outcome {
     let ([amount], _) = split(args)?;
-    key.replace_bytes(number::add_floats(key.string()?.map_or(b"0", |old| old), amount)?)?;
+    let sum: String = number::add_floats(key.string()?.map_or(b"0", |old| old), amount)?;
+    key.add(Field::STRING, sum.into(), record::Range::Decimal)?;
     get(key, &[])
 }
 

@@ -1,6 +1,6 @@
 //! The table of Redis commands that work on keys.
 
-use super::Requirement::{self, Any, Existence, Fields, Serial};
+use super::Requirement::{self, Any, DataTypes, Existence, Fields, Serial};
 use super::command::KeyArguments::{self, Counted, Every, Leading, Split};
 use super::command::{Command, Function};
 use super::entries::End::{First, Last};
@@ -30,11 +30,11 @@ pub static COMMANDS: &[Command] = &[
     write("string", "getset", 3, Serial, strings::getset),
     write("string", "getdel", 2, Serial, strings::getdel),
     write("string", "append", 3, Serial, strings::append),
-    write("string", "incr", 2, Serial, |key, args| strings::add(key, args, 1)),
-    write("string", "decr", 2, Serial, |key, args| strings::add(key, args, -1)),
-    write("string", "incrby", 3, Serial, |key, args| strings::add(key, args, 1)),
-    write("string", "decrby", 3, Serial, |key, args| strings::add(key, args, -1)),
-    write("string", "incrbyfloat", 3, Serial, strings::incrbyfloat),
+    write("string", "incr", 2, DataTypes, |key, args| strings::add(key, args, 1)),
+    write("string", "decr", 2, DataTypes, |key, args| strings::add(key, args, -1)),
+    write("string", "incrby", 3, DataTypes, |key, args| strings::add(key, args, 1)),
+    write("string", "decrby", 3, DataTypes, |key, args| strings::add(key, args, -1)),
+    write("string", "incrbyfloat", 3, DataTypes, strings::incrbyfloat),
     write("key", "del", -2, Any, keys::del).on(Split(1)),
     write("key", "unlink", -2, Any, keys::del).on(Split(1)),
     read("key", "exists", -2, Any, keys::exists).on(Split(1)),
@@ -62,7 +62,7 @@ pub static COMMANDS: &[Command] = &[
     read("hash", "hvals", 2, Fields, hashes::hvals),
     read("hash", "hscan", -3, Fields, hashes::hscan),
     write("hash", "hsetnx", 4, Existence, hashes::hsetnx),
-    write("hash", "hincrby", 4, Serial, hashes::hincrby),
+    write("hash", "hincrby", 4, DataTypes, hashes::hincrby),
     write("set", "sadd", -3, Fields, sets::sadd),
     write("set", "srem", -3, Fields, |key, args| entries::remove(key, Set, args)),
     read("set", "smembers", 2, Fields, sets::smembers),
@@ -77,17 +77,17 @@ pub static COMMANDS: &[Command] = &[
     read("list", "llen", 2, Serial, |key, _| entries::count(key, List)),
     read("list", "lrange", 4, Serial, lists::lrange),
     write("list", "ltrim", 4, Serial, lists::ltrim),
-    write("sorted set", "zadd", -4, Serial, sorted_sets::zadd),
-    write("sorted set", "zrem", -3, Serial, |key, args| entries::remove(key, SortedSet, args)),
-    read("sorted set", "zscore", 3, Serial, sorted_sets::zscore),
-    read("sorted set", "zcard", 2, Serial, |key, _| entries::count(key, SortedSet)),
-    read("sorted set", "zcount", 4, Serial, |key, args| ranges::count(key, args, Score)),
-    write("sorted set", "zremrangebyscore", 4, Serial, |key, args| {
+    write("sorted set", "zadd", -4, DataTypes, sorted_sets::zadd),
+    write("sorted set", "zrem", -3, DataTypes, |key, args| entries::remove(key, SortedSet, args)),
+    read("sorted set", "zscore", 3, DataTypes, sorted_sets::zscore),
+    read("sorted set", "zcard", 2, DataTypes, |key, _| entries::count(key, SortedSet)),
+    read("sorted set", "zcount", 4, DataTypes, |key, args| ranges::count(key, args, Score)),
+    write("sorted set", "zremrangebyscore", 4, DataTypes, |key, args| {
         ranges::remove(key, args, Score)
     }),
-    read("sorted set", "zscan", -3, Serial, sorted_sets::zscan),
-    read("sorted set", "zrange", -4, Serial, |key, args| zrange(key, args, None)),
-    read("sorted set", "zrangebyscore", -4, Serial, |key, args| {
+    read("sorted set", "zscan", -3, DataTypes, sorted_sets::zscan),
+    read("sorted set", "zrange", -4, DataTypes, |key, args| zrange(key, args, None)),
+    read("sorted set", "zrangebyscore", -4, DataTypes, |key, args| {
         zrange(key, args, Some((Score, First)))
     }),
     // The following commands require `Feature::RedisExpiry`.
@@ -103,11 +103,11 @@ pub static COMMANDS: &[Command] = &[
     write("bitmap", "bitfield", -2, Serial, |key, args| bitmaps::bitfield(key, args, Right::Write)),
     write("bitmap", "setbit", 4, Serial, bitmaps::setbit),
     read("HyperLogLog", "pfcount", -2, Any, hyperloglog::pfcount).on(Every(1)),
-    write("HyperLogLog", "pfadd", -2, Serial, hyperloglog::pfadd),
-    write("HyperLogLog", "pfmerge", -2, Serial, hyperloglog::pfmerge).on(Every(1)),
+    write("HyperLogLog", "pfadd", -2, DataTypes, hyperloglog::pfadd),
+    write("HyperLogLog", "pfmerge", -2, DataTypes, hyperloglog::pfmerge).on(Every(1)),
     read("hash", "hstrlen", 3, Fields, hashes::hstrlen),
     read("hash", "hrandfield", -2, Fields, |key, args| entries::random(key, Hash, args)),
-    write("hash", "hincrbyfloat", 4, Serial, hashes::hincrbyfloat),
+    write("hash", "hincrbyfloat", 4, DataTypes, hashes::hincrbyfloat),
     read("set", "smismember", -3, Fields, sets::smismember),
     read("set", "srandmember", -2, Fields, |key, args| entries::random(key, Set, args)),
     read("set", "sinter", -2, Fields, sets::smembers).on(Every(1)),
@@ -124,27 +124,31 @@ pub static COMMANDS: &[Command] = &[
     write("list", "lmpop", -4, Serial, lists::lmpop).on(Counted),
     write("list", "lmove", 5, Serial, lists::lmove).on(Leading(2)),
     write("list", "rpoplpush", 3, Serial, |key, _| lists::rotate(key, Last, First)).on(Leading(2)),
-    write("sorted set", "zincrby", 4, Serial, sorted_sets::zincrby),
-    read("sorted set", "zmscore", -3, Serial, sorted_sets::zmscore),
-    read("sorted set", "zrank", 3, Serial, |key, args| sorted_sets::zrank(key, args, First)),
-    read("sorted set", "zrevrank", 3, Serial, |key, args| sorted_sets::zrank(key, args, Last)),
-    read("sorted set", "zrevrange", -4, Serial, |key, args| zrange(key, args, Some((Rank, Last)))),
-    read("sorted set", "zrevrangebyscore", -4, Serial, |key, args| {
+    write("sorted set", "zincrby", 4, DataTypes, sorted_sets::zincrby),
+    read("sorted set", "zmscore", -3, DataTypes, sorted_sets::zmscore),
+    read("sorted set", "zrank", 3, DataTypes, |key, args| sorted_sets::zrank(key, args, First)),
+    read("sorted set", "zrevrank", 3, DataTypes, |key, args| sorted_sets::zrank(key, args, Last)),
+    read("sorted set", "zrevrange", -4, DataTypes, |key, args| {
+        zrange(key, args, Some((Rank, Last)))
+    }),
+    read("sorted set", "zrevrangebyscore", -4, DataTypes, |key, args| {
         zrange(key, args, Some((Score, Last)))
     }),
-    read("sorted set", "zrangebylex", -4, Serial, |key, args| {
+    read("sorted set", "zrangebylex", -4, DataTypes, |key, args| {
         zrange(key, args, Some((Lex, First)))
     }),
-    read("sorted set", "zrevrangebylex", -4, Serial, |key, args| {
+    read("sorted set", "zrevrangebylex", -4, DataTypes, |key, args| {
         zrange(key, args, Some((Lex, Last)))
     }),
-    read("sorted set", "zlexcount", 4, Serial, |key, args| ranges::count(key, args, Lex)),
-    write("sorted set", "zremrangebylex", 4, Serial, |key, args| ranges::remove(key, args, Lex)),
-    write("sorted set", "zremrangebyrank", 4, Serial, |key, args| ranges::remove(key, args, Rank)),
+    read("sorted set", "zlexcount", 4, DataTypes, |key, args| ranges::count(key, args, Lex)),
+    write("sorted set", "zremrangebylex", 4, DataTypes, |key, args| ranges::remove(key, args, Lex)),
+    write("sorted set", "zremrangebyrank", 4, DataTypes, |key, args| {
+        ranges::remove(key, args, Rank)
+    }),
     write("sorted set", "zpopmin", -2, Serial, |key, args| sorted_sets::zpop(key, args, First)),
     write("sorted set", "zpopmax", -2, Serial, |key, args| sorted_sets::zpop(key, args, Last)),
     write("sorted set", "zmpop", -4, Serial, sorted_sets::zmpop).on(Counted),
-    read("sorted set", "zrandmember", -2, Serial, |key, args| {
+    read("sorted set", "zrandmember", -2, DataTypes, |key, args| {
         entries::random(key, SortedSet, args)
     }),
 ];

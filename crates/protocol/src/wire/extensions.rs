@@ -12,7 +12,7 @@ use std::num::{NonZeroU32, NonZeroU64};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{Envelope, Feature, Features, Message};
+use super::{Envelope, ErrorCode, Feature, Features, Message};
 use crate::codec::{self, CodecError};
 use crate::frame::Frame;
 use crate::ids::{DcIndex, Epoch, NodeIndex};
@@ -97,33 +97,6 @@ pub struct WanGossip {
     pub waiting_for: Vec<NodeIndex>,
     /// The nodes that it is delivering the backlog of an outage to.
     pub delivering_to: Vec<NodeIndex>,
-}
-
-/// Identifies a failure more precisely than its variant does.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum ErrorCode {
-    /// An untyped read found a Redis collection, or a backup found memcached flags. A typed read returns the value.
-    TypedValue = 1,
-    /// The node cannot decode the request, or its release does not support it.
-    Unsupported = 2,
-    /// Between nodes: the receiver of a delta lacks its base, and needs the whole record.
-    #[doc(hidden)]
-    BaseMissing = 3,
-    /// The client has exceeded its rate limit.
-    RateLimited = 4,
-    /// The client has more than its share of the requests in flight on an overloaded node.
-    ShareExceeded = 5,
-    /// A change feed may have missed deletions. The consumer must discard its copy and read from the start.
-    CursorExpired = 8,
-    /// A feed cursor is damaged, or belongs to another feed or keyspace.
-    CursorInvalid = 9,
-    /// A feed cursor of a local level was used in another datacenter. It is still valid in its own.
-    CursorNotLocal = 10,
-    /// The request was prepared for another keyspace of that name. Nothing was written.
-    KeyspaceChanged = 11,
-    /// The keyspace has reached its storage quota. Deletes still succeed.
-    QuotaExceeded = 14,
 }
 
 /// A message with its extensions.
@@ -268,26 +241,6 @@ impl Extensions {
             }
         }
         Ok(extensions)
-    }
-}
-
-impl ErrorCode {
-    /// `None` for a code of a later release.
-    fn from_number(number: u16) -> Option<Self> {
-        [
-            Self::TypedValue,
-            Self::Unsupported,
-            Self::BaseMissing,
-            Self::RateLimited,
-            Self::ShareExceeded,
-            Self::CursorExpired,
-            Self::CursorInvalid,
-            Self::CursorNotLocal,
-            Self::KeyspaceChanged,
-            Self::QuotaExceeded,
-        ]
-        .into_iter()
-        .find(|code| *code as u16 == number)
     }
 }
 

@@ -42,10 +42,11 @@ use crate::ids::Epoch;
 use crate::limits::META_BYTES_MAX;
 use crate::trace::TraceContext;
 
+pub use crate::outcome::ErrorCode;
 pub use call::{Call, Effect, Method, NodeMethod, NodeReply, from_json, to_json};
 pub use claim::{ClusterClaim, ClusterMismatch};
 pub use datagram::{DATAGRAM_HEADER_BYTES, DATAGRAM_VERSION, Datagram, DatagramError, Pool};
-pub use extensions::{ErrorCode, Extended, Extensions, WanGossip};
+pub use extensions::{Extended, Extensions, WanGossip};
 pub use hello::{Growth, Hello, Incompatible};
 pub use introduction::{Feature, Features, Introduction};
 // A glob export is safe here: `released` is frozen, so it gains no items that could become public by accident.

@@ -8,6 +8,7 @@ mod laws;
 mod records;
 mod rules;
 mod siblings;
+mod types;
 
 use bytes::Bytes;
 

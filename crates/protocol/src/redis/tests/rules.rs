@@ -10,7 +10,7 @@ const SERIAL: Rules = Rules { kind: Kind::Serial, ..AVAILABLE };
 
 /// A mock script engine that runs semicolon-separated commands and ignores their errors. `spin` simulates exceeding a script
 /// limit.
-struct Lines;
+pub(super) struct Lines;
 
 impl ScriptEngine for Lines {
     fn run(
@@ -31,12 +31,12 @@ impl ScriptEngine for Lines {
     }
 }
 
-fn script(source: &'static str, right: Right) -> Operation {
+pub(super) fn script(source: &'static str, right: Right) -> Operation {
     let script = Script { source: source.into(), key: Some("k".into()), args: Vec::new(), right };
     Operation::Single(Step::Script(Box::new(script)))
 }
 
-fn transaction(lines: &str) -> Operation {
+pub(super) fn transaction(lines: &str) -> Operation {
     Operation::Transaction(None, lines.split(';').map(words).map(Step::Command).collect())
 }
 

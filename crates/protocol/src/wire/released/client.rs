@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use super::bulk::{BatchRequest, BatchedPut};
 use super::{
-    ActivityReport, Call, Catalog, ConditionsReport, DatabaseReport, Failure, FaultCommand,
-    Features, HintsCommand, HintsReport, ListenersReport, NodeReport, RecordsReply, RecordsRequest,
-    RedisRequest, RepairCommand, RepairReport, Revocations, ScalingStatus, ScanItem, ScanRequest,
-    SerialReply, SerialRequest, StorageReport, TombstonesReport, TypedRead,
+    Acknowledged, ActivityReport, Call, Catalog, ConditionsReport, DatabaseReport, Failure,
+    FaultCommand, Features, HintsCommand, HintsReport, ListenersReport, NodeReport, RecordsReply,
+    RecordsRequest, RedisRequest, RepairCommand, RepairReport, Revocations, ScalingStatus,
+    ScanItem, ScanRequest, SerialReply, SerialRequest, StorageReport, TombstonesReport, TypedRead,
 };
 use crate::change::{Action, Change, Rejection};
 use crate::ids::Name;
@@ -327,19 +327,6 @@ pub struct ChangeReport {
     pub departing: Vec<Name>,
     /// After a keyspace change, its new state.
     pub keyspace: Option<KeyspaceReport>,
-}
-
-/// A put that reached its level.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Acknowledged {
-    /// Context that covers the write: pass it to the put that follows.
-    pub context: Bytes,
-    /// The number of distinct values at the coordinator, including this write. More than 1 means that there are siblings.
-    pub siblings: u16,
-    /// Replicas that hold the write durably.
-    pub acked: u16,
-    /// Fallbacks that hold it durably for replicas that do not; 0 unless the put was sloppy.
-    pub held: u16,
 }
 
 /// One visible value of a get.

@@ -4,7 +4,6 @@
 //! [extension](super::Extensions), and an administrative request as a [method](super::methods).
 
 mod access;
-mod codes;
 mod families;
 mod traced;
 mod activity;
@@ -12,7 +11,6 @@ mod backup;
 mod bulk;
 mod client;
 mod condition;
-mod failure;
 mod handoff;
 mod listeners;
 mod moves;
@@ -32,6 +30,7 @@ mod summary;
 use super::Feature;
 use super::{Call, Features, Introduction};
 
+pub use crate::outcome::{Acknowledged, Failure, Invalid};
 pub use access::{Access, Class, Rule};
 pub use activity::{Activity, ActivityReport, CounterStatus, Unit, WorkerError, WorkerStatus};
 pub use backup::{
@@ -40,12 +39,10 @@ pub use backup::{
 };
 pub use bulk::{BATCH_KEYS_MAX, BatchRequest, BatchedPut, decode_piece, encode_piece};
 pub use client::{
-    Acknowledged, CellMeta, ChangeReport, ClusterView, Explanation, GetRequest, KeyspaceReport,
-    KeyspaceRequest, PutBody, PutRequest, QuorumKind, ReplicaReport, ReplicaState, Reply, Request,
-    VersionSummary,
+    CellMeta, ChangeReport, ClusterView, Explanation, GetRequest, KeyspaceReport, KeyspaceRequest,
+    PutBody, PutRequest, QuorumKind, ReplicaReport, ReplicaState, Reply, Request, VersionSummary,
 };
 pub use condition::{CONDITIONS_MAX, Condition, ConditionsReport, Severity};
-pub use failure::{Failure, Invalid};
 pub use handoff::{
     HandoffReply, HandoffRequest, HintsCommand, HintsReport, HintsStatus, HintsWaiting,
 };

@@ -1,8 +1,10 @@
 //! Seeded bugs of the protocol, for testing the simulator (`docs/internals/seeded-bugs.md`). Shipped builds contain none.
 
+mod data_types;
+
 pub(crate) use atoll_seeded_bug::seeded_bug;
 
-atoll_seeded_bug::mutants! {
+data_types::mutants_with_data_types! {
     /// Consecutive failures do not make a node avoided (`protocol/health`).
     /// Circumstance: a sick node that does not report it.
     FailuresNotLearned = "failures-not-learned", "Atoll 2026-12", "P11", Tests("atoll_protocol", "health::"),

@@ -1,0 +1,207 @@
+//! How a [`Failure`] holds an [`ErrorCode`].
+//!
+//! `Failure` is an exhaustive type of the SDK, and cannot gain a field. It holds a code as a fixed prefix of its text, which is what
+//! programs without extensions send and expect. No other module knows these prefixes.
+//!
+//! The limits of clients are newer than wire format 1. They travel as an older limit with a code.
+
+use super::{Failure, Invalid};
+use crate::keyspace::{ExpectedKeyspace, Keyspace};
+use crate::limits::Limit;
+
+const TYPED_VALUE: &str = "the value has a type: ";
+const UNSUPPORTED: &str = "malformed message: ";
+const CURSOR_EXPIRED: &str = "the feed cursor has expired: ";
+const CURSOR_INVALID: &str = "the feed cursor is invalid: ";
+const CURSOR_NOT_LOCAL: &str = "the feed cursor cannot be used here: ";
+const KEYSPACE_CHANGED: &str = "the keyspace was replaced: ";
+const QUOTA_EXCEEDED: &str = "storage quota exceeded: ";
+const WRONG_TYPE: &str = "wrong type: ";
+const NOT_A_NUMBER: &str = "not a number: ";
+const OUT_OF_RANGE: &str = "out of range: ";
+const REQUEST_EXPIRED: &str = "the request ID is not valid now: ";
+const TOO_MANY_TALLIES: &str = "too many recent additions: ";
+const STALE_CONTEXT: &str = "the context is out of date: ";
+const NEEDS_DATA_TYPES: &str = "the keyspace has no data types: ";
+
+/// Identifies a failure more precisely than its variant does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ErrorCode {
+    /// An untyped read found a Redis collection, or a backup found memcached flags. A typed read returns the value.
+    TypedValue = 1,
+    /// The node cannot decode the request, or its release does not support it.
+    Unsupported = 2,
+    /// Between nodes: the receiver of a delta lacks its base, and needs the whole record.
+    #[doc(hidden)]
+    BaseMissing = 3,
+    /// The client has exceeded its rate limit.
+    RateLimited = 4,
+    /// The client has more than its share of the requests in flight on an overloaded node.
+    ShareExceeded = 5,
+    /// A change feed may have missed deletions. The consumer must discard its copy and read from the start.
+    CursorExpired = 8,
+    /// A feed cursor is damaged, or belongs to another feed or keyspace.
+    CursorInvalid = 9,
+    /// A feed cursor of a local level was used in another datacenter. It is still valid in its own.
+    CursorNotLocal = 10,
+    /// The request was prepared for another keyspace of that name. Nothing was written.
+    KeyspaceChanged = 11,
+    /// The keyspace has reached its storage quota. Deletes still succeed.
+    QuotaExceeded = 14,
+    /// The key holds another type than the edit is for.
+    WrongType = 15,
+    /// The value that an edit adds to is not a number.
+    NotANumber = 16,
+    /// An amount or a sum is too large.
+    OutOfRange = 17,
+    /// The request ID is too old, or from the future. An earlier attempt may have counted.
+    RequestExpired = 18,
+    /// The key has too many recent request IDs or counted fields.
+    TooManyTallies = 19,
+    /// A put or delete would remove edits that its context has not seen.
+    StaleContext = 20,
+    /// The request needs a keyspace with data types.
+    NeedsDataTypes = 21,
+}
+
+impl ErrorCode {
+    /// `None` for a code of a later release.
+    pub(crate) fn from_number(number: u16) -> Option<Self> {
+        [
+            Self::TypedValue,
+            Self::Unsupported,
+            Self::BaseMissing,
+            Self::RateLimited,
+            Self::ShareExceeded,
+            Self::CursorExpired,
+            Self::CursorInvalid,
+            Self::CursorNotLocal,
+            Self::KeyspaceChanged,
+            Self::QuotaExceeded,
+            Self::WrongType,
+            Self::NotANumber,
+            Self::OutOfRange,
+            Self::RequestExpired,
+            Self::TooManyTallies,
+            Self::StaleContext,
+            Self::NeedsDataTypes,
+        ]
+        .into_iter()
+        .find(|code| *code as u16 == number)
+    }
+}
+
+impl ExpectedKeyspace {
+    /// Checks the keyspace that has the requested name now.
+    ///
+    /// # Errors
+    /// The name belongs to another keyspace. As a failure, the error has [`ErrorCode::KeyspaceChanged`].
+    pub fn check(self, found: &Keyspace) -> Result<(), Invalid> {
+        if self == Self::of(found) {
+            return Ok(());
+        }
+        let (name, mode) = (&found.name, found.conflict_name());
+        let detail = format!(
+            "{KEYSPACE_CHANGED}`{name}` is now another keyspace, with the conflict mode {mode}; repeat the operation if it applies to that one"
+        );
+        Err(Invalid::Keyspace { detail })
+    }
+}
+
+impl Failure {
+    /// Refuses a request that the node cannot decode or does not support.
+    pub fn unsupported(detail: impl Into<String>) -> Self {
+        Self::from(Invalid::Message { detail: detail.into() }).with_code(ErrorCode::Unsupported)
+    }
+
+    /// An invalid request with this code.
+    #[doc(hidden)]
+    pub fn coded(code: ErrorCode, detail: impl std::fmt::Display) -> Self {
+        Self::from(Invalid::Message { detail: detail.to_string() }).with_code(code)
+    }
+
+    /// The error code, if the failure has one.
+    pub fn code(&self) -> Option<ErrorCode> {
+        match self {
+            Self::Invalid(Invalid::Keyspace { detail }) => [
+                (TYPED_VALUE, ErrorCode::TypedValue),
+                (KEYSPACE_CHANGED, ErrorCode::KeyspaceChanged),
+                (QUOTA_EXCEEDED, ErrorCode::QuotaExceeded),
+                (WRONG_TYPE, ErrorCode::WrongType),
+                (NOT_A_NUMBER, ErrorCode::NotANumber),
+                (OUT_OF_RANGE, ErrorCode::OutOfRange),
+                (REQUEST_EXPIRED, ErrorCode::RequestExpired),
+                (TOO_MANY_TALLIES, ErrorCode::TooManyTallies),
+                (NEEDS_DATA_TYPES, ErrorCode::NeedsDataTypes),
+            ]
+            .into_iter()
+            .find_map(|(prefix, code)| detail.starts_with(prefix).then_some(code)),
+            Self::Invalid(Invalid::Context { detail }) if detail.starts_with(STALE_CONTEXT) => {
+                Some(ErrorCode::StaleContext)
+            }
+            Self::Overloaded { what: Limit::ClientRate, .. } => Some(ErrorCode::RateLimited),
+            Self::Overloaded { what: Limit::ClientShare, .. } => Some(ErrorCode::ShareExceeded),
+            Self::Invalid(Invalid::Message { detail }) => [
+                (UNSUPPORTED, ErrorCode::Unsupported),
+                (CURSOR_EXPIRED, ErrorCode::CursorExpired),
+                (CURSOR_INVALID, ErrorCode::CursorInvalid),
+                (CURSOR_NOT_LOCAL, ErrorCode::CursorNotLocal),
+            ]
+            .into_iter()
+            .find_map(|(prefix, code)| detail.starts_with(prefix).then_some(code)),
+            _ => None,
+        }
+    }
+
+    /// What to send instead, if wire format 1 cannot express this failure.
+    #[doc(hidden)]
+    pub fn to_released(&self) -> Option<Self> {
+        let Self::Overloaded { retry_after, .. } = *self else { return None };
+        let code: ErrorCode = self.code()?;
+        let released: Self = Self::Overloaded { what: Limit::OperationsInflight, retry_after };
+        debug_assert_eq!(released.clone().with_code(code), *self, "the code restores it");
+        Some(released)
+    }
+
+    /// Attaches `code` to a failure of its kind, whatever its text. Other failures are returned unchanged.
+    #[must_use]
+    pub fn with_code(self, code: ErrorCode) -> Self {
+        if let Self::Overloaded { what, retry_after } = self {
+            let what: Limit = match code {
+                ErrorCode::RateLimited => Limit::ClientRate,
+                ErrorCode::ShareExceeded => Limit::ClientShare,
+                _ => what,
+            };
+            return Self::Overloaded { what, retry_after };
+        }
+        if self.code() == Some(code) || !matches!(self, Self::Invalid(_)) {
+            return self;
+        }
+        let message = |prefix| Invalid::Message { detail: format!("{prefix}{self}") };
+        let keyspace = |prefix| Invalid::Keyspace { detail: format!("{prefix}{self}") };
+        let coded = Self::Invalid(match code {
+            ErrorCode::BaseMissing | ErrorCode::RateLimited | ErrorCode::ShareExceeded => {
+                return self;
+            }
+            ErrorCode::TypedValue => keyspace(TYPED_VALUE),
+            ErrorCode::KeyspaceChanged => keyspace(KEYSPACE_CHANGED),
+            ErrorCode::QuotaExceeded => keyspace(QUOTA_EXCEEDED),
+            ErrorCode::WrongType => keyspace(WRONG_TYPE),
+            ErrorCode::NotANumber => keyspace(NOT_A_NUMBER),
+            ErrorCode::OutOfRange => keyspace(OUT_OF_RANGE),
+            ErrorCode::RequestExpired => keyspace(REQUEST_EXPIRED),
+            ErrorCode::TooManyTallies => keyspace(TOO_MANY_TALLIES),
+            ErrorCode::NeedsDataTypes => keyspace(NEEDS_DATA_TYPES),
+            ErrorCode::StaleContext => {
+                Invalid::Context { detail: format!("{STALE_CONTEXT}{self}") }
+            }
+            ErrorCode::Unsupported => message(UNSUPPORTED),
+            ErrorCode::CursorExpired => message(CURSOR_EXPIRED),
+            ErrorCode::CursorInvalid => message(CURSOR_INVALID),
+            ErrorCode::CursorNotLocal => message(CURSOR_NOT_LOCAL),
+        });
+        debug_assert_eq!(coded.code(), Some(code));
+        coded
+    }
+}

@@ -1,0 +1,275 @@
+//! The ledger of a cell in a keyspace with data types: its tallies, and what decides its expiry.
+//!
+//! A *tally* is one writer's running total for one field. `docs/internals/data-types.md` explains the rules and why they are safe.
+//!
+//! Invariants
+//! - Only a writer that has read a tally's latest state extends it, so a higher count includes every lower one.
+//! - A reset cancels a tally and keeps it. Only folding removes tallies.
+//! - `line <= previous <= era`. Tallies from before `era` are closed, and those from before `line` are folded.
+
+mod encoding;
+mod merge;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::{Cell, Record, ValueType};
+use crate::ids::Incarnation;
+use crate::mutants::{Mutant, seeded_bug};
+use crate::time::WallTime;
+use crate::version::{Dot, Timestamp};
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Ledger {
+    pub(crate) eras: Eras,
+    /// When the key was last created. Siblings that had expired by then belong to an earlier lifetime.
+    pub(crate) created: WallTime,
+    /// The concurrent writes of the expiry, sorted. [`WallTime::MAX`] means never.
+    pub(crate) expiries: Vec<(Dot, WallTime)>,
+    pub(crate) accounts: BTreeMap<Field, Account>,
+    pub(crate) own: OwnWrite,
+}
+
+/// The starts of the last three eras.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Eras {
+    line: Timestamp,
+    previous: Timestamp,
+    era: Timestamp,
+}
+
+/// What the cell itself does. A ledger is encoded before its cell has a dot and a timestamp, so [`Ledger::of`] applies this.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct OwnWrite {
+    opens_era: bool,
+    pub(crate) sets_expiry: bool,
+    /// The earliest deadline of the request IDs that the cell adds.
+    pub(crate) deadline: Option<Timestamp>,
+}
+
+/// A field of a hash, a member of a set or sorted set, or the only field of a string.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Field {
+    /// The type of the key, without flags.
+    pub(crate) value_type: ValueType,
+    pub(crate) name: Bytes,
+}
+
+/// The additions to one field. Amounts have 17 decimal places, and wrap.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Account {
+    /// The field's assigned value, while additions count. The cell's data has the sum of both.
+    pub(crate) base: Option<Bytes>,
+    pub(crate) range: Range,
+    /// The amount that the cell itself adds.
+    pub(crate) own: Option<i128>,
+    /// The sum of the tallies from before the line, unless all were cancelled.
+    pub(crate) folded: Option<i128>,
+    /// Sorted by name.
+    tallies: Vec<Tally>,
+}
+
+/// The numbers that a field can show. It is set by the command that last added to the field.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Range {
+    /// A memcached counter.
+    #[default]
+    Unsigned,
+    /// A 64-bit integer.
+    Signed,
+    /// Any decimal number.
+    Decimal,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Tally {
+    name: TallyName,
+    added: Progress,
+    cancelled: Progress,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct TallyName {
+    /// The timestamp of the first addition, or the deadline of a request ID.
+    first: Timestamp,
+    writer: Writer,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Writer {
+    Actor(Incarnation),
+    Request(u128),
+}
+
+/// The state of a tally after `count` writes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Progress {
+    count: u64,
+    total: i128,
+}
+
+impl Field {
+    pub(crate) const STRING: Self = Self { value_type: ValueType::PLAIN, name: Bytes::new() };
+
+    pub(crate) fn new(value_type: ValueType, name: &Bytes) -> Self {
+        Self { value_type, name: name.clone() }
+    }
+}
+
+impl Ledger {
+    /// The ledger of `cell`, including the cell's own write. A cell without a ledger counts as having created the key.
+    pub(crate) fn of(dot: Dot, cell: &Cell) -> Self {
+        let mut ledger: Self = cell.body.ledger().unwrap_or_else(|| Self {
+            created: WallTime::from_micros(cell.timestamp.0),
+            ..Self::default()
+        });
+        let own: OwnWrite = std::mem::take(&mut ledger.own);
+        let timestamp: Timestamp = cell.timestamp.max(ledger.eras.era);
+        if own.opens_era {
+            ledger.eras.era = timestamp;
+        }
+        if own.sets_expiry {
+            ledger.expiries = vec![(dot, cell.end())];
+        }
+        // A cell belongs to its own lifetime, even if a slow clock has set an expiry before the creation.
+        let last_moment = WallTime::from_micros(cell.end().as_micros().saturating_sub(1));
+        ledger.created = ledger.created.min(last_moment);
+        let name = TallyName { first: timestamp, writer: Writer::Actor(dot.incarnation) };
+        for account in ledger.accounts.values_mut() {
+            account.apply_own(name, ledger.eras.era);
+        }
+        ledger
+    }
+
+    /// Whether a writer with this settled time begins a new era.
+    pub(crate) fn is_era_over(&self, settled: Timestamp) -> bool {
+        self.eras.era <= settled && !seeded_bug(Mutant::NeverFolds)
+    }
+
+    /// Begins an era with this cell, and folds the tallies that every concurrent writer has seen in their final state.
+    pub(crate) fn open_era(&mut self) {
+        let Eras { previous, era, .. } = self.eras;
+        let line: Timestamp = if seeded_bug(Mutant::FoldOneEraEarly) { era } else { previous };
+        self.eras = Eras { line, previous: era, era };
+        self.own.opens_era = true;
+        for account in self.accounts.values_mut() {
+            let count: usize = account.tallies.partition_point(|tally| tally.name.first < line);
+            let amounts = account.tallies.drain(..count).filter_map(|tally| tally.amount());
+            account.folded = amounts.chain(account.folded).reduce(i128::wrapping_add);
+        }
+    }
+
+    /// The request IDs that have tallies, with their deadlines. An ID appears once for each of its fields.
+    pub(crate) fn requests(&self) -> impl Iterator<Item = (u128, Timestamp)> {
+        let tallies = self.accounts.values().flat_map(|account| &account.tallies);
+        tallies.filter_map(|tally| match tally.name.writer {
+            Writer::Request(id) => Some((id, tally.name.first)),
+            Writer::Actor(_) => None,
+        })
+    }
+
+    pub(crate) fn tally_count(&self) -> usize {
+        self.accounts.values().map(|account| account.tallies.len()).sum()
+    }
+
+    /// The fields of this type that have additions which count.
+    pub(crate) fn counted(
+        &self,
+        value_type: ValueType,
+    ) -> impl Iterator<Item = (&Field, &Account)> {
+        self.accounts.iter().filter(move |(field, account)| {
+            field.value_type == value_type && account.sum().is_some()
+        })
+    }
+}
+
+impl Account {
+    /// The sum of the additions that are not cancelled; `None` if there are none.
+    pub(crate) fn sum(&self) -> Option<i128> {
+        let amounts = self.tallies.iter().filter_map(Tally::amount);
+        amounts.chain(self.folded).chain(self.own).reduce(i128::wrapping_add)
+    }
+
+    /// Cancels all additions that this account has seen.
+    pub(crate) fn reset(&mut self) {
+        (self.base, self.folded, self.own) = (None, None, None);
+        for tally in &mut self.tallies {
+            tally.cancelled = tally.added;
+            if seeded_bug(Mutant::ResetCancelsUnseen) {
+                tally.cancelled.count = u64::MAX;
+            }
+        }
+        self.tallies.retain(|_| !seeded_bug(Mutant::ResetDropsTally));
+    }
+
+    /// Adds the tally of a request. Every attempt gives it the same name, so that a merge counts it once.
+    pub(crate) fn add_request(&mut self, id: u128, deadline: Timestamp, amount: i128) {
+        let name = TallyName { first: deadline, writer: Writer::Request(id) };
+        self.tally(name).added = Progress { count: 1, total: amount };
+    }
+
+    /// Moves the cell's own amount to its writer's open tally, or to a new one called `new`.
+    fn apply_own(&mut self, new: TallyName, era: Timestamp) {
+        let Some(amount) = self.own.take() else { return };
+        let open = self.tallies.iter().map(|tally| tally.name).rfind(|name| {
+            name.writer == new.writer
+                && (name.first >= era || seeded_bug(Mutant::ClosedTallyExtended))
+        });
+        let added: &mut Progress = &mut self.tally(open.unwrap_or(new)).added;
+        added.count = added.count.saturating_add(1);
+        added.total = added.total.wrapping_add(amount);
+    }
+
+    /// The tally called `name`, which is created if necessary.
+    fn tally(&mut self, name: TallyName) -> &mut Tally {
+        let position: usize = self.search(name).unwrap_or_else(|position| {
+            let zero = Progress::default();
+            self.tallies.insert(position, Tally { name, added: zero, cancelled: zero });
+            position
+        });
+        self.tallies.get_mut(position).expect("it was found or inserted")
+    }
+
+    fn search(&self, name: TallyName) -> Result<usize, usize> {
+        self.tallies.binary_search_by_key(&name, |tally| tally.name)
+    }
+
+    fn is_empty(&self) -> bool {
+        self.tallies.is_empty() && self.sum().is_none()
+    }
+}
+
+impl Tally {
+    /// What it contributes to its field; `None` if it is cancelled.
+    fn amount(&self) -> Option<i128> {
+        (self.added.count > self.cancelled.count)
+            .then(|| self.added.total.wrapping_sub(self.cancelled.total))
+    }
+}
+
+impl Cell {
+    /// The expiry, or [`WallTime::MAX`] without one.
+    pub(crate) fn end(&self) -> WallTime {
+        self.expires_at.unwrap_or(WallTime::MAX)
+    }
+
+    /// Whether the cell records a request ID that can still be retried after `time`.
+    pub(crate) fn awaits_retry(&self, time: Timestamp) -> bool {
+        let is_open = |ledger: Ledger| ledger.requests().any(|(_, deadline)| deadline > time);
+        self.body.ledger().is_some_and(is_open) && !seeded_bug(Mutant::PurgeForgetsRequest)
+    }
+}
+
+impl Record {
+    /// The highest number of tallies in a cell.
+    pub fn tally_count(&self) -> usize {
+        self.cells().map(|(dot, cell)| Ledger::of(dot, cell).tally_count()).max().unwrap_or(0)
+    }
+
+    /// The size of the largest ledger of a cell. It does not include the version vector.
+    pub fn tally_bytes(&self) -> usize {
+        let ledgers = self.cells().filter_map(|(_, cell)| cell.body.encoded_ledger());
+        ledgers.map(Bytes::len).max().unwrap_or(0)
+    }
+}

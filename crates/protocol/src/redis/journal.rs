@@ -1,0 +1,173 @@
+//! What the operations of a round have done to a key with data types, field by field.
+//!
+//! The new value alone does not tell an assignment from an addition, and they merge differently.
+//!
+//! Invariant: the journal is part of its `Key`, so an aborted script or transaction discards its entries too.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::value::Value;
+use super::{RequestId, sums};
+use crate::mutants::{Mutant, seeded_bug};
+use crate::outcome::{ErrorCode, Failure};
+use crate::record::{Field, Ledger, Range};
+use crate::time::WallTime;
+
+/// A ledger of this size gets no new counted fields. At twice this size it gets no additions, because each new writer adds tallies
+/// to the existing fields, and the cell must fit a piece of a record.
+pub(super) const LEDGER_BYTES_MAX: usize = 2 << 20;
+
+/// An estimate for the encoded size of a new account with one tally, without its name.
+const ACCOUNT_BYTES: usize = 48;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Journal {
+    /// The ledger that the round has read.
+    pub(super) ledger: Arc<Ledger>,
+    /// Its estimated size, including the additions of this round.
+    pub(super) ledger_bytes: usize,
+    /// A lower bound for the timestamp of the round's write.
+    pub(super) clock: WallTime,
+    pub(super) is_changed: bool,
+    pub(super) start: Start,
+    pub(super) lifetime: Lifetime,
+    pub(super) changes: BTreeMap<Field, Change>,
+    /// The additions with request IDs that later operations of this round have cancelled.
+    pub(super) cancelled: Vec<(Field, RequestId, i128)>,
+    /// The ID of the operation that is running.
+    pub(super) request: Option<RequestId>,
+    /// The IDs in the ledger and in this round, once an operation has had one.
+    pub(super) known: Option<Arc<BTreeSet<RequestId>>>,
+}
+
+/// The value that the changes of single fields apply to.
+#[derive(Clone, Debug, Default)]
+pub(super) enum Start {
+    /// The value that was read.
+    #[default]
+    Stored,
+    /// This value, or none. Everything that was read is removed.
+    Replaced(Option<Value>),
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Lifetime {
+    /// Whether the key was missing at some point, so that its value is a new one.
+    pub(super) is_new: bool,
+    pub(super) sets_expiry: bool,
+}
+
+/// The last assignment or removal of a field, and the additions after it.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Change {
+    pub(super) is_reset: bool,
+    /// The value that the reset has assigned; `None` for a removal.
+    pub(super) value: Option<Bytes>,
+    pub(super) amounts: BTreeMap<Option<RequestId>, i128>,
+    pub(super) range: Range,
+}
+
+impl Journal {
+    /// Records that the whole value was replaced, or deleted.
+    pub(super) fn replace(&mut self, value: Option<Value>) {
+        if value.is_none() {
+            self.lifetime = Lifetime { is_new: true, sets_expiry: false };
+        }
+        self.start = Start::Replaced(value);
+        for (field, change) in std::mem::take(&mut self.changes) {
+            self.cancel(&field, change);
+        }
+    }
+
+    /// Records that a field was assigned, or removed.
+    pub(super) fn reset(&mut self, field: Field, value: Option<Bytes>) {
+        let change = Change { is_reset: true, value, ..Change::default() };
+        if let Some(earlier) = self.changes.insert(field.clone(), change) {
+            self.cancel(&field, earlier);
+        }
+    }
+
+    /// The amount that takes `field` from `old` to `new`, if the ledger can hold it.
+    pub(super) fn amount(
+        &self,
+        field: &Field,
+        old: Option<&Bytes>,
+        new: &Bytes,
+    ) -> Result<i128, Failure> {
+        let is_counted: bool = self.ledger.accounts.contains_key(field);
+        if self.ledger_bytes >= if is_counted { 2 * LEDGER_BYTES_MAX } else { LEDGER_BYTES_MAX } {
+            let detail = "the key has recent additions to too many fields; split it over several keys, or retry after the next purges";
+            return Err(Failure::coded(ErrorCode::TooManyTallies, detail));
+        }
+        sums::difference(field.value_type, old, new).ok_or_else(|| {
+            let detail = "an increment and its result must be between -2^64 and 2^64 to be merged; set the value instead";
+            Failure::coded(ErrorCode::OutOfRange, detail)
+        })
+    }
+
+    pub(super) fn add(&mut self, field: Field, amount: i128, range: Range) {
+        let bytes: usize = ACCOUNT_BYTES + field.name.len();
+        let change: &mut Change = self.changes.entry(field).or_default();
+        change.range = range;
+        let total: &mut i128 = change.amounts.entry(self.request).or_insert_with(|| {
+            self.ledger_bytes += bytes;
+            0
+        });
+        *total = total.wrapping_add(amount);
+    }
+
+    /// Whether the request was counted before. The error tells why it can be neither recognized nor counted.
+    pub(super) fn is_repeat(&mut self, id: RequestId) -> Result<bool, Failure> {
+        if self.known().contains(&id) {
+            return Ok(true);
+        }
+        let (code, detail): (ErrorCode, &str) = if self.clock > id.deadline()
+            && !seeded_bug(Mutant::LateRetryAccepted)
+        {
+            (
+                ErrorCode::RequestExpired,
+                "it is more than ten minutes old, and an earlier attempt may have counted; read the key, or check the client's clock",
+            )
+        } else if id.created() > self.clock.after(RequestId::LIFETIME) {
+            (
+                ErrorCode::RequestExpired,
+                "its time is more than ten minutes ahead; correct the client's clock",
+            )
+        } else if self.known().len() >= RequestId::PER_KEY_MAX {
+            (
+                ErrorCode::TooManyTallies,
+                "the key has too many recent request IDs; spread the additions over several keys, or send them without IDs",
+            )
+        } else {
+            return Ok(false);
+        };
+        Err(Failure::coded(code, detail))
+    }
+
+    /// Ends the operation that is running, and remembers its ID if it was counted.
+    pub(super) fn end_request(&mut self, is_counted: bool) {
+        if let Some(id) = self.request.take().filter(|_| is_counted) {
+            Arc::make_mut(self.known()).insert(id);
+        }
+    }
+
+    /// Whether additions may have been refused for lack of room, which only folding frees.
+    pub(super) fn is_full(&self) -> bool {
+        self.ledger_bytes >= LEDGER_BYTES_MAX / 2
+            || self.known.as_ref().is_some_and(|known| known.len() >= RequestId::PER_KEY_MAX)
+    }
+
+    fn known(&mut self) -> &mut Arc<BTreeSet<RequestId>> {
+        let stored = || Arc::new(self.ledger.requests().map(|(id, _)| RequestId(id)).collect());
+        self.known.get_or_insert_with(stored)
+    }
+
+    /// Keeps the request IDs of an overwritten change, so that their retries do not count.
+    fn cancel(&mut self, field: &Field, change: Change) {
+        let amounts = change.amounts.into_iter();
+        self.cancelled.extend(amounts.filter_map(|(id, sum)| Some((field.clone(), id?, sum))));
+    }
+}

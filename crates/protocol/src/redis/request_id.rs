@@ -1,0 +1,83 @@
+//! Request IDs, which make an addition safe to retry.
+//!
+//! An ID is a version 7 UUID (RFC 9562). It contains its creation time, so all regions agree on when they may forget it.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::time::WallTime;
+
+/// The number of bits below the creation time, which is in milliseconds.
+const TIME_SHIFT: u32 = 80;
+
+/// The bits of the version and the variant.
+const MARKER_MASK: u128 = 0xf000_c000 << 48;
+
+/// Version 7, and the variant of RFC 9562.
+const MARKER: u128 = 0x7000_8000 << 48;
+
+/// The number of random bits below the variant.
+const LOW_BITS: u32 = 62;
+
+/// The number of random bits between the version and the variant.
+const HIGH_BITS: u32 = 12;
+
+/// The number of hexadecimal digits in each group of the text form.
+const GROUPS: [usize; 5] = [8, 4, 4, 4, 12];
+
+/// Identifies all attempts of one addition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct RequestId(pub(super) u128);
+
+/// An error from parsing a request ID.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the request ID is not a version 7 UUID; generate one, in the form 019b76da-a800-7c3e-9d41-5f0a2b6c8e17"
+)]
+#[non_exhaustive]
+pub struct RequestIdError;
+
+impl RequestId {
+    /// How long after its creation an ID is accepted. The client's clock may also be this far ahead.
+    pub const LIFETIME: Duration = Duration::from_secs(10 * 60);
+
+    /// The most IDs that a key remembers before it refuses new ones.
+    pub const PER_KEY_MAX: usize = 1_024;
+
+    /// The ID with this creation time and the low 74 bits of `random`.
+    pub fn from_parts(created: WallTime, random: u128) -> Self {
+        let millis = u128::from(created.as_micros() / 1_000);
+        let high: u128 = (random >> LOW_BITS) % (1 << HIGH_BITS);
+        Self(millis << TIME_SHIFT | MARKER | high << u64::BITS | (random % (1 << LOW_BITS)))
+    }
+
+    /// The last moment at which an attempt is accepted.
+    pub fn deadline(self) -> WallTime {
+        self.created().after(Self::LIFETIME)
+    }
+
+    pub(super) fn created(self) -> WallTime {
+        WallTime::from_micros(u64::try_from((self.0 >> TIME_SHIFT) * 1_000).unwrap_or(u64::MAX))
+    }
+}
+
+impl fmt::Display for RequestId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let text: String = format!("{:032x}", self.0);
+        let mut digits = text.chars();
+        f.write_str(&GROUPS.map(|count| String::from_iter(digits.by_ref().take(count))).join("-"))
+    }
+}
+
+impl FromStr for RequestId {
+    type Err = RequestIdError;
+
+    fn from_str(text: &str) -> Result<Self, RequestIdError> {
+        let id: Option<Self> = u128::from_str_radix(&text.replace('-', ""), 16).ok().map(Self);
+        id.filter(|id| id.0 & MARKER_MASK == MARKER && id.to_string().eq_ignore_ascii_case(text))
+            .ok_or(RequestIdError)
+    }
+}

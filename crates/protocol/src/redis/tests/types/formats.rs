@@ -1,0 +1,75 @@
+//! The bytes of mergeable records, edits and request IDs.
+
+use super::*;
+use crate::codec;
+
+#[track_caller]
+fn assert_hex(bytes: &[u8], golden: &str) {
+    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    assert_eq!(hex, String::from_iter(golden.split_whitespace()));
+}
+
+/// Two siblings with a base, a folded sum, open and cancelled tallies, a request ID and an expiry.
+fn sample() -> Record {
+    let mut replicas = Replicas::new();
+    replicas.write(0, "hset k f 100; pexpireat k 50");
+    for _ in 0..4 {
+        replicas.agree_on_frontier();
+        replicas.write(0, "hincrby k f -2");
+    }
+    replicas.write(0, "hincrbyfloat k g 0.5");
+    replicas.write(0, "hdel k g; hincrby k f 1");
+    let action: EditAction = edit_of(ValueType::Hash, "h+7").action;
+    replicas.edit(1, KeyEdit { action, ..addition(0, 9) }).unwrap();
+    replicas.assert_converges_to("hash f 93 h 7");
+    replicas.stored[0].clone()
+}
+
+// format: record v3
+#[test]
+fn golden_bytes_of_a_mergeable_record() {
+    assert_hex(&sample().encode(), include_str!("record-3.hex"));
+    assert_eq!(Record::decode(sample().encode()).unwrap(), sample());
+}
+
+#[test]
+fn a_damaged_record_is_refused_or_usable() {
+    let bytes: Bytes = sample().encode();
+    for (index, mask) in (0..bytes.len()).flat_map(|index| [(index, 1), (index, 0x82)]) {
+        assert!(Record::decode(bytes.slice(..index)).is_err(), "{index} bytes");
+        let mut damaged: Vec<u8> = bytes.to_vec();
+        damaged[index] ^= mask;
+        if let Ok(record) = Record::decode(damaged.clone().into()) {
+            assert_eq!(record.encode(), damaged, "byte {index}");
+            let mut round = Round::new(&record, TYPES, at(20), Timestamp(u64::MAX));
+            round.run(&["hincrby k f 1", "hdel k h"].map(command), TYPES, &NoScripts);
+            round.finish();
+        }
+    }
+}
+
+#[test]
+fn golden_bytes_of_edits() {
+    let second = Duration::from_secs(1);
+    let edits: [KeyEdit; 4] = [
+        KeyEdit { ttl: Some(second), ..addition(-2, 9) },
+        edit_of(ValueType::Hash, "a=x b c+1"),
+        KeyEdit::new(EditAction::Touch(second)),
+        KeyEdit::new(EditAction::Sweep),
+    ];
+    let reply: Reply = Edited { sums: words("1"), version: 2, ..Edited::default() }.to_reply();
+    let all = (edits.map(Operation::from), reply, Kind::DataTypes);
+    assert_hex(&codec::encode(&all).unwrap(), include_str!("edit.hex"));
+}
+
+#[test]
+fn a_request_id_is_a_version_7_uuid() {
+    // This is the example of RFC 9562.
+    let text: &str = "017f22e2-79b0-7cc3-98c4-dc0c0c07398f";
+    let id = RequestId::from_parts(at(1_645_557_742_000), 0xcc3 << 62 | 0x18c4_dc0c_0c07_398f);
+    assert_eq!((&*id.to_string(), text.to_uppercase().parse()), (text, Ok(id)));
+    assert_eq!(id.deadline(), at(1_645_558_342_000));
+    for (from, to) in [("-7c", "-4c"), ("-98", "-08"), ("-", ""), ("017", "+17"), ("f", "é")] {
+        assert_eq!(text.replace(from, to).parse::<RequestId>(), Err(RequestIdError));
+    }
+}

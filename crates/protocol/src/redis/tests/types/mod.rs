@@ -1,0 +1,67 @@
+//! Tests of keys with data types.
+
+mod edits;
+mod formats;
+mod merges;
+mod model;
+mod oracle;
+
+use std::time::Duration;
+
+use super::rules::{Lines, script, transaction};
+use super::*;
+use crate::outcome::{ErrorCode, Failure};
+
+const TYPES: Rules = Rules {
+    kind: Kind::DataTypes,
+    if_absent: IfAbsent::Local,
+    bytes_max: 1 << 20,
+    default_ttl: None,
+};
+
+fn addition(amount: i64, id: u128) -> KeyEdit {
+    let request: Option<RequestId> = Some(RequestId::from_parts(at(0), id));
+    KeyEdit { request, ..KeyEdit::new(EditAction::Add(amount)) }
+}
+
+/// Parses changes such as `a=1 b+2 c`, which assign, add and remove.
+fn edit_of(value_type: ValueType, changes: &str) -> KeyEdit {
+    let bytes = |text: &str| Bytes::from(text.to_owned());
+    let change = |word: &str| match (word.split_once('='), word.split_once('+')) {
+        (Some((name, value)), _) => (bytes(name), FieldEdit::Set(bytes(value))),
+        (_, Some((name, amount))) => (bytes(name), FieldEdit::Add(bytes(amount))),
+        _ => (bytes(word), FieldEdit::Remove),
+    };
+    KeyEdit::new(EditAction::Fields(value_type, changes.split_whitespace().map(change).collect()))
+}
+
+impl Replicas {
+    /// Runs and stores one round, with the frontier's timestamp as the settled time.
+    fn round(&mut self, replica: usize, operations: &[Operation]) -> Vec<Reply> {
+        let settled: Timestamp = self.frontier.timestamp();
+        let mut round = Round::new(&self.stored[replica], TYPES, at(self.clock), settled);
+        let replies: Vec<Reply> = round.run(operations, TYPES, &Lines);
+        let context: Context = round.context(0);
+        self.store(replica, round.finish(), &context);
+        replies
+    }
+
+    fn write(&mut self, replica: usize, lines: &str) -> Reply {
+        self.round(replica, &Vec::from_iter(lines.split(';').map(command))).pop().unwrap()
+    }
+
+    fn edit(&mut self, replica: usize, edit: KeyEdit) -> Result<Edited, Failure> {
+        Edited::from_payload(&encode_replies(self.round(replica, &[edit.into()])))
+    }
+
+    /// Replicas that all have `before`, and then two concurrent writes.
+    fn concurrent(before: &str, older: &str, newer: &str) -> Self {
+        let mut replicas = Self::new();
+        replicas.write(0, before);
+        replicas.repair();
+        replicas.write(0, older);
+        replicas.write(1, newer);
+        replicas.repair();
+        replicas
+    }
+}

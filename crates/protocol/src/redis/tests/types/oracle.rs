@@ -1,0 +1,155 @@
+//! Derives what a merge must and must not show from the history of writes, which the merge cannot see.
+//!
+//! The key is a hash with two fields. The nth addition or assignment of a field has the amount ±4^n, so a sum reveals how often it
+//! counts each one.
+
+use std::ops::BitOr;
+
+use super::*;
+use crate::record::Field;
+use crate::redis::tallied::Tallied;
+
+pub(super) const FIELDS: [&str; 2] = ["a", "b"];
+
+/// The number of the field that stands for the expiry.
+pub(super) const EXPIRY: usize = FIELDS.len();
+
+/// A set of writes or effects, with a bit for each number.
+pub(super) type Bits = u128;
+
+/// An addition, an assignment or an expiry.
+#[derive(Clone, Copy)]
+pub(super) struct Effect {
+    pub(super) field: usize,
+    /// The amount in fixed point, or the expiry in microseconds.
+    pub(super) amount: i128,
+}
+
+pub(super) struct Write {
+    /// Its counter is the write's number plus one.
+    pub(super) dot: Dot,
+    /// The write itself, and all that it has seen.
+    pub(super) history: Bits,
+    pub(super) effects: Bits,
+    pub(super) must_remove: Bits,
+    pub(super) may_remove: Bits,
+    pub(super) shown: Bits,
+    pub(super) created: WallTime,
+}
+
+#[derive(Default)]
+pub(super) struct Oracle {
+    pub(super) effects: Vec<Effect>,
+    by_field: [Bits; EXPIRY + 1],
+    pub(super) writes: Vec<Write>,
+    /// The writes that all replicas have lost at some point. No quorum has acknowledged them.
+    pub(super) lost: Bits,
+    /// The effects that were purged.
+    pub(super) purged: Bits,
+}
+
+pub(super) fn union(sets: impl Iterator<Item = Bits>) -> Bits {
+    sets.fold(0, Bits::bitor)
+}
+
+impl Oracle {
+    /// Adds an effect, and returns its number. Without an amount, it gets the next one of its field.
+    pub(super) fn push(&mut self, field: usize, amount: Option<i128>) -> usize {
+        let number: u32 = self.of_field(field).count_ones();
+        let next = || 4_i128.pow(number) * if number.is_multiple_of(3) { -1 } else { 1 };
+        self.by_field[field] |= 1 << self.effects.len();
+        self.effects.push(Effect { field, amount: amount.unwrap_or_else(next) });
+        self.effects.len() - 1
+    }
+
+    pub(super) fn of_field(&self, field: usize) -> Bits {
+        self.by_field[field]
+    }
+
+    pub(super) fn history(&self, record: &Record) -> Bits {
+        union(record.cells().map(|(dot, _)| self.write(dot).history))
+    }
+
+    pub(super) fn select(&self, writes: Bits) -> impl Iterator<Item = &Write> {
+        self.writes.iter().filter(move |write| writes >> (write.dot.counter - 1) & 1 == 1)
+    }
+
+    pub(super) fn effects_of(&self, writes: Bits) -> Bits {
+        union(self.select(writes).map(|write| write.effects))
+    }
+
+    /// The effects in a merge, including the assignments that newer ones hide.
+    pub(super) fn shown(&self, merged: &Tallied) -> Bits {
+        let expiries = merged.ledger.expiries.iter().map(|(dot, _)| self.write(*dot).effects);
+        let mut shown: Bits = union(expiries) & self.of_field(EXPIRY);
+        let data: Bytes = merged.cell.body.value().cloned().unwrap_or_default();
+        let elements: Vec<Bytes> = elements_of(data).unwrap();
+        let hidden = merged.fields.origins.hidden.iter().map(|(name, value, _)| (name, value));
+        for (name, value) in elements.chunks(2).map(|pair| (&pair[0], &pair[1])).chain(hidden) {
+            let wanted: usize = FIELDS.iter().position(|field| name == field).unwrap();
+            let mut rest: i128 = number::scaled(value).unwrap();
+            for (number, &Effect { field, amount }) in self.effects.iter().enumerate() {
+                if field == wanted && rest % (4 * amount) != 0 {
+                    rest -= amount;
+                    assert_eq!(rest % (4 * amount), 0, "an addition counts twice");
+                    shown |= 1 << number;
+                }
+            }
+            assert_eq!(rest, 0, "the sum has an unknown part");
+        }
+        shown
+    }
+
+    /// Checks the merge of `record`. Returns it, and the effects that it may drop because they are from an earlier lifetime.
+    pub(super) fn check(&self, record: &Record, latest_clock: WallTime) -> (Tallied, Bits) {
+        let (merged, history) = (Tallied::new(record), self.history(record));
+        let (shown, written) = (self.shown(&merged), self.effects_of(history));
+        let values = || record.values(at(0));
+        let created = values().map(|(dot, _)| self.write(dot).created).max().unwrap_or_default();
+        assert!(merged.cell.body.is_deletion() || merged.ledger.created == created);
+        let alive: Bits = union(record.values(created).map(|(dot, _)| self.write(dot).shown));
+        let expiring_by =
+            |time: u64| self.matching(|of| of.field == EXPIRY && of.amount <= time.into());
+        let ended: Bits = union(values().map(|(dot, _)| self.write(dot).shown)) & !alive
+            | written & expiring_by(created.as_micros());
+        let gone: Bits = union(self.select(history & !self.lost).map(|write| write.must_remove));
+        let may_go = ended | self.purged | union(self.select(history).map(|of| of.may_remove));
+        assert_eq!(shown & !written, 0, "something is shown that was never written");
+        assert_eq!(shown & gone, 0, "something removed is shown");
+        assert_eq!(self.effects_of(history & !self.lost) & !may_go & !shown, 0, "a write is lost");
+
+        // An ended addition still counts if it shares a tally or a folded sum with a living one.
+        for (field, name) in FIELDS.into_iter().enumerate().filter(|_| ended & shown != 0) {
+            let account = merged.ledger.accounts.get(&Field::new(ValueType::Hash, &name.into()));
+            let of_field: Bits = self.of_field(field);
+            let writers = |effects: Bits| {
+                let writes =
+                    self.select(history).filter(move |of| of.effects & effects & of_field != 0);
+                writes.map(|write| write.dot.incarnation)
+            };
+            assert!(
+                account.is_some_and(|account| account.folded.is_some())
+                    || writers(ended & shown).all(|actor| writers(alive).any(|of| of == actor)),
+                "an earlier lifetime is counted"
+            );
+        }
+        if !merged.cell.body.is_deletion() {
+            let (end, expiries) = (merged.cell.end(), shown & self.of_field(EXPIRY));
+            let is_latest: bool = expiries & !expiring_by(end.as_micros()) == 0
+                && expiries & !expiring_by(end.as_micros() - 1) != 0;
+            assert!(expiries == 0 || is_latest, "an EXPIRE is lost");
+            assert!(values().any(|(_, cell)| cell.end() >= end), "a merge has removed the TTL");
+            assert!(end > created, "an earlier lifetime ends this one");
+            assert!(end <= latest_clock || shown & self.purged == 0, "something purged is shown");
+        }
+        (merged, ended)
+    }
+
+    fn write(&self, dot: Dot) -> &Write {
+        &self.writes[usize::try_from(dot.counter - 1).unwrap()]
+    }
+
+    fn matching(&self, test: impl Fn(&Effect) -> bool) -> Bits {
+        union(self.effects.iter().zip(0..).map(|(effect, bit)| Bits::from(test(effect)) << bit))
+    }
+}
