@@ -76,7 +76,7 @@ impl Add {
     /// Makes the addition safe to retry: all attempts with this ID count once. The client then
     /// retries unknown outcomes within the deadline, and you can retry later with the same ID.
     ///
-    /// Requires a keyspace with data types. A key remembers at most 1,024 recent IDs, and refuses
+    /// Requires a keyspace with data types. A key holds at most 1,024 unexpired IDs, and refuses
     /// more with [`ErrorCode::TooManyTallies`]. After ten minutes a retry fails with
     /// [`ErrorCode::RequestExpired`], whether or not an earlier attempt has counted.
     pub fn once(mut self, id: RequestId) -> Self {

@@ -16,8 +16,8 @@ use crate::outcome::{ErrorCode, Failure};
 use crate::record::{Field, Ledger, Range};
 use crate::time::WallTime;
 
-/// A ledger of this size gets no new counted fields. At twice this size it gets no additions, because each new writer adds tallies
-/// to the existing fields, and the cell must fit a piece of a record.
+/// A ledger of this size gets no new counted fields or request IDs. At twice this size it gets no additions, because each new
+/// writer adds tallies to the existing fields, and the cell must fit a piece of a record.
 pub(super) const LEDGER_BYTES_MAX: usize = 2 << 20;
 
 /// An estimate for the encoded size of a new account with one tally, without its name.
@@ -97,9 +97,9 @@ impl Journal {
         old: Option<&Bytes>,
         new: &Bytes,
     ) -> Result<i128, Failure> {
-        let is_counted: bool = self.ledger.accounts.contains_key(field);
-        if self.ledger_bytes >= if is_counted { 2 * LEDGER_BYTES_MAX } else { LEDGER_BYTES_MAX } {
-            let detail = "the key has recent additions to too many fields; split it over several keys, or retry after the next purges";
+        let is_extension: bool = self.request.is_none() && self.ledger.accounts.contains_key(field);
+        if self.ledger_bytes >= if is_extension { 2 * LEDGER_BYTES_MAX } else { LEDGER_BYTES_MAX } {
+            let detail = "the key has too many counted fields or request IDs; split it over several keys, or retry after the next purges";
             return Err(Failure::coded(ErrorCode::TooManyTallies, detail));
         }
         sums::difference(field.value_type, old, new).ok_or_else(|| {
@@ -136,10 +136,10 @@ impl Journal {
                 ErrorCode::RequestExpired,
                 "its time is more than ten minutes ahead; correct the client's clock",
             )
-        } else if self.known().len() >= RequestId::PER_KEY_MAX {
+        } else if self.valid_requests() >= RequestId::PER_KEY_MAX {
             (
                 ErrorCode::TooManyTallies,
-                "the key has too many recent request IDs; spread the additions over several keys, or send them without IDs",
+                "the key has too many request IDs from the last ten minutes; spread the additions over several keys, or send them without IDs",
             )
         } else {
             return Ok(false);
@@ -157,7 +157,13 @@ impl Journal {
     /// Whether additions may have been refused for lack of room, which only folding frees.
     pub(super) fn is_full(&self) -> bool {
         self.ledger_bytes >= LEDGER_BYTES_MAX / 2
-            || self.known.as_ref().is_some_and(|known| known.len() >= RequestId::PER_KEY_MAX)
+    }
+
+    /// The number of known IDs that have not expired. Expired IDs wait for folding, which needs every owner, so they must not block
+    /// a region that is cut off. IDs are ordered by their deadlines.
+    fn valid_requests(&mut self) -> usize {
+        let clock: WallTime = self.clock;
+        self.known().iter().rev().take_while(|id| id.deadline() >= clock).count()
     }
 
     fn known(&mut self) -> &mut Arc<BTreeSet<RequestId>> {

@@ -44,7 +44,7 @@ impl RequestId {
     /// How long after its creation an ID is accepted. The client's clock may also be this far ahead.
     pub const LIFETIME: Duration = Duration::from_secs(10 * 60);
 
-    /// The most IDs that a key remembers before it refuses new ones.
+    /// The most unexpired IDs that a key holds before it refuses new ones.
     pub const PER_KEY_MAX: usize = 1_024;
 
     /// The ID with this creation time and the low 74 bits of `random`.

@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::record::ValueType::{Hash, List, Set, SortedSet};
-use crate::redis::journal::LEDGER_BYTES_MAX;
+use crate::record::{Field, Ledger};
+use crate::redis::journal::{Journal, LEDGER_BYTES_MAX};
 
 fn code<T: std::fmt::Debug>(result: Result<T, Failure>) -> Option<ErrorCode> {
     result.unwrap_err().code()
@@ -96,8 +97,36 @@ fn a_request_counts_once() {
 }
 
 #[test]
-fn a_full_ledger_recovers_although_all_edits_are_refused() {
+fn expired_request_ids_make_room_without_folding() {
     let requests = (0..RequestId::PER_KEY_MAX).map(|id| addition(1, id as u128).into());
+    let next = KeyEdit { request: Some(RequestId::from_parts(at(600_000), 0)), ..addition(1, 0) };
+    let mut replicas = Replicas::new();
+    replicas.round(0, &requests.collect::<Vec<Operation>>());
+    replicas.clock = 599_000;
+    assert_eq!(code(replicas.edit(0, next.clone())), Some(ErrorCode::TooManyTallies));
+    assert!(replicas.edit(0, addition(1, 7)).unwrap().is_repeat);
+    replicas.clock = 600_001;
+    assert_eq!(replicas.edit(0, next).unwrap().sums, words("1025"));
+}
+
+#[test]
+fn request_ids_leave_room_for_other_additions() {
+    let mut replicas = Replicas::new();
+    replicas.write(0, "incr k");
+    let (dot, cell) = replicas.stored[0].latest().unwrap();
+    let mut journal = Journal {
+        ledger: Ledger::of(dot, cell).into(),
+        ledger_bytes: LEDGER_BYTES_MAX,
+        ..Journal::default()
+    };
+    let one = Bytes::from_static(b"1");
+    journal.amount(&Field::STRING, None, &one).unwrap();
+    journal.request = addition(1, 1).request;
+    assert_eq!(code(journal.amount(&Field::STRING, None, &one)), Some(ErrorCode::TooManyTallies));
+}
+
+#[test]
+fn a_full_ledger_recovers_although_all_edits_are_refused() {
     let request: Option<RequestId> = Some(RequestId::from_parts(at(600_000), 0));
     let long_field = |letter: &str| {
         let name: String = letter.repeat(LEDGER_BYTES_MAX / 4);
@@ -105,10 +134,8 @@ fn a_full_ledger_recovers_although_all_edits_are_refused() {
         let add = EditAction::Fields(Hash, vec![(name.into(), FieldEdit::Add("1".into()))]);
         [KeyEdit { request, ..KeyEdit::new(add) }.into(), command("del k")]
     };
-    for (fill, edit) in [
-        (requests.collect(), KeyEdit { request, ..addition(1, 0) }),
-        (["a", "b", "c", "d"].map(long_field).concat(), edit_of(Hash, "e+1")),
-    ] {
+    let fill: Vec<Operation> = ["a", "b", "c", "d"].map(long_field).concat();
+    for edit in [KeyEdit { request, ..addition(1, 0) }, edit_of(Hash, "e+1")] {
         let mut replicas = Replicas::new();
         replicas.round(0, &fill);
         replicas.clock = 600_001;
