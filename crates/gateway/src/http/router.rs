@@ -79,6 +79,9 @@ impl Api {
         let role = self.authenticate(head, *started).await?;
         let (keyspace, mut options) = parse(endpoint, head)?;
         let operation = endpoint.operation;
+        options.once = preconditions::request_id(operation, &head.headers, || {
+            self.host.has_data_types(&role, &Name::new(keyspace).ok()?)
+        })?;
         let mut memory = self.reserve(&role)?;
         let body = match body.is_end_stream() {
             true => Bytes::new(),
@@ -92,10 +95,14 @@ impl Api {
             // The credential may have been revoked during the wait.
             Box::pin(self.authenticate(head, self.host.env().mono())).await?;
         }
-        // The result of a write is never dropped: a batch has reserved its own, and the others are short.
+        // The result of a write is never dropped: a batch has reserved its own, an edit's resembles its body, and the others are short.
         if !matches!(
             operation,
-            Operation::Add | Operation::Batch | Operation::Put | Operation::Delete
+            Operation::Add
+                | Operation::Edit
+                | Operation::Batch
+                | Operation::Put
+                | Operation::Delete
         ) {
             memory.grow(reply.body.len()).map_err(|full| Problem::from(full).after(operation))?;
         }
@@ -118,7 +125,8 @@ impl Api {
             | Operation::Put
             | Operation::Delete
             | Operation::Touch
-            | Operation::Add => {
+            | Operation::Add
+            | Operation::Edit => {
                 keys::serve(&self.tokens, client, keyspace, operation, options, body).await
             }
             Operation::Batch => {

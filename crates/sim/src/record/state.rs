@@ -111,8 +111,8 @@ pub(super) struct Purges {
     pub(super) ordered: BTreeSet<(NodeIndex, KeyId)>,
     /// The hints for owners that were pending at the last `PurgeRequest::Cut`.
     pub(super) at_cut: BTreeSet<Waiting>,
-    /// The time and partitions of the last `PurgeRequest::Cut`, which is sent to many nodes at the same instant.
-    pub(super) cut: (MonoTime, Vec<Partition>),
+    /// The sender, time and partitions of the last `PurgeRequest::Cut`, which is sent to many nodes at the same instant.
+    pub(super) cut: Option<(NodeIndex, MonoTime, Vec<Partition>)>,
 }
 
 /// A pending hint: holder, target, key and creation time. The time distinguishes a hint that was recreated after delivery.

@@ -16,6 +16,7 @@ mod barrier;
 mod clocks;
 mod clusters;
 mod crash_images;
+mod data_types;
 mod dead_node;
 mod detection;
 mod feeds;

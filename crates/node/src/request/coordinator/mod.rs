@@ -75,6 +75,7 @@ use crate::cluster::state::{Cluster, Impairment, PerReplica, Replicas};
 use crate::deps::Deps;
 use crate::healing::handoff::Handoff;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::request::delta::SentRecords;
 use crate::runtime::env::Env;
 use crate::runtime::tasks::Tasks;
 use crate::store::replica::Replica;
@@ -96,9 +97,11 @@ pub use redis::{RedisCall, RedisScan};
 pub use request::{Get, GetAnswer, Put};
 pub use scan::{Found, Scan, ScanPage, ScanPurpose};
 pub use scripts::{ScriptId, Scripts};
+pub(crate) use serial::EditCall;
 pub use serial::{Decided, SerialChange};
 pub use slots::{OPERATIONS_MAX, OperationSlot};
 pub use target::Target;
+pub(crate) use target::needs_other_dcs;
 
 /// Added to 5/4 of the round-trip time before another replica or relay is tried. It covers ten syncs on a busy disk and a
 /// scheduling delay.
@@ -126,6 +129,7 @@ struct Inner {
     waiting_gets: batch::WaitingGets,
     hedges: HedgeBudget,
     delta_backoff: DeltaBackoff,
+    sent_records: Mutex<SentRecords>,
     lag: Mutex<LagState>,
     feed_checks: feed::QuorumChecks,
     lookups: lookups::Lookups,
@@ -161,6 +165,7 @@ impl Coordinator {
             waiting_gets: batch::WaitingGets::default(),
             hedges: HedgeBudget::new(),
             delta_backoff: DeltaBackoff::default(),
+            sent_records: Mutex::default(),
             lag: Mutex::default(),
             feed_checks: feed::QuorumChecks::default(),
             lookups: lookups::Lookups::default(),

@@ -35,6 +35,7 @@ use super::report::Subject;
 use super::request::PutParams;
 use super::timeline::{CallKind, CallOutcome};
 use crate::mutants::{Mutant, seeded_bug};
+use crate::request::delta::Chain;
 use crate::store::replica::{
     MintError, MintRequest, Minted, Minter, Replica, StoredKey, WriteOutcome,
 };
@@ -66,9 +67,23 @@ pub(super) struct PutState {
     missed: Vec<(NodeIndex, Miss)>,
     /// The put's position among this node's writes, assigned when it is minted.
     stamp: WallTime,
-    pub(super) delta: OnceCell<Option<Bytes>>,
-    /// The relays that were sent a delta, with the notice for the whole record.
-    pub(super) sent_as_delta: Vec<(NodeIndex, Extended<PeerNotice>)>,
+    /// The delta to the record that the put replaced.
+    pub(super) delta_to_replaced: OnceCell<Option<Bytes>>,
+    /// The digest of a record that was last sent to a relay, and the delta to it. Usually all relays share it.
+    pub(super) delta_to_sent: Option<(u128, Option<Bytes>)>,
+    /// The relays that were sent a delta, each with the notice and the attempt that follow a rejection.
+    pub(super) sent_as_delta: Vec<(NodeIndex, Extended<PeerNotice>, CopyAttempt)>,
+}
+
+/// An attempt to send the record to one relay.
+#[derive(Clone, Copy)]
+pub(super) enum CopyAttempt {
+    /// Any base may be used.
+    First,
+    /// The relay has rejected a delta of this chain. Only a record of another chain may be the base.
+    Second(Chain),
+    /// The record is sent whole.
+    Last,
 }
 
 impl PutOperation {
@@ -327,7 +342,7 @@ impl RunningPut {
 
     /// The number of distinct siblings, including this write.
     fn siblings(&self, record: &Record) -> u16 {
-        if record.sibling_count() <= 1 {
+        if record.sibling_count() <= 1 || record.is_mergeable() {
             return 1;
         }
         let values = record.distinct_values(self.coordinator.inner.env.wall()).len();
@@ -338,7 +353,9 @@ impl RunningPut {
     /// The context for the acknowledgement: the versions that the client has now seen.
     fn seen(&self, record: &Record) -> Context {
         let context = &self.operation.context;
-        if record.sibling_count() > 1 && seeded_bug(Mutant::AckCoversRecord) {
+        // With data types, a put also replaces the cells that the client has not read.
+        let has_replaced_all: bool = record.sibling_count() == 1 && record.is_mergeable();
+        if has_replaced_all || record.sibling_count() > 1 && seeded_bug(Mutant::AckCoversRecord) {
             return record.context(context.token());
         }
         record.context_of_put(context)
@@ -352,6 +369,11 @@ impl RunningPut {
             }
             MintError::Context { detail } => Invalid::Context { detail }.into(),
             MintError::Expired => self.nothing_acked(),
+            // The other requests of the round are still valid, so the failure must be one that clients retry.
+            MintError::RequestExpired => self.coordinator.not_serving(
+                "a request ID for the key expired just before the write; retry, and check the clocks if this persists",
+            ),
+            MintError::NotReplaced(failure) => *failure,
             MintError::Storage { detail } => Failure::Storage { detail },
         }
     }
@@ -363,6 +385,10 @@ impl RunningPut {
 }
 
 impl Minter for RunningPut {
+    fn has_data_types(&self) -> bool {
+        self.operation.target.has_data_types()
+    }
+
     fn minted(self: Arc<Self>, minted: Result<Minted, MintError>) {
         let mut run = self.lock();
         let minted = match minted {

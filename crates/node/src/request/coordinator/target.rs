@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use atoll_protocol::ids::{DcIndex, Epoch, Name, NodeIndex};
 use atoll_protocol::keyspace::Keyspace;
+use atoll_protocol::quorum::Level;
+use atoll_protocol::redis::{Kind, Rules};
 use atoll_protocol::token::Partition;
+use atoll_protocol::topology::IfAbsent;
 use atoll_protocol::wire::Invalid;
 use bytes::Bytes;
 
@@ -61,6 +64,21 @@ impl Target {
         self.view.topology.epoch()
     }
 
+    /// Whether the keyspace has data types.
+    pub(crate) fn has_data_types(&self) -> bool {
+        self.view.topology.has_data_types(self.keyspace.id)
+    }
+
+    /// How the keyspace treats concurrent writes.
+    pub(crate) fn kind(&self) -> Kind {
+        Kind::of(&self.keyspace).with_data_types(self.has_data_types())
+    }
+
+    /// The rules for Redis operations and edits of the key.
+    pub(crate) fn rules(&self, if_absent: IfAbsent) -> Rules {
+        Rules::new(&self.keyspace, if_absent, &self.key).with_data_types(self.has_data_types())
+    }
+
     /// The fallback nodes of each datacenter, in the partition's preference order.
     pub fn fallbacks(&self) -> impl Iterator<Item = (NodeIndex, DcIndex)> {
         let topology = &self.view.topology;
@@ -69,5 +87,34 @@ impl Target {
             let nodes = topology.eligible_fallbacks(dc, self.partition, &primaries);
             nodes.into_iter().map(move |node| (node, dc))
         })
+    }
+}
+
+/// Whether `level` needs more replicas of `keyspace` than the datacenter `own` has.
+pub(crate) fn needs_other_dcs(
+    view: &View,
+    keyspace: &Keyspace,
+    level: Level,
+    own: DcIndex,
+) -> bool {
+    if view.topology.dcs().len() == 1 || level.is_local() {
+        return false;
+    }
+    let (mut local, mut all): (u16, u16) = (0, 0);
+    for (dc, factor) in keyspace.pairs(&view.topology) {
+        all += u16::from(factor);
+        local += if dc == own { u16::from(factor) } else { 0 };
+    }
+    local < replicas_needed(level, all)
+}
+
+/// How many of `all` replicas one datacenter must have to meet `level` alone.
+fn replicas_needed(level: Level, all: u16) -> u16 {
+    match level {
+        Level::One | Level::LocalOne | Level::LocalQuorum => 1,
+        Level::Two => 2,
+        Level::Three => 3,
+        Level::Quorum => all / 2 + 1,
+        Level::EachQuorum | Level::All | Level::LocalQuorumPlus(_) => all,
     }
 }

@@ -2,8 +2,8 @@
 
 use atoll_prng::Prng;
 
-use super::Share;
 use super::workload::small;
+use super::{PURGE_AFTER_MS, Share};
 use crate::plan::{Healers, Incident, Knobs, Plan};
 
 /// A client scans while the others write.
@@ -20,6 +20,12 @@ pub const BACKUPS: &str = "backups";
 
 /// Consumers follow change feeds. Drawn only on request.
 pub const FEEDS: &str = "feeds";
+
+/// Clients add to counters, beside the ordinary workload. Drawn only on request.
+pub const DATA_TYPES: &str = "data_types";
+
+/// The clients of counters: enough for a reset beside two concurrent additions.
+const COUNTER_CLIENTS: u32 = 3;
 
 /// There are many keys, each used a few times, and some share a leaf of a Merkle tree.
 pub const COLD_KEYS: &str = "cold_keys";
@@ -67,6 +73,18 @@ impl Plan {
         if is_durable && self.knobs.disk_bytes >= ample && share.draws(&mut prng, BACKUPS_PER_MILLE)
         {
             self.workload.data.backups = small(&mut prng, 2, 5);
+        }
+    }
+
+    /// Adds clients of counters. Plans with older releases or another Redis database get none.
+    pub(super) fn draw_data_types(&mut self, share: Share) {
+        let data = &mut self.workload.data;
+        let has_database: bool = data.redis_clients + data.publish_burst > 0;
+        if share == Share::All && !has_database && self.knobs.old_nodes.is_empty() {
+            data.counter_clients = COUNTER_CLIENTS;
+            // A tally is folded only after three purge delays, which must fit in the run.
+            self.knobs.purge_after_ms =
+                self.knobs.purge_after_ms.map(|ms| (ms / 2).max(PURGE_AFTER_MS.0));
         }
     }
 
