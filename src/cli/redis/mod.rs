@@ -127,7 +127,7 @@ fn cells(
     let modes = database.modes;
     let level = modes.read_level.unwrap_or(kind.level()).to_string();
     [
-        &database.number.to_string(),
+        database.number.to_string().as_str(),
         keyspace.name.as_str(),
         if kind == Kind::DataTypes { "available, data types" } else { kind.name() },
         modes.across_keys.name(),
