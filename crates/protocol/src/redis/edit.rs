@@ -165,7 +165,7 @@ impl KeyEdit {
             *key = before;
         }
         if let Some(journal) = &mut key.journal {
-            journal.end_request(sums.is_ok());
+            journal.end_request(&sums);
         }
         Ok(Edited { sums: sums?, version: key.version(), ..Edited::default() })
     }

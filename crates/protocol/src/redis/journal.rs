@@ -54,6 +54,7 @@ pub(super) enum Start {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent effects of a write")]
 pub(super) struct Lifetime {
     /// Whether the key was missing at some point, so that its value is a new one.
     pub(super) is_new: bool,
@@ -148,8 +149,8 @@ impl Journal {
     }
 
     /// Ends the operation that is running, and remembers its ID if it was counted.
-    pub(super) fn end_request(&mut self, is_counted: bool) {
-        if let Some(id) = self.request.take().filter(|_| is_counted) {
+    pub(super) fn end_request(&mut self, sums: &Result<Vec<Bytes>, Failure>) {
+        if let Some(id) = self.request.take().filter(|_| sums.is_ok()) {
             Arc::make_mut(self.known()).insert(id);
         }
     }

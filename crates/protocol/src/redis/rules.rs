@@ -62,6 +62,7 @@ impl Kind {
 
     /// Applies the keyspace's `data_types` setting.
     #[must_use]
+    #[expect(clippy::fn_params_excessive_bools, reason = "the setting is a boolean")]
     pub fn with_data_types(self, is_set: bool) -> Self {
         if is_set && self == Self::Available { Self::DataTypes } else { self }
     }
@@ -102,6 +103,7 @@ impl Rules {
 
     /// Applies the keyspace's `data_types` setting.
     #[must_use]
+    #[expect(clippy::fn_params_excessive_bools, reason = "the setting is a boolean")]
     pub fn with_data_types(self, is_set: bool) -> Self {
         Self { kind: self.kind.with_data_types(is_set), ..self }
     }

@@ -41,6 +41,7 @@ pub(crate) struct Eras {
 
 /// What the cell itself does. A ledger is encoded before its cell has a dot and a timestamp, so [`Ledger::of`] applies this.
 #[derive(Clone, Copy, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent effects of a write")]
 pub(crate) struct OwnWrite {
     opens_era: bool,
     pub(crate) sets_expiry: bool,
