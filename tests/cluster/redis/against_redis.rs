@@ -10,6 +10,12 @@ use super::connection::{Connection, Reply, encode};
 use super::grammar::{Grammar, assert_none, cases, rounds};
 use super::{OPEN, RealRedis, atoll, single, single_with_data_types};
 
+/// Commands that are compared together.
+struct Sequence {
+    commands: Vec<String>,
+    is_pipelined: bool,
+}
+
 /// A connection to each server.
 struct Pair {
     sides: [Connection; 2],
@@ -35,8 +41,8 @@ async fn random_commands_have_the_replies_of_redis() {
         let is_available =
             |it: &Command| !matches!(it.requirement, Requirement::Serial | Requirement::DataTypes);
         let table = COMMANDS.iter().filter(|it| rule == "serial" || is_available(it));
-        for (commands, is_pipelined) in sequences(&mut grammar, rule, table) {
-            let found = own.compare_sequence(&mut other, &commands, is_pipelined).await;
+        for sequence in sequences(&mut grammar, rule, table) {
+            let found = own.compare_sequence(&mut other, sequence).await;
             differences.extend(found.map(|found| format!("({rule}, RESP{version}) {found}")));
         }
         eprintln!("{} commands compared ({rule}, RESP{version})", own.compared + other.compared);
@@ -58,7 +64,8 @@ async fn data_types_have_the_replies_of_redis() {
     for is_pipelined in [false, true] {
         for line in cases("data-types.txt") {
             let commands = Vec::from_iter(line.split(" ; ").chain(["DEL k"]).map(str::to_owned));
-            differences.extend(own.compare_sequence(&mut other, &commands, is_pipelined).await);
+            let sequence = Sequence { commands, is_pipelined };
+            differences.extend(own.compare_sequence(&mut other, sequence).await);
         }
     }
     let table = COMMANDS.iter().filter(|it| it.requirement == Requirement::DataTypes);
@@ -72,9 +79,9 @@ async fn data_types_have_the_replies_of_redis() {
     // Sums are limited to 64 bits before the decimal point, and to 17 places after it.
     grammar.remove("score", &["-inf", "+inf", "1e100", "1e-7"]);
     grammar.remove("exact", &["inf"]);
-    for (mut commands, is_pipelined) in sequences(&mut grammar, "serial", table) {
-        commands.retain(|command| !needs_serial(command));
-        differences.extend(own.compare_sequence(&mut other, &commands, is_pipelined).await);
+    for mut sequence in sequences(&mut grammar, "serial", table) {
+        sequence.commands.retain(|command| !needs_serial(command));
+        differences.extend(own.compare_sequence(&mut other, sequence).await);
     }
     assert_none(&differences);
 }
@@ -133,17 +140,17 @@ fn needs_serial(text: &str) -> bool {
             .any(|it| it.requirement == Requirement::Serial && words.contains(it.name))
 }
 
-/// Random sequences of commands, and whether each is pipelined. Every second one has the next command of `table`.
+/// Random sequences of commands. Every second one has the next command of `table`.
 fn sequences<'a>(
     grammar: &mut Grammar,
     rule: &str,
     table: impl Iterator<Item = &'a Command> + Clone,
-) -> Vec<(Vec<String>, bool)> {
+) -> Vec<Sequence> {
     let mut drawn = Vec::new();
     for (round, command) in (0..2 * rounds()).zip(table.flat_map(|it| [it; 2]).cycle()) {
         let commands =
             if round % 2 == 0 { grammar.commands(rule) } else { any_call(grammar, command, rule) };
-        drawn.push((commands, grammar.random.per_mille(500)));
+        drawn.push(Sequence { commands, is_pipelined: grammar.random.per_mille(500) });
     }
     drawn
 }
@@ -177,12 +184,8 @@ impl Pair {
     }
 
     /// Describes the first difference in a sequence. After a difference, it empties both databases.
-    async fn compare_sequence(
-        &mut self,
-        other: &mut Self,
-        commands: &[String],
-        is_pipelined: bool,
-    ) -> Option<String> {
+    async fn compare_sequence(&mut self, other: &mut Self, sequence: Sequence) -> Option<String> {
+        let Sequence { commands, is_pipelined } = sequence;
         let mut found = Vec::new();
         let is_own = |command: &str| !command.starts_with("other: ");
         for batch in commands.chunk_by(|a, b| is_pipelined && is_own(a) && is_own(b)) {
