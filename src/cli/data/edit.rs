@@ -144,6 +144,9 @@ fn split(pair: &OsStr, form: &str) -> Result<(Bytes, Bytes), Error> {
 fn print_edited(edited: &Edited, output: Format, console: &mut Console) -> Result<(), Error> {
     let (sums, written) = (edited.sums(), edited.written());
     match output {
+        Format::Table if sums.is_empty() && written.acked() == 0 && written.version().is_none() => {
+            console.data("unchanged")
+        }
         Format::Table if sums.is_empty() => print_set(written, output, console),
         Format::Table | Format::Raw => sums.iter().try_for_each(|sum| console.data(sum)),
         Format::Context => console.data(written.context().to_base64url()),

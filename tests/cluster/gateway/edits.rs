@@ -92,6 +92,7 @@ async fn the_command_line_edits_and_reads(cli: &Cli) {
     assert_eq!(edited.text().trim(), "3");
     let cart = atoll(cli, "get cart -k shop --types -o json").await.json();
     assert_eq!(cart["values"][0]["value"], r#"["n","3","q","a=b"]"#);
+    assert_eq!(atoll(cli, "edit missing -k shop --remove a").await.text().trim(), "unchanged");
     atoll(cli, "edit tags -k shop --insert new").await;
     for line in ["get tags -k shop", "get tags views -k shop", "touch tags --ttl 1h -k shop"] {
         cli.run(&Vec::from_iter(line.split(' '))).await.expect_code(2).expect_words(&["--types"]);

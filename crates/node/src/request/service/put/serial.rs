@@ -46,7 +46,7 @@ impl PutRouter {
             if !target.keyspace.id.is_serial() && !target.has_data_types() {
                 let detail = format!(
                     "conditions, counters and leases need a serial keyspace, and `{name}` has the conflict mode {}; create one with \
-                     `atoll keyspace create NAME --conflict serial`",
+                     `atoll keyspace create NAME --conflict serial`. Counters without bounds also work with --data-types",
                     target.keyspace.conflict
                 );
                 return Err(Invalid::Keyspace { detail });
