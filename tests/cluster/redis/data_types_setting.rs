@@ -1,8 +1,9 @@
 //! Which keyspaces can have data types, and how the command line shows them.
 
-use atoll_client::{AlterKeyspace, KeyspaceSettings, Name};
+use atoll_client::{AlterKeyspace, KeyspaceSettings, Name, Role};
 
 use super::{atoll, run, single_with_data_types};
+use crate::harness::connect;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_new_siblings_keyspace_gets_data_types() {
@@ -19,7 +20,7 @@ async fn only_a_new_siblings_keyspace_gets_data_types() {
         run(&cli, line).await.expect_code(2).expect_words(&[reason]);
     }
 
-    let client = cluster.client().await;
+    let client = connect(&cluster.profile(), Role::Admin).await;
     let alter = async |name: &str, wanted: bool| {
         let mut settings = KeyspaceSettings::default();
         settings.data_types = Some(wanted);
