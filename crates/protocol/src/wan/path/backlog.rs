@@ -25,7 +25,7 @@ const STALL_TIME: Duration = Duration::from_millis(600);
 
 /// The prediction is at most this multiple of the oldest request's wait. A link that was not full has a higher capacity than its
 /// delivery rate, so that rate alone would refuse harmless bursts.
-const GROWTH_MAX: u32 = 4;
+const GROWTH_MAX: u32 = 5;
 
 /// The part of a request's slack that it may spend in the queue. The rest is for retransmissions and the replicas' disks.
 const SLACK_SHARE: f64 = 0.55;
