@@ -152,7 +152,7 @@ macro_rules! mutants_with_background { ($($others:tt)*) => { atoll_seeded_bug::m
 
     /// A node takes a settled time without fetching the writes that were in flight during its round (`healing/purge/round`).
     /// Circumstance: an addition or a reset reads its key before the round, is minted after it, and is then delayed.
-    SettledWithoutLateWrites = "settled-without-late-writes", "Atoll design", "P1", Tests("atoll_node", "any_owner_settles"),
+    SettledWithoutLateWrites = "settled-without-late-writes", "Atoll design", "P1", Tests("scenarios", "data_types::an_era"),
         "a tally is folded before its last change has arrived";
 
     /// A write applies a settled time to a record that was read earlier (`request/coordinator/serial/available`).

@@ -386,7 +386,7 @@ background::mutants_with_background! {
 
     /// A plain get or scan does not merge the siblings of a counter (`request/service/values`).
     /// Circumstance: two regions add to one counter concurrently.
-    SiblingSumsShown = "sibling-sums-shown", "types Atoll design", "P3", Tests("atoll_node", "request::service::values::"),
+    SiblingSumsShown = "sibling-sums-shown", "types Atoll design", "P3", Tests("scenarios", "data_types::both_sides"),
         "a read returns each region's partial sum instead of the total";
 
     /// All gets of a batch take the answer for its first key (`request/coordinator/batch`).
