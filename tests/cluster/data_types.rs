@@ -31,6 +31,9 @@ link = [
 /// The additions to each key that every region must get acknowledged after each fault.
 const ADDITIONS_AFTER: u32 = 3;
 
+/// The exit code of a command that may or may not have taken effect.
+const EXIT_UNKNOWN: i32 = 5;
+
 #[derive(Clone, Copy, Debug)]
 enum Shape {
     Counter,
@@ -122,11 +125,23 @@ async fn run_all(cli: &Cli, lines: &[&str]) {
     }
 }
 
+/// Repeats a command while its outcome is unknown. On a busy machine, the vote on a join can outlast the command's deadline.
+async fn run_until_answered(cli: &Cli, line: &str) {
+    let outcome = until("a command is answered", async || {
+        let outcome = run(cli, line).await;
+        if outcome.code == Some(EXIT_UNKNOWN) { Err(outcome.to_string()) } else { Ok(outcome) }
+    })
+    .await;
+    outcome.expect_code(0);
+}
+
 /// Every region adds to every key while the commands in `lines` run, and a few times afterwards.
 async fn add_during(cli: &Cli, lines: &[&str], regions: &[Keyspace], sums: &[Sum]) {
     let is_over: Cell<bool> = Cell::new(false);
     let commands = async {
-        run_all(cli, lines).await;
+        for line in lines {
+            run_until_answered(cli, line).await;
+        }
         is_over.set(true);
     };
     join(commands, join_all(regions.iter().map(|shop| keep_adding(shop, sums, &is_over)))).await;
