@@ -36,7 +36,8 @@ impl Peers {
             || self.wan.path_to(peer).is_some_and(|path| path.is_overloaded(id))
     }
 
-    /// The standing queue of requests to `peer`, if it is in another datacenter and there is one.
+    /// The predicted queueing delay of a request to `peer`. `None` unless it is in another datacenter and requests to it are
+    /// persistently queued.
     pub(crate) fn request_backlog(&self, peer: NodeIndex) -> Option<RequestBacklog> {
         self.wan.path_to(peer)?.request_backlog(self.newest_link(peer)?)
     }

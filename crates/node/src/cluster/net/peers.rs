@@ -97,7 +97,7 @@ pub(super) struct OpenLink {
     pub(super) id: LinkId,
     pub(super) link: Arc<dyn Link>,
     pub(super) boot: Option<u64>,
-    /// The features that both ends support; none until the peer has introduced itself.
+    /// The features that both ends support; none until the peer has sent its handshake message.
     pub(super) features: Features,
     pub(super) trial: Trial,
     pub(super) adopted: MonoTime,
@@ -290,8 +290,8 @@ impl Peers {
         self.adopt_numbered(peer, link, self.next_link_number())
     }
 
-    /// Numbers a link before its handshake. Handshakes finish in any order, but a dead process's link must rank below its
-    /// successor's.
+    /// Numbers a link before its handshake. Handshakes finish in any order, but a dead process's link must have a lower number
+    /// than its successor's.
     pub(super) fn next_link_number(&self) -> u64 {
         self.links_opened.fetch_add(1, Ordering::Relaxed) + 1
     }
@@ -337,7 +337,7 @@ impl Peers {
         greeting
     }
 
-    /// Records the features that `peer` has introduced on `link`.
+    /// Records the features that `peer` has announced in its handshake on `link`.
     pub(crate) fn learn_features(&self, peer: NodeIndex, link: LinkId, features: Features) {
         let mut state = self.slots[peer].state.write();
         if let Some(open) = state.links.iter_mut().find(|open| open.id == link) {

@@ -258,7 +258,7 @@ impl Cluster {
         self.seals.keyspaces.seal(keyspace, since);
     }
 
-    /// Removes the seal of `keyspace`, once no request from its joint phase is in flight.
+    /// Removes the seal of `keyspace` (which rejects outdated requests), once no request from its joint phase is in flight.
     pub fn forget_keyspace_seal(&self, keyspace: KeyspaceId) {
         self.seals.keyspaces.forget(keyspace);
     }
@@ -269,12 +269,13 @@ impl Cluster {
     }
 
     /// Starts rejecting requests planned before epoch `since`, because a lost owner of `partition` is being replaced in another
-    /// datacenter. Unlike a seal, the floor is never removed, because this node hands nothing over.
+    /// datacenter. This minimum epoch is never removed, unlike the one set for a handover (`seals.rs`), because this node hands
+    /// nothing over.
     pub fn raise_floor(&self, partition: Partition, since: Epoch) {
         self.seals.floors.raise(partition, since);
     }
 
-    /// Removes the seal of `partition`, once this node has dropped its data.
+    /// Removes the seal of `partition` (which rejects outdated requests), once this node has dropped its data.
     pub fn forget_seal(&self, partition: Partition) {
         self.seals.partitions.forget(partition);
     }

@@ -12,7 +12,7 @@ use atoll_protocol::token::Partition;
 use atoll_protocol::topology::Topology;
 use parking_lot::RwLock;
 
-/// The seals of one node.
+/// The seals of one node: the epochs before which it rejects requests for data that is changing owners.
 #[derive(Debug)]
 pub(super) struct Seals {
     pub(super) partitions: Sealed<Partition>,
@@ -50,7 +50,7 @@ impl<K: Ord> Sealed<K> {
         self.0.write().insert(what, since);
     }
 
-    /// Sets a seal, but never lowers its epoch.
+    /// Starts rejecting requests for `what` that were planned before epoch `since`. An existing later epoch is kept.
     pub(super) fn raise(&self, what: K, since: Epoch) {
         let mut sealed = self.0.write();
         let latest = sealed.entry(what).or_insert(since);

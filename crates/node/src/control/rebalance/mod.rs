@@ -13,7 +13,7 @@
 //!    in one epoch. It waits until the other nodes reach a new owner (`readiness.rs`).
 //! 3. The partition is briefly *joint*: requests go to both the old and the new owner. The new owner asks the old one
 //!    to *seal* it, that is, to reject requests planned under an earlier epoch. After one more comparison it has all the data.
-//! 4. The old owner drops its copy once no request in flight needs it.
+//! 4. The move is *settled*: only the new owner counts. The old owner drops its copy once no request in flight needs it.
 //!
 //! Invariants
 //! - A new owner counts, and an old owner drops data, only under a topology epoch that says so.

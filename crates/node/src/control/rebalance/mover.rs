@@ -1,5 +1,5 @@
-//! Move coordination: the first live voter proposes the next step of each moving partition (make it joint, settle it, or roll
-//! back).
+//! Move coordination: the first live voter proposes the next step of each moving partition (include both owners in quorums,
+//! complete the move, or roll it back).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -11,11 +11,12 @@ use futures_util::future::join_all;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 
-/// Partitions that are sealed concurrently. Each takes a place in a queue that client writes share.
+/// The number of partitions that are sealed (closed to outdated requests) concurrently. Each takes a place in a queue that client
+/// writes share.
 const AT_ONCE: usize = 256;
 
 /// Starts rejecting requests planned before these partitions became joint. Returns the partitions whose previously accepted
-/// writes are all durable. A node that may be missing records seals none.
+/// writes are all durable. A node that may be missing records returns none.
 pub(super) async fn seal(deps: &Deps, partitions: Vec<(Partition, Epoch)>) -> Vec<Partition> {
     let mut sealed = Vec::new();
     for batch in partitions.chunks(AT_ONCE) {

@@ -33,11 +33,11 @@ pub(super) const SPREAD: Duration = Duration::from_secs(1);
 /// the new topology, and replicas time to sync their puts.
 const SPREAD_MIN: Duration = Duration::from_millis(100);
 
-/// The round trips that are added to the delay before a partition is sealed: one for a coordinator to hear of the epoch, one to
-/// fetch the topology, and two for a forwarded put.
+/// The round trips that are added to the delay before a partition is sealed (closed to older requests): one for a coordinator to
+/// hear of the epoch, one to fetch the topology, and two for a forwarded put.
 const SPREAD_ROUND_TRIPS: u32 = 4;
 
-/// The timeout of a seal request. The old owner syncs its log before it replies.
+/// The timeout of the call that closes partitions to older requests. The old owner syncs its log before it replies.
 pub(super) const SEAL_MAX: Duration = Duration::from_secs(5);
 
 /// This node's progress on incoming partitions.
@@ -150,7 +150,8 @@ impl Finisher {
     }
 }
 
-/// How long a partition is joint before it is sealed, given the round-trip times to the connected peers.
+/// How long a partition is joint before it is sealed (closed to older requests), given the round-trip times to the connected
+/// peers.
 fn seal_delay(rtts: impl Iterator<Item = Duration>) -> Duration {
     (SPREAD_MIN + rtts.max().unwrap_or(SPREAD) * SPREAD_ROUND_TRIPS).min(SPREAD)
 }
@@ -210,7 +211,7 @@ impl Moves {
         (pending, next_copies(left, at_once, |node| deps.lives(node)))
     }
 
-    /// Seals the `joint` partitions on their old owners, and then copies the remaining differences.
+    /// Makes the old owners of the `joint` partitions reject outdated requests, and then copies the remaining differences.
     async fn finish(&self, joint: Vec<Incoming>) {
         let _alone = self.inner.exclusive.lock().await;
         let since: BTreeMap<Partition, Epoch> =
@@ -248,7 +249,8 @@ impl Moves {
         self.inner.taken_over.complete.lock().extend(complete);
     }
 
-    /// Asks `from` to seal these joint partitions. Returns those that it sealed.
+    /// Asks `from` to seal these partitions, that is, to reject requests planned before they became joint. Returns those that it
+    /// sealed.
     async fn have_sealed(
         &self,
         from: NodeIndex,

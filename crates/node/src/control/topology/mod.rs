@@ -75,7 +75,7 @@ struct Inner {
     directory: Directory,
     /// Held while a vote is read, answered and stored.
     voting: tokio::sync::Mutex<()>,
-    /// Held during an attempt, so that the proposals of this node do not outbid each other. Safety does not depend on it.
+    /// Held during an attempt, so that the Paxos proposals of this node do not preempt each other. Safety does not depend on it.
     proposing: tokio::sync::Mutex<()>,
     /// The digests of recent epochs.
     history: Mutex<BTreeMap<Epoch, u64>>,

@@ -1,5 +1,5 @@
-//! Keeps this node on the cluster's time, from the clock readings in introductions. `protocol::clocks::ClockAnchor` decides
-//! whom to ask and what the time is.
+//! Keeps this node on the cluster's time, from the clock readings in the peers' handshake messages.
+//! `protocol::clocks::ClockAnchor` decides whom to ask and what the time is.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -58,7 +58,7 @@ impl Directory {
     }
 
     /// Reports the peers that were `quiet` and are heard again, so that their clocks are read again. A large cluster skips this,
-    /// because under overload the traffic would be quadratic. It relies on the introductions on new connections instead.
+    /// because under overload the traffic would be quadratic. It relies on the handshakes on new connections instead.
     fn note_returned_peers(&self, quiet: &mut BTreeSet<NodeIndex>) {
         if self.is_large() {
             return;
@@ -72,8 +72,8 @@ impl Directory {
         *quiet = current;
     }
 
-    /// The interval between introductions to each peer. It is randomized in a large cluster, so that nodes that started together
-    /// do not all send theirs at once.
+    /// The interval between repeated handshake messages to each peer. It is randomized in a large cluster, so that nodes that
+    /// started together do not all send theirs at once.
     fn introduction_period(&self) -> Duration {
         if self.is_large() {
             self.inner.deps.env.jitter(INTRODUCE_EVERY * 2 / 3)
@@ -82,7 +82,7 @@ impl Directory {
         }
     }
 
-    /// Records the clock reading in the reply of `peer` to an introduction sent at `asked`.
+    /// Records the clock reading in the reply of `peer` to a handshake message sent at `asked`.
     pub(super) fn note_clock(&self, peer: NodeIndex, theirs: &Introduction, asked: MonoTime) {
         let deps = &self.inner.deps;
         if let Some(name) = deps.cluster.view().node_name(peer) {
@@ -96,7 +96,7 @@ impl Directory {
         }
     }
 
-    /// Compares the time in an introduction from `peer` with the last reading of its clock.
+    /// Compares the time in a handshake message from `peer` with the last reading of its clock.
     pub(super) fn note_announced_clock(&self, peer: NodeIndex, wall: WallTime) {
         let env = &self.inner.deps.env;
         let mut anchor = self.inner.clocks.anchor();

@@ -52,7 +52,7 @@ impl Directory {
         let mut introduced_at = env.mono();
         loop {
             self.forget_claims();
-            // The duplicate process may have exited. Peers report that only in reply to an introduction.
+            // The duplicate process may have exited. Peers report that only in reply to a handshake message.
             if self.has_rival() && env.mono().since(introduced_at) >= RIVAL_ASKED_EVERY {
                 self.introduce_again().await;
                 introduced_at = env.mono();
@@ -68,7 +68,7 @@ impl Directory {
         }
     }
 
-    /// Waits for a batch of introductions, or for `timeout`.
+    /// Waits for a batch of handshake messages from peers, or for `timeout`.
     async fn await_change(&self, timeout: Duration) {
         let env = &self.inner.deps.env;
         let changed = env.until(env.mono().after(timeout), self.inner.changed.notified()).await;

@@ -132,7 +132,7 @@ impl Directory {
             *hold = Hold::Rejoining;
             replica.set_standing(ServingState::Undecided);
         }
-        // Store the directory as unconfirmed, so that after a crash the node waits for a peer's verdict. If a step below fails,
+        // Store the directory as unconfirmed, so that after a crash the node waits for a peer to check it. If a step below fails,
         // the node stays on hold until `rejoin` is called again.
         let mut directory = self.inner.own.lock().directory;
         directory.standing = ServingState::Unconfirmed;

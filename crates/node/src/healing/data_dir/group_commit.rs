@@ -1,4 +1,4 @@
-//! Writes the entries of concurrent callers together, so that a burst of introductions needs few fsyncs.
+//! Writes the entries of concurrent callers together, so that a burst of peer handshakes needs few fsyncs.
 //!
 //! Invariant: a caller returns only after a write with its entry has finished, even if another caller is cancelled.
 

@@ -1,4 +1,5 @@
-//! Introduction handshake: sends the state of this node's data directory to its peers, and records their verdicts.
+//! Introduction handshake: sends the state of this node's data directory to its peers, and records their verdicts (whether it is
+//! outdated).
 
 use atoll_protocol::directory::{Opinion, Presented, Progress, ServingState, Verdict};
 use atoll_protocol::ids::NodeIndex;
@@ -11,7 +12,7 @@ use crate::cluster::net::{CallError, PeerLink};
 use crate::telemetry::conditions::ConditionKind;
 
 impl Directory {
-    /// Sends this node's introduction on a new connection, and records the verdict.
+    /// Sends this node's handshake message on a new connection, and records whether the peer accepts our data directory.
     pub async fn introduce(&self, to: &PeerLink) {
         // Recompute the cluster's features: this peer was ignored if it had never started, and it may run an older release.
         self.note_features_of(to.peer);
@@ -50,7 +51,8 @@ impl Directory {
     async fn take_reply(&self, from: NodeIndex, asked: MonoTime, reply: PeerReply) {
         match reply {
             PeerReply::Introduced { introduction, verdict } => {
-                // Record the clock before the verdict, because the verdict may let this node start serving.
+                // Record the clock before the peer's verdict on our data directory, because the verdict may let this node start
+                // serving.
                 self.note_clock(from, &introduction, asked);
                 let standing = introduction.directory.standing;
                 self.inner.others.take_opinion(from, Opinion::Said(verdict), standing);
@@ -62,7 +64,7 @@ impl Directory {
                     self.inner.deps.conditions.raise(ConditionKind::ClaimedTwice, "", detail);
                 }
             }
-            // The peer's release has no introductions, and does not track directories.
+            // The peer's release does not know this handshake, and does not track directories.
             reply => {
                 if matches!(reply, PeerReply::Failed(Failure::Invalid(_))) {
                     self.inner.others.forget_features(from);
@@ -74,7 +76,7 @@ impl Directory {
         self.inner.changed.notify_one();
     }
 
-    /// Sends this node's introduction to all peers again.
+    /// Sends this node's handshake message to all peers again.
     pub(super) async fn introduce_again(&self) {
         futures_util::future::join_all(self.peers().map(|peer| self.introduce_again_to(peer)))
             .await;
@@ -85,7 +87,7 @@ impl Directory {
         let request = PeerRequest::Introduce(self.introduction());
         let asked = deps.env.mono();
         let deadline = asked.after(REPLY_TIMEOUT);
-        // An unreachable peer gets the introduction when it reconnects.
+        // An unreachable peer gets the handshake message when it reconnects.
         if let Ok((reply, _)) = deps.peers.call(peer, &request, Bytes::new(), deadline).await {
             self.take_reply(peer, asked, reply).await;
         }

@@ -1,7 +1,7 @@
 //! Persistent peer state: the last known data directory and the supported features of every other node.
 //!
-//! Invariant: a verdict is sent only after the resulting state is on disk. The exception is a full disk: the state is then kept
-//! in memory, and stored with the next update.
+//! Invariant: the verdict on a peer's directory is sent only after the resulting state is on disk. The exception is a full disk:
+//! the state is then kept in memory, and stored with the next update.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ pub(super) struct Others {
     cluster: Arc<Cluster>,
     nodes: PerNode<Mutex<Other>>,
     /// Serializes the checks of each peer's directory. A dead process and its successor may be checked concurrently, and the
-    /// later verdict must see the result of the earlier one.
+    /// later check must see the result of the earlier one.
     judging: PerNode<tokio::sync::Mutex<()>>,
     commits: GroupCommit<(Name, KnownNode)>,
 }
@@ -34,7 +34,7 @@ struct Other {
     /// The peer's name; `None` in the entry for this node itself.
     name: Option<Name>,
     known: KnownNode,
-    /// The peer's features according to another node. Used until the peer introduces itself.
+    /// The peer's features according to another node. Used until the peer announces them itself.
     reported: Option<Features>,
     /// The peer's verdict on this node's directory.
     opinion: Opinion,
@@ -70,7 +70,7 @@ impl Directory {
         standing == ServingState::Serving
     }
 
-    /// Whether the peer has ever introduced itself.
+    /// Whether the peer has ever sent this node its handshake message.
     pub fn has_met(&self, node: NodeIndex) -> bool {
         self.inner.others.nodes[node].lock().known.directory.is_some()
     }
@@ -127,7 +127,7 @@ impl Others {
         others.all(|node| self.nodes[node].lock().has_met)
     }
 
-    /// Records the verdict and serving state of `from`.
+    /// Records the serving state of `from`, and its verdict on this node's data directory.
     pub(super) fn take_opinion(&self, from: NodeIndex, opinion: Opinion, standing: ServingState) {
         let mut other = self.nodes[from].lock();
         other.opinion = opinion;
@@ -135,7 +135,7 @@ impl Others {
         other.has_met = matches!(opinion, Opinion::Said(_));
     }
 
-    /// Clears all verdicts before a new round of introductions.
+    /// Forgets the peers' verdicts on this node's data directory, before they are asked again.
     pub(super) fn expect_opinions(&self) {
         self.others().for_each(|(_, other)| other.lock().opinion = Opinion::Expected);
     }
@@ -166,7 +166,7 @@ impl Others {
         self.nodes[node].lock().reported = Some(features);
     }
 
-    /// Stores the reported features of `node`, unless it has introduced itself.
+    /// Stores the reported features of `node`, unless it has announced them itself.
     pub(super) async fn store_reported(&self, deps: &Deps, node: NodeIndex) {
         let _alone = self.judging[node].lock().await;
         let entry = {

@@ -56,14 +56,14 @@ pub use founding::FOUNDING_WAIT;
 use founding::Hold;
 use memory::Others;
 
-/// The timeout for a peer's reply to an introduction. The peer must first persist this node's state on a possibly busy disk.
+/// The timeout for a peer's reply to a handshake message. The peer must first persist this node's state on a possibly busy disk.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The poll intervals while the node waits for verdicts, and afterwards.
+/// The poll intervals while the node waits for its peers to check its data directory, and afterwards.
 const POLL_UNDECIDED: Duration = Duration::from_millis(50);
 const POLL_SETTLED: Duration = Duration::from_secs(5);
 
-/// The interval between introductions to all peers, which also compare clocks.
+/// The interval between repeated handshake messages to all peers, which also compare clocks.
 const INTRODUCE_EVERY: Duration = Duration::from_secs(30);
 
 /// How long the duplicate-node condition stays raised after the last report.
@@ -74,7 +74,7 @@ const CLAIM_MAX: Duration = Duration::from_secs(15);
 pub struct Opened {
     /// The stored state, with the start count already incremented.
     pub directory: OwnDirectory,
-    /// The serving state until the peers' verdicts arrive.
+    /// The serving state until the peers have checked this node's data directory.
     pub standing: ServingState,
     /// Whether the directory is new or was used before.
     pub origin: Origin,
@@ -110,7 +110,7 @@ struct Inner {
     /// When a new peer was last asked for the features of others.
     features_asked: Mutex<Option<MonoTime>>,
     clocks: Clocks,
-    /// Notified when a verdict arrives or a peer's state changes.
+    /// Notified when a peer's verdict on this node's data directory arrives, or a peer's state changes.
     changed: Notify,
 }
 
@@ -124,7 +124,7 @@ struct Own {
     claimed: Option<MonoTime>,
 }
 
-/// The worker that acts on the peers' verdicts, refills the directory if needed, and announces state changes.
+/// The worker that acts on the peers' verdicts on the data directory, refills it if needed, and announces state changes.
 struct Watcher {
     directory: Directory,
     /// The serving state and generation last announced to the peers.
@@ -221,7 +221,7 @@ impl Directory {
         this
     }
 
-    /// Starts the worker that acts on verdicts, and the clock and feature watchers.
+    /// Starts the worker that acts on the peers' checks of the data directory, and the clock and feature watchers.
     pub fn start(&self) {
         let Deps { env, workers, tasks, .. } = &self.inner.deps;
         let now = env.mono();
@@ -283,7 +283,7 @@ impl Directory {
         self.inner.others.flush(&self.inner.deps);
     }
 
-    /// Updates the serving state from the verdicts received so far.
+    /// Updates the serving state from the peers' verdicts so far on whether this node's data directory is outdated.
     fn apply_verdicts(&self) {
         let deps = &self.inner.deps;
         self.forget_claims();
@@ -319,7 +319,7 @@ impl Directory {
             return;
         }
         if self.is_large() {
-            // The node must not serve before it has applied the clock readings that came with the verdicts.
+            // The node must not serve before it has applied the clock readings that came with the peers' handshake replies.
             self.update_clock();
         }
         match next {
@@ -396,7 +396,7 @@ impl Directory {
         is_large(&self.inner.deps.cluster.view().topology)
     }
 
-    /// How long to collect further introductions before acting on one.
+    /// How long to collect further handshake messages before acting on one.
     fn batching_pause(&self) -> Duration {
         batching_pause(self.inner.deps.cluster.view().topology.node_indices().count())
     }

@@ -30,7 +30,7 @@ pub(super) struct Backlogs {
 #[derive(Default)]
 pub(super) struct Backlog {
     waiting: Mutex<Waiting>,
-    /// The number of hints that are queued but not yet stored, by the stamp (`stamps.rs`) of the missed write.
+    /// The number of hints that are queued but not yet stored, by the time (`stamps.rs`) of the missed write.
     unwritten: Mutex<BTreeMap<WallTime, usize>>,
     /// Until this time, the target is left out of relayed deliveries to other nodes of its datacenter.
     excluded_until: Mutex<MonoTime>,
@@ -67,7 +67,7 @@ impl Backlog {
         *self.waiting.lock()
     }
 
-    /// A lower bound on the stamps of the queued and the stored hints.
+    /// A lower bound on the write times of the queued and the stored hints.
     pub(super) fn oldest(&self) -> Option<WallTime> {
         // Check the queue first, because a hint is stored before it leaves the queue.
         let unwritten = self.unwritten.lock().keys().next().copied();
@@ -97,7 +97,7 @@ impl Backlog {
         now < *self.excluded_until.lock()
     }
 
-    /// Counts a stored hint with the stamp `since`.
+    /// Counts a stored hint for a write made at time `since`.
     pub(super) fn add(&self, bytes: u64, since: WallTime) {
         let mut waiting = self.waiting.lock();
         waiting.hints += 1;
@@ -117,7 +117,7 @@ impl Backlog {
         }
     }
 
-    /// Sets the stamp of the oldest stored hint.
+    /// Sets the write time of the oldest stored hint.
     pub(super) fn note_oldest(&self, since: Option<WallTime>) {
         self.waiting.lock().oldest = since;
     }

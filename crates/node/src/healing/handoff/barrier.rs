@@ -29,7 +29,8 @@ const IDLE_POLLS_MAX: u32 = 25;
 
 #[derive(Serialize, Deserialize)]
 struct GetUndelivered {
-    /// Only writes up to this stamp are reported. It is `None` in the first call, and the receiver then uses its current stamp.
+    /// Only writes up to this stamp (a write time, see `stamps.rs`) are reported. It is `None` in the first call, and the
+    /// receiver then uses its current stamp.
     until: Option<WallTime>,
 }
 
@@ -38,7 +39,7 @@ struct Undelivered {
     /// A random ID of the replying process, by which the caller detects a restart.
     process: u64,
     until: WallTime,
-    /// For each node that still lacks a write stamped up to `until`, the stamp of the oldest such write.
+    /// For each node that still lacks a write made up to `until`, the time of the oldest such write.
     oldest: BTreeMap<NodeIndex, WallTime>,
     /// The name and hint backlog of each node in `oldest`, used to tell the operator what blocks the purge.
     waiting: Vec<HintsWaiting>,
@@ -86,7 +87,8 @@ impl Handoff {
         }
     }
 
-    /// Registers a callback that lists the puts in flight: each replica that has yet to acknowledge one, with that put's stamp.
+    /// Registers a callback that lists the puts in flight: each replica that has yet to acknowledge one, with that put's start
+    /// time.
     pub(crate) fn watch_puts(
         &self,
         puts: impl Fn() -> Vec<(NodeIndex, WallTime)> + Send + Sync + 'static,

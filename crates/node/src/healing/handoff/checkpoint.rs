@@ -40,7 +40,7 @@ impl Handoff {
         }
     }
 
-    /// A stamp before all writes of this data directory.
+    /// A time (`stamps.rs`) before all writes of this data directory.
     pub(crate) fn first_stamp(&self) -> WallTime {
         self.inner.first_stamp.get().copied().unwrap_or_default()
     }

@@ -125,7 +125,8 @@ impl Deliverer {
         worst.unwrap_or(Delivery::Coming)
     }
 
-    /// Claims and reads the next hints up to the stamp `until`. Returns the page, and the position for the next one.
+    /// Reserves and reads the next hints, for writes made up to the time `until`. Returns the page, and the position for the next
+    /// one.
     async fn next_page(&self, mut after: Option<Hint>, until: WallTime) -> Option<(Page, Hint)> {
         let Self { handoff, target, .. } = self;
         let inner = &handoff.inner;

@@ -1,6 +1,7 @@
 //! Tracks downtime and clock jumps, which must be added to a write's age so that the replication lag is not understated (I38).
 //!
-//! Stamps advance with the monotonic clock. Only the wall clock tells how long the node was down or its machine frozen.
+//! Stamps (the times that this node assigns to its writes) advance with the monotonic clock. Only the wall clock tells how long
+//! the node was down or its machine frozen.
 
 use std::time::Duration;
 
@@ -12,13 +13,13 @@ use atoll_protocol::time::WallTime;
 const RESTART_MARGIN: Duration = Duration::from_micros(2 * APART_MAX_MICROS);
 
 pub(super) struct LostTime {
-    /// The greatest stamp of earlier processes.
+    /// The greatest stamp (write time) of earlier processes.
     inherited: WallTime,
     /// The wall clock at startup.
     started: WallTime,
     /// The last observed offset between the node's wall clock and its monotonic clock, in microseconds (`protocol::clocks`).
     base: i64,
-    /// The sum of the clock's forward steps. `skipped_before` is a stamp taken after the last step.
+    /// The sum of the clock's forward steps. `skipped_before` is a stamp (write time) taken after the last step.
     skipped: Duration,
     skipped_before: WallTime,
 }
@@ -28,7 +29,8 @@ impl LostTime {
         Self { inherited, started, base, skipped: Duration::ZERO, skipped_before: inherited }
     }
 
-    /// Detects a forward jump of the wall clock. `base` is its offset from the monotonic clock, and `now` is the current stamp.
+    /// Detects a forward jump of the wall clock. `base` is its offset from the monotonic clock, and `now` is the current stamp
+    /// (write time).
     pub(super) fn observe(&mut self, base: i64, now: WallTime) {
         if are_close(base, self.base) {
             return;
@@ -52,8 +54,8 @@ impl LostTime {
         if stamp > self.inherited {
             return if stamp <= self.skipped_before { self.skipped } else { Duration::ZERO };
         }
-        // At startup, stamps resumed from the wall clock or the last stored stamp, whichever was later. Only the time by which
-        // the corrected startup time exceeds that point is missing.
+        // At startup, stamps (write times) resumed from the wall clock or the last stored stamp, whichever was later. Only the
+        // time by which the corrected startup time exceeds that point is missing.
         let resumed = self.started.max(self.inherited);
         match self.started.after(self.skipped).as_micros().checked_sub(resumed.as_micros()) {
             Some(missed) => Duration::from_micros(missed) + RESTART_MARGIN,

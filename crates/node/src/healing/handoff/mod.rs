@@ -125,8 +125,8 @@ struct Inner {
     /// A random number that identifies this process.
     process: u64,
     puts: OnceLock<PutsInFlight>,
-    /// Read-locked while `hold` checks and queues a record. A purge barrier briefly takes the write lock, so that it sees every
-    /// record that was accepted under an earlier topology.
+    /// Read-locked while `hold` checks and queues a record. A purge that waits for earlier hints briefly takes the write lock, so
+    /// that it sees every record that was accepted under an earlier topology.
     admitting: RwLock<()>,
 }
 
@@ -177,7 +177,7 @@ impl Handoff {
         self.miss_at(target, key, self.stamp());
     }
 
-    /// [`miss`](Self::miss) for the write with the stamp `since`.
+    /// [`miss`](Self::miss) for the write made at time `since`.
     pub(crate) fn miss_at(&self, target: NodeIndex, key: &StoredKey, since: WallTime) {
         if !self.enqueue(target, Hint { since, key: key.clone() }, Bytes::new(), None) {
             self.inner.counters.increment(Counter::HintsOverflowed);
@@ -185,7 +185,7 @@ impl Handoff {
         }
     }
 
-    /// The stamp for a new write (`stamps.rs`).
+    /// The stamp for a new write: a strictly increasing time that also serves as its sequence number (`stamps.rs`).
     pub(crate) fn stamp(&self) -> WallTime {
         self.inner.stamps.next()
     }
@@ -280,8 +280,8 @@ impl Handoff {
         self.compare_since(target, key, self.stamp());
     }
 
-    /// Like [`schedule_repair`](Self::schedule_repair), for the write with the stamp `since`. If `target` is in another
-    /// datacenter, that write counts as replication lag until the repair succeeds.
+    /// Like [`schedule_repair`](Self::schedule_repair), for the write made at time `since`. If `target` is in another datacenter,
+    /// that write counts as replication lag until the repair succeeds.
     pub(crate) fn compare_since(&self, target: NodeIndex, key: &StoredKey, since: WallTime) {
         if !self.replicates(self.inner.cluster.own(), key) {
             return;
@@ -334,13 +334,13 @@ impl Handoff {
         self.inner.backlogs.of(target).waiting().hints
     }
 
-    /// A lower bound on the stamps of the hints for `target`, including those that are not written yet. `None` if there are none.
+    /// A lower bound on the write times of the hints for `target`, including those that are not written yet. `None` if there are
+    /// none.
     pub fn waits_since(&self, target: NodeIndex) -> Option<WallTime> {
         self.inner.backlogs.of(target).oldest()
     }
 
-    /// The stamp of the oldest write that the remote `target` may lack and that has no hint, so that only a repair can deliver
-    /// it.
+    /// The time of the oldest write that the remote `target` may lack and that has no hint, so that only a repair can deliver it.
     pub(crate) fn uncompared_since(&self, target: NodeIndex) -> Option<WallTime> {
         self.inner.repair.uncompared_since(target)
     }

@@ -1,4 +1,4 @@
-//! One page of hints: claimed, read, grouped by route, shipped and settled.
+//! Delivers one page of hints: claims (reserves) them, reads their records, sends these by route, and stores the outcomes.
 //!
 //! Records are read after the claim, so a write that is missed meanwhile is either in the record or keeps the hint.
 
@@ -37,7 +37,7 @@ pub(super) struct Page {
     groups: BTreeMap<(Route, Option<KeyspaceId>), Group>,
     /// The outcomes of the hints for which no record is sent.
     ends: Vec<Settled>,
-    /// The claimed hints that did not fit.
+    /// The hints that were reserved for delivery but did not fit in the page.
     pub(super) surplus: Vec<Settled>,
     /// The last hint that fit in the page.
     pub(super) last: Option<Hint>,
@@ -81,7 +81,7 @@ impl Handoff {
         page
     }
 
-    /// Ships a page, and settles its hints.
+    /// Sends the records of a page, then removes the finished hints and keeps the others for a retry.
     pub(super) async fn ship_page(&self, target: NodeIndex, page: Page) -> Delivery {
         let shipments =
             page.groups.iter().map(|((route, _), group)| self.ship(route, &group.records));
@@ -134,7 +134,7 @@ impl Handoff {
             HintEnd::Kept
         })?;
         let relays = match &record {
-            // The record must be sent in pieces, which only repair supports.
+            // The record is so large that it must be sent in pieces, which only repair supports.
             Some(record) if record.len() >= PIECE_BYTES_MIN => return Err(HintEnd::Expired),
             Some(_) => self.relays(target, key, &claim.hinted),
             None if is_owner

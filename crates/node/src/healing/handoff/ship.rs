@@ -25,7 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for a relay, which first waits for its own targets.
 const RELAY_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// The lowest rate at which a detour is expected to forward records.
+/// The lowest rate at which a detour (a relay outside the target's datacenter) is expected to forward records.
 const DETOUR_BYTES_PER_SECOND_MIN: u64 = 8 * 1_024;
 
 /// The maximum number of records in one message. The receiver needs a millisecond or two of CPU time for this many.
@@ -69,7 +69,7 @@ impl Shipped {
 }
 
 impl Handoff {
-    /// Offers `records`, delivers those that are wanted, and returns a result for each.
+    /// Sends the digests of `records`, delivers those that the receiver asks for, and returns a result for each.
     pub(super) async fn ship(&self, route: &Route, records: &[Keyed]) -> Vec<Shipped> {
         let digest = |(_, record): &Keyed| {
             if record.is_empty() { ANY_DIGEST } else { record_digest(record) }
@@ -140,8 +140,8 @@ impl Handoff {
         true
     }
 
-    /// The timeout for offering or delivering `bytes` of records. A detour gets time to forward them, because this node cannot
-    /// see its progress, and a retry on another route would send them across the link again.
+    /// The timeout for offering or delivering `bytes` of records. A relay outside the target's datacenter gets time to forward
+    /// them, because this node cannot see its progress, and a retry on another route would send them across the link again.
     fn timeout_for(&self, route: &Route, bytes: usize) -> Duration {
         if route.targets == [route.relay] {
             TIMEOUT
@@ -194,7 +194,8 @@ impl Handoff {
     }
 }
 
-/// The results after an offer. A wanted record counts as failed until it is delivered.
+/// The results after only keys and digests were sent. A record that the receiver asked for counts as failed until it is
+/// delivered.
 fn results_of_offer(
     count: usize,
     lacks: &[u16],

@@ -40,7 +40,7 @@ impl Stamps {
         Duration::from_micros(now.saturating_sub(stamp.as_micros()))
     }
 
-    /// The downtime and clock steps that the ages of stamps may not include.
+    /// The downtime and clock steps that the computed ages of writes may not include.
     pub(super) fn lost_time(&self) -> MutexGuard<'_, LostTime> {
         let mut lost = self.lost.lock();
         let now = self.now().max(self.last.load(Ordering::Acquire));

@@ -31,7 +31,7 @@ use crate::store::replica::StoredKey;
 const ORDER: u8 = 0;
 const HINT: u8 = 1;
 
-/// Bytes before the stored key in an order entry: target, kind, stamp.
+/// Bytes before the stored key in an order entry: target, kind, write time.
 const ORDER_HEAD_BYTES: usize = 2 + 1 + 8;
 
 /// Bytes before the stored key in a hint: target, kind.
@@ -56,9 +56,9 @@ const COMPLETE_KEY: [u8; 4] = [0xff, 0xff, 0xff, 1];
 /// The saved replication progress (`checkpoint.rs`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Checkpoint {
-    /// A stamp before all writes of the data directory.
+    /// A time before all writes of the data directory.
     pub(super) first: WallTime,
-    /// Every write before this stamp has reached every datacenter.
+    /// Every write before this time has reached every datacenter.
     pub(super) replicated: WallTime,
 }
 
@@ -66,7 +66,7 @@ pub(super) struct Checkpoint {
 #[derive(Debug, Default)]
 pub(super) struct Found {
     pub(super) waiting: BTreeMap<NodeIndex, Waiting>,
-    /// The greatest stored stamp.
+    /// The latest stored write time (`stamps.rs`).
     pub(super) newest: WallTime,
     pub(super) checkpoint: Option<Checkpoint>,
     /// Whether the last shutdown was clean, and every missed write had a hint at that time.
@@ -86,7 +86,7 @@ pub(super) struct Hint {
 pub(super) struct Entry {
     /// When the target first missed the key.
     pub(super) since: WallTime,
-    /// The record that is kept for the target; empty if the holder has its own.
+    /// The record that is kept for the target; empty if this node sends its own replica's record instead.
     pub(super) record: Bytes,
 }
 
@@ -161,7 +161,8 @@ impl HintStore {
         Ok(value.map(entry))
     }
 
-    /// At most `hints_max` hints for `target`, in order: those that follow `after`, or else those from the stamp `from`. Blocks on disk.
+    /// At most `hints_max` hints for `target`, in order: those that follow `after`, or else those from the write time `from`.
+    /// Blocks on disk.
     pub(super) fn page(
         &self,
         target: NodeIndex,
@@ -217,7 +218,7 @@ impl HintStore {
         self.engine.maintain(atoll_storage::Budget::default()).map(drop)
     }
 
-    /// The stamp of the hint for `target` and `key`, if there is one. Blocks on disk.
+    /// The write time of the hint for `target` and `key`, if there is one. Blocks on disk.
     ///
     /// # Errors
     /// Those of [`Engine::get`].
@@ -328,7 +329,7 @@ fn parse_order(entry: &[u8]) -> Option<Hint> {
     Some(Hint { since, key: StoredKey::parse(Bytes::copy_from_slice(rest))? })
 }
 
-/// A placeholder merge operator: this store writes no merge operands.
+/// A placeholder merge operator: this store only puts and deletes, so the engine never has values to merge.
 struct NeverMerged;
 
 impl MergeOperator for NeverMerged {

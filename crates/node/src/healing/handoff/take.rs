@@ -34,10 +34,11 @@ pub(super) const TAKEN_AT_ONCE: usize = 2;
 /// The longest wait for a delivery permit.
 const TURN_WAIT_MAX: Duration = Duration::from_secs(4);
 
-/// The maximum number of leases. At the limit, offers are answered as busy.
+/// The maximum number of records that were requested from hint holders and are still awaited. At the limit, further offers of
+/// records are answered as busy.
 const AWAITED_MAX: usize = 256 * RECORDS_MAX;
 
-/// The time after which a record may be requested from another holder: twice the call timeout.
+/// The time after which a record may be requested from another node that has a hint for it: twice the call timeout.
 const LEASE: Duration = Duration::from_secs(10);
 
 /// Leases on the records that were requested but have not arrived.
@@ -46,12 +47,12 @@ pub(super) struct Awaited {
     from: Mutex<BTreeMap<StoredKey, (NodeIndex, MonoTime)>>,
 }
 
-/// Which holder should deliver a record.
+/// Which of the nodes that have a hint for a record should deliver it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Holder {
-    /// The holder that made this offer.
+    /// The node that is offering the record now.
     This,
-    /// Another holder, whose lease is still valid.
+    /// Another node, which was asked for the record earlier and still has time to deliver it.
     Other,
     /// None for now: there are too many leases.
     None,
@@ -82,7 +83,7 @@ impl Awaited {
 }
 
 impl Handoff {
-    /// Handles an offer or a delivery from the hint holder `from`.
+    /// Handles an offer (keys and digests) or a delivery (records) from the hint holder `from`.
     ///
     /// # Errors
     /// A storage failure, or an invalid request.
@@ -146,7 +147,7 @@ impl Handoff {
                 Ok(held) => held,
                 Err(error) => {
                     unreadable += 1;
-                    // Fail if the offer has no other keys, so that the holder backs off and tries another relay.
+                    // Fail if every offered key is unreadable, so that the sender backs off and tries another relay.
                     if unreadable == keys.len() {
                         return Err(Failure::Storage { detail: error.to_string() });
                     }
@@ -165,7 +166,7 @@ impl Handoff {
                 continue;
             }
             if inner.replica.is_refusing() {
-                // The disk is full, so the holder will send few records. Take no lease, which would only keep other holders
+                // The disk is full, so the sender will deliver few records. Reserving this one for it would only keep others
                 // polling.
                 lacks.push(place);
                 continue;
@@ -187,7 +188,7 @@ impl Handoff {
         payload: Bytes,
     ) -> Result<HandoffReply, Failure> {
         let inner = &self.inner;
-        // Wait, because a rejection would make the holder send the records again. The senders limit the number of waiters.
+        // Wait, because a rejection would make the peer send the records again. The senders limit the number of waiters.
         let Some(Ok(_turn)) =
             inner.env.until(inner.env.mono().after(TURN_WAIT_MAX), inner.takers.acquire()).await
         else {
@@ -195,7 +196,7 @@ impl Handoff {
         };
         let began = inner.env.mono();
         let taken = inner.repair.take_in(keys, lengths, payload).await;
-        // Release the leases even on failure, so that the next holder can deliver the records.
+        // Release the reservations even on failure, so that another node with hints can deliver the records.
         let keys: Vec<_> = keys.iter().filter_map(|key| StoredKey::parse(key.clone())).collect();
         inner.awaited.forget(&keys);
         taken?;

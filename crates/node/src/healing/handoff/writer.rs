@@ -2,8 +2,8 @@
 //!
 //! 1. It takes up to `CHANGES_AT_ONCE` queued changes and applies them to a *draft*, an in-memory overlay on the store.
 //! 2. The draft becomes one batch, and one sync.
-//! 3. A hint in flight is claimed by one worker. If its key is missed again meanwhile, the hint stays when the delivery settles,
-//!    with the stamp of the new write.
+//! 3. A hint in flight is claimed by one worker. If its key is missed again meanwhile, the hint stays when the delivery ends,
+//!    with the time of the new write.
 //!
 //! Invariant: a change that cannot be written is not counted, and a repair is scheduled in place of its hint.
 
@@ -51,7 +51,7 @@ pub(super) enum Change {
         sharing: Sharing,
         claimed: oneshot::Sender<Vec<Claim>>,
     },
-    /// Ends claims after a delivery attempt.
+    /// Records the outcome of a delivery attempt, and releases the hints that were reserved for it.
     Settle {
         ends: Vec<Settled>,
         done: oneshot::Sender<()>,
@@ -64,21 +64,21 @@ pub(super) enum Change {
     },
 }
 
-/// Whether claiming a hint also claims the same key's hints for the other replicas in the target's datacenter.
+/// Whether reserving a hint for delivery also reserves the same key's hints for the other replicas in the target's datacenter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Sharing {
     Alone,
     WithNeighbours,
 }
 
-/// A hint that is in flight until it is settled for each of its targets.
+/// A hint that is reserved for one delivery, until the outcome is recorded for each of its targets.
 #[derive(Debug)]
 pub(super) struct Claim {
     pub(super) hint: Hint,
     /// The record stored in the hint; empty if the record is to be read from this node's replica.
     pub(super) record: Bytes,
     pub(super) targets: Vec<NodeIndex>,
-    /// The other replicas in the target's datacenter for which this node also has a hint of the key, claimed or not.
+    /// The other replicas in the target's datacenter for which this node also has a hint of the key, in flight or not.
     pub(super) hinted: Vec<NodeIndex>,
 }
 
@@ -98,8 +98,8 @@ pub(super) enum HintEnd {
     Kept,
 }
 
-/// The hints being delivered. The value is the stamp of the oldest write that the target has missed since the delivery began.
-/// Only the hint writer uses this map.
+/// The hints being delivered. The value is the time of the oldest write that the target has missed since the delivery began. Only
+/// the hint writer uses this map.
 type InFlight = BTreeMap<(NodeIndex, StoredKey), Option<WallTime>>;
 
 /// The pending changes of one batch.
@@ -114,7 +114,7 @@ struct Draft {
     ended: BTreeMap<HintEnd, usize>,
     /// Missed writes for which no hint could be stored.
     overflowed: Vec<(NodeIndex, Hint)>,
-    /// The targets and stamps of the additions.
+    /// The target and write time of each added hint.
     added: Vec<(NodeIndex, WallTime)>,
     /// Notified once the batch is durable.
     waiters: Vec<oneshot::Sender<()>>,
@@ -186,7 +186,7 @@ impl Handoff {
         true
     }
 
-    /// Claims those of `hints` that still exist and are not in flight.
+    /// Reserves for delivery those of `hints` that still exist and are not in flight.
     pub(super) async fn claim(
         &self,
         target: NodeIndex,
@@ -207,7 +207,7 @@ impl Handoff {
         claims.await.unwrap_or_default()
     }
 
-    /// Ends claims, and returns whether that was written.
+    /// Records the outcomes of deliveries and releases their hints. Returns whether that was written.
     pub(super) async fn settle(&self, ends: Vec<Settled>) -> bool {
         let (done, settled) = oneshot::channel();
         // If the node stops or the write fails, the hints are delivered again.
@@ -240,7 +240,7 @@ impl Handoff {
         in_flight
     }
 
-    /// Adds one change to the draft.
+    /// Adds one change to `draft`, the pending batch of changes to the hint store.
     fn plan(&self, draft: &mut Draft, in_flight: &mut InFlight, change: Change) {
         match change {
             Change::Add { target, hint, record, durable } => {
@@ -341,7 +341,7 @@ impl Handoff {
         true
     }
 
-    /// Ends a hint, or moves it to the stamp of a write that was `missed` during its delivery.
+    /// Ends a hint, or moves it to the time of a write that was `missed` during its delivery.
     fn plan_end(
         &self,
         draft: &mut Draft,
@@ -360,7 +360,7 @@ impl Handoff {
         }
     }
 
-    /// Returns a hint's draft entry, loading it from the store if needed; `None` on a read error.
+    /// Returns a hint's entry in the pending batch, loading it from the store if needed; `None` on a read error.
     fn planned<'a>(
         &self,
         draft: &'a mut Draft,
@@ -380,12 +380,12 @@ impl Handoff {
         }
     }
 
-    /// Writes a draft, updates backlogs and counters, and notifies the waiters.
+    /// Writes the pending batch, updates backlogs and counters, and notifies the waiters.
     fn write(&self, draft: Draft) {
         let changed = draft.entries.iter().filter(|(_, planned)| planned.before != planned.after);
         let mut batch = Batch::new();
         for ((target, key), planned) in changed.clone() {
-            // Remove the old entries first: a hint that was re-added with a new stamp has a different order key.
+            // Remove the old entries first: a hint that was re-added with a new write time has a different order key.
             if let Some(before) = &planned.before {
                 store::remove(&mut batch, *target, key, before.since);
             }

@@ -34,7 +34,7 @@ pub(super) struct Purgeable {
 }
 
 impl Purge {
-    /// Counts the dead records of `tree`, if a count is due.
+    /// Counts the deleted or expired records of `tree`, if a count is due.
     pub(super) async fn count_if_due(&self, view: &View, family: &Family, tree: MerkleTreeId) {
         let now = self.deps().env.mono();
         let pause = self.inner.pacing.after / 2;
@@ -60,7 +60,7 @@ impl Purge {
         self.ledger(family).note_counts(tree, counts, now);
     }
 
-    /// Counts the dead records in a run of leaves. The result has an entry for every leaf.
+    /// Counts the deleted or expired records in a run of leaves. The result has an entry for every leaf.
     async fn count(
         &self,
         family: &Family,
@@ -121,7 +121,7 @@ impl Purge {
         Ok(found)
     }
 
-    /// The keyspaces that have dead records in `partitions`. Only they need a frontier.
+    /// The keyspaces that have deleted or expired records in `partitions`. Only they need a frontier.
     pub(super) fn dead_keyspaces(
         &self,
         family: &Family,

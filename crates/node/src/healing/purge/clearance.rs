@@ -1,5 +1,5 @@
-//! Clearance: a leader's knowledge that a node has hints only for the partitions of which it is an owner or a fallback. The purges
-//! of other partitions continue while a cleared node is down (decision 0080).
+//! Clearance: a leader's knowledge that a node has hints only for the partitions of which it is an owner or a fallback. The
+//! purges of other partitions continue while such a node is down (decision 0080).
 //!
 //! 1. The node confirms that it has the leader's topology. From then on, it refuses hints for other partitions.
 //! 2. It delivers all earlier hints, which it may have stored as a former owner or fallback.
@@ -17,7 +17,8 @@ use crate::cluster::state::View;
 
 #[derive(Default)]
 pub(super) struct Clearances {
-    /// The [`View::stable_since`] for which `nodes` were cleared.
+    /// The [`View::stable_since`] for which `nodes` are known to have hints only for partitions of which they are owners or
+    /// fallbacks.
     since: Epoch,
     nodes: BTreeSet<NodeIndex>,
 }

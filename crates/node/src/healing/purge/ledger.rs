@@ -1,4 +1,5 @@
-//! Purge state of each partition that this node leads: counts of dead records, the agreed frontier, and what blocks progress.
+//! Purge state of each partition that this node leads: counts of deleted or expired records, the agreed frontier, and what blocks
+//! progress.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,16 +15,16 @@ use atoll_protocol::wire::{OBSTACLES_MAX, PurgeObstacle, TombstonesStatus, cut_r
 
 use crate::healing::repair::MerkleTreeId;
 
-/// Statistics of the dead records in a leaf or partition.
+/// Statistics of the deleted or expired records in a leaf or partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct DeadCount {
     pub(super) keys: u64,
     pub(super) bytes: u64,
     /// The earliest time at which any of these records was deleted or expired.
     pub(super) oldest: Option<WallTime>,
-    /// The highest counter of each incarnation in the dead records.
+    /// The highest counter of each incarnation in the deleted or expired records.
     pub(super) actors: BTreeMap<Incarnation, u64>,
-    /// The keyspaces of the dead records.
+    /// The keyspaces of the deleted or expired records.
     pub(super) keyspaces: BTreeSet<KeyspaceId>,
 }
 
@@ -69,7 +70,7 @@ struct TreeState {
     counted: Option<MonoTime>,
     /// Leaves that need a scan.
     pending: BTreeSet<Leaf>,
-    /// Leaves with dead records.
+    /// Leaves with deleted or expired records.
     dead: BTreeMap<Leaf, DeadCount>,
     /// Whether records were purged since the last count, so that `dead` is outdated.
     is_stale: bool,
@@ -132,7 +133,7 @@ impl Ledger {
         self.states.get(tree).map(TreeState::total).unwrap_or_default()
     }
 
-    /// The leaves of `tree` with dead records.
+    /// The leaves of `tree` with deleted or expired records.
     pub(super) fn dead_leaves(&self, tree: &MerkleTreeId) -> Vec<Leaf> {
         let tree_state = self.states.get(tree);
         tree_state.into_iter().flat_map(|tree_state| tree_state.dead.keys().copied()).collect()
@@ -185,7 +186,7 @@ impl Ledger {
         self.states.entry(tree).or_default().is_stale = true;
     }
 
-    /// Records the obstacle that blocks `tree`.
+    /// Records why `tree` cannot be purged now.
     pub(super) fn block(&mut self, tree: MerkleTreeId, obstacle: Obstacle, now: MonoTime) {
         let tree_state = self.states.entry(tree).or_default();
         let since = match &tree_state.obstacle {
@@ -213,7 +214,7 @@ impl Ledger {
     }
 }
 
-/// Summarizes the unpurged records and their obstacles. The caller fills in `purge_after` and `purged`.
+/// Summarizes the unpurged records and what blocks their purge. The caller fills in `purge_after` and `purged`.
 pub(super) fn status<'a>(
     ledgers: impl Iterator<Item = &'a Ledger> + Clone,
     mono: MonoTime,

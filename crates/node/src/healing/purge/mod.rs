@@ -9,15 +9,15 @@
 //! 1. One owner leads the purging of each partition; leaders are assigned round-robin by partition number. The leader counts
 //!    *dead* (deleted or expired) records wherever a deletion or a TTL may have produced some (`census.rs`).
 //! 2. A round establishes a *purge frontier* (`protocol::purge`), up to which all owners have seen every write. Each owner
-//!    reports its last minted counter, every node delivers its earlier hints, and the leader repairs with every owner twice. Each
-//!    owner then stores the frontier, and from then on discards incoming cells that it covers and that the local record lacks
-//!    (`round.rs`).
+//!    reports its last minted counter (its *cut*), every node delivers its earlier hints, and the leader repairs with every owner
+//!    twice. Each owner then stores the frontier, and from then on discards incoming cells that it covers and that the local
+//!    record lacks (`round.rs`).
 //! 3. At least `purge_after` later, the leader asks every owner to delete the dead records that the frontier covers (`sweep.rs`).
 //!    A get cannot run longer than `purge_after`, so no get from before the round is still in flight.
 //!    A keyspace's `keep_deletions` extends that wait for change feeds (`retention.rs`).
 //! 4. The leader records which node blocks a purge and why, for `atoll tombstones` (`ledger.rs`).
 //!
-//! The same rounds tell the writers of counters which tallies they may fold (`settle.rs`).
+//! The same rounds tell the writers of counters which per-writer totals they may combine into one sum (`settle.rs`).
 //!
 //! Invariants
 //! - Elapsed time alone never causes a purge: every owner must agree.
@@ -99,7 +99,7 @@ struct Inner {
     /// This node's hints for others.
     handoff: Handoff,
     pacing: PurgePacing,
-    /// One ledger for each value of `keep_deletions`.
+    /// The purge state of the partitions, kept separately for each value of `keep_deletions`.
     ledgers: Mutex<BTreeMap<Duration, Ledger>>,
     retention: Mutex<retention::Retention>,
     clearances: Mutex<clearance::Clearances>,
@@ -141,7 +141,7 @@ impl Purge {
         purge
     }
 
-    /// The unpurged records in the partitions that this node leads, and their obstacles.
+    /// The unpurged records in the partitions that this node leads, and what blocks their purge.
     pub fn status(&self) -> TombstonesStatus {
         let env = &self.deps().env;
         let status = ledger::status(self.inner.ledgers.lock().values(), env.mono(), env.wall());

@@ -1,6 +1,6 @@
 //! Purge round: the leader gets the owners of a batch of partitions to agree on a purge frontier for each.
 //!
-//! 1. The owners and fallbacks must be up, and every other node that may have hints and is not cleared (`clearance.rs`).
+//! 1. The owners and fallbacks must be up, and every other node that may have hints for these partitions (`clearance.rs`).
 //! 2. Each owner reports a *cut*: its last minted counter and its clock. Its later writes have higher counters and later
 //!    timestamps.
 //! 3. Every node delivers the hints and queued writes that it has for an owner; later ones do not count.
@@ -48,7 +48,8 @@ const PASSES_FOR_ALL: usize = 2;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Goal {
     Purge,
-    /// A settled time (`settle.rs`). This node may not be the leader, so the ledger does not record obstacles.
+    /// Finding the time up to which counters may be compacted (`settle.rs`). This node may not be the purge leader, so it does
+    /// not record what blocks the round.
     Settle,
 }
 
@@ -106,7 +107,7 @@ impl<'a> Round<'a> {
         if self.skipped.is_empty() { Duration::ZERO } else { SKIP_DELAY }
     }
 
-    /// The earliest clock among the cuts of `partition`.
+    /// The earliest clock reading that an owner of `partition` reported in this round.
     fn time_of(&self, partition: Partition) -> WallTime {
         let cuts = self.cuts.values().filter(|(partitions, _)| partitions.contains(&partition));
         cuts.map(|(_, cut)| cut.wall).min().unwrap_or_default()
@@ -125,7 +126,7 @@ impl<'a> Round<'a> {
 }
 
 impl Purge {
-    /// Runs a round for `partitions`, and records the agreed frontier or the obstacle of each.
+    /// Runs a round for `partitions`, and records for each the agreed frontier or what prevented it.
     pub(super) async fn agree(&self, view: &View, family: &Family, partitions: &[Partition]) {
         let mut round = Round::new(Goal::Purge, view, family, partitions);
         let passes: usize = if seeded_bug(Mutant::PurgeUnrepaired) { 0 } else { PASSES_FOR_ALL };
@@ -164,8 +165,8 @@ impl Purge {
         (frontiers, self.deps().env.mono().after(wait))
     }
 
-    /// Fetches the writes of `partitions` from all owners, including those in hints. Returns the ID of this node's cut, and the
-    /// partitions that succeeded.
+    /// Fetches the writes of `partitions` from all owners, including those in hints. Returns the ID of this node's cut (counter
+    /// snapshot), and the partitions that succeeded.
     pub(super) async fn fetch_late_writes(
         &self,
         view: &View,
@@ -207,7 +208,7 @@ impl Purge {
         !round.left.is_empty()
     }
 
-    /// Removes the selected partitions from the round, and records `node` as their obstacle.
+    /// Removes the selected partitions from the round, and records that `node` blocks their purge.
     fn block(
         &self,
         round: &mut Round<'_>,
@@ -380,7 +381,7 @@ impl Purge {
         self.ask_owners(round, ask).await;
     }
 
-    /// Computes the frontier of `partition` from the owners' cuts.
+    /// Computes the frontier of `partition` from the last minted counters and the clocks that its owners reported.
     fn frontier(&self, round: &Round<'_>, partition: Partition) -> PurgeFrontier {
         let cuts = round.cuts.values().filter_map(|(partitions, cut)| {
             let at = partitions.iter().position(|of| *of == partition)?;

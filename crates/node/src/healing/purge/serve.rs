@@ -75,7 +75,7 @@ impl Purge {
         self.deps().frontiers.adopt(adopted, || self.check_cut(cut, frontiers)).await
     }
 
-    /// Checks that cut `id` is still valid, and that all writes minted since are later than `frontiers`.
+    /// Checks that the cut (counter snapshot) `id` is still valid, and that all writes minted since are later than `frontiers`.
     fn check_cut(&self, id: u64, frontiers: &[(Partition, PurgeFrontier)]) -> Result<(), String> {
         for (partition, frontier) in frontiers {
             let stored = self.deps().replica.frontiers();

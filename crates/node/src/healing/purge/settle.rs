@@ -1,4 +1,5 @@
-//! Settling: establishes the *settled time* of a partition, which lets this node fold the old tallies of counters.
+//! Settling: establishes the *settled time* of a partition, up to which this node may compact counters. A counter holds
+//! *tallies*, each the running total of one writer. Compacting *folds* the old tallies into one sum.
 //!
 //! 1. A write that finds tallies to fold requests a settled time from its own node, which need not be the purge leader.
 //! 2. The node runs a purge round. Every owner then has all writes up to the frontier's timestamp, and mints only later ones.
@@ -21,7 +22,8 @@ use crate::cluster::state::View;
 /// A keyspace in one partition.
 type Range = (KeyspaceId, Partition);
 
-/// The progress of settling, with at most one entry of each kind for a range that this node owns.
+/// The progress towards new settled times (up to which counters may be compacted), with at most one entry of each kind for a
+/// range that this node owns.
 #[derive(Default)]
 pub(super) struct Settling {
     /// The ranges that need a round.

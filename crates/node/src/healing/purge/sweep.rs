@@ -52,7 +52,7 @@ impl Purge {
         self.inner.key_sweeper.get_or_init(|| sweeper);
     }
 
-    /// Asks every owner of `tree` to delete the dead records, once the wait after the agreement has passed.
+    /// Asks every owner of `tree` to purge the deleted or expired records, once the wait after the agreement has passed.
     pub(super) async fn sweep_if_due(&self, view: &View, family: &Family, tree: MerkleTreeId) {
         let env = &self.deps().env;
         let agreed = self.ledger(family).agreed(&tree);

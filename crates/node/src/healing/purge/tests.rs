@@ -82,7 +82,7 @@ async fn with_owners(owners: &[Owner], work: impl Future<Output = ()>) {
     }
 }
 
-/// Runs a round that the first of `owners` leads, in a cluster of three. Returns the obstacle unless they agree.
+/// Runs a round that the first of `owners` leads, in a cluster of three. Returns the reason if they do not agree.
 async fn run_round(owners: &[Owner]) -> Result<(), String> {
     let leader = &owners[0].purge;
     let view = leader.deps().cluster.view();

@@ -13,10 +13,10 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 use parking_lot::Mutex;
 
-/// A claim expires after this time without renewal: twice the call timeout.
+/// A partition's reservation for a repair expires after this time without renewal: twice the call timeout.
 const LEASE: Duration = Duration::from_secs(10);
 
-/// The claims of one node.
+/// The partitions that this node has reserved, each for a repair with one peer.
 #[derive(Default)]
 pub(super) struct Claims {
     held: Mutex<BTreeMap<Partition, Claim>>,

@@ -89,7 +89,7 @@ impl Initiator {
         self.claimed(peer, tree.partition, self.repair_claimed(peer, tree)).await
     }
 
-    /// Runs `work` with `partition` claimed for `peer`, then releases the claim on both sides.
+    /// Runs `work` with `partition` reserved for a repair with `peer`, then releases it on both sides.
     pub(super) async fn claimed<T>(
         &self,
         peer: NodeIndex,
@@ -103,7 +103,7 @@ impl Initiator {
         let done = work.await;
         self.claims.release(partition, claim);
         if !matches!(done, Err(RepairError::Busy | RepairError::Gone)) {
-            // If this fails, the peer's claim expires.
+            // If this fails, the peer's reservation of the partition expires.
             let _ = self.ask(peer, RepairRequest::Done { partition }, Bytes::new()).await;
         }
         done

@@ -4,8 +4,8 @@
 //!
 //! 1. Find the other replicas of the keys in every datacenter, and the leaves that each key range overlaps.
 //! 2. Remove the purge frontiers of these partitions, because this replica no longer has every write that they cover.
-//! 3. Fetch from each replica: single keys directly, ranges by leaf. The records are stored durably as merge operands, which
-//!    needs no local read.
+//! 3. Fetch from each replica: single keys directly, ranges by leaf. The records are stored durably without a local read; the
+//!    engine merges them later.
 //!
 //! Invariants
 //! - A key is recovered only if every other replica of it has replied in full. A replica that cannot read the key or its leaf
@@ -154,7 +154,7 @@ impl Initiator {
 }
 
 impl Recovery {
-    /// Keeps the first obstacle, unless a later one means that keys are lost.
+    /// Keeps the first reason why recovery failed, unless a later one means that keys are lost.
     fn note(&mut self, obstacle: Gathered) {
         if self.obstacle.is_none() || obstacle == Gathered::Alone {
             self.obstacle = Some(obstacle);

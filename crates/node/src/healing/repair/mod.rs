@@ -324,7 +324,7 @@ impl Repair {
         trees.into_iter().for_each(|tree| self.schedule().pending.add(peer, tree));
     }
 
-    /// Schedules a comparison of `tree`, or of all shared trees, with `peer`. Until it succeeds, writes from the stamp `since`
+    /// Schedules a comparison of `tree`, or of all shared trees, with `peer`. Until it succeeds, writes from the time `since`
     /// onward count as missing there.
     pub(crate) fn compare_since(
         &self,
@@ -337,7 +337,7 @@ impl Repair {
         trees.into_iter().for_each(|tree| self.schedule().pending.add_gap(peer, tree, since));
     }
 
-    /// The stamp of the oldest write that only a comparison can bring to `peer`.
+    /// The time of the oldest write that only a comparison can bring to `peer`.
     pub(crate) fn uncompared_since(&self, peer: NodeIndex) -> Option<WallTime> {
         self.schedule().pending.oldest_gap(peer)
     }

@@ -32,9 +32,9 @@ struct PeerComparisons {
 
 /// Writes to one tree that a peer in another datacenter may lack, and that have no hint. They count as replication lag.
 struct Gap {
-    /// The stamp of the oldest missed write.
+    /// The time of the oldest missed write.
     since: WallTime,
-    /// The stamp of the oldest write missed since the last comparison began.
+    /// The time of the oldest write missed since the last comparison began.
     uncovered: Option<WallTime>,
 }
 

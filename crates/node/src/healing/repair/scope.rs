@@ -95,8 +95,8 @@ impl Initiator {
         Ok(Scope { peer, group, ours, theirs, checked_by })
     }
 
-    /// Ends a comparison in which the partitions `equal` matched or were repaired. Returns those whose stamps are still valid;
-    /// for these, each side has adopted the other's frontiers.
+    /// Ends a comparison in which the partitions `equal` matched or were repaired. Returns those in which neither side has lost,
+    /// dropped or regrouped records meanwhile; for these, each side has adopted the other's frontiers.
     pub(super) async fn close_scope(
         &self,
         scope: Scope,
@@ -117,7 +117,8 @@ impl Initiator {
         Ok(valid)
     }
 
-    /// The subset of `partitions` for which the peer's stamp or frontiers are still valid.
+    /// The subset of `partitions` for which the peer's stamp or frontiers are still valid. A stamp becomes invalid when records
+    /// are lost, dropped or regrouped.
     async fn confirmed(
         &self,
         scope: &Scope,

@@ -102,7 +102,7 @@ impl Responder {
         Ok((reply, Bytes::new()))
     }
 
-    /// Whether `request` is about a partition that cannot be repaired with `from` now. Otherwise the partition is claimed for
+    /// Whether `request` is about a partition that cannot be repaired with `from` now. Otherwise the partition is reserved for
     /// `from`.
     fn is_busy_for(&self, from: NodeIndex, request: &RepairRequest) -> Result<bool, Failure> {
         Ok(match request {

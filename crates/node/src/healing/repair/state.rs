@@ -46,7 +46,7 @@ pub(super) struct LocalReplica {
     pub(super) frontiers: FrontierStore,
     pub(super) counters: Counters,
     pub(super) trees: Trees,
-    /// A random number that is mixed into comparison stamps (`scope.rs`), so that a restart invalidates them.
+    /// A random number that is mixed into the tokens that validate a comparison (`scope.rs`), so that a restart invalidates them.
     pub(super) salt: u64,
     /// Partitions that got records which this node may not own; see [`Repair::take_received`](super::Repair::take_received).
     pub(super) received: Mutex<BTreeSet<Partition>>,

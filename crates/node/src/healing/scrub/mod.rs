@@ -87,7 +87,7 @@ struct DamagedFile {
 enum Evidence {
     /// A read failed. The file may have been repaired since.
     Read,
-    /// A full check or a survey confirmed the damage.
+    /// A full check or a search for the file's unreadable keys confirmed the damage.
     Checked,
 }
 

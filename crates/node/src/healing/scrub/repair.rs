@@ -23,7 +23,7 @@ use crate::runtime::workers::Report;
 /// The initial retry delay. A peer may be busy or not yet connected.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// The maximum retry delay. Each survey reads tables, and a replica may stay unavailable for days.
+/// The maximum retry delay. Each search for unreadable keys reads tables, and a replica may stay unavailable for days.
 const AGAIN_AFTER_MAX: Duration = Duration::from_secs(16);
 
 /// The outcome of a repair attempt.

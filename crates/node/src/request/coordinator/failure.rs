@@ -64,7 +64,7 @@ impl Coordinator {
         put_failure(PutError::Unknown(self.requirement(target, level)), target, level)
     }
 
-    /// The shortfall of `level` when no replica has acknowledged.
+    /// How many acknowledgements `level` needs, and in which datacenter, when none has arrived.
     fn requirement(&self, target: &Target, level: Level) -> Shortfall {
         let spec = quorum_spec(target, level, self.inner.cluster.own_dc()).ok();
         spec.and_then(|spec| spec.shortfall(&Tally::new(&spec))).unwrap_or(Shortfall {

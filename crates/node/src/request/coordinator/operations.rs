@@ -71,7 +71,7 @@ impl Operations {
         }
     }
 
-    /// Replica `from` has voted on an offer. `record` is its own, or empty.
+    /// Replica `from` has voted on a Paxos prepare or accept. `record` is its own, or empty.
     pub fn on_voted(&self, from: NodeIndex, operation: OperationId, vote: Vote, record: Bytes) {
         let put = self.puts.lock(operation.0).get(&operation).cloned();
         match (put, (!record.is_empty()).then(|| Record::decode(record)).transpose()) {
@@ -117,12 +117,12 @@ impl Operations {
         }
     }
 
-    /// The replicas that have not acknowledged a put, each with the stamp of that put.
+    /// The replicas that have not acknowledged a put, each with the write time of that put.
     pub(super) fn unacknowledged(&self) -> Vec<(NodeIndex, WallTime)> {
         self.puts().iter().flat_map(|put| put.unacknowledged()).collect()
     }
 
-    /// The stamp of each put, and the datacenters that are not known to store it.
+    /// The write time of each put, and the datacenters that are not known to store it.
     pub(super) fn unstored(&self) -> Vec<(WallTime, Vec<DcIndex>)> {
         self.puts().iter().map(|put| put.unstored()).collect()
     }

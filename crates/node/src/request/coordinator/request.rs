@@ -99,7 +99,7 @@ pub struct GetAnswer {
     pub record: Record,
     /// Replicas that answered.
     pub answered: u16,
-    /// The start time of a touch. Values that had expired by then were not extended, and stay hidden even if the clock steps
-    /// back.
+    /// The start time of a touch (a get that renews TTLs). Values that had expired by then got no new TTL, and stay hidden even
+    /// if the clock steps back.
     pub touched_at: Option<WallTime>,
 }

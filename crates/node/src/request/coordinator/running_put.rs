@@ -54,7 +54,7 @@ pub(super) struct PutOperation {
     is_deletion: bool,
     /// The record, once there is one. Set with the [`Run`] locked.
     minted: OnceLock<Minted>,
-    /// For a serial key, the proposal that offers this record. Acknowledgements then count as votes.
+    /// For a serial key, the Paxos proposal that sends this record. Acknowledgements then count as votes.
     proposal: Option<Arc<Mutex<Proposal>>>,
 }
 
@@ -97,7 +97,7 @@ impl PutOperation {
         Self { id, target, params, context, is_deletion, minted: OnceLock::new(), proposal: None }
     }
 
-    /// The next offer of `proposal`.
+    /// The next Paxos prepare or accept of `proposal`.
     pub(super) fn offering(
         id: OperationId,
         target: Target,
@@ -182,7 +182,7 @@ impl Operation for PutOperation {
             }
             PutEffect::WakeAt(at) => run.wake_at(at),
             PutEffect::Finish(Ok(outcome)) => run.answer(Ok(put.acknowledged(outcome))),
-            // A proposal plans its next offer itself.
+            // A proposal plans its next Paxos prepare or accept itself.
             PutEffect::Finish(Err(error)) if put.operation.proposal.is_some() => {
                 run.answer(Err(put_failure(error, target, put.operation.params.level)))
             }
@@ -224,15 +224,15 @@ impl RunningPut {
         self.submit(|replica, key| replica.mint(key, request, self.clone()));
     }
 
-    /// Starts the next offer of `proposal` at the local replica.
+    /// Starts the next Paxos prepare or accept of `proposal` at the local replica.
     pub(super) fn begin_offer(self: &Arc<Self>, proposal: Arc<Mutex<Proposal>>) {
         self.submit(|replica, key| {
             replica.offer(key, proposal, self.operation.params.deadline, self.clone())
         });
     }
 
-    /// Counts a replica's vote on a Paxos prepare or accept. The round fails as soon as one replica reports a later term, because
-    /// waiting for the other replicas would only delay the next prepare.
+    /// Counts a replica's vote on a Paxos prepare or accept. The round fails as soon as one replica reports a later term (Paxos
+    /// ballot), because waiting for the other replicas would only delay the next prepare.
     pub(super) fn take_vote(
         self: &Arc<Self>,
         from: NodeIndex,
@@ -241,7 +241,8 @@ impl RunningPut {
     ) {
         let Some(proposal) = &self.operation.proposal else { return };
         if let Vote::Ended(time) = vote {
-            // End the terms locally too. Otherwise a majority could continue in a term that the voting replica will never accept.
+            // End the Paxos terms locally too. Otherwise a majority could continue in a term that the voting replica will never
+            // accept.
             self.coordinator
                 .inner
                 .replica
@@ -261,8 +262,8 @@ impl RunningPut {
         let input = match vote {
             Vote::Granted | Vote::Outvoted(_) => PutInput::Acked { from },
             Vote::Ended(_) => PutInput::Failed { from },
-            // Store no hint for a replica that abstains. It abstains until it is refilled, and the refill waits for its hints to
-            // be delivered, so a new hint for every write would keep the refill from finishing.
+            // Store no hint for a replica that abstains from the Paxos vote. It abstains until it is refilled, and the refill
+            // waits for its hints to be delivered, so a new hint for every write would keep the refill from finishing.
             Vote::Abstained => PutInput::Refused { from },
         };
         self.handle(&mut run, input);
@@ -304,13 +305,13 @@ impl RunningPut {
         self.operation.minted.get().expect("the machine gets no input before the mint")
     }
 
-    /// The put's stamp, and the datacenters that are not known to store its record.
+    /// The put's write time, and the datacenters that are not known to store its record.
     pub(super) fn unstored(&self) -> (WallTime, Vec<DcIndex>) {
         let run = self.lock();
         (run.state.stamp, run.machine.lacking().into_iter().map(|(dc, _)| dc).collect())
     }
 
-    /// The replicas that have not acknowledged, each with the put's stamp.
+    /// The replicas that have not acknowledged, each with the put's write time.
     pub(super) fn unacknowledged(&self) -> Vec<(NodeIndex, WallTime)> {
         let run = self.lock();
         run.machine.unacknowledged().map(|node| (node, run.state.stamp)).collect()

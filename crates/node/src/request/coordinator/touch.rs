@@ -20,7 +20,7 @@ use crate::telemetry::counters::Counter;
 const SKEW_MAX: Duration = Duration::from_millis(500);
 
 impl RunningGet {
-    /// The delta and the priority of the extended record for `to`, if that is in another datacenter.
+    /// The delta that brings a record's renewed TTLs to `to`, and its priority, if `to` is in another datacenter.
     pub(super) fn extension_delta(&self, run: &Run<Get>, to: NodeIndex) -> Option<(Bytes, Class)> {
         let inner = &self.coordinator.inner;
         let base = run.machine.unextended()?;
@@ -35,7 +35,7 @@ impl RunningGet {
         Some((delta::encode(&base.encode(), &record.encode())?, class))
     }
 
-    /// Sends the extended record as `delta`. Returns `None` if `to` needs the whole record.
+    /// Sends the record with its renewed TTLs as `delta`. Returns `None` if `to` needs the whole record.
     pub(super) async fn extend_by_delta(
         &self,
         to: NodeIndex,
@@ -77,8 +77,8 @@ impl RunningGet {
         (class == Class::Replication).then_some(GetInput::Failed { from: to })
     }
 
-    /// Replicas refuse to extend a value that has expired by their clock. The touch then starts again after the expiry, and finds
-    /// either no value or one that another replica has extended in time.
+    /// Replicas refuse to renew the TTL of a value that has expired by their clock. The touch then starts again after the expiry,
+    /// and finds either no value or one whose TTL another replica has renewed in time.
     pub(super) fn retry_if_expiring(&self, run: &mut Run<Get>) {
         let env = &self.coordinator.inner.env;
         let Some(expiry) = run.machine.extended_before() else { return };
@@ -117,7 +117,8 @@ impl RunningGet {
         }
     }
 
-    /// Asks a replica that has the extended `record` to store the hints. If that fails, anti-entropy delivers the record.
+    /// Asks a replica that has `record`, with its renewed TTLs, to store the hints. If that fails, anti-entropy delivers the
+    /// record.
     fn delegate_hints(&self, missed: &[NodeIndex], record: &Bytes) {
         let (inner, target) = (&self.coordinator.inner, &self.operation.target);
         let (coordinator, keyspace) = (inner.cluster.own(), target.keyspace.id);

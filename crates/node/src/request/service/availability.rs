@@ -27,8 +27,8 @@ pub struct Availability {
     pub level: Level,
     /// The datacenter that the clients are in.
     pub dc: Name,
-    /// The share of partitions that can be read and written, in the keyspace that is worst off. `None` if the level needs more replicas
-    /// than any keyspace has.
+    /// The fraction of partitions that can be read and written, in the keyspace that is worst off. `None` if the level needs more
+    /// replicas than any keyspace has.
     pub share: Option<f64>,
 }
 
@@ -38,7 +38,7 @@ pub struct Availability {
 pub struct ClusterAvailability {
     /// By consistency level and datacenter.
     pub levels: Vec<Availability>,
-    /// The share of partitions that have a majority, in the serial keyspace that is worst off. Empty without serial keyspaces.
+    /// The fraction of partitions that have a majority, in the serial keyspace that is worst off. Empty without serial keyspaces.
     pub serial: BTreeMap<Name, f64>,
     /// By group of keyspaces.
     pub groups: Vec<GroupAvailability>,
@@ -168,7 +168,7 @@ impl ClusterAvailability {
 }
 
 impl GroupAvailability {
-    /// The share of partitions that clients in `dc` can use at `level`; `None` if the level needs more replicas than exist.
+    /// The fraction of partitions that clients in `dc` can use at `level`; `None` if the level needs more replicas than exist.
     pub fn share(&self, level: Level, dc: &Name) -> Option<f64> {
         self.levels.iter().find(|of| of.level == level && of.dc == *dc)?.share
     }
@@ -235,7 +235,7 @@ fn tabulate(
     table
 }
 
-/// The share of partitions that one of [`LEVELS`] can serve for clients in `local`, who cannot reach the `cut` datacenters.
+/// The fraction of partitions that one of [`LEVELS`] can serve for clients in `local`, who cannot reach the `cut` datacenters.
 fn share(
     replicas: &GroupReplicas<'_>,
     cut: &[DcIndex],

@@ -80,7 +80,7 @@ pub(super) fn check_typed(
         .ok_or_else(|| Invalid::Message { detail: format!("the value is not an encoded {name}") })
 }
 
-/// Reads the context that came with a put; without one the put is blind.
+/// Reads the context that came with a put; without one the put has seen no version of the key.
 ///
 /// # Errors
 /// [`Invalid::Context`].

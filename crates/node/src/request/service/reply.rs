@@ -125,7 +125,7 @@ impl ReplyTo {
         self.send(&Reply::Failed(failure), Bytes::new());
     }
 
-    /// Sends this node's features, and the claim by which the client recognizes its cluster.
+    /// Sends this node's features, and the identifying data by which the client recognizes its cluster.
     pub(super) fn greet(self) {
         let ServiceParts { deps, directory, .. } = &*self.context.parts;
         let features = deps.env.features();

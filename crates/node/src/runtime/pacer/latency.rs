@@ -17,13 +17,15 @@ const BUCKETS: usize = 128;
 /// The samples that a window needs for a p99. With this many, the node counts as busy.
 pub const SAMPLES_MIN: u32 = 50;
 
-/// The p99, as a percentage of the baseline, above which the pressure rises.
+/// The p99, as a percentage of the baseline, above which background work is slowed further.
 const HIGH_PERCENT: u64 = 130;
 
-/// The highest pressure. Pressure rises by one per second, so background work falls to its minimum share within four seconds.
+/// The highest pressure (throttling level). Pressure rises by one per second, so background work falls to its minimum share
+/// within four seconds.
 pub(super) const PRESSURE_MAX: usize = 4;
 
-/// The pressure at which work starts. At full speed, a short catch-up would double the p99 before it could be measured.
+/// The throttling level at which background work starts. At full speed, a short catch-up would double the p99 before it could be
+/// measured.
 const PRESSURE_INITIAL: usize = 2;
 
 #[derive(Debug)]
@@ -96,7 +98,8 @@ impl Latency {
         self.last_samples
     }
 
-    /// The current pressure, from 0 to [`PRESSURE_MAX`], or `None` if the last window had too few samples.
+    /// The current throttling level of background work, from 0 to [`PRESSURE_MAX`], or `None` if the last window had too few
+    /// samples.
     pub(super) fn pressure(&self) -> Option<usize> {
         (self.last_samples >= SAMPLES_MIN).then_some(self.pressure)
     }

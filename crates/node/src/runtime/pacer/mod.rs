@@ -37,7 +37,7 @@ const BUCKET_BUSY: Duration = Duration::from_millis(60);
 /// The capacity of the request bucket.
 const BUCKET_MAX: Duration = Duration::from_millis(240);
 
-/// The size of a step at the lowest pressure. Requests wait about 0.4 ms while it is encrypted and sent.
+/// The size of a step of background work when it is throttled least. Requests wait about 0.4 ms while it is encrypted and sent.
 const STEP_BYTES_MAX: u32 = 128 << 10;
 
 /// A kind of background work.

@@ -4,7 +4,8 @@
 //! Invariants
 //! - A frontier is here only while this replica has seen every write up to it: a replica that loses records forgets it
 //!   ([`Frontiers::forget`]).
-//! - A cut is valid until the process ends or records are lost. So is a settled time (`healing/purge/settle.rs`).
+//! - A cut is valid until the process ends or records are lost. So is a settled time, up to which counter values may be compacted
+//!   (`healing/purge/settle.rs`).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -24,17 +25,18 @@ use crate::store::meta::StoredFrontier;
 /// rejected and must be taken again.
 const CUTS_MAX: usize = 8;
 
-/// The frontiers and cuts of one replica.
+/// The purge frontiers of one replica, and the counter snapshots (cuts) on which new ones are based.
 #[derive(Debug, Default)]
 pub struct Frontiers {
     stored: RwLock<BTreeMap<(KeyspaceId, Partition), Arc<PurgeFrontier>>>,
-    /// Open cuts by partition, oldest first. Every mint updates those of its partition.
+    /// The cuts (counter snapshots of recent purge rounds) by partition, oldest first. Every mint updates those of its partition.
     cuts: Sharded<BTreeMap<Partition, VecDeque<OpenCut>>>,
     /// For each partition, the timestamp up to which the Paxos terms of serial keys have ended.
     ended: RwLock<BTreeMap<Partition, Timestamp>>,
-    /// The settled times of keyspaces with data types. This lock is taken before that of `cuts`.
+    /// For keyspaces with data types, the times up to which counter values may be compacted. This lock is taken before that of
+    /// `cuts`.
     settled: RwLock<BTreeMap<(KeyspaceId, Partition), Timestamp>>,
-    /// Where writers wait for a later settled time, sharded by partition.
+    /// Where writers wait for `settled` to advance so that they can compact counter values, sharded by partition.
     unsettled: Sharded<BTreeSet<(KeyspaceId, Partition)>>,
 }
 
@@ -42,7 +44,7 @@ pub struct Frontiers {
 #[derive(Clone, Copy, Debug)]
 struct OpenCut {
     id: u64,
-    /// The lowest timestamp minted since the cut, if any.
+    /// The lowest timestamp minted since the snapshot, if any.
     least: Option<Timestamp>,
 }
 
@@ -132,14 +134,14 @@ impl Frontiers {
         stored.keys().copied().filter(|(_, partition)| is_meant(*partition)).collect()
     }
 
-    /// Removes the `lost` frontiers, all cuts and all settled times after a loss of records.
+    /// Removes the `lost` frontiers after a loss of records, with all state of purge rounds (`cuts` and `settled`).
     pub fn forget(&self, lost: &[(KeyspaceId, Partition)]) {
         self.stored.write().retain(|of, _| !lost.contains(of));
         self.cuts.each().for_each(|mut cuts| cuts.clear());
         self.settled.write().clear();
     }
 
-    /// Removes the cuts and settled times of `partitions`, whose records are about to be dropped.
+    /// Removes the state of purge rounds (`cuts` and `settled`) for `partitions`, whose records are about to be dropped.
     pub fn forget_cuts(&self, partitions: &[Partition]) {
         for partition in partitions {
             self.cuts.lock(partition.0.into()).remove(partition);
@@ -147,7 +149,7 @@ impl Frontiers {
         self.settled.write().retain(|(_, partition), _| !partitions.contains(partition));
     }
 
-    /// The time up to which a writer on this replica may fold tallies.
+    /// The time up to which a writer on this replica may compact a counter, by combining its per-writer totals into one sum.
     pub(crate) fn settled_time(
         &self,
         keyspace: KeyspaceId,
@@ -156,7 +158,8 @@ impl Frontiers {
         self.settled.read().get(&(keyspace, partition)).copied()
     }
 
-    /// Raises a settled time, unless records were lost since the cut `id`. Returns whether the cut is still valid.
+    /// Raises the time up to which counter values may be compacted, unless records were lost since the purge round took its
+    /// snapshot `id`. Returns whether that snapshot is still valid.
     pub(crate) fn settle(
         &self,
         id: u64,
@@ -173,12 +176,12 @@ impl Frontiers {
         is_intact
     }
 
-    /// Asks the purge worker for a later settled time.
+    /// Asks the purge worker to advance the time up to which counter values may be compacted.
     pub(crate) fn request_settling(&self, keyspace: KeyspaceId, partition: Partition) {
         self.unsettled.lock(partition.0.into()).insert((keyspace, partition));
     }
 
-    /// Removes and returns the requests for later settled times.
+    /// Removes and returns the requests made with `request_settling`.
     pub(crate) fn take_settling_requests(&self) -> Vec<(KeyspaceId, Partition)> {
         self.unsettled.each().flat_map(|mut requests| std::mem::take(&mut *requests)).collect()
     }
@@ -195,7 +198,8 @@ impl Frontiers {
         }
     }
 
-    /// Whether all writes minted in `partition` since the cut `id` are later than `timestamp`; `None` for an unknown cut.
+    /// Whether all writes minted in `partition` since the cut (counter snapshot) `id` are later than `timestamp`; `None` for an
+    /// unknown cut.
     pub fn is_later(&self, id: u64, partition: Partition, timestamp: Timestamp) -> Option<bool> {
         let cuts = self.cuts.lock(partition.0.into());
         let cut = cuts.get(&partition)?.iter().find(|cut| cut.id == id)?;
@@ -211,7 +215,7 @@ impl Frontiers {
             .or_insert(time);
     }
 
-    /// Returns the timestamp up to which the terms of `key` have ended, and the timestamp of its frontier.
+    /// Returns the timestamp up to which the Paxos terms of `key` have ended, and the timestamp of its frontier.
     pub(super) fn term_floor(
         &self,
         key: &StoredKey,
@@ -223,7 +227,7 @@ impl Frontiers {
         (ended.max(purged), purged)
     }
 
-    /// Records a minted timestamp in the open cuts of `partition`.
+    /// Records a minted timestamp in the cuts (counter snapshots of recent purge rounds) of `partition`.
     pub(super) fn note_minted(&self, partition: Partition, timestamp: Timestamp) {
         for cut in self.cuts.lock(partition.0.into()).get_mut(&partition).into_iter().flatten() {
             cut.least = Some(cut.least.map_or(timestamp, |least| least.min(timestamp)));

@@ -30,7 +30,7 @@ pub struct MintRequest {
     pub conflict: Conflict,
     /// Value or tombstone.
     pub body: CellBody,
-    /// The versions that the client has seen; empty for a blind put.
+    /// The versions that the client has seen; empty for a put without a prior read.
     pub context: Context,
     /// When the value expires.
     pub expiry: Option<Expiry>,
@@ -133,7 +133,7 @@ pub(super) fn mint_mergeable(
         return mint(record, request, life, counter, time);
     }
     check_context(&request.context, life, *counter)?;
-    // The client's context decides whether a backfill is still allowed.
+    // The client's context decides whether a backfill (a put that restores a missing value) is still allowed.
     let timestamp: Timestamp = timestamp(record, request, time)?;
     let expires_at: Option<WallTime> = request.expiry.map(|expiry| expiry.moment(time.now));
     let (body, context) =

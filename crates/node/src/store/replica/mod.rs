@@ -10,7 +10,8 @@
 //!    because only one task mints for a partition.
 //! 2. A worker drains its queue into one batch. For a mint it reads the local record, raises the floors named in the context and
 //!    adds the cell under a fresh dot. The coordinator gets the record immediately and replicates it while the batch is synced.
-//! 3. A blind apply adds a merge operand without a read. Only keys of `lww` keyspaces are read first, to count losers.
+//! 3. A peer's record is written without a read, as a *merge operand* that the engine later joins with the stored record. Only
+//!    keys of `lww` keyspaces are read first, to count losers.
 //! 4. A write that must wait for the disk goes to a committer, which combines the batches of its workers (group commit).
 //! 5. Purged writes are not accepted again ([`Frontiers`]). A stripe deletes a record once its owners have agreed.
 //! 6. Every write marks its Merkle leaf ([`DirtyLeaves`]), so that `healing/repair` hashes only what changed.

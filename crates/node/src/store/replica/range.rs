@@ -2,7 +2,8 @@
 //!
 //! Invariants
 //! - A page is limited by the work done, so it may be empty and still have a continuation key.
-//! - Nothing beyond the partition in which the range begins is listed, unless the request has spans (`spans.rs`).
+//! - Nothing beyond the partition in which the range begins is listed, unless the request names several partition ranges
+//!   (`spans.rs`).
 
 use std::cell::{Cell, RefCell};
 use std::ops::Range;

@@ -34,7 +34,7 @@ impl Replica {
         self.enqueue(Job::Offer { key, job }).map_err(|_| Limit::StripeQueue)
     }
 
-    /// Votes on a proposer's offer. `then` is called as for [`apply_then`](Self::apply_then).
+    /// Votes on a proposer's Paxos prepare or accept. `then` is called as for [`apply_then`](Self::apply_then).
     pub fn vote_then(
         &self,
         key: StoredKey,

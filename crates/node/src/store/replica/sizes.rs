@@ -1,7 +1,8 @@
 //! Keeps a [`Sample`] of each keyspace's records in memory, to estimate its size without a scan.
 //!
-//! Writes update the samples, and the startup pass of the key index adds the stored records. A merge operand is its sender's whole
-//! record, and so usually the result of the merge. Where it replaces a sampled record, a later measurement looks the size up.
+//! Writes update the samples, and the startup pass of the key index adds the stored records. A record written without a read (a
+//! merge operand) is its sender's whole record, and so usually the result of the merge. Where it replaces a sampled record, a
+//! later measurement looks the size up.
 //!
 //! Invariants
 //! - A write is noted after it can be read.

@@ -32,12 +32,12 @@ pub(crate) struct Span {
     pub(crate) told: Told,
 }
 
-/// The keys of some spans.
+/// The keys of the requested partition ranges.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SpanLists {
     /// The entries and records of each list. Empty lists may be missing.
     pub(crate) lists: BTreeMap<u16, (RangeReply, Vec<Bytes>)>,
-    /// The stored key at which the next request continues all lists; `None` if every span was read to its end.
+    /// The stored key at which the next request continues all lists; `None` if every partition range was read to its end.
     pub(crate) next: Option<Bytes>,
 }
 

@@ -107,7 +107,7 @@ impl ReadLatency {
         if state.total < SAMPLES_MIN {
             return None;
         }
-        // The percentile is the sample with this rank, counted from the slowest.
+        // Skip the slowest 1% of the samples. The next one is the 99th percentile.
         let mut above = state.total / 100;
         for (bucket, count) in state.counts.iter().enumerate().rev() {
             if *count > above {

@@ -260,7 +260,8 @@ impl WanPath {
                     ));
                 }
             }
-            // A failed send is harmless: a lost receipt is requested again, and a lost write acknowledgement causes a hint.
+            // A failed send is harmless: a lost delivery receipt is requested again, and a lost write acknowledgement causes a
+            // hint.
             None => _ = link.send(frame),
         }
     }

@@ -57,7 +57,7 @@ pub(super) struct World<'a> {
     topology: Topology,
     /// The current owners of each partition.
     rows: Vec<Vec<NodeIndex>>,
-    /// Each live server's share of the requests, in partitions. A cache that is cleared when `rows` changes.
+    /// The cached result of `shares_of`: each live server's relative request load. It is emptied when the owners change.
     shares: BTreeMap<NodeIndex, f64>,
     pub(super) servers: BTreeMap<NodeIndex, Server>,
     copies: BTreeMap<NodeIndex, VecDeque<Copy>>,
@@ -333,7 +333,7 @@ impl<'a> World<'a> {
         }
     }
 
-    /// Settles the completed moves, and removes the servers that have handed over all their data.
+    /// Gives the fully copied partitions to their new owners, and removes the servers that have handed over all their data.
     fn retire(&mut self) -> Option<()> {
         if !self.copies.is_empty() {
             return Some(());
@@ -356,7 +356,7 @@ impl<'a> World<'a> {
     }
 }
 
-/// The share of the requests that each node in `living` receives, in partitions.
+/// The relative request load of each node in `living`. Each partition counts as 1, divided equally among its live owners.
 fn shares_of(
     rows: &[Vec<NodeIndex>],
     living: impl Iterator<Item = NodeIndex>,
@@ -394,7 +394,7 @@ fn rows_of(topology: &Topology) -> Option<Vec<Vec<NodeIndex>>> {
     topology.partitions().iter().map(row).collect()
 }
 
-/// Returns `topology` with the moves of the `copied` partitions settled.
+/// Returns `topology` with the moves of the `copied` partitions completed, so that only their new owners count.
 fn settled(topology: Topology, copied: impl Fn(usize) -> bool) -> Option<Topology> {
     let places = topology.moves().map(|(place, _)| place);
     let places: Vec<_> = places.filter(|place| copied(place.1.0 as usize)).collect();

@@ -73,8 +73,8 @@ impl FactorDecider {
     }
 }
 
-/// The nodes whose reports the change of `keyspace` waits for. A node that is down is left out if its datacenter has neither current
-/// nor future replicas: it has nothing to copy or seal, and the replicas reject its outdated requests.
+/// The nodes whose reports the change of `keyspace` waits for. A node that is down is left out if its datacenter has neither
+/// current nor future replicas: it has nothing to copy or hand over, and the replicas reject its outdated requests.
 fn needed_nodes(
     view: &View,
     keyspace: KeyspaceId,

@@ -9,7 +9,8 @@
 //! In a datacenter that has no replica yet, one node copies each partition over the WAN, and the others copy it from that node.
 //!
 //! Copying repeats until a pass is short (`pass.rs`). Writes that arrive during the copy must not pile up for the joint stage, in
-//! which both the old and the new replicas count, and which should last only seconds.
+//! which both the old and the new replicas count, and which should last only seconds. The change is then *settled*: only the new
+//! replicas count.
 //!
 //! The steps are those of a partition move (`rebalance/mod.rs`), applied to all partitions of one keyspace at once. But the
 //! number of replicas changes, and a write acknowledged by a quorum may be on any majority of the current replicas. A future
@@ -79,7 +80,7 @@ impl KeyspaceCopier {
         Self { moves, heard: BTreeMap::new() }
     }
 
-    /// Forgets seals that no request needs any more.
+    /// Removes the keyspace seals (which reject outdated requests) that are no longer needed.
     fn forget_old_seals(&mut self, view: &View, now: MonoTime) {
         let cluster = &self.moves.inner.deps.cluster;
         self.heard.retain(|(keyspace, since), (_, ended)| {
@@ -231,8 +232,8 @@ impl Moves {
         progress
     }
 
-    /// Starts rejecting requests planned before `keyspace` entered its joint phase in epoch `since`. Returns whether the seal is
-    /// in place.
+    /// Starts rejecting requests planned before `keyspace` entered its joint phase in epoch `since`. Returns whether they are now
+    /// rejected.
     pub(super) fn seal_keyspace(&self, keyspace: KeyspaceId, since: Epoch) -> bool {
         let Deps { cluster, replica, .. } = &self.inner.deps;
         let view = cluster.view();
@@ -306,14 +307,14 @@ impl Moves {
         node != own && [node, own].iter().any(|of| topology.member(*of).never_came())
     }
 
-    /// Seals the keyspace on all current replicas, and then runs the final comparison with each.
+    /// Makes all current replicas reject outdated requests for the keyspace, and then runs the final comparison with each.
     async fn finish_keyspace(&self, (keyspace, since): (KeyspaceId, Epoch), shares: &[Share]) {
         let _alone = self.inner.exclusive.lock().await;
         let mut by_source = BTreeMap::<NodeIndex, Vec<MerkleTreeId>>::new();
         for Share { tree, others, .. } in shares {
             others.iter().for_each(|(of, _)| by_source.entry(*of).or_default().push(*tree));
         }
-        // Seal locally too, because this node may itself be a current replica.
+        // Reject outdated requests locally too, because this node may itself be a current replica.
         if !self.seal_keyspace(keyspace, since) {
             return;
         }
@@ -340,7 +341,7 @@ impl Moves {
         self.inner.keyspace_copies.note(keyspace, |copy| copy.complete = Some(since));
     }
 
-    /// Asks `from` to seal a joint keyspace. Returns whether it confirmed.
+    /// Asks `from` to seal a keyspace, that is, to reject requests planned before its joint phase. Returns whether it confirmed.
     async fn has_sealed(&self, from: NodeIndex, (keyspace, since): (KeyspaceId, Epoch)) -> bool {
         let request = MoveRequest::SealKeyspace(keyspace, since);
         let until = self.inner.deps.env.mono().after(SEAL_MAX);

@@ -183,7 +183,7 @@ fn always_needs_vote(edits: &[Edit]) -> bool {
 }
 
 /// Whether the moves caused by `edits` may use [`Edit::Scatter`]. Every node that may see the vote must support it. `knows`
-/// returns whether a node does, or `None` if it has never introduced itself. Such a new node makes no proposals yet.
+/// returns whether a node does, or `None` if it has never announced its features. Such a new node makes no proposals yet.
 fn may_scatter(
     topology: &Topology,
     edits: &[Edit],

@@ -1,4 +1,5 @@
-//! Records the data directories of nodes that join together in one epoch. Hundreds of separate proposals would outbid each other.
+//! Records the data directories of nodes that join together in one epoch. Hundreds of separate Paxos proposals would preempt each
+//! other.
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;

@@ -45,7 +45,8 @@ impl<'a> Exchange<'a> {
             Some(PeerRequest::Introduce(peer)) if !peer.features.has(Feature::Finalization) => {
                 Some(Hello::of_older_release(frame.epoch, peer.features))
             }
-            // The first release sends neither a hello nor an introduction, so it is recognized by its error reply to our hello.
+            // The first release sends neither handshake message (hello or introduction), so it is recognized by its error reply
+            // to our hello.
             _ => (is_reply(frame, HELLO_ID) && ours.required == Features::NONE)
                 .then(|| Hello::of_older_release(frame.epoch, Features::NONE)),
         })

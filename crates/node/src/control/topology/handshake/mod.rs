@@ -164,8 +164,8 @@ impl Epochs {
             cluster.note_foreign(later.epoch());
             return Ok(());
         }
-        // Check the recorded data directory only if the peer is unknown and this node is still a member: a known peer sends its
-        // own verdict, and a removed node is not refilled.
+        // Check the recorded data directory only if the peer is unknown and this node is still a member: a known peer reports
+        // itself whether our directory is outdated, and a removed node is not refilled.
         let named = later.member(cluster.own()).directory;
         let named = named.filter(|_| is_stranger && later.has(cluster.own()));
         if let Some(Err(error)) = self.inner.directory.rejoin(named, self.install(later)).await {

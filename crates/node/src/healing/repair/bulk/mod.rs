@@ -30,22 +30,23 @@ use crate::telemetry::counters::Counter;
 
 pub(super) use send::PieceRequest;
 
-/// The maximum number of bulk transfers that a node receives at once. Each keeps two pieces and one ingestion's keys in memory.
+/// The maximum number of bulk transfers that a node receives at once. Each keeps two replies and one ingestion's keys in memory.
 pub(super) const TRANSFERS_MAX: usize = 4;
 
 /// The maximum size of a piece (one reply of a bulk transfer). At a round trip of 100 ms, this allows 40 MB/s per transfer.
 const PIECE_BYTES_MAX: u32 = 4 << 20;
 
-/// The size of the first piece, small enough for a slow link to deliver in time.
+/// The size of the first reply of a transfer, small enough for a slow link to deliver in time.
 const PIECE_BYTES_FIRST: u32 = 256 << 10;
 
-/// The minimum size of a piece. Encrypting and sending this much delays client requests by about 0.1 ms.
+/// The minimum size of a piece (one reply). Encrypting and sending this much delays client requests by about 0.1 ms.
 const PIECE_BYTES_MIN: u32 = 32 << 10;
 
-/// The target rate while the node serves requests: 25 MB/s. Multiplied by the round-trip time, it gives the piece size.
+/// The target rate while the node serves requests: 25 MB/s. Multiplied by the round-trip time, it gives the size of a reply.
 const BUSY_BYTES_PER_MICRO: u32 = 25;
 
-/// The piece size doubles if a fetch takes less than this, and is halved otherwise. This is far below the timeout of a call.
+/// The requested reply size doubles if a fetch takes less than this, and is halved otherwise. This is far below the timeout of a
+/// call.
 const PIECE_TIME: Duration = Duration::from_millis(800);
 
 /// The memtable size divided by this is the minimum number of keys for a bulk transfer: 256 by default. Fewer keys do not justify
@@ -68,14 +69,14 @@ struct Source {
     peer: NodeIndex,
     group: PlacementGroup,
     ranges: Vec<(Token, Token)>,
-    /// The stored key at which the next piece starts.
+    /// The stored key at which the next reply starts.
     start: Bytes,
     piece_bytes: u32,
     /// `None` if records are fetched uncompressed.
     unpacker: Option<Unpacker>,
 }
 
-/// A piece whose records are not checked yet, with the bounds of its keys.
+/// One reply of a bulk transfer whose records are not checked yet, with the bounds of its keys.
 struct Piece {
     records: Vec<(Bytes, Bytes)>,
     unpacker: Option<Unpacker>,
@@ -147,7 +148,7 @@ impl Initiator {
             let (fetched, written) = join(fetching, self.write_piece(ingest, piece)).await;
             (ingest, next) = (written?, fetched);
         }
-        // Commit the received pieces even if the peer has disconnected.
+        // Commit the received records even if the peer has disconnected.
         self.commit(ingest).await?;
         next.transpose().map(|_| true)
     }
@@ -235,7 +236,7 @@ impl Initiator {
         mut piece: Piece,
     ) -> Result<RecordIngest, RepairError> {
         let (topology, began) = (self.cluster.view().topology.clone(), self.env.mono());
-        // Sync after each piece if either node is busy. Small pieces indicate a busy peer, whose log may be on the same device.
+        // Sync after each reply if either node is busy. Small replies indicate a busy peer, whose log may be on the same device.
         let is_busy =
             self.local.replica.pacer().is_busy(began) || piece.bytes < PIECE_BYTES_FIRST as usize;
         let write = move || {
@@ -275,8 +276,8 @@ impl Initiator {
 }
 
 impl LocalReplica {
-    /// The size limit of a piece from a peer with the round-trip time `rtt`. Each piece takes a round trip, so distant peers need
-    /// large ones. Small ones delay requests less, and fit the CPU's cache.
+    /// The size limit of a piece (one reply) from a peer with the round-trip time `rtt`. Each piece takes a round trip, so
+    /// distant peers need large ones. Small ones delay requests less, and fit the CPU's cache.
     fn piece_bytes_max(&self, rtt: Option<Duration>) -> u32 {
         let micros = u32::try_from(rtt.unwrap_or_default().as_micros()).unwrap_or(u32::MAX);
         let (rate, least, most) = match self.replica.pacer().step_bytes(self.env.mono()) {

@@ -45,7 +45,7 @@ impl Initiator {
     ) {
         let is_source = |node| transfer(node) != Transfer::Records;
         self.local.is_refilled.store(false, Ordering::Relaxed);
-        // Copy one placement group at a time, because a transfer claims its partitions for all groups (`claims.rs`).
+        // Copy one placement group at a time, because a transfer reserves its partitions for all groups (`claims.rs`).
         for trees in self.owned_trees().chunk_by(|left, right| left.tree.sets == right.tree.sets) {
             let Some(group) = trees.first().map(|owned| owned.tree.sets) else { continue };
             for attempt in 0..ATTEMPTS {

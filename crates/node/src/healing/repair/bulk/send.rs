@@ -1,4 +1,4 @@
-//! The sending side of a bulk transfer. It keeps no state between pieces.
+//! The sending side of a bulk transfer. It keeps no state between requests.
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::merkle::PlacementGroup;
@@ -17,7 +17,7 @@ use crate::store::replica::{Replica, ReplicaError, StoredKey};
 /// The maximum number of keys per engine scan. Their values are read from the disk together.
 const PAGE_KEYS: usize = 1_024;
 
-/// The bytes charged per examined key, so that a piece ends even if it skips only keys of other keyspaces.
+/// The bytes charged per examined key, so that a reply ends even if it skips only keys of other keyspaces.
 const EXAMINED_KEY_BYTES: usize = 16;
 
 /// A request for the records of `ranges` from the stored key `start`, up to about `bytes_max`.

@@ -19,7 +19,7 @@ pub const GETS_PER_READ: u64 = 20;
 /// The bucket's capacity and initial balance, in reads. It covers the gets that are waiting for a peer when it stops responding.
 pub const IN_ADVANCE: u64 = 10;
 
-/// The balance: each get earns one share, and a speculative read costs [`GETS_PER_READ`].
+/// A token bucket that limits speculative reads: each get adds one token, and such a read costs [`GETS_PER_READ`].
 #[derive(Debug)]
 pub(super) struct HedgeBudget {
     shares: AtomicU64,

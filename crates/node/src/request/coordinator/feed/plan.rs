@@ -115,7 +115,8 @@ impl<'a> Plan<'a> {
         })
     }
 
-    /// The shortfall in a partition of the feed where the selected nodes do not meet the level, if any.
+    /// The needed and the available number of replicas in a partition of the feed where the selected nodes do not meet the level,
+    /// if any.
     pub(super) fn shortfall(&self, checks: &QuorumChecks, counts: Counts<'_>) -> Option<Shortfall> {
         self.shortfall_at(checks, self.feed.level, self.feed.local, counts)
     }

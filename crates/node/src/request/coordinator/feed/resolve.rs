@@ -56,7 +56,7 @@ struct Item {
     step: Step,
 }
 
-/// The result of fetching an item from one holder.
+/// The result of fetching an item from one replica that has it.
 struct Fetched {
     /// `None` if the item has to be reconciled.
     changed: Option<Changed>,

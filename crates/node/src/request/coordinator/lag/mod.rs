@@ -46,7 +46,7 @@ struct LinkSamples {
     bytes_per_second: u64,
 }
 
-/// The stamps of the oldest puts that a datacenter may lack.
+/// The write times of the oldest puts that a datacenter may lack.
 #[derive(Clone, Copy)]
 struct Missing {
     /// The timestamp of the oldest missing put that is still in flight or has a hint.
@@ -69,7 +69,7 @@ impl Coordinator {
             .spawn_until_stopped("replication-lag", async move { coordinator.sample().await });
     }
 
-    /// The stamp before which every put has reached every datacenter.
+    /// The time before which every put has reached every datacenter.
     pub(crate) fn replicated_until(&self) -> WallTime {
         let now = self.inner.handoff.stamp();
         self.missing().values().filter_map(|missing| missing.bound).fold(now, WallTime::min)

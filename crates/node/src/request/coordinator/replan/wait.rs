@@ -42,7 +42,7 @@ pub(crate) struct PlanBasis {
 }
 
 impl Coordinator {
-    /// The basis of an attempt to query `nodes` in `view`.
+    /// Records `view` and which of `nodes` are up, as known when an attempt is planned.
     pub(crate) fn plan_basis(
         &self,
         view: &Arc<View>,
@@ -54,7 +54,7 @@ impl Coordinator {
         PlanBasis { view: view.clone(), alive, down }
     }
 
-    /// The basis of an attempt to query the replicas of `target`.
+    /// Records the view and which replicas of `target` are up, as known when an attempt is planned.
     pub(crate) fn basis_of(&self, target: &Target) -> PlanBasis {
         self.plan_basis(&target.view, target.replicas.nodes.iter().map(|(node, _)| *node))
     }

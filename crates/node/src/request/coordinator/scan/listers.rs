@@ -50,7 +50,7 @@ impl Listers {
     /// where all but the first replica send only digests.
     ///
     /// # Errors
-    /// The shortfall, if the level cannot be met.
+    /// The needed and the available number of replicas, if the level cannot be met.
     pub(super) fn ask(
         &mut self,
         breadth: Breadth,
@@ -103,7 +103,7 @@ impl Listers {
     /// The replicas that must have been asked by now.
     ///
     /// # Errors
-    /// The shortfall, if the level cannot be met even with all overdue replicas.
+    /// The needed and the available number of replicas, if the level cannot be met even with all overdue replicas.
     fn wanted(&self) -> Result<Vec<NodeIndex>, Shortfall> {
         let is_prompt = |node| self.overdue.iter().all(|replica| replica.node != node);
         self.choose(is_prompt).or_else(|_| self.choose(|_| true).map(|_| self.helpful()))

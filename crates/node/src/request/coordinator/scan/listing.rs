@@ -109,7 +109,7 @@ impl Round<'_> {
         Ok(requests.into_iter().map(|((_, node), spans)| (node, spans)).collect())
     }
 
-    /// The request for `spans`, with their share of the page as its limit.
+    /// The request for the partition ranges `spans`. Its limit is based on the fraction of the page that they should fill.
     fn request(&self, spans: &[Span], filling: &Filling) -> RangeRequest {
         let number = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         let first = spans.first().expect("a part has a partition");

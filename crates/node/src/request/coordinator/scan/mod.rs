@@ -62,7 +62,7 @@ const BYTES_ENOUGH: usize = 192 * 1_024;
 /// The overhead of an item in the reply, in addition to its key and record.
 const ITEM_BYTES: usize = 64;
 
-/// The maximum number of partitions in a round. A request then has at most 56 KiB of spans.
+/// The maximum number of partitions in a round. A request then has at most 56 KiB of partition ranges.
 const WINDOW_MAX: usize = 4_096;
 
 /// A round covers at most this many times the partitions from which its size was estimated.

@@ -63,7 +63,7 @@ impl Coordinator {
             arrival,
         };
         let has_data_types: bool = get.target.has_data_types();
-        // The settled time is read first, because it describes only records that are read later.
+        // Read the settled time (up to which counters may be compacted) first: it applies only to records that are read later.
         let settled: Option<Timestamp> =
             if has_data_types { self.settled_time(target) } else { None };
         let record = self.wait(&get, |answer| self.get(get.clone(), answer)).await?.record;
@@ -137,8 +137,8 @@ impl Coordinator {
         self.inner.replica.frontiers().settled_time(target.keyspace.id, target.partition)
     }
 
-    /// Adds the local record to `record`, because other replicas may have answered the get, and a settled time describes only
-    /// this one. Returns `settled` if it is still valid.
+    /// Adds the local record to `record`, because other replicas may have answered the get, and a settled time (up to which
+    /// counters may be compacted) describes only this one. Returns `settled` if it is still valid.
     pub(super) async fn join_settled(
         &self,
         target: &Target,

@@ -27,7 +27,8 @@ pub(crate) struct EditCall {
     pub(crate) target: Target,
     pub(crate) edit: KeyEdit,
     pub(crate) level: Level,
-    /// At most `purge_after` from now, because purging and settling assume that earlier rounds have ended by then.
+    /// At most `purge_after` from now, because purging and the compaction of counters assume that earlier rounds have ended by
+    /// then.
     pub(crate) deadline: MonoTime,
     pub(crate) arrival: Arrival,
 }

@@ -3,7 +3,7 @@
 //! ```text
 //! change ─▶ route.rs ─this node─▶ queue.rs ─batch─▶ propose.rs ─each offer─▶ running_put.rs
 //!    ▲          └─▶ another replica
-//! read.rs: a get whose result is not settled
+//! read.rs: a get whose result needs a Paxos round
 //! ```
 //!
 //! Writes of available Redis databases and edits of data types use the same routes and queues, and end in `available.rs`.

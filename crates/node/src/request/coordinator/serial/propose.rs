@@ -1,4 +1,5 @@
-//! Drives the proposals of one key: each offer is sent and counted like a put, under the latest topology.
+//! Drives the proposals of one key: each offer (a Paxos prepare or accept) is sent and counted like a put, under the latest
+//! topology.
 //!
 //! Invariant: after a cell with a change was offered, the only failure is `Unknown`.
 
@@ -115,7 +116,7 @@ impl Coordinator {
         Some((Proposal::new(changes).above(Timestamp(floor)), last.target.clone(), params))
     }
 
-    /// Makes offers until the changes are decided. Returns the decisions and the number of votes.
+    /// Sends Paxos prepares and accepts until the changes are decided. Returns the decisions and the number of votes.
     async fn run_proposal(
         &self,
         proposal: &Arc<Mutex<Proposal>>,
@@ -210,7 +211,7 @@ impl Coordinator {
         }
     }
 
-    /// Begins the next offer. The receiver gets the result of the count.
+    /// Begins the next Paxos prepare or accept. The receiver gets the result of the vote.
     fn begin_offer(
         &self,
         proposal: &Arc<Mutex<Proposal>>,

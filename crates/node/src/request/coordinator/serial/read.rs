@@ -1,7 +1,7 @@
 //! Linearizable gets, and touches, of serial keys.
 //!
-//! A get reads a majority and counts only write-backs that are votes. If it is outvoted, or its result is not settled, the
-//! proposer decides a change that only reads.
+//! A get reads a majority and counts only write-backs that are votes. If it is outvoted, or its result has a pending Paxos
+//! promise or an expired value, the proposer decides a change that only reads.
 
 use atoll_protocol::serial::{Action, Change, is_settled, read_level, write_level};
 use atoll_protocol::wire::Failure;
@@ -34,7 +34,8 @@ impl Coordinator {
         }
     }
 
-    /// The callback for the quorum read of `get`. For a linearizable get it passes only settled results to `answer`.
+    /// The callback for the quorum read of `get`. For a linearizable get it passes a result to `answer` only if it needs no Paxos
+    /// round, that is, if it has no pending promise and no expired value.
     pub(in crate::request::coordinator) fn settling(
         &self,
         get: &Get,

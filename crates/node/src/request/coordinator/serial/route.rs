@@ -1,5 +1,5 @@
-//! Chooses the proposer of a change: the first live replica of the key in this datacenter, so that it keeps its term. For a key
-//! that several datacenters contend for, it is the first live replica of all.
+//! Chooses the proposer of a change: the first live replica of the key in this datacenter, so that it can skip the Paxos prepare
+//! phase next time. For a key that several datacenters contend for, it is the first live replica of all.
 
 use atoll_protocol::codec;
 use atoll_protocol::directory::ServingState;
@@ -72,7 +72,7 @@ impl Coordinator {
         // A local level needs a local proposer, because a remote one would count the replicas of its own datacenter.
         live.retain(|(_, dc)| !request.level.is_local() || *dc == cluster.own_dc());
         live.sort_by_key(|&(node, dc)| {
-            // Prefer this node for a forwarded change, because the sender has already skipped the replicas that rank before it.
+            // Prefer this node for a forwarded change, because the sender has already skipped the more preferred replicas.
             let is_chosen = node == own && request.hops > 0 && !is_contended;
             (!is_chosen, is_impaired(node), !is_contended && dc != cluster.own_dc(), dc)
         });

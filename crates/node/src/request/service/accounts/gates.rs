@@ -1,4 +1,5 @@
-//! The node's admission gates (`protocol::admission`): one for each class of request.
+//! The node's admission gates (`protocol::admission`): one for each class of request. A gate decides which requests to refuse
+//! during an overload.
 //!
 //! Classes have different latencies and wait for different resources. A full link therefore refuses no local request, and a slow
 //! disk no cached read.
@@ -17,11 +18,11 @@ use super::Account;
 /// The number of request classes: five groups of consistency levels, times three kinds of access, times local or remote.
 const CLASSES: usize = 5 * 3 * 2;
 
-/// A light client offers at most half as much as the largest, and holds at most half of the cost in flight. This margin on both is
-/// for chance.
+/// A client is *light*, and favoured in an overload, if it sends at most half as much as the busiest client and has at most half
+/// of the cost in flight. This margin on both comparisons allows for random variation.
 const LIGHT_MARGIN: u64 = 8;
 
-/// The requests that share a gate.
+/// A class of requests. Each class has its own admission control.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::request::service) struct RequestClass {
     pub(in crate::request::service) level: Level,
@@ -37,7 +38,7 @@ pub(in crate::request::service) enum AccessKind {
     SerialWrite,
 }
 
-/// What a gate needs to know about a request.
+/// What admission control needs to know about a request.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::request::service) struct Load {
     pub(in crate::request::service) class: RequestClass,
@@ -55,25 +56,26 @@ pub(super) struct Gates([Mutex<ClassGate>; CLASSES]);
 #[derive(Default)]
 struct ClassGate {
     gate: Gate,
-    /// The client that offers the most. Updated only during an overload.
+    /// The client that sends the most load. Updated only during an overload.
     largest: Weak<Account>,
 }
 
-/// A request that has passed its gate.
+/// A request that has passed admission control.
 pub(super) struct Pass {
     class: RequestClass,
     cost: u32,
     ticket: Ticket,
 }
 
-/// One client's use of each gate.
+/// One client's load in each request class.
 #[derive(Default)]
 pub(super) struct Held([Usage; CLASSES]);
 
 #[derive(Default)]
 struct Usage {
     in_flight: AtomicU32,
-    /// The cost that the client has offered during an overload, halved every second. The gate's lock protects it and `second`.
+    /// The cost of the requests that the client has sent during an overload, halved every second. The gate's lock protects it and
+    /// `second`.
     offered: AtomicU64,
     second: AtomicU64,
 }
@@ -122,7 +124,7 @@ impl Gates {
         Some(Pass { class: load.class, cost: load.cost, ticket })
     }
 
-    /// Ends a request, and returns whether its gate is shedding.
+    /// Ends a request, and returns whether requests of its class are being shed.
     pub(super) fn finish(
         &self,
         account: &Account,

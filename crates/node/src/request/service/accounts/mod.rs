@@ -62,7 +62,7 @@ pub(super) struct Demand<'a> {
     pub(super) is_immediate: bool,
     /// The latency from which the request is assumed to have waited in a queue.
     pub(super) slow_after: Duration,
-    /// The input for the request's admission gate; `None` if no gate applies to it.
+    /// The input for admission control; `None` if that does not apply to the request.
     pub(super) load: Option<Load>,
 }
 
@@ -81,12 +81,14 @@ struct Account {
     held: Held,
     in_flight: AtomicUsize,
     limiter: Mutex<Option<RateLimiter>>,
-    /// The accounting period from which the client counts as idle, and is ignored when the clients' shares are computed.
+    /// The accounting period from which the client counts as idle, and is ignored when the node's capacity is divided among the
+    /// clients.
     idle_from: AtomicU64,
 }
 
 impl Accounts {
-    /// Admits and counts an authorized request, unless it would miss its deadline, or its client is over its rate limit or its share.
+    /// Admits and counts an authorized request, unless it would miss its deadline, or its client is over its rate limit or the
+    /// per-client cap of an overloaded node.
     pub(super) fn charge(
         &self,
         view: &View,
@@ -151,7 +153,8 @@ impl Accounts {
         {
             tracing::info!(client = %role, %failure, "requests of a client are failing");
         }
-        // Cap the busiest clients only if the gate is not shedding, because shedding already favours clients with little load.
+        // Cap the busiest clients only if admission control is not shedding, because shedding already favours clients with little
+        // load.
         let is_full: bool = matches!(failure, Some(Failure::Overloaded { .. }));
         if !is_shedding && (is_full || (is_flood && at >= slot.slow_at)) {
             let mut share = self.share.lock();
@@ -160,7 +163,7 @@ impl Accounts {
         }
     }
 
-    /// Whether any gate has recently refused requests.
+    /// Whether admission control has recently refused requests of any class.
     pub(super) fn is_shedding(&self, now: MonoTime) -> bool {
         self.gates.is_shedding(now)
     }

@@ -10,7 +10,7 @@ use super::Accounts;
 use super::keys::Estimates;
 use super::shard::{PERIOD_NANOS, name_of, period_at};
 
-/// The most rows of each kind in a report.
+/// The maximum length of each list in a report: clients, keyspaces and keys.
 const ROWS_MAX: usize = 100;
 
 /// Longer keys are shortened.

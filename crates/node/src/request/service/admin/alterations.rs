@@ -40,14 +40,14 @@ const SPREAD_MAX: Duration = Duration::from_secs(1);
 pub(super) struct Alteration<'a> {
     pub(super) edits: &'a [KeyspaceEdit],
     pub(super) factors: &'a [(Name, u8)],
-    /// Only the extended settings are read from here. The TTL and the size limit are in `edits`.
+    /// The new settings, except for the TTL and the size limit, which are taken from `edits`.
     pub(super) settings: Option<&'a KeyspaceSettings>,
     /// The epoch that the change was planned for.
     pub(super) expected: Option<Epoch>,
 }
 
 impl AdminService {
-    /// Checks that the extended settings in `settings` are valid, and that all nodes support them.
+    /// Checks that `settings`, other than the TTL and the size limit, are valid, and that all nodes support them.
     pub(super) fn check_settings(&self, settings: &KeyspaceSettings) -> Result<(), Failure> {
         settings
             .check_extended()

@@ -1,6 +1,7 @@
 //! Creates a keyspace: checks the definition against the topology, stores it, and pushes it to every connected peer.
 //!
-//! A replication factor above 3 first needs an open placement table. Extended settings are stored afterwards, by a decision of the voters.
+//! A replication factor above 3 first needs an open placement table. Settings other than the TTL and the size limit are stored
+//! afterwards, by a decision of the voters.
 //!
 //! If an earlier, different definition has the name, the client is told the name that its own keyspace got.
 

@@ -4,7 +4,7 @@
 //! 2. The node is not stopping, and is below its rate limit.
 //! 3. A node that has just started delays the request until it has heard from its peers.
 //! 4. The node is a member of the cluster, and the caller has the grant.
-//! 5. The caller is within its own rate limit and its share of the node.
+//! 5. The caller is within its own rate limit and the per-client cap of an overloaded node.
 //! 6. The request would not wait in queues beyond its deadline.
 
 use std::sync::atomic::Ordering;

@@ -133,7 +133,7 @@ impl Operation {
         }
     }
 
-    /// Describes the operation for its admission gate, if it has one.
+    /// Describes the operation for admission control, if that applies to it.
     pub(super) fn key_request(
         &self,
         view: &View,

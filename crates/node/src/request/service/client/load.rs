@@ -1,4 +1,4 @@
-//! Assigns a request to its admission gate, and counts the requests that the gates refuse.
+//! Classifies requests for admission control, and counts those that it refuses.
 
 use atoll_protocol::admission::{Priority, cost};
 use atoll_protocol::ids::{DcIndex, Name};
@@ -16,7 +16,7 @@ use crate::request::service::accounts::{AccessKind, Load, RequestClass};
 use crate::telemetry::counters::Counter;
 use crate::telemetry::request_latency::RequestKind;
 
-/// A request for individual keys. Scans and feeds pace themselves, and pass no gate.
+/// A request for individual keys. Scans and feeds pace themselves, and are not shed by admission control.
 #[derive(Clone, Copy)]
 pub(super) struct KeyRequest {
     /// `None` for the default of a Redis database.
@@ -29,8 +29,8 @@ pub(super) struct KeyRequest {
 }
 
 impl ClientService {
-    /// Describes `request` for its admission gate. Returns `None` for a read from one local replica, which needs no gate: the
-    /// disk limits its own queue, and serving the read from memory costs no more than refusing it.
+    /// Describes `request` for admission control. Returns `None` for a read from one local replica, which is exempt: the disk
+    /// limits its own queue, and serving the read from memory costs no more than refusing it.
     pub(super) fn load_of(
         &self,
         view: &View,

@@ -28,7 +28,7 @@ pub(super) struct Incoming {
     pub(super) key: Bytes,
     pub(super) relay_to: Vec<NodeIndex>,
     pub(super) record: Bytes,
-    /// The span that sent it.
+    /// The trace span that sent it.
     pub(super) trace: Option<TraceContext>,
     /// The epoch in which its put was planned.
     pub(super) planned: Epoch,

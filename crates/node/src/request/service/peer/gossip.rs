@@ -21,7 +21,7 @@ impl PeerService {
         let notice = view.gossip(self.parts.facts.boot, silent);
         let envelope = Envelope { request: 0, epoch: view.topology.epoch(), budget: None };
         if let Ok(frame) = wire::to_frame(&notice, Bytes::new(), envelope) {
-            // A link that is gone already needs no introduction.
+            // Ignore a failure: a link that has already closed needs no gossip.
             let _ = to.link.send(frame);
         }
     }

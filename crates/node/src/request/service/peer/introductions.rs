@@ -28,7 +28,8 @@ impl PeerService {
         });
     }
 
-    /// Answers an introduction. After the reply, no put of this node counts acknowledgements from an outdated data directory.
+    /// Answers a peer's handshake message. After the reply, no put of this node counts acknowledgements from an outdated data
+    /// directory.
     pub(super) async fn answer_introduction(
         self: &Arc<Self>,
         from: &PeerLink,

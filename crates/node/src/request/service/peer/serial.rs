@@ -1,4 +1,4 @@
-//! Offers and forwarded changes of serial keys.
+//! Handles Paxos prepares, accepts and forwarded changes of serial keys.
 
 use std::sync::Arc;
 

@@ -23,7 +23,8 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(20);
 
 impl PubSub {
-    /// Handles the introduction of the process `boot` of a peer. It comes on every new connection, and is repeated periodically.
+    /// Handles the handshake message of the process `boot` of a peer. It comes on every new connection, and is repeated
+    /// periodically.
     pub(in crate::request::service) fn on_introduced(
         self: &Arc<Self>,
         from: &PeerLink,
@@ -63,7 +64,7 @@ impl PubSub {
         }
     }
 
-    /// Waits until the live peers have `version` of this node's interest, or for [`CONFIRM_TIMEOUT`].
+    /// Waits until the live peers have `version` of this node's subscriber counts, or for [`CONFIRM_TIMEOUT`].
     pub(super) async fn confirmed(&self, version: u64) {
         let env = &self.deps.env;
         let deadline = env.mono().after(CONFIRM_TIMEOUT);
@@ -109,7 +110,8 @@ impl PubSub {
         }
     }
 
-    /// Takes the next interest update. `None` ends the task. The next introduction of a disconnected peer starts another.
+    /// Takes the next update of the subscriber counts. `None` ends the task. The next handshake of a disconnected peer starts
+    /// another.
     fn next_update(&self, to: Destination) -> Option<Announcement> {
         let State { audience, registry, announcing, .. } = &mut *self.state.lock();
         let take = || audience.next(to, self.boot, registry.version, registry.topics());

@@ -43,7 +43,7 @@ impl PubSub {
     ) -> Outcome {
         let Some(peer) = self.reachable(&self.state.lock(), to) else { return Outcome::Failed };
         // A restarted peer could redeliver batches that its previous process did not confirm. They are discarded when its
-        // introduction arrives.
+        // handshake message arrives.
         if self.deps.peers.boot(to).is_some_and(|boot| boot != peer.boot) {
             return Outcome::NotSent;
         }
@@ -67,7 +67,7 @@ impl PubSub {
         }
     }
 
-    /// The introduction of `node`, if it is a live member.
+    /// The state from the last handshake of `node`, if it is a live member.
     pub(super) fn reachable(&self, state: &State, node: NodeIndex) -> Option<Peer> {
         let is_live = || self.deps.cluster.view().topology.has(node) && self.deps.lives(node);
         state.peers.get(&node).copied().filter(|_| is_live())

@@ -52,7 +52,7 @@ pub(super) struct PubSub {
     deps: Deps,
     boot: u64,
     state: Mutex<State>,
-    /// Notified when an interest update has ended.
+    /// Notified when an attempt to send this node's subscriber counts has ended.
     announced: Notify,
     /// Notified when the inbox may have advanced.
     advanced: Notify,
@@ -69,7 +69,7 @@ struct State {
     peers: BTreeMap<NodeIndex, Peer>,
     interest: InterestIndex,
     audience: Audience,
-    /// The destinations that a task sends interest updates to.
+    /// The destinations that a task sends this node's subscriber counts to.
     announcing: BTreeSet<Destination>,
     senders: BTreeMap<Route, Sender>,
     /// The total size of the outgoing messages that are queued for all routes.
@@ -82,7 +82,7 @@ struct State {
     totals: Totals,
 }
 
-/// A peer's last introduction.
+/// The state from a peer's last handshake message.
 #[derive(Clone, Copy)]
 struct Peer {
     link: LinkId,

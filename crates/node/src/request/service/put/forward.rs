@@ -134,8 +134,8 @@ impl PutRouter {
         cluster.all_know(Feature::Extensions) || peers.link_supports(node, Feature::Extensions)
     }
 
-    /// The live replicas, nearest first. A remote replica coordinates only if no local one is healthy; it then reports any
-    /// shortfall for the level.
+    /// The live replicas, nearest first. A remote replica coordinates only if no local one is healthy; it then reports if too few
+    /// replicas are up for the level.
     fn forward_candidates(&self, target: &Target, local: DcIndex) -> Vec<NodeIndex> {
         let peers = &self.parts.deps.peers;
         let now = self.parts.deps.env.mono();

@@ -80,7 +80,8 @@ impl PutRouter {
         }
     }
 
-    /// Begins a checked put or delete of a serial key. Its context matters only if it is a backfill.
+    /// Begins a checked put or delete of a serial key. Its context matters only if it is a backfill (a put that restores a
+    /// missing value).
     pub(super) fn put_serial(
         &self,
         target: Target,

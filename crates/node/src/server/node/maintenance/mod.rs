@@ -73,8 +73,8 @@ struct Shared {
 /// The result of one maintenance call to the engine.
 struct JobResult {
     progress: Result<Progress, Error>,
-    /// The total bytes rewritten, and the remaining debt. Read only after compaction or relocation, because it iterates over all
-    /// files.
+    /// The total bytes rewritten, and the remaining flush and compaction backlog. Read only after compaction or relocation,
+    /// because it iterates over all files.
     after: Option<(u64, Debt)>,
 }
 

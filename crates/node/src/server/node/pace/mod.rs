@@ -28,7 +28,7 @@ pub struct Pacing {
     limit: RateLimit,
     /// The number of level 0 tables at which writers are throttled.
     tables_l0_near_max: u64,
-    /// The number of sealed memtables above which writers must do the flushing.
+    /// The number of immutable memtables above which writers must do the flushing.
     memtables_sealed_max: u64,
 }
 
@@ -46,7 +46,7 @@ pub(super) struct Pauses {
 pub(super) enum Turn {
     /// Run any work that is due.
     Everything,
-    /// Flush a sealed memtable, and start nothing else.
+    /// Flush an immutable memtable, and start nothing else.
     Flush,
     /// Sleep for this long, or until woken by writes.
     Wait(Duration),
@@ -62,7 +62,7 @@ impl Pacing {
         }
     }
 
-    /// Whether level 0 is nearly full, or the number of sealed memtables is within one of its limit.
+    /// Whether level 0 is nearly full, or the number of immutable memtables is within one of its limit.
     pub(super) fn is_near_bound(&self, debt: Debt) -> bool {
         let sealed_near = self.memtables_sealed_max.saturating_sub(1).max(1);
         debt.tables_l0 >= self.tables_l0_near_max || debt.memtables_sealed >= sealed_near

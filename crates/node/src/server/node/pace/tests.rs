@@ -33,7 +33,7 @@ fn pacing_takes_the_bounds_of_the_engine() {
 #[test]
 fn a_unit_takes_at_least_as_long_as_the_limit_says() {
     let none = debt(0, 0);
-    // Limit in MiB/s, MiB written, milliseconds taken, debt, pause in milliseconds.
+    // Limit in MiB/s, MiB written, milliseconds taken, compaction backlog, pause in milliseconds.
     let rows = [
         (256, 32, 0, none, 125),
         (256, 32, 25, none, 100),
@@ -43,7 +43,7 @@ fn a_unit_takes_at_least_as_long_as_the_limit_says() {
         (256, 0, 0, none, 0),
         // Without a limit nothing pauses.
         (0, 32, 0, none, 0),
-        // High debt overrides the rate limit.
+        // A large compaction backlog overrides the rate limit.
         (256, 32, 0, debt(7, 1), 125),
         (256, 32, 0, debt(8, 0), 0),
         (256, 32, 0, debt(12, 0), 0),
@@ -65,7 +65,7 @@ fn a_held_task_flushes_or_waits() {
     let failed = Pauses { failed_until: at(6_000), ..free };
     let both = Pauses { paced_until: at(1_500), failed_until: at(6_000) };
     let wait = |span| Turn::Wait(millis(span));
-    // Columns: time in milliseconds, pauses, debt, expected action.
+    // Columns: time in milliseconds, pauses, compaction backlog, expected action.
     let rows = [
         (1_000, free, debt(0, 0), Turn::Everything),
         (1_000, free, debt(0, 1), Turn::Everything),
@@ -75,7 +75,7 @@ fn a_held_task_flushes_or_waits() {
         (1_000, paced, debt(8, 0), Turn::Everything),
         (1_000, paced, debt(0, 2), Turn::Everything),
         (1_500, paced, debt(0, 0), Turn::Everything),
-        // After a failure only flushes run, however high the debt.
+        // After a failure only flushes run, however high the compaction backlog.
         (1_000, failed, debt(0, 0), wait(5_000)),
         (1_000, failed, debt(12, 0), wait(5_000)),
         (1_000, failed, debt(12, 3), Turn::Flush),

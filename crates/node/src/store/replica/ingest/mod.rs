@@ -1,4 +1,4 @@
-//! Bulk ingestion of records from another replica. They are merge operands, so they are joined with what is stored.
+//! Bulk ingestion of records from another replica. The engine merges them with the stored records instead of replacing those.
 //!
 //! Invariants
 //! - All stripes are paused during the commit. A stripe that had read a record before it would overwrite the ingested one.

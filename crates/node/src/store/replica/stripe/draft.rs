@@ -117,7 +117,7 @@ pub(super) struct Draft {
 pub(super) enum Write {
     /// A put of the whole record, which was already joined with the stored one.
     Whole(Image),
-    /// A merge operand.
+    /// A record that the engine will later merge with the stored one.
     Operand(Image),
     /// Deletes the record.
     Purge,

@@ -1,18 +1,18 @@
-//! Finds keys that are written so often that their merge operands pile up.
+//! Finds keys that are written so often that their merge operands (writes that the engine has yet to merge) pile up.
 //!
 //! Each key is counted in the slot selected by its hash, and a colliding key evicts it. A rarely written key therefore loses its
 //! count and never triggers a read before a write.
 
 use super::super::StoredKey;
 
-/// After this many blind applies (merge operands written without a read), a key's record is read, merged and written whole.
+/// After this many writes without a read, which the engine must merge later, a key's record is read, merged and written whole.
 const BLIND_APPLIES_MAX: u32 = 16;
 
 /// The size of the hash table in which a stripe counts writes per key. A slot takes 8 bytes, so the table takes 32 KiB.
 const SLOTS: usize = 4_096;
 
-/// A hash table of write counts. Each slot holds 32 bits of a key's hash, which identify the key, and the number of merge
-/// operands written for it.
+/// A hash table of write counts. Each slot holds 32 bits of a key's hash, which identify the key, and the number of its writes
+/// that were left for the engine to merge.
 pub(super) struct HotKeys(Box<[(u32, u32)]>);
 
 impl HotKeys {
@@ -20,7 +20,8 @@ impl HotKeys {
         Self(vec![(0, 0); SLOTS].into())
     }
 
-    /// Counts a write of `key` as a merge operand. Returns true if the record should now be read and rewritten whole.
+    /// Counts a write of `key` that is left for the engine to merge. Returns true if the record should now be read and rewritten
+    /// whole.
     pub(super) fn count(&mut self, key: &StoredKey) -> bool {
         let count = self.count_of(key);
         *count = (*count + 1) % BLIND_APPLIES_MAX;

@@ -57,7 +57,8 @@ impl Image {
         pieces.for_each(|piece| batch.merge(key, &piece));
     }
 
-    /// Adds the record to `batch` as a merge operand, split into pieces if it is larger than a frame.
+    /// Adds the record to `batch` for the engine to merge with the stored one. It is split into pieces if it is larger than a
+    /// frame.
     pub(super) fn merge_in(&self, batch: &mut Batch, key: &[u8]) {
         if self.encoded_len() <= PAYLOAD_BYTES_MAX {
             return batch.merge(key, &self.bytes());

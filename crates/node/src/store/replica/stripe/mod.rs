@@ -4,8 +4,8 @@
 //! 2. Run the jobs whose records are in memory. Then read the remaining records from disk in one call, and run their jobs
 //!    (`fetch`).
 //! 3. Mint in order. An overlay holds the batch's pending write for each key, so a put sees earlier puts in the same batch.
-//! 4. Write one engine batch: a put for each record that was read and joined, and a merge operand for the others. During the
-//!    sync, mint for the next batch (`overlap`).
+//! 4. Write one engine batch: a put for each record that was read and joined, and a merge operand (which the engine joins later)
+//!    for the others. During the sync, mint for the next batch (`overlap`).
 //! 5. Notify every waiter. Purges are also jobs (`purge.rs`).
 //!
 //! A minted record is replicated before it is written locally. If the engine then rejects the write (a full disk), peers may hold
@@ -69,8 +69,8 @@ pub(super) const BATCH_JOBS_MAX: usize = 256;
 /// value and half its limit for a batch.
 const BATCH_BYTES_MAX: usize = PAYLOAD_BYTES_MAX / 4;
 
-/// The maximum number of keys with unwritten records: 1,024 × 10 KiB = 10 MiB per stripe. At the limit, no other key is minted
-/// until the disk accepts writes again.
+/// The maximum number of keys whose records are kept in memory after a failed write: 1,024 × 10 KiB = 10 MiB per stripe. At the
+/// limit, no other key is minted until the disk accepts writes again.
 const UNWRITTEN_KEYS_MAX: usize = 1_024;
 
 /// Works until every sender is gone or the node stops; queued jobs are finished first.
@@ -347,7 +347,7 @@ impl Stripe {
                         return Ok(applied);
                     }
                 }
-                // Fall back to a merge operand, which needs no read and repairs the key.
+                // Let the engine merge the record later, which needs no read now and repairs the key.
                 Err(ReplicaError::Damaged(_)) => {}
                 Err(ReplicaError::NotInMemory) => {
                     // The job is retried after a disk read. Make sure that the retry also rewrites the whole record.
@@ -376,7 +376,7 @@ impl Stripe {
         Ok(applied)
     }
 
-    /// The stored record, joined with the pending write and any unwritten record of `key`.
+    /// The stored record, joined with the pending write and any record of `key` that is kept in memory after a failed write.
     fn current(
         &self,
         draft: &Draft,

@@ -1,4 +1,5 @@
-//! Purging in a stripe: takes cuts, deletes dead records and strips purged writes from incoming records (`protocol::purge`).
+//! Purging in a stripe: reports the last minted counters, removes deleted or expired records and strips purged writes from
+//! incoming records (`protocol::purge`).
 //!
 //! Invariant: only its stripe deletes a record, and it has read the record in the same batch, so that no write can come between.
 
@@ -48,8 +49,8 @@ impl Stripe {
             }
             None => self.stored(&key)?,
         };
-        // Skip unwritten records, which peers may hold although this disk does not. Also skip records that are too large to
-        // rewrite whole, until a client has merged their siblings.
+        // Skip records whose write failed, which peers may hold although this disk does not. Also skip records that are too large
+        // to rewrite whole, until a client has merged their siblings.
         let is_written = !self.unwritten.contains_key(&key);
         let fits = |record: &Record| record.encoded_len() <= PAYLOAD_BYTES_MAX;
         let mut trimmed = Trimmed::Nothing;

@@ -1,4 +1,4 @@
-//! Offers and votes for serial keys, as jobs of a stripe.
+//! Offers (Paxos prepares and accepts) and votes for serial keys, as jobs of a stripe.
 //!
 //! Invariant: an offer or a vote is decided on the record as this batch leaves it, and counts only once the batch is synced.
 
@@ -42,7 +42,7 @@ pub(in crate::store::replica) enum Sender {
 }
 
 impl Stripe {
-    /// Adds an offer to the batch, or returns the job if it needs a disk read.
+    /// Adds a Paxos prepare or accept to the batch, or returns the job if it needs a disk read.
     pub(super) fn begin_offer(
         &self,
         draft: &mut Draft,
@@ -101,7 +101,7 @@ impl Stripe {
         };
         let (floor, purged) = self.inner.frontiers.term_floor(key, self.inner.partitions);
         let own = Proposer { stored: &stored, now: self.inner.env.wall(), dot, floor, purged };
-        // `Expired` is only a placeholder: the coordinator learns from the proposal itself why there is no offer.
+        // `Expired` is only a placeholder: the coordinator learns from the proposal itself why there is nothing to send.
         let record = proposal.offer(own).ok_or(MintError::Expired)?;
         let bytes = record.encode();
         draft.minted.insert(key.clone());
@@ -154,7 +154,7 @@ impl Stripe {
         (is_current && offer.accepted()? > round).then(|| Record::proposing(round, cell, []))
     }
 
-    /// Adds `offer` to the batch. A promise is a merge operand, so that the value is not written again.
+    /// Adds `offer` to the batch. A promise is written alone and merged by the engine, so that the value is not written again.
     fn join_offer(
         &self,
         draft: &mut Draft,

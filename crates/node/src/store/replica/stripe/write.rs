@@ -144,7 +144,7 @@ impl Stripe {
             } else {
                 image.merge_in(&mut batch, key.as_bytes());
             }
-            // Report only writes that include the locally minted cells. A merge operand from another node does not.
+            // Report only writes that include the locally minted cells. A peer's record written without a read does not.
             if minted.contains(&key) || (is_whole && self.unwritten.contains_key(&key)) {
                 shipped.push((key, image.into_record()));
             }

@@ -4,7 +4,8 @@
 //!
 //! Invariants
 //! - No key is in both batches: a mint must see what is being written, and the engine shows it only after the sync.
-//! - Nothing is minted while a batch with a cut is written, because the cut reports the last counter as durable.
+//! - Nothing is minted while a batch with a cut (a purge round's counter snapshot) is written, because the cut reports the last
+//!   counter as durable.
 //! - Nothing is minted while a batch with a pause is written, because records change during the pause.
 
 #[cfg(test)]

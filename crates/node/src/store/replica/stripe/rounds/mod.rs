@@ -41,7 +41,8 @@ impl RoundCache {
         (cached == hash).then_some(round)
     }
 
-    /// Updates the cache after a write of a serial key. `whole` is the new record, or `None` if only a merge operand was written.
+    /// Updates the cache after a write of a serial key. `whole` is the new record, or `None` if the write was left for the engine
+    /// to merge.
     pub(super) fn on_write(&mut self, key: &StoredKey, whole: Option<&Record>) {
         if self.used * 2 >= self.slots.len() && self.slots.len() < self.slots_max {
             let larger = vec![None; (self.slots.len() * 2).max(SLOTS_MIN)];
