@@ -87,7 +87,7 @@ impl Handoff {
         }
     }
 
-    /// Registers a callback that lists the puts in flight: each replica that has yet to acknowledge one, with that put's start
+    /// Registers a callback that lists the puts in flight: each replica that has yet to acknowledge one, with that put's write
     /// time.
     pub(crate) fn watch_puts(
         &self,
