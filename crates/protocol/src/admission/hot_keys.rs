@@ -1,4 +1,4 @@
-//! The requests in flight by key, counted in hash buckets while a gate is shedding.
+//! The requests in flight by key, counted in hash buckets while admission control is shedding load.
 
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -67,7 +67,7 @@ pub enum Outcome {
     Served,
     /// It missed its deadline.
     TimedOut,
-    /// A full queue behind the gate refused it.
+    /// It was admitted, but then refused by a full queue.
     Refused,
     /// It failed or was cancelled, which says nothing about the queue.
     Dropped,
@@ -95,9 +95,9 @@ pub struct Gate {
     usual_timeout: Option<u64>,
     peak: PeakRate,
     period: Period,
-    /// The latency without a queue; `None` until it is measured again after the gate was empty.
+    /// The latency without a queue; `None` until it is measured again after a time with no requests in flight.
     base: Option<Duration>,
-    /// The lowest `base` since the gate was empty. A queue that grows slowly raises `base` with it.
+    /// The lowest `base` since there were last no requests in flight. A queue that grows slowly raises `base` with it.
     lowest_base: Option<Duration>,
     /// When the current standing queue was first seen.
     standing_since: Option<MonoTime>,

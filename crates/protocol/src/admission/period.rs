@@ -8,7 +8,7 @@ use crate::time::MonoTime;
 /// A period begins with a completion, and lasts a tenth of the default timeout.
 const LENGTH: Duration = Duration::from_millis(100);
 
-/// A period is extended until it has this many samples, or reaches [`LENGTH_MAX`].
+/// A measurement period continues until it has this many samples, or reaches [`LENGTH_MAX`].
 const SAMPLES_MIN: u32 = 4;
 
 /// Two such periods still end within the default timeout.
@@ -20,7 +20,7 @@ pub(super) struct Period {
     samples: u32,
     delayed: u32,
     timed_out: u32,
-    /// The requests that a queue behind the gate refused. They are not samples.
+    /// The requests that were admitted, but then refused by a full queue. They are not samples.
     pub(super) refused: u32,
     seconds: f64,
     squared_seconds: f64,

@@ -1,4 +1,4 @@
-//! The highest throughput that a gate has recently seen.
+//! The highest throughput that admission control has recently seen.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The limit of a gate during an overload.
+//! The limit that a gate (an admission controller) enforces during an overload.
 //!
 //! The limit follows the tail latency. If that costs much throughput, the latency may not come from a queue: the path itself may
 //! have become slower. The gate then admits its earlier rate on trial, and takes it back if the latency rises.
@@ -12,20 +12,21 @@ use super::{Priority, TIMEOUT_DEFAULT, Ticket};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::time::MonoTime;
 
-/// The cost that is admitted on top of the limit while the latency is within its target. It makes gates that share a resource
-/// converge to equal shares.
+/// The cost that is admitted on top of the limit while the latency is within its target. It makes admission controllers that
+/// compete for a resource converge to equal parts of it.
 const PROBE_COST: f64 = 2.0;
 
 /// Shedding ends after this time without a refusal or a timeout.
 const QUIET_TIME: Duration = Duration::from_secs(2);
 
-/// Long enough for shedding to end during a trial that refuses nothing.
+/// How long the earlier, higher rate is admitted on trial. It is long enough for shedding to end if nothing is refused.
 const TRIAL_TIME: Duration = Duration::from_secs(4);
 
-/// A trial begins below this fraction of the peak throughput.
+/// Below this fraction of the peak throughput, the earlier rate is admitted again on trial.
 const LOW_THROUGHPUT: f64 = 0.6;
 
-/// The throughput must be low for this long without timeouts. The shares of gates fluctuate over shorter times.
+/// The throughput must be low for this long without timeouts. Over shorter times, it fluctuates between the admission controllers
+/// that compete for a resource.
 const LOW_TIME: Duration = Duration::from_secs(1);
 
 /// The parts of the slack that a request may spend in queues, in the order in which requests are refused.
@@ -128,7 +129,7 @@ impl Shedding {
         let measured: f64 = period.tail_unit_time();
         self.tail = period.tail;
         if period.times_out_in_queue() {
-            // The gates of SDKs may refuse everything for a moment, and then open again.
+            // Admission control in the SDKs may refuse everything for a moment, and then admit requests again.
             self.last_refusal = now;
         }
         self.unit_time = match period.is_queued() {

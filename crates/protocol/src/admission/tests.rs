@@ -1,4 +1,4 @@
-//! Three gates in front of one FIFO server, which also serves requests that have timed out.
+//! Three admission controllers (gates) in front of one FIFO server, which also serves requests that have timed out.
 
 use std::collections::BTreeMap;
 

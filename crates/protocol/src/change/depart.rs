@@ -1,6 +1,6 @@
 //! Nodes and datacenters that leave or are lost.
 //!
-//! 1. The departing nodes lose their shares, and are marked as retiring.
+//! 1. The departing nodes get a capacity of zero, and are marked as retiring.
 //! 2. If a datacenter is removed, or is left with too few nodes by a loss, it is marked as shrinking, and the replication factors
 //!    there are lowered. A node that merely leaves never lowers one.
 //! 3. When every keyspace fits again, the shrinking ends. When a retiring node holds no data, it is removed.

@@ -43,8 +43,8 @@ pub(super) fn change(
     Ok(())
 }
 
-/// Plans lower factors for every keyspace that has more replicas in a datacenter than `topology` has nodes with a share there. A
-/// keyspace that would have no replica left gets the factors of the `default` keyspace, or else a single one.
+/// Plans lower factors for every keyspace that has more replicas in a datacenter than `topology` has nodes with nonzero capacity
+/// there. A keyspace that would have no replica left gets the factors of the `default` keyspace, or else a single one.
 pub(super) fn fit_all(topology: &Topology, keyspaces: &KeyspaceMap, plan: &mut Plan) {
     let nodes = |dc: DcIndex| u8::try_from(topology.candidates(dc).len()).unwrap_or(u8::MAX);
     let fitted = |keyspace: &Keyspace| {
@@ -96,7 +96,8 @@ fn replicate(keyspace: &Keyspace, wanted: &Factors, topology: &Topology, plan: &
     plan.edits.push(Edit::Replicate { keyspace: keyspace.id, factors: named(wanted) });
 }
 
-/// Checks that no datacenter gets fewer nodes with a share than a keyspace has replicas there, unless it is shrinking.
+/// Checks that each datacenter keeps as many nodes with nonzero capacity as any keyspace has replicas there. If it is shrinking,
+/// only the target replication factors must fit.
 pub(super) fn check_enough_nodes(
     before: &Topology,
     after: &Topology,

@@ -62,10 +62,9 @@ pub enum Change {
         /// Whether its nodes still run.
         removal: Removal,
     },
-    /// Restores the nodes' data shares to those of an earlier epoch.
+    /// Restores the nodes' capacities, which decide how much data each stores, to those of an earlier epoch.
     Revert {
-        /// The epoch to restore. `None` reverts the last change of shares, unless that was itself
-        /// such a revert.
+        /// The epoch to restore. `None` reverts the last change of capacities, unless that was itself such a revert.
         to: Option<Epoch>,
     },
     /// Clears the condition `data-lost`.

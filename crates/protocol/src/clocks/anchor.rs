@@ -18,20 +18,20 @@ use crate::ids::NodeIndex;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::time::{MonoTime, WallTime};
 
-/// How long a reading can move the anchor. All replies of one round arrive within it.
+/// How long a reading of a peer's clock can change the estimate of cluster time. All replies of one round arrive within it.
 const FRESH_FOR: Duration = Duration::from_secs(2);
 
 /// How long a silent peer counts towards the majority: three rounds of 30 s.
 const COUNTED_FOR: Duration = Duration::from_secs(95);
 
-/// Readings with a longer round trip are ignored once the anchor is confirmed.
+/// Clock readings with a longer round trip are ignored once the estimate of cluster time is confirmed.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
 /// How long to wait for a peer's reading after the local clock has stepped (jumped). The node refuses writes while it waits, so
 /// the wait must end even if no peer answers.
 const DOUBT_MAX: Duration = Duration::from_secs(3);
 
-/// The pause between rounds while the readings contradict the anchor.
+/// The pause between rounds of clock queries while the readings contradict the estimate of cluster time.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The time of one node, and its readings of the peers' clocks.
@@ -50,10 +50,10 @@ pub struct ClockAnchor {
     /// The peers whose request has triggered a clock query that has had no precise reply yet. On a slow link, queries would
     /// otherwise keep triggering each other.
     questioned: BTreeSet<NodeIndex>,
-    /// The peers whose clock has jumped ahead of the anchor while they were running.
+    /// The peers whose clock has jumped ahead of the estimated cluster time while they were running.
     jumped: BTreeSet<NodeIndex>,
     boots: BTreeMap<NodeIndex, u64>,
-    /// The most clocks that have agreed with the anchor at one time.
+    /// The most clocks that have agreed with the estimated cluster time at once.
     support: usize,
     /// When all peers were last asked.
     round_at: MonoTime,
@@ -96,7 +96,7 @@ impl Reading {
 }
 
 impl ClockAnchor {
-    /// An unconfirmed anchor at the `machine`'s clock.
+    /// An unconfirmed estimate of cluster time, taken from the `machine`'s clock.
     pub fn new(machine: i64) -> Self {
         Self {
             base: machine,
@@ -127,8 +127,9 @@ impl ClockAnchor {
         self.status == Status::Disputed
     }
 
-    /// Whether the clocks of all `reachable` peers have jumped ahead, although they are too few to move the anchor. Either this
-    /// machine was frozen, or their clocks have stepped. In both cases their anchors are correct, so they should compute expiries.
+    /// Whether the clocks of all `reachable` peers have jumped ahead, although they are too few to change this node's estimate of
+    /// cluster time. Either this machine was frozen, or their clocks have stepped. In both cases their own estimates are correct,
+    /// so they should compute expiries.
     pub fn may_be_behind(&self, reachable: impl Iterator<Item = NodeIndex>) -> bool {
         let mut reachable = reachable.peekable();
         !self.jumped.is_empty()
@@ -137,8 +138,8 @@ impl ClockAnchor {
             && reachable.all(|peer| self.jumped.contains(&peer))
     }
 
-    /// Records that the latest message of `peer` is from the process `boot`. A new process has no anchor from before its clock
-    /// jumped.
+    /// Records that the latest message of `peer` is from the process `boot`. A new process has no estimate of cluster time from
+    /// before its clock jumped.
     pub fn on_boot(&mut self, peer: NodeIndex, boot: u64) {
         if self.boots.insert(peer, boot) != Some(boot) {
             self.jumped.remove(&peer);
@@ -150,13 +151,13 @@ impl ClockAnchor {
         self.stepped_at
     }
 
-    /// The machine's clock as it was last compared with the peers. A clock that agrees with neither this nor the anchor is *in
-    /// doubt*: either it is wrong, or the monotonic clock has stood still.
+    /// The machine's clock as it was last compared with the peers. A clock that agrees with neither this nor the estimated
+    /// cluster time is *in doubt*: either it is wrong, or the monotonic clock has stood still.
     pub fn checked(&self) -> i64 {
         self.checked
     }
 
-    /// The earliest and the latest of the peers' clocks, unless most clocks agree with the anchor.
+    /// The earliest and the latest of the peers' clocks, unless most clocks agree with the estimated cluster time.
     pub fn spread(&self) -> Option<RangeInclusive<i64>> {
         if self.majority().is_some_and(|majority| agree(majority, self.base)) {
             return None;
@@ -227,8 +228,8 @@ impl ClockAnchor {
         period: Duration,
         now: MonoTime,
     ) -> Vec<NodeIndex> {
-        // While the readings contradict the anchor, query all peers more often. Only fresh readings can move the anchor, and the
-        // peers' clocks may be corrected minutes apart.
+        // While the readings contradict the estimated cluster time, query all peers more often. Only fresh readings can change
+        // the estimate, and the peers' clocks may be corrected minutes apart.
         let is_contradicted = self.is_disputed()
             || self.majority().is_some_and(|majority| !are_close(majority, self.base));
         let interval = if is_contradicted { RETRY_INTERVAL } else { period };
@@ -292,8 +293,8 @@ impl ClockAnchor {
         self.peer_clocks().chain([self.machine])
     }
 
-    /// The earlier time, if four or more clocks are evenly split and most have never agreed with the anchor. Nodes that ran
-    /// before the split keep their anchors, and this one cannot tell which time that is.
+    /// The earlier time, if four or more clocks are evenly split and most have never agreed with this node's estimate of cluster
+    /// time. Nodes that ran before the split keep their estimates, and this one cannot tell which time that is.
     fn tie_since_start(&self) -> Option<i64> {
         let count = self.readings.len() + 1;
         if count < 4 || self.support * 2 > count {
@@ -328,7 +329,7 @@ impl ClockAnchor {
     fn vote(&self, reading: &Reading, machine: i64, now: MonoTime) -> i64 {
         debug_assert!(reading.earliest <= reading.latest, "a later moment gives an earlier base");
         let is_confirmed = self.status == Status::Confirmed;
-        // A stale reading counts as a vote for the current anchor, because the peer's clock may have been corrected since.
+        // A stale reading counts as a vote for the current estimate, because the peer's clock may have been corrected since.
         let is_stale = reading.asked < self.stepped_at || now.since(reading.asked) > FRESH_FOR;
         if is_confirmed && is_stale {
             return self.base;

@@ -26,7 +26,7 @@ pub struct LinkGates {
     shed: u32,
 }
 
-/// What a request waits for. Requests with different paths have different latencies and queues, so they share no gate.
+/// What a request waits for. Each path has its own latency and queue, and therefore its own admission control.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Path {
     /// Replicas in the node's datacenter.

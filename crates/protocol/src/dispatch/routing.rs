@@ -161,8 +161,8 @@ impl Condition {
         self.rank().0 == 0
     }
 
-    /// The sort key (health, readiness); lower is better. An avoided node ranks before an unconnected one, because it forwards or
-    /// rejects a request in less time than a dial takes.
+    /// The sort key (health, readiness); lower is better. A connected node that routing avoids still sorts before an unconnected
+    /// one, because it forwards or rejects a request in less time than connecting takes.
     fn rank(self) -> (u8, u8) {
         match self {
             Self::Up { .. } => (0, 0),
@@ -263,7 +263,7 @@ fn join_burst(members: &[&Candidate]) -> Option<NodeIndex> {
     members.iter().any(is_no_better).then_some(open.node)
 }
 
-/// The rank by health, place and readiness. Lower is better.
+/// The sort key of a candidate node: its health, its location, and the state of its connection. Lower is better.
 fn class(candidate: &Candidate) -> (u8, Location, u8) {
     let (health, readiness) = candidate.condition.rank();
     (health, candidate.location, readiness)

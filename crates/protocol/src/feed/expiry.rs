@@ -48,7 +48,7 @@ impl Clock {
 }
 
 impl Stamp {
-    /// The stamp for the time `wall`. The `clocks` were read at most `delay` later.
+    /// Records that a feed's pass over the keys starts at `wall`. The `clocks` were read at most `delay` later.
     pub fn new(
         wall: WallTime,
         epoch: Epoch,

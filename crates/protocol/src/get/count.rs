@@ -6,7 +6,7 @@ use crate::put::Replica;
 use crate::quorum::Tally;
 
 impl GetMachine {
-    /// Tallies the replicas that count toward the consistency level for the current result.
+    /// Counts the replicas that contribute to the consistency level for the current result.
     pub(super) fn counted_replicas(&self) -> Tally {
         let digest = self.digest;
         if self.plan.spec.demands_write_back() || self.extended_before.is_some() {
@@ -33,8 +33,8 @@ impl GetMachine {
         tally
     }
 
-    /// Whether `replica` adds to the tally. A pair of partners (the old and the new owner in a move) counts once, under the
-    /// higher node index, and only if both satisfy `counts`.
+    /// Whether `replica` adds to the quorum count. The old and the new owner in a partition move count once, under the higher
+    /// node index, and only if both satisfy `counts`.
     pub(super) fn completes_pair(
         &self,
         replica: &Replica,

@@ -11,24 +11,24 @@ use crate::record::Record;
 use crate::time::WallTime;
 
 impl GetMachine {
-    /// The earliest original expiry of the extended values, if any. A replica whose clock is past it must reject
-    /// [`joined`](Self::joined), because it may already have agreed to purge the value.
+    /// The earliest original expiry among the values whose TTL this get has extended, if any. A replica whose clock is past it
+    /// must reject [`joined`](Self::joined), because it may already have agreed to purge the value.
     pub fn extended_before(&self) -> Option<WallTime> {
         self.extended_before
     }
 
-    /// The record as it was before the touch, which most replicas still have.
+    /// The record before its TTLs were extended, which most replicas still have.
     pub fn unextended(&self) -> Option<&Record> {
         debug_assert_eq!(self.unextended.is_some(), self.extended_before.is_some());
         self.unextended.as_deref()
     }
 
-    /// The time at which a touch evaluates expiry; `None` for a plain get.
+    /// The time at which a touch (a get that extends TTLs) evaluates expiry; `None` for a plain get.
     pub fn touched_at(&self) -> Option<WallTime> {
         self.plan.extension.map(|extension| extension.now)
     }
 
-    /// The replicas that have not stored the extended expiry. Empty unless at least one replica has stored it.
+    /// The replicas that have not stored the longer TTL that this get sets. Empty unless at least one replica has stored it.
     pub fn missed_extension(&self) -> Vec<NodeIndex> {
         let holds = ReplicaState::Holds { digest: self.digest };
         if self.extended_before.is_none() || !self.states.contains(&holds) {

@@ -36,7 +36,7 @@ pub struct GetPlan {
 /// A TTL extension for the values of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Extension {
-    /// Values that have expired by this time are not extended.
+    /// Values that have expired by this time do not get the longer TTL.
     pub now: WallTime,
     /// The new minimum expiry time.
     pub until: WallTime,
@@ -55,7 +55,8 @@ pub fn first_asked(spec: &QuorumSpec, replicas: &[Replica]) -> impl Iterator<Ite
     })
 }
 
-/// Selects enough replicas for a scan's consistency level, in the order given. Partners are selected together or not at all.
+/// Selects enough replicas for a scan's consistency level, in the order given. The old and the new owner in a partition move are
+/// selected together or not at all.
 ///
 /// # Errors
 /// Returns the shortfall if too few replicas are alive.

@@ -110,7 +110,7 @@ pub struct GetMachine {
     speculative: BTreeSet<NodeIndex>,
     /// When to stop searching for the session's version and fail with `Behind`.
     seek_until: MonoTime,
-    /// The earliest original expiry of the extended values.
+    /// The earliest original expiry among the values whose TTL this get has extended.
     extended_before: Option<WallTime>,
     /// The joined record before the TTL extension.
     unextended: Option<Box<Record>>,
@@ -326,8 +326,8 @@ impl GetMachine {
         }
     }
 
-    /// The index of the nearest idle replica that helps meet the level. The partner of a queried replica is preferred, because
-    /// only a complete pair counts.
+    /// The index of the nearest idle replica that helps meet the level. The old and the new owner in a partition move count only
+    /// together, so if one of them was queried, the other is preferred.
     fn next_to_ask(&self, optimistic: &Tally) -> Option<usize> {
         let is_asked = |node| {
             let state = self.position(node).and_then(|index| self.states.get(index));

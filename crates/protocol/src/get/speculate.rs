@@ -121,8 +121,8 @@ impl GetMachine {
         slots.filter(|(_, state)| state.is_in_flight()).map(|(replica, _)| *replica).collect()
     }
 
-    /// The indices of idle replicas that would satisfy the level if no overdue one ever answered. Partners come last, because a
-    /// pair counts as one replica but may need two reads.
+    /// The indices of idle replicas that would satisfy the level if no overdue one ever answered. The old and the new owner in a
+    /// partition move come last, because they count as one replica but may need two reads.
     fn backups(&self) -> Vec<usize> {
         let mut without_overdue = self.tally(|s| matches!(s, ReplicaState::Holds { .. }));
         let overdue = self.overdue();
@@ -155,7 +155,8 @@ impl GetMachine {
         backups
     }
 
-    /// The indices to read so that `replica`, which is at `index`, counts. Empty if it or its partner is overdue or has failed.
+    /// The indices to read so that `replica`, which is at `index`, counts. In a partition move, that takes both the old and the
+    /// new owner. Empty if a required replica is overdue or has failed.
     fn unread(&self, index: usize, replica: &Replica) -> Vec<usize> {
         let partner = replica.partner.map(|node| self.position(node));
         let mut unread = Vec::new();

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::time::MonoTime;
 
-/// Consecutive failures before a node is avoided. An overloaded node that still completes requests keeps its share.
+/// Consecutive failures before routing avoids a node. An overloaded node that still completes requests keeps getting them.
 const FAILURES_MIN: u32 = 3;
 
 /// The first period of avoidance: one default request deadline.

@@ -5,8 +5,8 @@ mod data_types;
 pub(crate) use atoll_seeded_bug::seeded_bug;
 
 data_types::mutants_with_data_types! {
-    /// Consecutive failures do not make a node avoided (`protocol/health`).
-    /// Circumstance: a sick node that does not report it.
+    /// Routing does not avoid a node after consecutive failures (`protocol/health`).
+    /// Circumstance: a node fails requests, but reports itself as healthy.
     FailuresNotLearned = "failures-not-learned", "Atoll 2026-12", "P11", Tests("atoll_protocol", "health::"),
         "requests keep going to a node that fails them";
 
@@ -15,7 +15,7 @@ data_types::mutants_with_data_types! {
     IdleNodeNotProbed = "idle-node-not-probed", "Atoll 2026-12", "P11", Tests("scenarios", "sick::a_killed"),
         "a write long after a crash has an unknown outcome";
 
-    /// The SDK takes one node's `Unavailable` for that of its datacenter (`protocol/dispatch`).
+    /// After one node replies `Unavailable`, the SDK tries no other node of that datacenter (`protocol/dispatch`).
     /// Circumstance: an isolated node that clients still reach.
     UnavailableEndsDatacenter = "unavailable-ends-datacenter", "Atoll 2026-12", "P11", Tests("scenarios", "sick::an_isolated"),
         "one isolated node fails requests";
@@ -30,7 +30,7 @@ data_types::mutants_with_data_types! {
     SdkRepeatsUnknownWrite = "sdk-repeats-unknown-write", "Atoll 2026-12", "P11", Tests("atoll_protocol", "dispatch::"),
         "an increment is applied twice";
 
-    /// A node that hears one peer trusts its own clock (`protocol/clocks`).
+    /// A node trusts its own clock although the only peer that it reaches disagrees (`protocol/clocks`).
     /// Circumstance: a start with a wrong clock while another node is unreachable.
     OwnClockBreaksTie = "own-clock-breaks-tie", "Atoll 2026-12", "P1", Tests("scenarios", "sick::a_wrong_clock"),
         "one wrong clock frees locks early";
@@ -65,23 +65,23 @@ data_types::mutants_with_data_types! {
     WanQueueUnbounded = "wan-queue-unbounded", "Atoll 2026-12", "P7", Tests("atoll_protocol", "wan::"),
         "the replication backlog grows in memory";
 
-    /// Of one write, cells with different expiries are both kept (`protocol::record`).
-    /// Circumstance: a value whose life is extended.
+    /// A merge keeps both copies of one write if their expiries differ (`protocol::record`).
+    /// Circumstance: a value's TTL is extended.
     ExtensionMakesSibling = "extension-makes-sibling", "Atoll 2026-12", "P2", Cluster,
         "a value whose TTL was extended appears twice, as its own sibling";
 
-    /// Of two expiries of one write, a join keeps the earlier one (`protocol::record`).
-    /// Circumstance: a touch, and a get after it.
+    /// A merge of two copies of one write keeps the earlier expiry (`protocol::record`).
+    /// Circumstance: a touch extends a TTL, and a get follows.
     TouchShortens = "touch-shortens", "Atoll 2026-12", "P1", Cluster,
         "a value expires sooner than a touch has acknowledged";
 
-    /// A touch takes no expiry for the earliest one (`protocol::record`).
-    /// Circumstance: a touch of a value that lives for ever.
+    /// A touch, which may only extend TTLs, gives an expiry to a value that had none (`protocol::record`).
+    /// Circumstance: a touch of a value without a TTL.
     NeverIsSoonest = "never-is-soonest", "Atoll 2026-12", "P1", Cluster,
         "a touch makes a value without a TTL expire";
 
-    /// Each replica's list counts to its own end (`protocol::scan`).
-    /// Circumstance: a scan whose replicas have not the same keys, and several pages.
+    /// A merged scan page ends at the furthest key that any replica has listed, not where the first stopped (`protocol::scan`).
+    /// Circumstance: a scan of several pages, over replicas that hold different keys.
     PagesNotCut = "pages-not-cut", "scans CASSANDRA-2643", "P3", Tests("atoll_protocol", "scan::"),
         "a scan page extends past the key at which some replicas stopped listing";
 
@@ -90,18 +90,18 @@ data_types::mutants_with_data_types! {
     LoneKeyLeftOut = "lone-key-left-out", "scans minio#14635", "P3", Cluster,
         "a scan returns only the keys that every queried replica has";
 
-    /// A replica that refused, or whose link broke, is put among those that acknowledged (`protocol/put`).
+    /// A replica that refused a put, or whose link broke, counts as having acknowledged it (`protocol/put`).
     /// Circumstance: a link lost, or a send refused, while a put is in flight.
     LostReplicaCountsAsAck = "lost-replica-counts-as-ack", "D1 scylla#5252", "P1", Cluster,
         "a replica whose link broke during a put counts as an acknowledgement";
 
     /// A second acknowledgement of one replica counts again (`protocol/put`).
-    /// Circumstance: a remote relay slower than the patience, so that a second relay sends the record once more to
-    /// replicas that have it; or a notice delivered twice. In builds with debug assertions the tally's own may fire first.
+    /// Circumstance: an acknowledgement is delivered twice, or a remote relay is so slow that a second relay resends the record
+    /// to replicas that have it. In debug builds, an assertion in the quorum count may fail first.
     AckCountedTwice = "ack-counted-twice", "D11 Aerospike retransmission", "P1", Cluster,
         "a replica that acknowledges twice counts as two replicas";
 
-    /// The clause of a local level for its own datacenter is not checked; only the total is (`protocol/quorum`).
+    /// A local consistency level checks only the total of acknowledgements, not their datacenter (`protocol/quorum`).
     /// Circumstance: a majority of the local replicas down or slow, another datacenter up.
     LocalClauseAnyDc = "local-clause-any-dc", "D12 riak_kv PR#587", "P1", Cluster,
         "acknowledgements of another datacenter satisfy LOCAL_QUORUM and LOCAL_ONE";
@@ -111,19 +111,19 @@ data_types::mutants_with_data_types! {
     NoReadWriteBack = "no-read-write-back", "D2 scylla#20458", "P3", Tests("atoll_protocol", "get::tests::scenarios"),
         "a quorum get does not wait for its read repair, so a later get returns older data";
 
-    /// A replica that failed a read is taken for one that has nothing (`protocol/get`).
+    /// A replica that failed a read is treated as if it did not have the key (`protocol/get`).
     /// Circumstance: one replica holds the value, one missed it, one fails or loses its link during the read. At ONE a
     /// single failure is enough.
     ReadFailureIsNotFound = "read-failure-is-not-found", "D4 riak_cs#170", "P3", Tests("scenarios", "requests::a_failed_read"),
         "a replica that fails a read counts as an answer of not found";
 
     /// After a speculative read, all queried replicas count as having answered (`protocol/get`).
-    /// Circumstance: a replica is overdue because of a pause, a cut or a congested link.
+    /// Circumstance: a replica is overdue because of a pause, a network partition or a congested link.
     OverdueReadCounts = "overdue-read-counts", "D5 CASSANDRA-16807", "P3", Cluster,
         "after the speculative read, replicas that were asked count as answered";
 
     /// A proposer ignores what voters have accepted before (`protocol/ballot`).
-    /// Circumstance: two nodes change the topology at once, and the first is lost between its two requests.
+    /// Circumstance: two nodes change the topology at once, and the first fails between its two requests to the voters.
     AcceptedEditsIgnored = "accepted-edits-ignored", "Garage, layout documentation", "P1", Cluster,
         "two different topologies are decided for one epoch";
 
@@ -133,7 +133,7 @@ data_types::mutants_with_data_types! {
         "a put fails although enough replicas can be reached";
 
     /// While a partition changes its owners, a put waits for the old ones only (`protocol/put`).
-    /// Circumstance: a put that reaches the leaving owner and not the new one, after that one was last compared.
+    /// Circumstance: a put reaches the old owner but not the new one, after the new owner's last repair.
     JointPutCountsOne = "joint-put-counts-one", "moves scylladb#6126", "P1", Tests("atoll_protocol", "put::"),
         "during a move, the level of a put is met among the old owners only";
 
@@ -172,32 +172,33 @@ data_types::mutants_with_data_types! {
     ShrinksBelowFactor = "shrinks-below-factor", "scaling tidb-operator#3182", "P1", Tests("atoll_protocol", "scal"),
         "the autoscaler plans fewer servers than a datacenter has replicas";
 
-    /// A server that leaves keeps a share that it was given again (`protocol/topology/scaling`).
+    /// A draining server is not drained again after its capacity was restored (`protocol/topology/scaling`).
     /// Circumstance: an operator reverts the topology while a server leaves.
     LeaverKeepsShare = "leaver-keeps-share", "Atoll 2026-12", "P9", Tests("atoll_protocol", "topology::"),
         "a draining server is never removed, and blocks further removals";
 
-    /// An order for more servers counts although another one was made meanwhile (`protocol/scale`).
+    /// A request for more servers is applied although another one was applied since it was planned (`protocol/scale`).
     /// Circumstance: two nodes that both believe that they scale the datacenter.
     OrderedAgain = "ordered-again", "scaling kubernetes#78761", "P9", Tests("atoll_protocol", "scal"),
         "two nodes that scale a datacenter concurrently add twice as many servers";
 
-    /// A replica with a purge frontier joins whatever arrives (`protocol/purge`).
+    /// A replica merges incoming writes that its purge frontier shows to be superseded (`protocol/purge`).
     /// Circumstance: a copy of a deleted value that is still in flight, or held for another node, when its deletion is purged.
     FrontierIgnored = "frontier-ignored", "B3 scylla#3560", "P6", Tests("atoll_protocol", "purge::"),
         "a delayed message resurrects a purged value";
 
     /// A record is purged although the owners have not agreed on all of it (`protocol/purge`).
-    /// Circumstance: a deletion that came after the cut, while an owner is down or a copy is in flight.
+    /// Circumstance: a key is deleted after a purge round has begun, while an owner is down or a copy is in flight.
     PurgeUnseen = "purge-unseen", "D9 CASSANDRA-6117", "P6", Cluster,
         "a deletion beyond the agreed purge frontier is purged";
 
-    /// A join skips entries that hold a floor and no cell, unless they bring a greater counter (`protocol/record`).
-    /// Circumstance: a write superseded through another coordinator than its own: replicas keep the covered cell.
+    /// A merge ignores a writer's floor (the counter up to which its writes are superseded), unless it comes with a cell or
+    /// exceeds all known counters of that writer (`protocol/record`).
+    /// Circumstance: a value is written through one coordinator and replaced through another.
     FloorsNotJoined = "floors-not-joined", "B13 riak_kv#1850", "P6", Cluster,
         "a merge forgets that a write was superseded if its incarnation has no newer cell";
 
-    /// A put notes only those writers of its context that its own record knows (`protocol/record`).
+    /// A put ignores the entries of its context for writers that the local record does not list (`protocol/record`).
     /// Circumstance: the coordinator of a put or delete missed the write that the client saw, and receives it later.
     ContextPruned = "context-pruned", "A6 riak_test#383", "P6", Cluster,
         "a context entry of a writer that the coordinator does not know yet is dropped";
@@ -207,23 +208,24 @@ data_types::mutants_with_data_types! {
     BlindPutOverwrites = "blind-put-overwrites", "A9 Jepsen Riak", "P2", Cluster,
         "a put without a context discards the siblings that its coordinator has";
 
-    /// Of two `lww` cells the one with the greater dot stays, whatever their timestamps (`protocol/record`).
+    /// A merge of two `lww` cells keeps the one with the greater dot, regardless of timestamps (`protocol/record`).
     /// Circumstance: an `lww` key written through two coordinators, the later write under the lesser incarnation.
     LwwIgnoresTimestamp = "lww-ignores-timestamp", "F5 CASSANDRA-10366", "P3", Cluster,
         "last write wins by dot: an older write of a greater incarnation shadows newer ones";
 
-    /// A timestamp is the wall clock's, even if a later one was seen (`protocol/version`).
+    /// A write takes its timestamp from the wall clock, even if it has seen a later timestamp (`protocol/version`).
     /// Circumstance: skewed clocks, an `lww` key written through the fast clock and then through the slow one.
     WallClockOnly = "wall-clock-only", "G1 Garage reg1/reg2", "P3", Cluster,
         "timestamps ignore causality, so a later write from a node with a slow clock loses";
 
-    /// Of two definitions of one keyspace the later one stands (`protocol/keyspace`).
+    /// A merge of two definitions of one keyspace keeps the later one instead of the earlier (`protocol/keyspace`).
     /// Circumstance: one name created on both sides of a partition, data written under the earlier definition.
     KeyspaceNewestWins = "keyspace-newest-wins", "F7 CASSANDRA-7069", "P1", Cluster,
         "a later definition of a keyspace replaces the earlier one, and its data are gone";
 
-    /// A record counts as covered if any one writer's part is covered (`protocol/record/version`).
-    /// Circumstance: concurrent puts of one key at two replicas, then a get that knows the one and asks for the other.
+    /// A replica assumes that the coordinator has its whole record if it has the writes of any one writer
+    /// (`protocol/record/version`).
+    /// Circumstance: concurrent puts of one key at two replicas, then a get at one of them that queries the other.
     CoveredByAny = "covered-by-any", "D6 scylla#19101", "P3", Cluster,
         "a replica with a concurrent record answers that its record is older";
 
@@ -237,27 +239,27 @@ data_types::mutants_with_data_types! {
     SessionGetForgotten = "session-get-forgotten", "U23 session after fail-over", "P4", Cluster,
         "a get returns older data than its session has seen";
 
-    /// A key that only one of two replicas holds is no difference (`protocol/merkle/compare`).
+    /// Anti-entropy overlooks a key that only one of two replicas holds (`protocol/merkle/compare`).
     /// Circumstance: a replica that missed every write of a key.
     AbsentIsEqual = "absent-is-equal", "E2 riak_core PR#828", "P7", Cluster,
         "keys that a replica lacks altogether are never repaired";
 
-    /// One piece of a large record raises floors as if it were the whole record (`protocol/record`).
+    /// When a large record is sent in pieces, a piece marks the siblings that it omits as superseded (`protocol/record`).
     /// Circumstance: siblings that outgrow a frame once they are joined.
     PieceClaimsAll = "piece-claims-all", "A6 riak_kv#746", "P2", Tests("atoll_protocol", "record::"),
         "a piece of a record claims to have seen the siblings that it leaves out";
 
-    /// A directory is confirmed regardless of its recorded history (`protocol/directory`).
+    /// A peer confirms a data directory as current although it remembers a later state of it (`protocol/directory`).
     /// Circumstance: a disk that was emptied or replaced by an older copy, and a replica that missed a write.
     OutdatedDirectoryConfirmed = "outdated-directory-confirmed", "D7 scylla#12099", "P3", Tests("atoll_protocol", "directory::tests::what_lacks_something"),
         "an emptied or restored data directory answers reads at once";
 
-    /// A new directory whose node reaches no other one answers reads (`protocol/directory`).
+    /// A node with a new data directory serves reads before it has reached any peer (`protocol/directory`).
     /// Circumstance: an emptied disk, and a start while no other node can be reached.
     LoneDirectoryServes = "lone-directory-serves", "Atoll 2026-12", "P3", Tests("scenarios", "a_wiped_node_that_reaches_no_node"),
         "an emptied data directory answers reads while no other node can be reached";
 
-    /// A filled directory serves once it has caught up with one other replica (`repair`).
+    /// A node that refills its data directory serves reads once it has caught up with only one other replica (`repair`).
     /// Circumstance: an emptied disk, and a write that the first replica asked has missed.
     OneSourceIsEnough = "one-source-is-enough", "D7 scylla#10887", "P3", Tests("atoll_protocol", "directory::"),
         "a refilled node serves before it has caught up with a majority of the other replicas";
@@ -267,7 +269,7 @@ data_types::mutants_with_data_types! {
     StoreNotBound = "store-not-bound", "H14 etcd 3.5", "P1", Cluster,
         "a node trusts its metadata although its store was lost";
 
-    /// An acknowledgement of a directory that is gone still counts (`coordinator`).
+    /// A replica's acknowledgement still counts after its data directory was replaced (`coordinator`).
     /// Circumstance: a disk emptied between its acknowledgement and the end of the put.
     ReplacedAckCounts = "replaced-ack-counts", "B4 scylla#24415", "P1", Tests("atoll_protocol", "put::"),
         "an acknowledgement counts after the data directory behind it was replaced";
@@ -282,7 +284,7 @@ data_types::mutants_with_data_types! {
     FullCountsAsDead = "full-counts-as-dead", "D3 Jepsen Scylla 4.2-rc3", "P11", Tests("atoll_protocol", "get::"),
         "an overloaded replica is reported as down";
 
-    /// A purge frontier leaves out what a dead incarnation minted last in an `lww` keyspace (`purge`).
+    /// In an `lww` keyspace, a get still requires a session's writes although they predate the purge frontier (`purge`).
     /// Circumstance: a session whose write was overwritten and purged, and whose coordinator has died.
     DeadWriterUncovered = "dead-writer-uncovered", "U23 session after fail-over", "P4", Tests("atoll_protocol", "purge::"),
         "after a purge, a session that saw a write of an ended incarnation is refused forever";
@@ -292,17 +294,17 @@ data_types::mutants_with_data_types! {
     GetSpeculatesOnce = "get-speculates-once", "Atoll 2026-12", "P11", Tests("scenarios", "requests::a_get_outlasts"),
         "a get reaches its deadline although enough replicas would answer";
 
-    /// The answer of a data directory that is gone still counts (`protocol/get`).
+    /// A replica's answer still counts after its data directory was replaced (`protocol/get`).
     /// Circumstance: a disk is emptied between its answer and the end of the get.
     ReplacedAnswerCounts = "replaced-answer-counts", "B4 scylla#24415", "P3", Tests("atoll_protocol", "get::"),
         "a get counts a replica after its data directory was replaced";
 
-    /// A founder that was no voter is never chosen (`protocol/topology/voters`).
+    /// A founding node that was not among the first voters is never chosen as a voter (`protocol/topology/voters`).
     /// Circumstance: a cluster with more than five founders shrinks.
     FounderNeverVotes = "founder-never-votes", "Atoll 2026-12", "P9", Tests("atoll_protocol", "change::"),
         "removed voters are not replaced, and the last voter cannot be removed";
 
-    /// A revert without an epoch always goes to the last other shares (`protocol/change`).
+    /// A revert without an epoch undoes the last change of node capacities, even if that was a revert (`protocol/change`).
     /// Circumstance: the command is repeated.
     RevertRedone = "revert-redone", "Atoll 2026-12", "P1", Tests("atoll_protocol", "change::"),
         "a repeated revert makes the change again";
@@ -312,12 +314,12 @@ data_types::mutants_with_data_types! {
     ReplacedByItself = "replaced-by-itself", "Atoll 2026-12", "P1", Tests("atoll_protocol", "change::"),
         "replacing a node by itself removes it";
 
-    /// No check for keys without another replica (`protocol/change`).
+    /// Declaring a node lost skips the check for keys that have no other replica (`protocol/change`).
     /// Circumstance: a node with the only replica of some keys is declared lost.
     LastReplicaDropped = "last-replica-dropped", "Atoll 2026-12", "P1", Tests("atoll_protocol", "change::"),
         "the last replica of some keys is abandoned without confirmation or a record of the loss";
 
-    /// A loss never lowers a replication factor (`protocol/change`).
+    /// Declaring a node lost never lowers a replication factor (`protocol/change`).
     /// Circumstance: a datacenter loses a node, and has no spare.
     LossNeedsSpare = "loss-needs-spare", "Atoll 2026-12", "P9", Cluster,
         "a lost node cannot be removed without a new one";
@@ -327,7 +329,7 @@ data_types::mutants_with_data_types! {
     UnnamedDcMeansZero = "unnamed-dc-means-zero", "moves scylladb#25549", "P1", Tests("atoll_protocol", "change::"),
         "a change of the factor in one datacenter drops the data of the others";
 
-    /// A revocation ignores the ID (`protocol/topology/passwords`).
+    /// A revocation ignores the ID that selects one of a client's passwords (`protocol/topology/passwords`).
     /// Circumstance: the older of two passwords is revoked during a rotation.
     RevokeTakesBoth = "revoke-takes-both", "Atoll 2026-12", "P10", Cluster,
         "revoking one password of a client revokes the other one too";
@@ -337,37 +339,37 @@ data_types::mutants_with_data_types! {
     RestoreTakesDefaultTtl = "restore-takes-default-ttl", "backups Atoll design", "P1", Cluster,
         "a restored value expires although it had no TTL";
 
-    /// A keyspace stays joint when a node is declared lost (`protocol/change`).
-    /// Circumstance: the next replicas are lost in the last step of a factor change.
+    /// A replication factor change in its last phase is not rolled back when a node is declared lost (`protocol/change`).
+    /// Circumstance: the new replicas are lost while quorums include both the old and the new ones.
     SettledOnLostReplicas = "settled-on-lost-replicas", "Atoll 2026-12", "P1", Tests("atoll_protocol", "change::"),
         "the last surviving replica drops its data in favour of lost nodes";
 
-    /// A replica votes for a term below its promise (`protocol::serial`).
+    /// A replica votes for a lower Paxos ballot than it has promised (`protocol::serial`).
     /// Circumstance: two proposers of one key.
     VoteIgnoresTerm = "vote-ignores-term", "serial Atoll design", "P1", Cluster,
         "two conditional writes both succeed";
 
-    /// A get returns a cell although a later promise is stored with it (`protocol::serial`).
-    /// Circumstance: a cell that reaches a majority only after they have promised.
+    /// A get returns a value without a Paxos round, although a later ballot has been promised (`protocol::serial`).
+    /// Circumstance: the value reaches a majority only after they have made that promise.
     GetIgnoresPromise = "get-ignores-promise", "serial Atoll design", "P3", Tests("atoll_protocol", "serial::"),
         "a get returns a value that is never decided";
 
-    /// An outvoted write-back counts for its get (`protocol::serial`).
-    /// Circumstance: a prepare between the read and the write-back.
+    /// A get counts its read repair as accepted by a replica that knows a later Paxos ballot (`protocol::serial`).
+    /// Circumstance: a prepare arrives between the read and the repair.
     WriteBackAlwaysCounts = "write-back-always-counts", "serial Atoll design", "P3", Tests("atoll_protocol", "serial::"),
         "a get returns a value that a later round discards";
 
-    /// A round that changes nothing is answered without a majority (`protocol::serial`).
-    /// Circumstance: a proposer that has lost its term unnoticed.
+    /// A Paxos round that changes nothing replies without waiting for a majority (`protocol::serial`).
+    /// Circumstance: the proposer has not noticed that a later ballot has superseded its own.
     FailedConditionAnswersEarly = "failed-condition-answers-early", "serial scylladb#6299", "P3", Cluster,
         "a condition fails on an old value";
 
-    /// A proposer continues a term of another incarnation (`protocol::serial`).
+    /// A proposer reuses the Paxos ballot of another incarnation instead of preparing its own (`protocol::serial`).
     /// Circumstance: a restart, or a second proposer.
     TermOutlivesIncarnation = "term-outlives-incarnation", "serial Atoll design", "P1", Cluster,
         "a cell is not derived from the previous cell of the same term";
 
-    /// A proposer uses a later promise than the one that it prepared (`protocol::serial`).
+    /// A proposer uses the latest promised Paxos ballot, although it prepared an earlier one (`protocol::serial`).
     /// Circumstance: a second prepare before the first accept.
     MintUnderLostPromise = "mint-under-lost-promise", "serial Atoll design", "P1", Tests("atoll_protocol", "serial::"),
         "a cell is accepted in the term of another proposer";
@@ -382,68 +384,69 @@ data_types::mutants_with_data_types! {
     DamagedReplicaVotes = "damaged-replica-votes", "serial Atoll design", "P8", Tests("atoll_protocol", "serial::"),
         "a replica breaks a promise that it cannot read";
 
-    /// A join drops the promise beside a copied cell (`protocol::serial`).
+    /// A merge drops the Paxos promise of an incoming record that also has an accepted value (`protocol::serial`).
     /// Circumstance: a move or refill between prepare and accept.
     PromisesNotCopied = "promises-not-copied", "serial scylladb#5251", "P1", Tests("atoll_protocol", "serial::"),
         "a new owner votes in a superseded term";
 
-    /// A cell of an ended term is joined where its deletion was purged (`protocol::serial`).
-    /// Circumstance: a late copy.
+    /// A replica stores a value of an old Paxos ballot after it has purged that value's deletion (`protocol::serial`).
+    /// Circumstance: a copy of the value is delayed.
     OldTermAfterPurge = "old-term-after-purge", "serial Atoll design", "P6", Tests("atoll_protocol", "serial::"),
         "a deleted serial value comes back";
 
-    /// A proposer keeps its term after the cut of a purge (`protocol::serial`).
+    /// A proposer keeps using a Paxos ballot that the start of a purge round has invalidated (`protocol::serial`).
     /// Circumstance: a write during a purge round.
     TermSurvivesCut = "term-survives-cut", "serial Atoll design", "P6", Tests("atoll_protocol", "serial::"),
         "replicas that have purged the key refuse its new value permanently";
 
-    /// A replica takes an offer of a term that its cut has ended (`protocol::serial`).
+    /// A replica votes for a Paxos ballot that the start of a purge round has invalidated (`protocol::serial`).
     /// Circumstance: a late accept during a purge round.
     LateAcceptAfterCut = "late-accept-after-cut", "serial Atoll design", "P6", Tests("atoll_protocol", "serial::"),
         "one replica keeps a value that the others refuse";
 
-    /// A round that is offered again is answered without a majority (`protocol::serial`).
+    /// A proposer that resends an earlier Paxos round replies without waiting for a majority (`protocol::serial`).
     /// Circumstance: a round that only its proposer has stored.
     ResendAlwaysCounts = "resend-always-counts", "serial Atoll design", "P1", Tests("atoll_protocol", "serial::"),
         "an acknowledged serial write is lost";
 
-    /// An expired value is reported as absent, but stays in the cell (`protocol::serial`).
+    /// A value is reported as expired, but its removal is not agreed through Paxos (`protocol::serial`).
     /// Circumstance: clocks that differ.
     ExpiryUndecided = "expiry-undecided", "serial Atoll design", "P3", Tests("atoll_protocol", "serial::"),
         "an expired value is read again at another node";
 
-    /// An outvoted proposer does not look for its earlier round (`protocol::serial`).
+    /// A proposer that lost to a later ballot retries without checking whether its attempt took effect (`protocol::serial`).
     /// Circumstance: a round that another proposer has completed.
     RetryIsNew = "retry-is-new", "serial aws-sdk-java#2667", "P11", Cluster,
         "an increment is applied twice";
 
-    /// A round that is not listed counts as not applied, however short the list (`protocol::serial`).
+    /// A Paxos round that is missing from the record's list of recent rounds counts as not applied, even if the list may have
+    /// dropped it (`protocol::serial`).
     /// Circumstance: eight other proposers, or a purge, before the retry.
     ShortListMeansNo = "short-list-means-no", "serial Atoll design", "P11", Tests("atoll_protocol", "serial::"),
         "a write takes effect twice";
 
-    /// A round is recognized only if the list could hold each of its changes (`protocol::serial`).
-    /// Circumstance: an outvoted round of more than eight changes.
+    /// A retry applies a completed Paxos round again if it has more changes than a record can list rounds (`protocol::serial`).
+    /// Circumstance: a round of more than eight changes loses to a later ballot.
     LongRoundRunsAgain = "long-round-runs-again", "serial Atoll design", "P11", Tests("atoll_protocol", "serial::"),
         "increments of a hot key are applied twice";
 
-    /// A holder counts its lease from the reply (`protocol::serial`).
+    /// A holder measures its lease's TTL from the reply instead of from its request (`protocol::serial`).
     /// Circumstance: a slow reply.
     LeaseCountedFromAnswer = "lease-counted-from-answer", "serial Atoll design", "P1", Tests("atoll_protocol", "serial::"),
         "two clients hold a lease at once";
 
-    /// The value of a lease expires with its TTL, by the nodes' clocks (`protocol::serial`).
+    /// The stored value of a lease expires after exactly its TTL, with no margin for clock skew (`protocol::serial`).
     /// Circumstance: a node whose clock is ahead.
     LeaseTakenByWallClock = "lease-taken-by-wall-clock", "serial Atoll design", "P1", Tests("atoll_protocol", "serial::"),
         "a lease expires while its holder still considers it valid";
 
-    /// A contender keeps counting when the version changes (`protocol::serial`).
+    /// A client that waits for a lease to expire does not restart its timer when the lease is renewed (`protocol::serial`).
     /// Circumstance: a lease that is held for longer than its TTL.
     LeaseRenewalUnnoticed = "lease-renewal-unnoticed", "serial Atoll design", "P1", Cluster,
         "a renewed lease is taken from its holder";
 
     /// Sibling hashes are merged as a plain union (`protocol::redis`).
-    /// Circumstance: a removal beside a concurrent write.
+    /// Circumstance: the removal of a field is concurrent with another write.
     HashesUnited = "hashes-united", "redis Atoll design", "P2", Cluster,
         "a deleted field returns";
 
@@ -457,12 +460,13 @@ data_types::mutants_with_data_types! {
     NativeDeleteWithoutLineage = "native-delete-without-lineage", "redis Atoll design", "P2", Tests("atoll_protocol", "redis::"),
         "a deleted session returns";
 
-    /// The deletion of a hash is purged while a sibling lives (`protocol::redis`).
+    /// The tombstone of a hash is purged while the key still has a live sibling (`protocol::redis`).
     /// Circumstance: a purge after a concurrent write.
     DeletionPurgedAlone = "deletion-purged-alone", "redis Atoll design", "P2", Tests("atoll_protocol", "redis::"),
         "a deleted session returns";
 
-    /// A purged deletion is refused when it comes with a live sibling (`protocol::redis`).
+    /// A replica drops an incoming tombstone that it has purged before, although a live sibling comes with it
+    /// (`protocol::redis`).
     /// Circumstance: a concurrent write that arrives after the purge.
     DeletionStrippedAlone = "deletion-stripped-alone", "redis Atoll design", "P2", Tests("atoll_protocol", "redis::"),
         "a deleted session returns at one replica";
@@ -472,7 +476,7 @@ data_types::mutants_with_data_types! {
     ExpiredHashRevived = "expired-hash-revived", "Atoll 2026-12", "P2", Tests("atoll_protocol", "redis::"),
         "an expired session returns";
 
-    /// A change of expiry ranks as a new write of the value (`protocol::redis`).
+    /// A merge treats a change of expiry as a new write of the value (`protocol::redis`).
     /// Circumstance: a concurrent `SET` or `DEL`.
     ExpiryCountsAsWrite = "expiry-counts-as-write", "Atoll 2026-12", "P2", Cluster,
         "a replaced value returns";
@@ -497,17 +501,17 @@ data_types::mutants_with_data_types! {
     TransactionHalfApplied = "transaction-half-applied", "Atoll 2026-12", "P1", Tests("atoll_protocol", "redis::"),
         "a set is deleted and not written again";
 
-    /// A longer TTL writes the value again (`protocol::redis`).
+    /// Extending a TTL stores the value as a new write, instead of changing only its expiry (`protocol::redis`).
     /// Circumstance: a concurrent deletion.
     LongerTtlRewrites = "longer-ttl-rewrites", "redis Atoll design", "P2", Tests("atoll_protocol", "redis::"),
         "a deleted session returns";
 
-    /// The result of a script is offered although the key has changed since (`protocol::redis`).
+    /// The result of a script is proposed although the key has changed since the script read it (`protocol::redis`).
     /// Circumstance: another proposer while the script runs.
     StaleComputationOffered = "stale-computation-offered", "redis Atoll design", "P1", Tests("atoll_protocol", "serial::"),
         "an acknowledged write is lost";
 
-    /// The topology is written in a version that has no extended settings (`protocol::topology`).
+    /// The topology is encoded in an older format, which omits the newer keyspace settings (`protocol::topology`).
     /// Circumstance: a node fetches or reloads the topology after a setting has changed.
     SettingsNotStored = "settings-not-stored", "upgrades Atoll design", "P1", Cluster,
         "an acknowledged keyspace setting is lost";
@@ -517,7 +521,8 @@ data_types::mutants_with_data_types! {
     PubSubGapIgnored = "pubsub-gap-ignored", "pubsub Atoll design", "P11", Cluster,
         "a published message is lost although nothing has failed";
 
-    /// A peer returns to its group without the changes that it still lacks (`protocol::pubsub`).
+    /// A peer switches from direct to relayed subscription updates, and skips the changes that it still lacks
+    /// (`protocol::pubsub`).
     /// Circumstance: a subscription while a direct update is in flight.
     PubSubRejoinSkipsChanges = "pubsub-rejoin-skips-changes", "pubsub Atoll design", "P11", Tests("atoll_protocol", "pubsub::"),
         "a node never learns of a subscription";
@@ -527,38 +532,38 @@ data_types::mutants_with_data_types! {
     PubSubStaleBatchDelivered = "pubsub-stale-batch-delivered", "pubsub Atoll design", "P11", Cluster,
         "a subscriber gets a message twice or out of order";
 
-    /// A position is used with another data directory (`feed/position`).
-    /// Circumstance: a refill between two passes.
+    /// A feed resumes from a sequence number of a node's previous data directory (`feed/position`).
+    /// Circumstance: the node is refilled between two passes of the feed over the keys.
     GenerationIgnored = "generation-ignored", "feeds Atoll design", "P3", Tests("atoll_protocol", "feed::"),
         "a feed misses the writes of a refilled node";
 
-    /// A position is kept although a crash lost writes below it (`feed/position`).
+    /// A feed resumes from a node's sequence number although a crash lost writes below it (`feed/position`).
     /// Circumstance: a crash with periodic durability.
     UnsyncedPosition = "unsynced-position", "feeds Atoll design", "P3", Tests("atoll_protocol", "feed::"),
         "a feed misses writes that reuse sequence numbers";
 
-    /// A node reports that it has all writes below any position (`feed/history`).
+    /// A node never reports that it has lost writes which a feed has already read (`feed/history`).
     /// Circumstance: all data directories are replaced by older copies.
     RollbackIgnored = "rollback-ignored", "feeds Atoll design", "P3", Cluster,
         "a feed continues across a rollback";
 
-    /// Keys that were written during a pass are left out (`feed/candidate`).
+    /// A feed's pass over the keys omits those that were written after the pass began (`feed/candidate`).
     /// Circumstance: a key is overwritten during a pass.
     ListHasUpperBound = "list-has-upper-bound", "feeds Atoll design", "P3", Tests("atoll_protocol", "feed::"),
         "a completed feed pass omits an acknowledged write";
 
-    /// One replica with an old copy suppresses a key (`feed/candidate`).
+    /// A feed skips a key if one replica, instead of a quorum, already had the same record before (`feed/candidate`).
     /// Circumstance: a write has reached one replica when a feed begins.
     OneOldCopySuppresses = "one-old-copy-suppresses", "feeds Atoll design", "P3", Tests("atoll_protocol", "feed::"),
         "a feed consumer keeps an outdated value";
 
-    /// The position of a node that missed a page advances (`feed/cursor`).
-    /// Circumstance: a node fails during a pass.
+    /// A feed's cursor advances past the writes of a node that did not answer for one page (`feed/cursor`).
+    /// Circumstance: a node fails during the feed's pass over the keys.
     SilentNodeMovesOn = "silent-node-moves-on", "feeds Atoll design", "P3", Tests("atoll_protocol", "feed::"),
         "a feed misses a write";
 
-    /// The next positions are taken from the last page (`feed/cursor`).
-    /// Circumstance: a key is written after a pass has gone by it.
+    /// A feed resumes from the nodes' sequence numbers at the end of its pass over the keys, not at the start (`feed/cursor`).
+    /// Circumstance: a key is written after the pass has visited it.
     PositionFromLastPage = "position-from-last-page", "feeds Atoll design", "P3", Tests("atoll_protocol", "feed::"),
         "a feed misses a write during a pass";
 
@@ -572,7 +577,7 @@ data_types::mutants_with_data_types! {
     AgeFromReply = "age-from-reply", "feeds Atoll design", "P3", Tests("atoll_protocol", "mirror::"),
         "a mirror serves a value that is older than its bound";
 
-    /// Any digest confirms a record (`get/batch`).
+    /// A batched get counts a replica as agreeing without comparing its digest (`get/batch`).
     /// Circumstance: a stale coordinator.
     BatchIgnoresDigest = "batch-ignores-digest", "Atoll design", "P3", Cluster,
         "a get misses an acknowledged write";
@@ -582,12 +587,12 @@ data_types::mutants_with_data_types! {
     BatchCountsUnknown = "batch-counts-unknown", "Atoll design", "P3", Tests("atoll_protocol", "get::batch::"),
         "a quorum get reads one replica";
 
-    /// Voters are spread before finalization (`topology/spread`).
+    /// Voters are redistributed across datacenters before the upgrade is finalized (`topology/spread`).
     /// Circumstance: a cluster grows to three datacenters during an upgrade.
     VotersSpreadEarly = "voters-spread-early", "Atoll design", "P11", Tests("scenarios", "lifecycle::voters_spread"),
         "two releases compute different topologies";
 
-    /// Finalization drops the placement tables of uncommon factors at once (`topology/agreed`).
+    /// Finalizing an upgrade immediately drops the placement tables of replication factors above 3 (`topology/agreed`).
     /// Circumstance: a keyspace with four replicas, in a cluster whose data has moved.
     FinalizationDropsTables = "finalization-drops-tables", "Atoll design", "P1", Tests("atoll_protocol", "topology::agreed"),
         "owners change, and no data moves";
@@ -597,12 +602,12 @@ data_types::mutants_with_data_types! {
     QueueingDelayIgnored = "queueing-delay-ignored", "Atoll design", "P9", Tests("scenarios", "overload::"),
         "almost all requests time out";
 
-    /// Light clients are refused like the client that causes an overload (`admission`).
+    /// Clients that send little are refused like the client that causes an overload (`admission`).
     /// Circumstance: one of two clients overloads the cluster.
     LightClientsShed = "light-clients-shed", "Atoll design", "P9", Tests("scenarios", "overload::"),
         "a client is refused because of another client's load";
 
-    /// The queue for a link is ignored (`bottleneck`).
+    /// Bottleneck detection ignores the requests that are queued for a link (`bottleneck`).
     /// Circumstance: requests exceed a link between datacenters.
     FullLinkUnnoticed = "full-link-unnoticed", "Atoll design", "P9", Tests("scenarios", "overload::"),
         "status names the wrong bottleneck";
@@ -612,7 +617,7 @@ data_types::mutants_with_data_types! {
     OneDiskScalesOut = "one-disk-scales-out", "Atoll design", "P9", Tests("atoll_protocol", "scale::overload"),
         "servers are added that do not help";
 
-    /// Voters are never spread (`topology/spread`).
+    /// Voters are never redistributed across datacenters and racks (`topology/spread`).
     /// Circumstance: a cluster grows to three datacenters.
     VotersNeverSpread = "voters-never-spread", "Atoll design", "P9", Tests("scenarios", "lifecycle::voters_spread"),
         "the loss of one datacenter stops administration";

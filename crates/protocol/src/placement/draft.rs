@@ -2,14 +2,14 @@
 //!
 //! It connects the public functions (`mod.rs`) to the solvers (`target.rs`, `flow.rs`, `order.rs`), which see only positions.
 //!
-//! 1. Sort the candidates by index, number the racks by name, translate the previous rows into positions.
+//! 1. Sort the candidates by index, number the racks by name, translate each partition's previous replicas into positions.
 //! 2. `targets` asks `target.rs` for each node's load.
 //! 3. `solve` offers nodes to each partition, its previous owners at no cost, and lets `flow.rs` choose.
 //!
 //! Invariants
 //! - The result depends on the set of candidates, not on their order.
-//! - If every partition may choose any node, the flow places all replicas: spreading the shares evenly over the partitions gives
-//!   a fractional flow of that size, and integer capacities then guarantee an integer flow.
+//! - If every partition may choose any node, the flow places all replicas: spreading each node's target evenly over the
+//!   partitions gives a fractional flow of that size, and integer capacities then guarantee an integer flow.
 //!
 //! Partitions and nodes enter the network in hash order. That decides between equally cheap flows: a fresh table
 //! pairs every node with many others, so that the work of a dead node spreads, and successive changes do not
@@ -34,7 +34,7 @@ const WEIGHT_MAX: u32 = 1 << 24;
 /// How many nodes a partition initially considers besides its current owners, under [`Rule::Shortlist`].
 const BREADTH: usize = 32;
 
-/// A sentinel that is greater than every result of `Draft::rank`, which has 64 bits of hash and 16 of position.
+/// A sentinel above every sort key that `Draft::rank` gives a node. Those have 64 bits of hash and 16 of position.
 const UNLISTED: Rank = 1 << 80;
 
 /// Which of the valid tables to compute.
@@ -55,7 +55,7 @@ pub(super) struct Draft {
     rack_members: Vec<Vec<Member>>,
     replication_factor: usize,
     partitions: Partitions,
-    /// Rows of the previous table; `None` marks the place of a departed node. Empty without a previous table.
+    /// The previous replicas of each partition; `None` marks the place of a departed node. Empty without a previous table.
     previous: Vec<Vec<Option<Member>>>,
 }
 
@@ -108,22 +108,22 @@ impl Draft {
         self.nodes.len()
     }
 
-    /// The number of rows.
+    /// The number of partitions.
     pub(super) fn partitions(&self) -> Partitions {
         self.partitions
     }
 
-    /// Length of a row.
+    /// The number of replicas of each partition.
     pub(super) fn replication_factor(&self) -> usize {
         self.replication_factor
     }
 
-    /// Length of a row, as a table stores it.
+    /// The number of replicas of each partition, in the type that a table stores.
     pub(super) fn replication_factor_u8(&self) -> u8 {
         u8::try_from(self.replication_factor).unwrap_or(REPLICATION_FACTOR_MAX)
     }
 
-    /// The previous row of a partition; empty without a previous table.
+    /// The previous replicas of a partition; empty without a previous table.
     pub(super) fn previous_row(&self, partition: Partition) -> &[Option<Member>] {
         self.previous.get(partition.0 as usize).map_or(&[], Vec::as_slice)
     }
@@ -140,7 +140,7 @@ impl Draft {
         load.div_ceil(u32::from(self.replication_factor_u8().max(1)))
     }
 
-    /// The members of every row, in the partition's hash order.
+    /// Chooses the replicas of every partition, and lists them in that partition's hash order.
     pub(super) fn solve(&self, rule: Rule) -> Vec<Vec<Member>> {
         let shuffled = self.shuffled_partitions();
         let mut breadth = if rule == Rule::FewestChanges { self.nodes.len() } else { BREADTH };
@@ -198,8 +198,8 @@ impl Draft {
 
     /// Lets each node keep partitions in its own hash order, up to its target.
     ///
-    /// Under [`Rule::FewestChanges`] it begins with as many first places as it may have, and ends with the surplus ones. It then hands
-    /// those over with the data, and no other row has to be reordered for them.
+    /// Under [`Rule::FewestChanges`], a node first keeps the partitions whose first replica it is, as many as it may be first in.
+    /// It considers the surplus ones last, so it hands those over, and no other partition's replicas have to be reordered.
     fn keep_scattered(&self, flow: &mut Flow, partitions: &[Partition], rule: Rule) {
         let with_hash = |(row, member)| (self.hash(partitions[row], member), row, member);
         let mut owners: Vec<(u64, usize, Member)> =
@@ -224,8 +224,8 @@ impl Draft {
         owners.into_iter().chain(surplus).for_each(|(_, row, member)| flow.prefill(row, member));
     }
 
-    /// Offers each partition the first `breadth` nodes in its hash order, and returns the highest rank that each list includes.
-    /// `None` as soon as a partition's nodes cannot fill its row.
+    /// Lets each partition choose among the first `breadth` nodes in its hash order, and returns the sort key of the last node of
+    /// each list. Returns `None` as soon as a list cannot supply all replicas of its partition.
     fn offer_shortlists(
         &self,
         flow: &mut Flow,
@@ -236,7 +236,7 @@ impl Draft {
             flow.offer_all();
             return Some(vec![UNLISTED; partitions.len()]);
         }
-        // Preselect about 1.5 times `breadth` nodes by hash, so that a partition rarely finds too few and has to rank all nodes.
+        // Preselect about 1.5 times `breadth` nodes by hash, so that a partition rarely finds too few and has to compare all.
         let limits = self.hash_limits(breadth + breadth / 2);
         let mut last_listed = Vec::with_capacity(partitions.len());
         let mut ranked = Vec::new();
@@ -258,8 +258,8 @@ impl Draft {
         Some(last_listed)
     }
 
-    /// A limit for each node's hash. In any partition, about `count` nodes hash below their limit, and they rank before all
-    /// others.
+    /// A limit for each node's hash. In any partition, about `count` nodes hash below their limit, and they come first in that
+    /// partition's order of preference.
     fn hash_limits(&self, count: usize) -> Vec<u64> {
         let weights = || self.weighted.iter().map(|node| node.weight);
         let quotient = (u64::MAX / weights().sum::<u64>()).saturating_mul(count as u64);

@@ -1,4 +1,5 @@
-//! Fills rows with nodes at the least cost: a minimum-cost maximum flow, used by `draft.rs` and `order.rs`.
+//! Assigns nodes to partitions at the least cost: a minimum-cost maximum flow, used by `draft.rs` and `order.rs`. A *row* is the
+//! list of nodes chosen for one partition.
 //!
 //! ```text
 //!          length       rack cap               1, cost 0 or 1        quota
@@ -31,7 +32,7 @@ use super::bits::{self, Sets};
 /// source of the flow network.
 pub(super) type Member = usize;
 
-/// A row's preference between equally good nodes: lowest first, and distinct within the row.
+/// A sort key with which a partition breaks ties between equally cheap nodes. The lowest wins, and no two nodes have the same.
 pub(super) type Rank = u128;
 
 /// The cost of a path times `COST_UNIT`, plus its number of edges.
@@ -47,17 +48,17 @@ const STEP_COSTS: [Distance; 3] = [-COST_UNIT, 0, COST_UNIT];
 /// Adjacency sets, indexed by the position in `STEP_COSTS` and then by node: the nodes that can replace that node at that cost.
 type Successors = [Sets; 3];
 
-/// Partly filled rows, and the rules for filling them.
+/// A partial assignment of nodes to partitions (one row of nodes for each), and the rules for completing it.
 pub(super) struct Flow {
     rows: Vec<Vec<Member>>,
     length: usize,
     /// By node: the unused part of its quota.
     room: Vec<u32>,
-    /// By row: the nodes that it may choose and does not have.
+    /// For each partition, the nodes that it may choose and does not have.
     offered: Sets,
-    /// By row: the nodes that cost nothing.
+    /// For each partition, the nodes that it can choose at no cost.
     free: Sets,
-    /// By row: the nodes of capped racks that have reached the cap.
+    /// For each partition, the nodes that it cannot add because it already has the maximum from their rack.
     blocked: Sets,
     rack_cap: usize,
     /// The rack of each node, if that rack has more nodes than `rack_cap`. The extra last entry is for the flow's source.
@@ -67,7 +68,7 @@ pub(super) struct Flow {
     rack_mates: Sets,
 }
 
-/// In `row`, `to` replaces `from`, or fills a gap if `from` is the source.
+/// One step of an augmenting path: node `to` replaces `from` in partition `row`, or fills a vacancy if `from` is the source.
 #[derive(Clone, Copy)]
 struct Step {
     from: Member,
@@ -79,7 +80,7 @@ struct Step {
 struct Phase {
     /// The steps of shortest paths.
     successors: Successors,
-    /// For each node, and for the flow's source, the rows in which a step has yet to be tried. Rows are taken from the end.
+    /// For each node, and for the flow's source, the partitions that the path search has yet to try, taken from the end.
     untried: Vec<Vec<usize>>,
     /// The nodes that may still lead to the sink.
     alive: Vec<u64>,
@@ -87,17 +88,18 @@ struct Phase {
     ends: Vec<u64>,
 }
 
-/// Breaks ties between nodes. It caches the ranks of one row, because a row's gaps are filled in succession.
+/// Breaks ties between nodes. It caches the nodes' sort keys for one partition, whose vacancies are filled in succession.
 struct Ranking<F> {
     rank: F,
     row: Option<usize>,
     by_node: Vec<Rank>,
-    /// The lowest rank in each capped rack.
+    /// The lowest sort key in each rack that has more nodes than one partition may use.
     by_rack: Vec<Rank>,
 }
 
 impl Flow {
-    /// Creates `rows` empty rows of `length` places, for one node per quota. No node is offered yet.
+    /// Creates an empty assignment for `rows` partitions that need `length` nodes each. `quotas` limits the partitions of each
+    /// node. No node can be chosen until it is offered.
     pub(super) fn new(rows: usize, length: usize, quotas: Vec<u32>) -> Self {
         let nodes = quotas.len();
         Self {
@@ -113,7 +115,7 @@ impl Flow {
         }
     }
 
-    /// Limits every row to `cap` nodes of each of `racks`.
+    /// Limits every partition to `cap` nodes of each of `racks`.
     pub(super) fn with_racks(mut self, racks: &[Vec<Member>], cap: usize) -> Self {
         self.rack_cap = cap;
         for (rack, members) in racks.iter().filter(|members| members.len() > cap).enumerate() {
@@ -126,24 +128,24 @@ impl Flow {
         self
     }
 
-    /// Lets `row` choose `member`, at a cost of 1 unless it is also offered for free.
+    /// Lets partition `row` choose the node `member`, at a cost of 1 unless it is also offered for free.
     pub(super) fn offer(&mut self, row: usize, member: Member) {
         bits::insert(self.offered.get_mut(row), member);
     }
 
-    /// Offers every node to every row.
+    /// Lets every partition choose any node.
     pub(super) fn offer_all(&mut self) {
         let all = bits::full(self.room.len());
         (0..self.rows.len()).for_each(|row| self.offered.get_mut(row).copy_from_slice(&all));
     }
 
-    /// Lets `row` choose `member` at no cost.
+    /// Lets partition `row` choose the node `member` at no cost.
     pub(super) fn offer_free(&mut self, row: usize, member: Member) {
         self.offer(row, member);
         bits::insert(self.free.get_mut(row), member);
     }
 
-    /// Whether the nodes offered to the empty `row` are in enough racks to fill it.
+    /// Whether partition `row`, which has no nodes yet, may choose from enough racks to get all that it needs.
     pub(super) fn can_fill(&self, row: usize) -> bool {
         let mut racks = Vec::with_capacity(self.length);
         bits::for_each(self.offered.get(row), |member| {
@@ -156,7 +158,8 @@ impl Flow {
         racks.len() == self.length
     }
 
-    /// Adds a free node to `row` if the limits allow it. Call it after all offers. [`solve`](Self::solve) may replace the node.
+    /// Assigns a zero-cost node to partition `row` if the limits allow it. Call it after all offers. [`solve`](Self::solve) may
+    /// replace the node.
     pub(super) fn prefill(&mut self, row: usize, member: Member) {
         assert!(bits::contains(self.free.get(row), member), "the flow stays the cheapest");
         let has_room = self.room[member] > 0 && self.rows[row].len() < self.length;
@@ -166,7 +169,7 @@ impl Flow {
         }
     }
 
-    /// Returns the cheapest full rows, each in no particular order; `None` if they cannot all be filled.
+    /// Returns each partition's nodes in the cheapest complete assignment, in no particular order; `None` if there is none.
     pub(super) fn solve(
         mut self,
         rank: impl Fn(usize, Member) -> Rank,
@@ -217,7 +220,7 @@ impl Flow {
         Some(Phase { successors, untried, alive: bits::full(nodes), ends: bits::full(nodes) })
     }
 
-    /// The nodes that can replace `from` in `row`, as pairs of bit mask words: (nodes of cost 0, nodes of cost 1).
+    /// The nodes that can replace `from` in partition `row`, as pairs of bit mask words: (nodes of cost 0, nodes of cost 1).
     fn ends(&self, from: Member, row: usize) -> impl Iterator<Item = (u64, u64)> {
         let racks = self.blocked.get(row).iter().zip(self.rack_mates.get(from));
         let offers = self.offered.get(row).iter().zip(self.free.get(row));
@@ -268,8 +271,8 @@ impl Flow {
         }
     }
 
-    /// The number of edges that a step takes in the flow network (see the module header). A step within one capped rack takes
-    /// only two, because it passes through the (row, rack) vertex alone.
+    /// The number of edges in the flow network (see the module header) for replacing node `from` by `to`. Within one capped rack
+    /// it is only two, because the path passes through the partition's vertex for that rack alone.
     fn edges(&self, from: Member, to: Member) -> Distance {
         match (self.racks[from], self.racks[to]) {
             (from, to) if from == to => 2,
@@ -302,7 +305,8 @@ impl Flow {
         }
     }
 
-    /// The first row in which a shortest path can continue from `from`. Its possible next nodes are left in `phase.ends`.
+    /// The first partition through which a shortest path can continue from `from`. Leaves the possible next nodes in
+    /// `phase.ends`.
     fn next_row(&self, phase: &mut Phase, from: Member) -> Option<usize> {
         loop {
             let row = *phase.untried[from].last()?;
@@ -335,7 +339,7 @@ impl Flow {
         self.update_blocked(row, to);
     }
 
-    /// Blocks or unblocks the rack of `member` in `row`.
+    /// Records whether partition `row` has reached its limit of nodes from the rack of `member`.
     fn update_blocked(&mut self, row: usize, member: Member) {
         let mates = self.rack_mates.get(member);
         let in_rack = self.rows[row].iter().filter(|&&other| bits::contains(mates, other)).count();
@@ -346,12 +350,12 @@ impl Flow {
 }
 
 impl<F: Fn(usize, Member) -> Rank> Ranking<F> {
-    /// Chooses the replacement of `from` in `row` among `ends`, which is not empty.
+    /// Chooses the node that replaces `from` in partition `row`, from the non-empty bit set `ends`.
     ///
-    /// Nodes are tried by rank, but those of a capped rack come together, at the lowest rank that was offered from that rack. The
-    /// capped rack of `from` comes last.
+    /// Nodes are tried in the partition's order of preference. Those of a capped rack (one with more nodes than a partition may
+    /// use) come together, at the position of its best offered node. The capped rack of `from` comes last.
     fn best(&mut self, flow: &Flow, from: Member, row: usize, ends: &[u64]) -> Member {
-        // Compute this row's ranks only if there are several candidates. A single one is chosen whatever ranks are cached.
+        // Compute this partition's sort keys only if there are several candidates. A single one wins whatever is cached.
         if self.row != Some(row) && ends.iter().map(|word| word.count_ones()).sum::<u32>() > 1 {
             self.load(flow, row);
         }

@@ -6,8 +6,8 @@
 //! 1. Count what each node holds now and compute its target by water-filling (`target.rs`).
 //! 2. Meet the targets with the cheapest flow partition → rack → node, where a replica that stays costs 0 and one
 //!    that moves costs 1 (`flow.rs`). With RF = nodes there is nothing to choose and the flow is skipped.
-//! 3. Order each row: remaining nodes keep their positions, and new nodes replace departed ones. Then balance the first positions
-//!    across nodes, with as few changes as possible (`order.rs`).
+//! 3. Order each *row*, the list of one partition's replicas: remaining nodes keep their positions, and new nodes replace
+//!    departed ones. Then balance the first positions across nodes, with as few changes as possible (`order.rs`).
 //!
 //! Invariants
 //! - A row has min(RF, nodes) distinct nodes, at most `rack_cap` of one rack: 1 when there are RF racks or more,
@@ -61,21 +61,21 @@ pub struct Candidate {
 pub struct Table {
     partitions: Partitions,
     replication_factor: u8,
-    /// `partitions` rows of `replication_factor` nodes each, end to end.
+    /// The replica lists of all partitions, concatenated. Each has `replication_factor` nodes.
     rows: Vec<NodeIndex>,
 }
 
 /// An error from validating a decoded table.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TableError {
-    /// The rows do not have the announced shape.
+    /// The number of entries is not the declared number of partitions times the replication factor.
     #[error(
         "a table of {partitions} partitions and {replication_factor} replicas has {got} entries"
     )]
     Shape {
         /// Announced partitions.
         partitions: u32,
-        /// Announced length of a row.
+        /// The declared number of replicas of each partition.
         replication_factor: u8,
         /// Entries that were decoded.
         got: usize,
@@ -131,8 +131,8 @@ pub fn reassign(
 
 /// Computes the table that follows `previous` from cluster version 3 on. Arguments and panics are those of [`assign`].
 ///
-/// It scatters like [`Handing::Scattered`], but moves the fewest replicas at any size, and reorders few other rows. A
-/// table that meets the module's invariants is returned unchanged.
+/// It scatters like [`Handing::Scattered`], but moves the fewest replicas at any size, and reorders the replicas of few other
+/// partitions. A table that meets the module's invariants is returned unchanged.
 pub(crate) fn replan(nodes: &[Candidate], replication_factor: u8, previous: &Table) -> Table {
     let draft = Draft::new(nodes, previous.partitions, replication_factor, Some(previous));
     table_of(&draft, Rule::FewestChanges)
@@ -147,7 +147,7 @@ fn table_of(draft: &Draft, rule: Rule) -> Table {
     Table { partitions, replication_factor, rows }
 }
 
-/// How many replicas [`assign`] gives to each node, in index order, for the same arguments: the achievable share.
+/// How many replicas [`assign`] gives to each node for the same arguments, in index order.
 pub fn targets(
     nodes: &[Candidate],
     partitions: Partitions,
@@ -187,17 +187,17 @@ impl Table {
         self.rows.get(start..start + length).unwrap_or(&[])
     }
 
-    /// The number of rows.
+    /// The number of partitions.
     pub fn partitions(&self) -> Partitions {
         self.partitions
     }
 
-    /// Length of every row: the replication factor, or the number of nodes where that is less.
+    /// The number of replicas of each partition: the replication factor, or the number of nodes where that is less.
     pub fn replication_factor(&self) -> u8 {
         self.replication_factor
     }
 
-    /// Replaces the row of `partition` by one of the same length.
+    /// Replaces the replicas of `partition` by the same number of nodes.
     pub(crate) fn set_row(&mut self, partition: Partition, row: &[NodeIndex]) {
         let length = usize::from(self.replication_factor);
         let start = partition.0 as usize * length;
@@ -207,7 +207,7 @@ impl Table {
         }
     }
 
-    /// The nodes of all rows, one after the other.
+    /// The replicas of all partitions, in partition order.
     pub(crate) fn nodes(&self) -> impl ExactSizeIterator<Item = NodeIndex> {
         self.rows.iter().copied()
     }
@@ -217,7 +217,7 @@ impl Table {
         u32::try_from(self.rows.iter().filter(|&&held| held == node).count()).unwrap_or(u32::MAX)
     }
 
-    /// Builds a table from concatenated rows; `None` if their length is wrong or a row repeats a node.
+    /// Builds a table from the partitions' concatenated replica lists; `None` if the length is wrong or a list repeats a node.
     pub(crate) fn from_rows(
         partitions: Partitions,
         replication_factor: u8,

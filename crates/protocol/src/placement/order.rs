@@ -1,4 +1,4 @@
-//! Orders the replicas within each row.
+//! Orders each *row* of a placement table: the list of one partition's replicas.
 //!
 //! This is the last step of `assign`. Routing prefers a row's first replica by default, so first positions must be balanced like
 //! the load. Reordering moves no data.
@@ -20,7 +20,7 @@ use super::draft::{Draft, Rule};
 use super::flow::{Flow, Member, Rank};
 use crate::token::Partition;
 
-/// Orders `rows`, which are indexed by partition and in hash order.
+/// Orders the replicas of each partition. `rows` has one list per partition, initially in hash order.
 pub(super) fn order(draft: &Draft, rows: &mut [Vec<Member>], rule: Rule) {
     for (partition, row) in (0..).map(Partition).zip(rows.iter_mut()) {
         *row = arrange(draft.previous_row(partition), row);

@@ -34,7 +34,7 @@ pub(super) struct Weighted {
     pub(super) held: u64,
 }
 
-/// Shares of a set of nodes as fractions over one denominator.
+/// The ideal, unrounded replica counts of a set of nodes, as fractions over one denominator.
 struct Shares {
     numerators: Vec<u64>,
     denominator: u64,
@@ -99,8 +99,8 @@ impl Racks {
         Self { members, limits, wanted }
     }
 
-    /// Finds the racks whose proportional share reaches their limit. Capping one rack only raises the shares of the others, so a
-    /// rack that is found full stays full.
+    /// Finds the racks that reach their limit when replicas are divided by capacity. Capping one rack only gives the others more
+    /// replicas, so a rack that is found full stays full.
     fn find_full(&self, nodes: &[Weighted], partitions: u64) -> Vec<bool> {
         let mut full = vec![false; self.members.len()];
         loop {
@@ -132,12 +132,12 @@ impl Racks {
         Shares { numerators, denominator: poured.denominator }
     }
 
-    /// The numerator of the total share of `rack`.
+    /// The unrounded number of replicas that `rack` gets, as a numerator over the denominator of `shares`.
     fn poured(&self, rack: usize, shares: &Shares) -> u64 {
         self.members[rack].iter().map(|&node| shares.numerators[node]).sum()
     }
 
-    /// Integer totals per rack: the limit for a full rack, and otherwise the rounded sum of its shares.
+    /// The replicas per rack: the limit for a full rack, and otherwise the rounded sum of its nodes' fractional replica counts.
     fn totals(&self, nodes: &[Weighted], open: &Shares, full: &[bool]) -> Vec<u64> {
         let racks: Vec<usize> = (0..full.len()).filter(|&rack| !full[rack]).collect();
         let numerators = racks.iter().map(|&rack| self.poured(rack, open)).collect();
@@ -182,7 +182,7 @@ fn pour(weights: &[u64], each_max: u64, total: u64) -> Shares {
     }
 }
 
-/// Rounds every share down or up so that they add up to `total`.
+/// Rounds each fractional replica count down or up so that they add up to `total`.
 fn round(shares: &Shares, held: &[u64], total: u64) -> Vec<u64> {
     let floor = |numerator: &u64| numerator / shares.denominator;
     let mut rounded: Vec<u64> = shares.numerators.iter().map(floor).collect();

@@ -38,7 +38,7 @@ fn cap_of(nodes: &[Candidate], replication_factor: usize) -> usize {
         .unwrap()
 }
 
-/// Checks the invariants of a table: distinct nodes per row, the rack cap, the nodes' targets, and balanced first replicas.
+/// Checks a table's invariants: distinct nodes per partition, the rack cap, the nodes' targets, and balanced first replicas.
 fn check(nodes: &[Candidate], table: &Table, previous: Option<&Table>) {
     let replication_factor = usize::from(table.replication_factor());
     let cap = cap_of(nodes, replication_factor);
@@ -62,9 +62,9 @@ fn check(nodes: &[Candidate], table: &Table, previous: Option<&Table>) {
 
 /// No table with these targets and this rack cap moves less than this.
 ///
-/// Remove departed nodes and rack rule violations from the rows of `previous`; the gaps must be filled. Some remaining replicas
-/// must also move: at least those above their nodes' targets, and at least one for each gain that fits no gap because the rows
-/// with gaps already have that node, or enough of its rack.
+/// Remove departed nodes and rack rule violations from the replica lists of `previous`; the gaps must be filled. Some remaining
+/// replicas must also move: at least those above their nodes' targets, and at least one for each gain that fits no gap because
+/// the partitions with gaps already have that node, or enough of its rack.
 fn movement_bound(nodes: &[Candidate], replication_factor: u8, previous: &Table) -> u32 {
     let replication_factor = nodes.len().min(usize::from(replication_factor));
     let cap = cap_of(nodes, replication_factor);
@@ -289,8 +289,8 @@ fn a_grown_table_scatters() {
     }
 }
 
-/// With 50 nodes, two rows are reordered without a move: due to rounding, the other nodes of the new node's rack must give up the
-/// first position in more rows than the new node may take.
+/// With 50 nodes, two partitions reorder their replicas without a move: due to rounding, the other nodes of the new node's rack
+/// must give up the first position in more partitions than the new node may take.
 #[test]
 fn replanning_for_a_new_node_reorders_few_other_rows() {
     for (count, reordered) in [(6, 0), (12, 0), (50, 2)] {
@@ -318,10 +318,10 @@ fn history_hash(plan: fn(&[Candidate], u8, &Table) -> Table) -> u64 {
         // Racks above and below the cap.
         (11, |n| (n % 7, 50 + 30 * u32::from(n)), 2, 64),
         (14, |n| (n.min(3), 50 + 70 * u32::from(n % 5)), 5, 64),
-        // More nodes than a shortlist has.
+        // More nodes than the 32 that a partition initially chooses from.
         (70, |n| (n % 4, 100 + 100 * u32::from(n % 3)), 3, 128),
         (66, |n| (n, 1 << (n % 9)), 2, 64),
-        // Shortlists that must be extended.
+        // The nodes that a partition initially chooses from are not enough, so more must be considered.
         (60, |n| (n % 3, 100), 15, 16),
         (200, |n| (n.min(2), 100), 3, 32),
     ];
@@ -428,7 +428,7 @@ proptest! {
         check(&nodes, &table, None);
     }
 
-    /// Without racks and with room below the per-node cap the share is plainly proportional.
+    /// Without racks, and below the per-node cap, a node's number of replicas is proportional to its weight.
     #[test]
     fn targets_are_proportional(weights in prop::collection::vec(100u32..200, 8..12)) {
         let nodes: Vec<(u8, u32)> = weights.iter().map(|&weight| (0, weight)).collect();

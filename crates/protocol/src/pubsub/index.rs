@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use super::{Counts, Interest, InterestUpdate, ScopedTopic};
 use crate::ids::NodeIndex;
 
-/// This node's copies of its peers' interest.
+/// This node's copies of its peers' subscriber counts.
 #[derive(Debug, Default)]
 pub struct InterestIndex {
     copies: BTreeMap<NodeIndex, Interest>,

@@ -31,7 +31,7 @@ pub struct InterestUpdate {
     pub version: u64,
 }
 
-/// What one peer has yet to learn of this node's interest. Both sides start at version 0, which is empty.
+/// What one peer has yet to learn of this node's subscriber counts. Both sides start at version 0, which is empty.
 #[derive(Debug, Default)]
 pub struct Announcer {
     pub(super) changed: BTreeSet<ScopedTopic>,
@@ -39,7 +39,7 @@ pub struct Announcer {
     pub(super) confirmed: u64,
 }
 
-/// This node's copy of a peer's interest.
+/// This node's copy of a peer's subscriber counts.
 #[derive(Debug, Default)]
 pub struct Interest {
     pub(super) boot: u64,

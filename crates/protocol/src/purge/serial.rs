@@ -1,7 +1,8 @@
-//! Purges of serial records, which compare terms instead of dots.
+//! Purges of serial records, which compare terms (Paxos ballots) instead of dots.
 //!
-//! After its cut, an owner rejects offers with terms up to the time of that cut (`serial::Acceptor`). After the repairs, every
-//! owner has therefore seen all cells with terms up to the frontier's time, and the frontier replaces their promises.
+//! Once an owner has reported its write position for a purge round, it rejects proposals with terms up to that time
+//! (`serial::Acceptor`). After the repairs, every owner has therefore seen all cells with terms up to the frontier's time, and
+//! the frontier replaces their promises.
 
 use super::{PurgeFrontier, Trimmed};
 use crate::mutants::{Mutant, seeded_bug};

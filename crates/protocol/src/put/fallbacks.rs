@@ -19,7 +19,7 @@ pub(super) struct Fallbacks {
     /// Fallbacks that have not been used, with their datacenters.
     left: Vec<(NodeIndex, DcIndex)>,
     dcs: Vec<DcIndex>,
-    /// Whether each replica has a partner. Paired replicas get no fallback.
+    /// Whether each replica is the old or the new owner in a partition move. Such replicas get no fallback.
     paired: Vec<bool>,
 }
 
@@ -106,7 +106,7 @@ impl Fallbacks {
 }
 
 impl PutMachine {
-    /// Handles the failure of the replica in `slot`: uses a fallback if possible, and otherwise tallies the failure.
+    /// Handles the failure of the replica in `slot`: uses a fallback if possible, and otherwise counts the failure.
     pub(super) fn fall_back_or_fail(&mut self, slot: usize, out: &mut Vec<PutEffect>) {
         let is_covered = matches!(
             self.fallbacks.state(slot),
@@ -115,7 +115,7 @@ impl PutMachine {
         if is_covered || self.stage != Stage::Pending || self.send_to_fallback(slot, out) {
             return;
         }
-        // Count only the first failure in a pair of partners.
+        // The old and the new owner in a partition move count as one replica, so count only their first failure.
         let is_counted = self.state_of_partner(slot) == Some(ReplicaState::Failed);
         if let Some(replica) = self.plan.replicas.get(slot).filter(|_| !is_counted) {
             self.tally.fail(replica);

@@ -170,7 +170,7 @@ fn count_in(replicas: &[Replica], dc: DcIndex) -> usize {
     replicas.iter().filter(|replica| replica.dc == dc).count()
 }
 
-/// The replicas that are down, with their positions. A pair of partners appears at most once.
+/// The replicas that are down, with their positions. Of the old and the new owner in a partition move, at most one appears.
 pub(crate) fn down(replicas: &[Replica]) -> impl Iterator<Item = (usize, &Replica)> {
     debug_assert!(
         replicas.iter().all(|of| of.partner != Some(of.node)),
@@ -184,7 +184,7 @@ pub(crate) fn down(replicas: &[Replica]) -> impl Iterator<Item = (usize, &Replic
     all.filter(move |(_, replica)| replica.liveness == Liveness::Down && counts(replica))
 }
 
-/// The number of replicas in `dc`, counting each pair of partners as one.
+/// The number of replicas in `dc`, counting the old and the new owner in a partition move as one.
 pub(crate) fn count_replicas(replicas: &[Replica], dc: DcIndex) -> usize {
     let paired = replicas.iter().filter(|replica| replica.dc == dc && replica.partner.is_some());
     let paired = paired.count();

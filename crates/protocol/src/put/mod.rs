@@ -325,7 +325,8 @@ impl PutMachine {
         u16::try_from(count).unwrap_or(u16::MAX)
     }
 
-    /// Whether the acknowledgement of the replica at `index` counts. For partners, only the second acknowledgement does.
+    /// Whether the acknowledgement of the replica at `index` counts. The old and the new owner in a partition move count once,
+    /// when the second of them acknowledges.
     fn completes_pair(&self, index: usize) -> bool {
         let replica = self.plan.replicas.get(index);
         match replica.and_then(|replica| Some((replica.node, replica.partner?))) {
@@ -335,7 +336,7 @@ impl PutMachine {
         }
     }
 
-    /// The state of the partner of the replica at `index`, if it has one.
+    /// If the replica at `index` is the old or the new owner in a partition move, the state of the other one.
     fn state_of_partner(&self, index: usize) -> Option<ReplicaState> {
         let partner = self.plan.replicas.get(index)?.partner?;
         self.states.get(self.position(partner)?).copied()

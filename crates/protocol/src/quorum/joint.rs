@@ -1,6 +1,6 @@
 //! Joint quorums: while a keyspace changes its replication factors, a level must be met in the old and in the new replica set.
 //!
-//! Each set has its own spec and tally, so a replica that belongs to only one set is never needed for the other.
+//! Each set has its own requirements and counts its own acks, so a replica in only one set is never needed for the other.
 //!
 //! Source: Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm", 2014, §6.
 
@@ -28,7 +28,7 @@ impl Membership {
     }
 }
 
-/// The properties of a replica that affect a tally.
+/// The properties of a replica that decide how its reply counts toward a quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Responder {
     /// Its datacenter.
@@ -69,7 +69,7 @@ impl QuorumSpec {
         Ok(joint)
     }
 
-    /// Each replica set with its tally: the old and the new one of a joint quorum, otherwise the only one.
+    /// Each replica set with its reply counts: the old and the new set of a joint quorum, otherwise the only one.
     pub(super) fn each_set<'a>(
         &'a self,
         tally: &'a Tally,

@@ -74,7 +74,7 @@ pub enum Verdict {
     Unreachable,
 }
 
-/// The clause that a tally does not satisfy, for error messages.
+/// The requirement of a consistency level that the acknowledgements do not meet, for error messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shortfall {
     /// The datacenter of the clause; `None` for a clause over all of them.
@@ -151,7 +151,7 @@ impl QuorumSpec {
         (0u8..).zip(&self.replicas).filter(|(_, count)| **count > 0).map(|(dc, _)| DcIndex(dc))
     }
 
-    /// True if one more ack from `replica` brings `tally` nearer to its goal.
+    /// Whether an ack from `replica` helps to meet the consistency level, given the replies already counted in `tally`.
     pub fn wants(&self, tally: &Tally, replica: impl Into<Responder>) -> bool {
         let Responder { dc, membership } = replica.into();
         if !self.sets.is_empty() {
@@ -289,7 +289,7 @@ pub struct Tally {
     failed: [u16; DCS_MAX],
     /// Datacenters of the topology.
     dcs: usize,
-    /// The tallies of the old and the new replica set of a joint quorum. Otherwise empty.
+    /// Separate reply counts for the old and the new replica set of a joint quorum. Empty for any other quorum.
     sets: Vec<Self>,
 }
 
@@ -354,7 +354,7 @@ impl Tally {
         self.acked.iter().take(self.dcs).sum()
     }
 
-    /// Evaluates the tally against `spec`.
+    /// Whether the replies so far meet `spec`, may still meet it, or no longer can.
     pub fn verdict(&self, spec: &QuorumSpec) -> Verdict {
         debug_assert!(spec.dcs().all(|dc| {
             self.acked_in(dc) + self.failed_in(dc) <= u16::from(spec.replicas_in(dc))

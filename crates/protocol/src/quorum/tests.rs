@@ -1,4 +1,4 @@
-//! Tests the text form of levels, and checks every tally of small clusters against the level's definition.
+//! Tests the text form of levels, and checks every combination of replies in small clusters against the level's definition.
 
 use super::{Level, Membership, QuorumSpec, Responder, Tally, Verdict};
 use crate::ids::DcIndex;
@@ -158,7 +158,7 @@ fn a_spec_exists_exactly_when_all_replicas_together_satisfy_the_level() {
     }
 }
 
-/// Verdict, finality and `wants`, for every level, local datacenter and tally of small shapes.
+/// Checks the verdict, its finality and `wants` for every level, local datacenter and combination of replies in small clusters.
 #[test]
 fn every_tally_of_small_shapes_agrees_with_the_definition() {
     for shape in [&[3][..], &[1, 1], &[3, 3], &[3, 0, 2], &[2, 1, 3], &[2, 2, 2], &[1, 1, 1, 1]] {

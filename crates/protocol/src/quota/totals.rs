@@ -30,17 +30,17 @@ pub struct SizeCursor {
     revision: u64,
 }
 
-/// The rows of a [`SizeTable`] that have changed.
+/// The keyspace sizes in a [`SizeTable`] that have changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SizeUpdate {
     /// The cursor for the next request.
     pub cursor: SizeCursor,
-    /// The rows.
+    /// Each changed keyspace with its new size.
     pub rows: Vec<(KeyspaceId, Share)>,
 }
 
-/// Shares by keyspace, each with the revision that last changed it.
+/// The size of each keyspace, with the revision that last changed it.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct SizeTable {
@@ -76,7 +76,7 @@ impl SizeTable {
         Self { cursor: SizeCursor { boot, revision: 0 }, rows: BTreeMap::new() }
     }
 
-    /// Sets a row.
+    /// Records the size of `keyspace`.
     pub fn set(&mut self, keyspace: KeyspaceId, share: Share) {
         if self.rows.get(&keyspace).is_none_or(|(_, known)| *known != share) {
             self.cursor.revision += 1;
@@ -84,7 +84,7 @@ impl SizeTable {
         }
     }
 
-    /// The changes after `known`, or all rows if that is a cursor of another table.
+    /// The sizes that changed after `known`, or all sizes if that is a cursor of another table.
     pub fn since(&self, known: SizeCursor) -> SizeUpdate {
         let since: u64 = if known.boot == self.cursor.boot { known.revision } else { 0 };
         let changed = self.rows.iter().filter(|(_, (revision, _))| *revision > since);

@@ -52,7 +52,7 @@ pub(crate) struct FieldOrigins {
 pub(crate) struct ExpiryHistory {
     /// Present if the cell changed only the expiry: the write whose value it copies.
     pub(crate) copy_of: Option<Origin>,
-    /// Whether that write was untyped, so that its deletion may have no lineage. Encoded in the tag of `copy_of`.
+    /// Whether that write was untyped, so that its deletion may have no merge metadata. Encoded in the tag of `copy_of`.
     #[serde(skip)]
     pub(crate) is_native: bool,
     /// Fields that had expired when the cell was written, latest first. Another region may have renewed them.
@@ -69,7 +69,7 @@ pub(crate) struct ExpiredFields {
 }
 
 impl Lineage {
-    /// The lineage of a cell that is written with `context` and inherits nothing.
+    /// The merge metadata of a cell that is written with `context` and inherits nothing.
     pub(crate) fn after(context: &Context) -> Self {
         let seen = context.entries().map(|(incarnation, counter)| Dot { incarnation, counter });
         Self { seen: seen.collect(), ..Self::default() }
@@ -143,7 +143,7 @@ impl Lineage {
         Some(Self { seen, fields: FieldOrigins { writes, indices, hidden }, history })
     }
 
-    /// Whether `encoded` can be the lineage of a mergeable cell: version 1, with a sorted context.
+    /// Whether `encoded` is valid for a cell in a keyspace with data types: format version 1, with a sorted context.
     pub(super) fn is_mergeable(encoded: &Bytes) -> bool {
         let is_valid = |Self { seen, history, .. }: Self| {
             seen.is_sorted_by(|left, right| left.incarnation < right.incarnation)

@@ -13,7 +13,7 @@ use crate::ids::Incarnation;
 use crate::limits::{PAYLOAD_BYTES_MAX, RECORD_BYTES_MAX_CEILING};
 use crate::mutants::{Mutant, seeded_bug};
 
-/// The maximum encoded size of a piece.
+/// The maximum encoded size of one of the pieces in which a large record is sent.
 pub const PIECE_BYTES_MAX: usize = PAYLOAD_BYTES_MAX;
 
 /// A received record below this size is complete, because a piece is filled until the next cell might not fit.

@@ -45,7 +45,8 @@ impl Record {
         least_recent.or(known.map(|(_, actor)| actor))
     }
 
-    /// The incarnation for a mergeable put: one whose writes `context` all covers, so that the put can extend its tallies.
+    /// The incarnation for a put to a key with data types. `context` must cover all its writes, so that the put adds to the
+    /// latest state of that incarnation's counter totals.
     pub fn informed_actor(&self, life: Incarnation, context: &Context) -> Option<Incarnation> {
         actors(life)
             .find(|actor| self.is_read(*actor, context) || seeded_bug(Mutant::UnreadTallyExtended))

@@ -1,4 +1,5 @@
-//! Cells with a type, flags or a lineage. A record that has one is encoded in version 2, or in version 3 if one has a ledger.
+//! Cells with a type, flags or a lineage (metadata for merging siblings). A record that has one is encoded in version 2, or in
+//! version 3 if a cell has a ledger (metadata for merging counters).
 //!
 //! ```text
 //! offset size
@@ -169,7 +170,7 @@ impl CellBody {
         OwnWrite::decode(&mut self.encoded_ledger()?.clone())?.deadline
     }
 
-    /// The ledger as it was written, before the cell had a dot.
+    /// The counter and expiry metadata as stored. The cell's own write is not applied yet, because that needs its dot.
     pub(crate) fn ledger(&self) -> Option<Ledger> {
         let encoded: Bytes = self.encoded_ledger()?.clone();
         Some(Ledger::decode(encoded).expect("decoding the record has checked its ledgers"))
@@ -179,7 +180,7 @@ impl CellBody {
         if let Self::Typed(typed) = self { typed.ledger.as_ref() } else { None }
     }
 
-    /// The same value or deletion, without a lineage or ledger.
+    /// The same value or deletion, without the metadata for merging siblings and counters.
     pub(crate) fn without_metadata(&self) -> Self {
         self.typed_value().map_or(Self::Tombstone, |(of, data)| Self::of_type(of, data.clone()))
     }
@@ -264,7 +265,7 @@ impl TypedBody {
         })
     }
 
-    /// Decodes a body with a ledger. Its metadata is checked at once, because ignoring it later would change sums.
+    /// Decodes a body with counter metadata. The metadata is validated at once, because ignoring it later would change sums.
     pub(super) fn decode_mergeable(bytes: Bytes) -> Option<Self> {
         let mut body = Self::decode(bytes)?;
         let length = body.lineage.try_get_u32_le().ok()? as usize;

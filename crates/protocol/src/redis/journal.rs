@@ -16,16 +16,16 @@ use crate::outcome::{ErrorCode, Failure};
 use crate::record::{Field, Ledger, Range};
 use crate::time::WallTime;
 
-/// A ledger of this size gets no new counted fields or request IDs. At twice this size it gets no additions, because each new
-/// writer adds tallies to the existing fields, and the cell must fit a piece of a record.
+/// A key with this much counter metadata accepts no new counter fields or request IDs. At twice this size it accepts no
+/// additions, because each new writer adds its own totals to the existing fields, and the cell must fit in one frame.
 pub(super) const LEDGER_BYTES_MAX: usize = 2 << 20;
 
-/// An estimate for the encoded size of a new account with one tally, without its name.
+/// The estimated metadata size of a new counter field with one writer, excluding the field's name.
 const ACCOUNT_BYTES: usize = 48;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Journal {
-    /// The ledger that the round has read.
+    /// The key's counter and expiry metadata, as read before these operations.
     pub(super) ledger: Arc<Ledger>,
     /// Its estimated size, including the additions of this round.
     pub(super) ledger_bytes: usize,
@@ -39,7 +39,7 @@ pub(super) struct Journal {
     pub(super) cancelled: Vec<(Field, RequestId, i128)>,
     /// The ID of the operation that is running.
     pub(super) request: Option<RequestId>,
-    /// The IDs in the ledger and in this round, once an operation has had one.
+    /// The request IDs that the key has stored or these operations have added. `None` until an operation has an ID.
     pub(super) known: Option<Arc<BTreeSet<RequestId>>>,
 }
 
@@ -91,7 +91,7 @@ impl Journal {
         }
     }
 
-    /// The amount that takes `field` from `old` to `new`, if the ledger can hold it.
+    /// The amount that takes `field` from `old` to `new`. Fails if it is out of range, or the key's counter metadata is full.
     pub(super) fn amount(
         &self,
         field: &Field,
@@ -155,13 +155,13 @@ impl Journal {
         }
     }
 
-    /// Whether additions may have been refused for lack of room, which only folding frees.
+    /// Whether the counter metadata is so large that additions may have been refused. Only compacting old totals shrinks it.
     pub(super) fn is_full(&self) -> bool {
         self.ledger_bytes >= LEDGER_BYTES_MAX / 2
     }
 
-    /// The number of known IDs that have not expired. Expired IDs wait for folding, which needs every owner, so they must not block
-    /// a region that is cut off. IDs are ordered by their deadlines.
+    /// The number of known request IDs that have not expired. Removing expired IDs needs every owner, so counting them would
+    /// block a region during a network partition. IDs are ordered by their deadlines.
     fn valid_requests(&mut self) -> usize {
         let clock: WallTime = self.clock;
         self.known().iter().rev().take_while(|id| id.deadline() >= clock).count()

@@ -1,10 +1,10 @@
 //! One value from the siblings of a key, and the write that follows it.
 //!
 //! - The newest write decides the type. For strings it also decides the value. Hashes and sets are merged (`fields.rs`).
-//! - A cell that changed only the expiry ranks as the write whose value it copies, so it never wins over another value.
+//! - A cell that changed only the expiry is ordered like the write whose value it copies, so it never wins over another value.
 //! - Of concurrent expiries of one value, the latest applies.
 //! - Siblings that only native clients wrote expire and are purged one by one, so the newest live one is shown.
-//! - A key with data types also has tallies, and its own rule for expiry (`tallied.rs`).
+//! - A key with data types also has per-writer counter totals, and its own rule for expiry (`tallied.rs`).
 //!
 //! Invariant: the result depends only on the set of cells, so it converges as records do.
 
@@ -47,7 +47,7 @@ pub enum Update {
     Put(CellBody, Option<WallTime>),
 }
 
-/// The newest format of a cell's lineage that all nodes can read.
+/// The newest format of a cell's merge metadata that all nodes can read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LineageVersion {
@@ -141,8 +141,8 @@ impl<'a> Merged<'a> {
         let is_lww = self.record.conflict() == Conflict::Lww;
         let before = self.cell.expires_at.unwrap_or(WallTime::MAX);
         let after = expires_at.unwrap_or(WallTime::MAX);
-        // A touch is lost to any write that replaces the cell. So write a copy of the value instead, if the format lets a merge
-        // distinguish that copy from a new value.
+        // A touch (an in-place TTL extension) is lost to any write that replaces the cell. So write a copy of the value instead,
+        // if the format lets a merge distinguish that copy from a new value.
         let touches = is_lww || version == LineageVersion::V1;
         // Skip a deletion only if no sibling holds data. Expired data counts, because another region may have renewed it.
         let is_deleted =
@@ -206,8 +206,8 @@ impl<'a> Merged<'a> {
     }
 }
 
-/// The values of `record` at `now` without their lineage, for clients that know types: the merged collection, or all strings.
-/// Written as siblings in the order of their timestamps, they show the same value. A mergeable record has at most one.
+/// The values of `record` at `now` without merge metadata, for clients that know types: the merged collection, or all strings.
+/// Written as siblings in the order of their timestamps, they show the same value. A key with data types has at most one.
 pub fn portable(record: &Record, now: WallTime) -> SmallVec<[(Dot, Cell); 1]> {
     if !record.is_typed() {
         return native_values(record, now);

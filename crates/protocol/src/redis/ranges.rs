@@ -11,7 +11,7 @@ use super::reply::Outcome;
 use super::{Key, Reply, number};
 use crate::record::ValueType::SortedSet;
 
-/// All ranks.
+/// The index range that selects every member of a sorted set.
 pub(super) const ALL: Range<usize> = 0..usize::MAX;
 
 /// The kind of a range's bounds.
@@ -76,7 +76,7 @@ impl<'a> Bounds<'a> {
         })
     }
 
-    /// The positions of its members in score order. `limit` does not apply to ranks.
+    /// The positions of the members in this range, in score order. `limit` does not apply to a range by index (Redis's rank).
     fn select(&self, set: &Collection, from: End, limit: Range<usize>) -> Vec<usize> {
         let ranks =
             if let Self::Rank(positions) = self { positions.within(set.len()) } else { limit };
@@ -84,12 +84,12 @@ impl<'a> Bounds<'a> {
     }
 }
 
-/// The score and position of each member. Positions are in name order, so sorting these pairs gives Redis's rank order.
+/// The score and position of each member. Positions are in name order, so these pairs sort by score and then name, as in Redis.
 pub(super) fn scores(set: &Collection) -> impl Iterator<Item = (f64, usize)> {
     set.iter().enumerate().map(|(position, [_, score])| (number::stored_score(score), position))
 }
 
-/// The positions of those `members` that have these ranks, counted from one end.
+/// The positions of the `members` with these ranks: indices in score order, counted from one end.
 pub(super) fn select_ranks(
     mut members: Vec<(f64, usize)>,
     from: End,

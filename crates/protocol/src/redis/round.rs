@@ -1,6 +1,6 @@
 //! One write to a key with data types: the merged siblings, the operations on them, and the next cell.
 //!
-//! Invariant: a cell carries the tallies of every cell that its context covers, unless it has folded them.
+//! Invariant: a cell carries the per-writer counter totals of every cell that its context covers, or their compacted sum.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -43,7 +43,8 @@ pub struct Round {
 }
 
 impl Round {
-    /// Begins a round on `record`. `settled` is the partition's settled time from before the record was read, or 0.
+    /// Begins a batch of operations on `record`. `settled` is a time up to which every owner has held all writes of the
+    /// partition, or 0. It must be obtained before the record is read.
     pub fn new(record: &Record, rules: Rules, now: WallTime, settled: Timestamp) -> Self {
         let Tallied { mut cell, fields, ledger } = Tallied::new(record);
         if !cell.is_visible(now) {
@@ -60,7 +61,7 @@ impl Round {
             journal.replace(None);
         }
         key.journal = Some(Box::new(journal));
-        // Ignore the floors: a piece of a record has them without the cells that carry the tallies of those writes.
+        // Ignore the floors: a partly received record has them, but may lack the cells with the counter totals of those writes.
         let mut seen = Context::new(0);
         seen.observe_timestamp(cell.timestamp);
         for (dot, cell) in record.cells() {
@@ -89,16 +90,16 @@ impl Round {
         context
     }
 
-    /// Whether the record has tallies, which only a later settled time can fold.
+    /// Whether the record has per-writer counter totals, which can be compacted only after further purge rounds.
     pub fn awaits_settling(&self) -> bool {
         self.journal().ledger.tally_count() > 0
     }
 
-    /// What must be stored. It is never a touch.
+    /// What must be stored: a new cell or nothing, never just a TTL extension.
     pub fn finish(self) -> Update {
         let journal: &Journal = self.journal();
         let stays_deleted: bool = self.is_deleted && !self.key.exists() && journal.known.is_none();
-        // Write even if every operation was refused, or a full ledger would never be folded.
+        // Write even if every operation was refused, or counter metadata at its size limit would never be compacted.
         let must_fold: bool =
             journal.is_full() && journal.ledger.is_era_over(self.settled) && self.awaits_settling();
         if must_fold || (journal.is_changed && !stays_deleted) {
@@ -152,7 +153,7 @@ impl Round {
             lineage.fields = origins;
         }
 
-        // Take the new sums from the ledger, so that the cell rounds them exactly as a merge does.
+        // Take the new sums from the counter metadata, so that the cell rounds them exactly as a merge does.
         let mut sums: BTreeMap<Bytes, Bytes> = add_amounts(&mut ledger, changes, &bases, now);
         match &mut value {
             Some(Value::Collection(entries)) => _ = entries.upsert(sums),
@@ -232,7 +233,7 @@ fn reset_accounts(
     }
 }
 
-/// Enters the additions in the ledger, and returns the new values of their fields.
+/// Records the additions in the counter metadata `ledger`, and returns the new values of their fields.
 fn add_amounts(
     ledger: &mut Ledger,
     changes: BTreeMap<Field, Change>,

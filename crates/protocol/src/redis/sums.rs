@@ -1,4 +1,4 @@
-//! Converts between the text of a counted field and the fixed-point amounts of its tallies.
+//! Converts between the text of a counter field and the fixed-point amounts in which its additions are stored.
 //!
 //! Invariant: amounts are integers, so a sum does not depend on the order of its additions.
 
@@ -43,7 +43,7 @@ impl Account {
             Range::Signed => (i128::from(i64::MIN) * ONE, i128::from(i64::MAX) * ONE),
             Range::Decimal => (i128::MIN, i128::MAX),
         };
-        // The range includes the base, so that a small addition cannot cut off a large value that was assigned concurrently.
+        // Widen the range to include the assigned value, so that a small concurrent addition cannot clamp a large one.
         Some((exact, exact.clamp(min.min(base), max.max(base))))
     }
 }

@@ -1,6 +1,7 @@
 //! One value from the siblings of a key with data types.
 //!
-//! 1. Each cell is split into its assigned values, the *bases*, and its tallies. A string is a hash with one field.
+//! 1. Each cell is split into its assigned values, the *bases*, and each writer's total of additions, the *tallies*. A string is
+//!    a hash with one field.
 //! 2. The bases merge like the fields of any hash (`fields.rs`), and the tallies as in `record/ledger`.
 //! 3. A field shows its newest base plus its tallies. The newest sibling of whose type something survives decides the type.
 //!
@@ -25,7 +26,7 @@ use crate::version::Dot;
 pub(super) struct Tallied {
     /// The value, which may have expired, or a deletion.
     pub(super) cell: Cell,
-    /// The bases of that value.
+    /// The assigned values of its fields, without additions.
     pub(super) fields: MergedFields,
     pub(super) ledger: Ledger,
 }
@@ -86,7 +87,7 @@ impl Bases {
         }
     }
 
-    /// The bases of a value that has no additions.
+    /// Treats all fields of `value` as assigned, with no additions.
     pub(super) fn of(value: Value) -> Self {
         let value_type: ValueType = value.value_type();
         match value {
@@ -147,7 +148,7 @@ pub(super) fn type_of(cell: &Cell) -> Option<ValueType> {
     cell.body.typed_value().map(|(value_type, _)| value_type)
 }
 
-/// The type of collection that holds the bases of a value. Lists are never written with data types.
+/// The type of collection that holds the assigned values of a key's fields. Lists are never written with data types.
 fn layout_of(value_type: ValueType) -> ValueType {
     match value_type {
         ValueType::String(_) => ValueType::Hash,
@@ -156,7 +157,7 @@ fn layout_of(value_type: ValueType) -> ValueType {
     }
 }
 
-/// The bases of one cell.
+/// The assigned values of one cell's fields, without additions.
 fn fields_of(cell: &Cell, ledger: &Ledger, origins: FieldOrigins, dot: Dot) -> MergedFields {
     let Some((value_type, data)) = cell.body.typed_value() else { return MergedFields::default() };
     let mut counted = ledger.counted(value_type.without_flags()).peekable();
@@ -172,7 +173,8 @@ fn fields_of(cell: &Cell, ledger: &Ledger, origins: FieldOrigins, dot: Dot) -> M
     MergedFields { data, origins, own, expires_at: cell.expires_at, expired: Vec::new() }
 }
 
-/// Adds the tallies to the merged bases, and notes these bases in `ledger`. Returns `None` if nothing of this type survives.
+/// Computes the visible value: each field's assigned value plus its additions. Also notes the assigned values in `ledger`.
+/// Returns `None` if nothing of this type survives.
 fn show(value_type: ValueType, fields: &MergedFields, ledger: &mut Ledger) -> Option<CellBody> {
     let mut bases = Bases::decode(value_type, &fields.data);
     if !value_type.is_collection()

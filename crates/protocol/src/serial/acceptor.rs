@@ -9,16 +9,16 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::record::Record;
 use crate::version::Timestamp;
 
-/// A replica's answer to an offer.
+/// A replica's answer to an offer: a Paxos prepare or accept request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Vote {
-    /// The replica has merged the offer, and knows no later term.
+    /// The replica has merged the proposed record, and knows no later Paxos ballot.
     Granted,
-    /// The replica has merged the offer, but knows a later term with this timestamp.
+    /// The replica has merged the proposed record, but knows a later Paxos ballot with this timestamp.
     Outvoted(Timestamp),
-    /// The replica has not merged the offer, because a purge has ended all terms up to this time.
+    /// The replica has not merged the proposed record, because a purge has invalidated all Paxos ballots up to this time.
     Ended(Timestamp),
-    /// The replica has not merged the offer, because it may have forgotten an earlier vote.
+    /// The replica has not merged the proposed record, because it may have forgotten an earlier vote.
     Abstained,
 }
 

@@ -47,7 +47,7 @@ pub enum LeaseRequest {
 pub struct Tenure {
     /// The fencing number.
     pub fence: Version,
-    /// When the tenure ends without a renewal. An ended tenure is never extended.
+    /// When the holder loses the lease unless it renews it. A renewal confirmed after this time does not count.
     pub until: MonoTime,
 }
 
@@ -112,7 +112,7 @@ impl LeaseMachine {
         &self.value
     }
 
-    /// The tenure, once the lease was taken.
+    /// The fencing number and the end of this client's hold on the lease, once it was acquired.
     pub fn tenure(&self) -> Option<Tenure> {
         self.tenure
     }

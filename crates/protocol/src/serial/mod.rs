@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Both phases are sent and counted like puts. A get reads a majority, and needs a proposer only if its result is not
-//! [settled](is_settled).
+//! [settled](is_settled), that is, if it has a pending promise or an expired value.
 //!
 //! Invariants
 //! - The operations of one key are linearizable (I23), and a change takes effect at most once (I25).

@@ -24,7 +24,7 @@ use crate::redis::{NoScripts, Reply};
 use crate::time::{MonoTime, WallTime};
 use crate::version::{Dot, Timestamp};
 
-/// The proposer's replica at the moment of an offer.
+/// The state of the proposer's own replica when it makes a prepare or accept request.
 #[derive(Clone, Copy, Debug)]
 pub struct Proposer<'a> {
     /// Its record, with everything that this incarnation has offered.
@@ -52,14 +52,14 @@ pub struct Decision {
     pub replies: Vec<Reply>,
 }
 
-/// What the driver does after an offer has been counted.
+/// What the driver does after counting the votes on a prepare or accept request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Make the next offer.
+    /// Send the next prepare or accept request.
     Offer,
-    /// Make the next offer after a pause: too few replicas have voted.
+    /// Send the next request after a pause: too few replicas have voted.
     Retry,
-    /// Make the next offer after a round trip, in which another proposer can finish.
+    /// Send the next request after a round trip, in which another proposer can finish.
     Yield,
     /// Stop.
     GiveUp,
@@ -133,8 +133,8 @@ impl Proposal {
         self.changes.needs_no_space()
     }
 
-    /// The time by which the next offer must be expected to complete, or else be refused. Before the prepare phase, half of the
-    /// time is kept for the accept phase.
+    /// The time by which the next offer (a prepare or accept request) must be expected to complete, or else be refused. Before
+    /// the prepare phase, half of the time is kept for the accept phase.
     ///
     /// Returns `None` if no estimate may refuse the offer: a wrong refusal would cost a lease, or leave an outcome unknown.
     /// Renewals are recognized by their content, because forwarded changes carry no priority.
@@ -178,18 +178,18 @@ impl Proposal {
         Some(Record::promising(term))
     }
 
-    /// Takes the computation, if any, that the driver must run before the next offer can be made.
+    /// Takes the computation, if any, that the driver must run before a value can be proposed.
     pub fn take_computation(&mut self) -> Option<Computation> {
         self.wanted.take().map(|computation| *computation)
     }
 
-    /// Takes the result of a computation. The next offer uses it if the key has not changed.
+    /// Takes the result of a computation. It is proposed next if the key has not changed.
     pub fn on_computed(&mut self, run: Run) {
         assert_eq!(run.results.len(), self.changes.len(), "it is a run of these changes");
         self.computed = Some(Box::new(run));
     }
 
-    /// Takes a vote on the latest offer, and the replica's record if one came with it.
+    /// Takes a vote on the latest prepare or accept request, and the replica's record if one came with it.
     pub fn on_vote(&mut self, vote: Vote, record: Option<&Record>) {
         if let Some(record) = record.filter(|record| record.is_serial()) {
             self.learned.join(record);
@@ -204,7 +204,7 @@ impl Proposal {
         }
     }
 
-    /// A majority has voted for the latest offer.
+    /// A majority has voted for the latest prepare or accept request.
     pub fn on_majority(&mut self) {
         self.stage = match self.stage {
             Stage::Preparing(term) => Stage::Prepared(term),
@@ -213,7 +213,7 @@ impl Proposal {
         };
     }
 
-    /// The next step after the latest offer.
+    /// The next step after the latest prepare or accept request.
     pub fn advance(&mut self) -> Next {
         match self.stage {
             Stage::Prepared(_) => Next::Offer,
@@ -229,7 +229,7 @@ impl Proposal {
         }
     }
 
-    /// Makes no further offer. Returns whether a change may have taken effect, or still may.
+    /// Stops proposing. Returns whether a change may have taken effect, or still may.
     pub fn abandon(&mut self) -> bool {
         self.stage = Stage::Abandoned;
         self.has_offered_change()
@@ -239,7 +239,7 @@ impl Proposal {
         self.attempts.iter().any(|attempt| attempt.round.is_some())
     }
 
-    /// The term in which this node may offer a cell.
+    /// The Paxos ballot under which this node may propose a value, if it holds one.
     fn own_term(&self, known: &Record, own: Proposer<'_>) -> Option<Term> {
         let top = known.top_term()?;
         let is_prepared = |term| term == top || seeded_bug(Mutant::MintUnderLostPromise);

@@ -4,8 +4,8 @@
 //! without the operator.
 //!
 //! - A *retiring* node is removed as soon as it holds no data.
-//! - A *shrinking* datacenter has fewer nodes with a share than some keyspace has replicas there. It keeps the owner tables of those
-//!   replication factors, with the departing nodes in them, until every keyspace has settled on a lower factor.
+//! - A *shrinking* datacenter has fewer nodes with nonzero capacity than some keyspace has replicas there. It keeps the owner
+//!   tables of those replication factors, with the departing nodes in them, until every keyspace has switched to a lower factor.
 //!
 //! Invariant: nothing here exists until all nodes have [`Feature::Changes`](crate::wire::Feature::Changes).
 
@@ -30,7 +30,7 @@ pub enum InternalEdit {
     Electorate(Vec<NodeIndex>),
     /// Removed nodes and empty datacenters do not count against the limits of the other edits.
     IgnoreRemoved,
-    /// Lets a datacenter have fewer nodes with a share than replicas.
+    /// Lets a datacenter have fewer nodes with nonzero capacity than a keyspace has replicas there.
     BeginShrinking(DcIndex),
     /// Drops the owner tables of a datacenter that it has too few nodes for. No keyspace uses them any more.
     EndShrinking(DcIndex),
@@ -42,13 +42,14 @@ pub enum InternalEdit {
     RecordLoss(Loss),
     /// Clears the recorded losses.
     AcknowledgeLosses,
-    /// Marks the change of shares in this epoch as a revert of the one before.
+    /// Marks the change of node capacities in this epoch as a revert of the one before.
     MarkRevert,
     /// Creates or revokes passwords. Needs [`Feature::Passwords`](crate::wire::Feature::Passwords), too.
     Password(PasswordEdit),
     /// Changes the Redis databases. Needs [`Feature::Redis`](crate::wire::Feature::Redis), too.
     Database(DatabaseEdit),
-    /// Changes extended keyspace settings. Needs [their features](crate::wire::Feature::required_by), too.
+    /// Changes keyspace settings other than the TTL and the record size limit. Needs
+    /// [their features](crate::wire::Feature::required_by), too.
     Settings {
         /// The keyspace.
         keyspace: KeyspaceId,
@@ -99,7 +100,7 @@ impl Topology {
         self.intents.retiring.iter().copied()
     }
 
-    /// Whether `dc` may have fewer nodes with a share than replicas, until its replication factors are lowered.
+    /// Whether `dc` may have fewer nodes with nonzero capacity than replicas, until its replication factors are lowered.
     pub fn is_shrinking(&self, dc: DcIndex) -> bool {
         self.intents.shrinking.contains(&dc)
     }
@@ -109,7 +110,7 @@ impl Topology {
         &self.intents.losses
     }
 
-    /// Whether the latest change of shares was a revert of the one before it.
+    /// Whether the latest change of node capacities was a revert of the one before it.
     pub fn is_reverted(&self) -> bool {
         self.intents.reverted.is_some() && self.intents.reverted == self.earlier_aims().next()
     }

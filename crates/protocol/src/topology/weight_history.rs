@@ -76,7 +76,7 @@ impl Aim {
 }
 
 impl Aims {
-    /// Keeps the shares of these nodes only, in this order.
+    /// Keeps only the earlier capacities of `nodes`, renumbered in this order.
     pub(super) fn keep_only(&mut self, nodes: &[NodeIndex]) {
         for aim in &mut self.earlier {
             let known = nodes.iter().take_while(|node| node.0 < aim.indices);

@@ -48,9 +48,9 @@ const CONTEXT_CHECKSUM_BYTES: usize = 4;
 /// One write event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Dot {
-    /// The actor that minted it.
+    /// The incarnation of the node that made the write.
     pub incarnation: Incarnation,
-    /// Its number at that actor, monotone per (incarnation, partition), from 1.
+    /// The write's number. It starts at 1, and increases per incarnation and partition.
     pub counter: u64,
 }
 

@@ -53,7 +53,7 @@ pub enum Codec {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct BundleHeader {
-    /// Its channel, if it needs a receipt.
+    /// The channel that carries the bundle, if the peer must confirm its delivery.
     pub channel: Option<Channel>,
     /// How the body is compressed.
     pub codec: Option<Codec>,
@@ -72,7 +72,7 @@ pub(super) struct Fragment {
     pub(super) total: usize,
 }
 
-/// A bundle. An empty one is a heartbeat.
+/// A batch of frames, or a fragment of one, for another datacenter. An empty one is a heartbeat.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Bundle {

@@ -20,7 +20,7 @@ pub struct ReplicaSets {
 }
 
 impl ReplicaSets {
-    /// Replaces the current sets at the stamp `now`.
+    /// Replaces the current replica sets at the time `now`.
     pub fn replace(
         &mut self,
         now: WallTime,
@@ -34,7 +34,7 @@ impl ReplicaSets {
         }
     }
 
-    /// A lower bound on the stamp of the oldest write that `dc` lacks, given such a bound for each node.
+    /// A lower bound on the time of the oldest write that `dc` lacks, given such a bound for each node.
     pub fn oldest_missing(
         &self,
         dc: DcIndex,

@@ -69,7 +69,7 @@ pub struct Extensions {
     pub is_impaired: bool,
     /// On records of a serial keyspace: an upper bound for their versions, and for those that the sender has purged.
     pub version_max: Option<NonZeroU64>,
-    /// On a purge cut: the sender's `repair.purge_after`, in milliseconds.
+    /// In the first step of a purge round (`Cut`): the sender's `repair.purge_after`, in milliseconds.
     pub purge_after_ms: Option<NonZeroU32>,
     /// On a read between nodes: the [stored digest](crate::get::batch::digest) of the record that the sender knows.
     pub stored_digest: Option<NonZeroU64>,

@@ -99,7 +99,7 @@ pub struct Introduction {
 }
 
 impl Feature {
-    /// The features that every node needs before the extended ones among `settings` are stored.
+    /// The features that every node needs before `settings` are stored, not counting the TTL and the record size limit.
     pub fn required_by(settings: &KeyspaceSettings) -> impl Iterator<Item = Self> + use<> {
         // Exhaustive, so that a new setting does not compile without its feature.
         let KeyspaceSettings {

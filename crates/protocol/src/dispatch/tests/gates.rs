@@ -1,4 +1,4 @@
-//! What the gates of a connection refuse.
+//! Tests which requests the admission control of a connection refuses.
 
 use std::collections::VecDeque;
 use std::num::NonZeroU32;

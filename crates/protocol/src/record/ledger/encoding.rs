@@ -1,4 +1,4 @@
-//! The encoding of a ledger. `docs/internals/formats.md` has the layout.
+//! The encoding of a ledger: a cell's metadata for merging counters and expiries. `docs/internals/formats.md` has the layout.
 //!
 //! Invariant: the decoder never panics, and refuses unknown tags, unsorted lists and padded numbers.
 
@@ -10,7 +10,7 @@ use crate::record::ValueType;
 use crate::time::WallTime;
 use crate::version::{Dot, Timestamp};
 
-/// The types that have accounts, in the order of their tags.
+/// The types whose fields can be incremented, in the order of their tags.
 const TYPES: [ValueType; 3] = [ValueType::PLAIN, ValueType::Hash, ValueType::SortedSet];
 
 /// The ranges in the order of their tags.
@@ -22,7 +22,7 @@ const DIGIT_BITS: usize = 7;
 /// The bit that marks every byte of a variable-length number but the last.
 const MORE: u8 = 1 << DIGIT_BITS;
 
-/// The initial capacity for the head and for each account, which is enough for three writers.
+/// The initial buffer capacity for the header and for each incremented field, which is enough for three writers.
 const TYPICAL_BYTES: usize = 128;
 
 impl Ledger {
@@ -56,7 +56,7 @@ impl Ledger {
         Self::walk(bytes, drop).is_some()
     }
 
-    /// Decodes a ledger, but passes its accounts to `visit` instead of keeping them.
+    /// Decodes a cell's counter metadata, but passes each field's additions to `visit` instead of keeping them.
     fn walk(mut bytes: Bytes, mut visit: impl FnMut((Field, Account))) -> Option<Self> {
         let bytes: &mut Bytes = &mut bytes;
         let own = OwnWrite::decode(bytes)?;
@@ -83,7 +83,7 @@ impl Ledger {
 }
 
 impl OwnWrite {
-    /// Decodes the start of a ledger.
+    /// Decodes the start of a cell's counter metadata.
     pub(in crate::record) fn decode(bytes: &mut Bytes) -> Option<Self> {
         let [opens_era, sets_expiry, has_deadline] = take_flags(bytes)?;
         let deadline = if has_deadline { Some(bytes.try_get_u64_le().ok()?) } else { None };

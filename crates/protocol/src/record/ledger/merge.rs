@@ -1,4 +1,4 @@
-//! The merge of the ledgers of siblings.
+//! Merges the counter and expiry metadata (the ledgers) of siblings.
 //!
 //! A sibling is *living* if it has a value that had not expired when the key was last created. Whatever only other siblings count is
 //! cancelled, so that the additions of one rate limit window never reach the next.
@@ -22,8 +22,8 @@ struct View<'a> {
 }
 
 impl Ledger {
-    /// Merges the ledgers of `siblings`, which are sorted from oldest to newest and have these `lineages`. The accounts of the
-    /// result have no bases.
+    /// Merges the counter and expiry metadata of `siblings`, which are sorted from oldest to newest. `lineages` tells which
+    /// writes each has seen. The result has the additions to each field, but not its assigned value (`base`).
     pub(crate) fn merge(siblings: &[(&Cell, Self)], lineages: &[Lineage]) -> Self {
         assert_eq!(siblings.len(), lineages.len(), "each sibling has a lineage");
         let mut merged = Self::default();
@@ -50,7 +50,7 @@ impl Ledger {
         Self { accounts: accounts.collect(), ..merged }
     }
 
-    /// Whether a sibling belongs to the lifetime of this merged ledger.
+    /// Whether `cell` is a value that had not expired when the key was last created.
     pub(crate) fn is_living(&self, cell: &Cell) -> bool {
         !cell.body.is_deletion()
             && (cell.end() > self.created || seeded_bug(Mutant::ExpiredSiblingCounted))
@@ -116,10 +116,11 @@ impl Account {
         merged
     }
 
-    /// The folded sum of the newest sibling that has folded up to `line`, unless another sibling has reset it.
+    /// The compacted sum of the per-writer totals that began before the time `line`, from the newest sibling that has compacted
+    /// that far. `None` if another sibling has reset the field, or only expired siblings hold these additions.
     fn merge_folded(views: &[View<'_>], line: Timestamp) -> Option<i128> {
         let sum: i128 = views.iter().max_by_key(|view| view.eras.line)?.account.folded?;
-        // Only a sibling whose previous era reaches the line is known to have seen all of the sum.
+        // A sibling is known to have seen the whole sum only if its next compaction cutoff, `previous`, has reached `line`.
         let has_reset = |view: &View<'_>| {
             !view.account.counts_before(line)
                 && (view.eras.previous >= line || seeded_bug(Mutant::StaleSiblingClearsFold))

@@ -1,11 +1,14 @@
-//! The ledger of a cell in a keyspace with data types: its tallies, and what decides its expiry.
+//! The *ledger* of a cell in a keyspace with data types: the metadata for merging its counters and its expiry.
 //!
-//! A *tally* is one writer's running total for one field. `docs/internals/data-types.md` explains the rules and why they are safe.
+//! A *tally* is one writer's running total for one field. Time is divided into *eras*, and a writer starts a new tally in each.
+//! *Folding* compacts the tallies of old eras into one sum per field. A *reset* is the removal or assignment of a field.
+//! `docs/internals/data-types.md` explains the rules and why they are safe.
 //!
 //! Invariants
-//! - Only a writer that has read a tally's latest state extends it, so a higher count includes every lower one.
+//! - Only a writer that has read a tally's latest state adds to it, so a higher count includes every lower one.
 //! - A reset cancels a tally and keeps it. Only folding removes tallies.
-//! - `line <= previous <= era`. Tallies from before `era` are closed, and those from before `line` are folded.
+//! - The last three eras start at `line <= previous <= era`. Tallies from before `era` get no more additions, and those from
+//!   before `line` are folded.
 
 mod encoding;
 mod merge;
@@ -31,7 +34,8 @@ pub(crate) struct Ledger {
     pub(crate) own: OwnWrite,
 }
 
-/// The starts of the last three eras.
+/// The start times of the last three eras (periods between compactions), oldest first. Per-writer totals that began before `era`
+/// get no more additions, and those from before `line` have been compacted into one sum per field.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Eras {
     line: Timestamp,
@@ -39,7 +43,8 @@ pub(crate) struct Eras {
     era: Timestamp,
 }
 
-/// What the cell itself does. A ledger is encoded before its cell has a dot and a timestamp, so [`Ledger::of`] applies this.
+/// The effects of the cell's own write. They are encoded before the cell has a dot and a timestamp, so [`Ledger::of`] applies
+/// them when it is read.
 #[derive(Clone, Copy, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent effects of a write")]
 pub(crate) struct OwnWrite {
@@ -65,7 +70,7 @@ pub(crate) struct Account {
     pub(crate) range: Range,
     /// The amount that the cell itself adds.
     pub(crate) own: Option<i128>,
-    /// The sum of the tallies from before the line, unless all were cancelled.
+    /// The compacted sum of old per-writer totals (those from before `Eras::line`); `None` if all were cancelled.
     pub(crate) folded: Option<i128>,
     /// Sorted by name.
     tallies: Vec<Tally>,
@@ -103,7 +108,7 @@ enum Writer {
     Request(u128),
 }
 
-/// The state of a tally after `count` writes.
+/// One writer's running total for a field after `count` writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Progress {
     count: u64,
@@ -119,7 +124,8 @@ impl Field {
 }
 
 impl Ledger {
-    /// The ledger of `cell`, including the cell's own write. A cell without a ledger counts as having created the key.
+    /// The counter and expiry metadata of `cell`, with its own write applied. A cell without any counts as having created the
+    /// key.
     pub(crate) fn of(dot: Dot, cell: &Cell) -> Self {
         let mut ledger: Self = cell.body.ledger().unwrap_or_else(|| Self {
             created: WallTime::from_micros(cell.timestamp.0),
@@ -143,12 +149,14 @@ impl Ledger {
         ledger
     }
 
-    /// Whether a writer with this settled time begins a new era.
+    /// Whether the next compaction of per-writer totals is due. It is once `settled`, the time up to which every owner has held
+    /// all writes, has reached the previous compaction.
     pub(crate) fn is_era_over(&self, settled: Timestamp) -> bool {
         self.eras.era <= settled && !seeded_bug(Mutant::NeverFolds)
     }
 
-    /// Begins an era with this cell, and folds the tallies that every concurrent writer has seen in their final state.
+    /// Compacts the per-writer totals whose final values every concurrent writer has seen into one sum per field. This begins a
+    /// new era: later additions start new totals.
     pub(crate) fn open_era(&mut self) {
         let Eras { previous, era, .. } = self.eras;
         let line: Timestamp = if seeded_bug(Mutant::FoldOneEraEarly) { era } else { previous };
@@ -161,7 +169,7 @@ impl Ledger {
         }
     }
 
-    /// The request IDs that have tallies, with their deadlines. An ID appears once for each of its fields.
+    /// The IDs of the requests whose additions are still stored separately, with their deadlines. An ID appears once per field.
     pub(crate) fn requests(&self) -> impl Iterator<Item = (u128, Timestamp)> {
         let tallies = self.accounts.values().flat_map(|account| &account.tallies);
         tallies.filter_map(|tally| match tally.name.writer {
@@ -192,7 +200,7 @@ impl Account {
         amounts.chain(self.folded).chain(self.own).reduce(i128::wrapping_add)
     }
 
-    /// Cancels all additions that this account has seen.
+    /// Cancels all known additions to this field.
     pub(crate) fn reset(&mut self) {
         (self.base, self.folded, self.own) = (None, None, None);
         for tally in &mut self.tallies {
@@ -204,13 +212,13 @@ impl Account {
         self.tallies.retain(|_| !seeded_bug(Mutant::ResetDropsTally));
     }
 
-    /// Adds the tally of a request. Every attempt gives it the same name, so that a merge counts it once.
+    /// Stores a request's addition under its ID and deadline. These are the same in every attempt, so a merge counts it once.
     pub(crate) fn add_request(&mut self, id: u128, deadline: Timestamp, amount: i128) {
         let name = TallyName { first: deadline, writer: Writer::Request(id) };
         self.tally(name).added = Progress { count: 1, total: amount };
     }
 
-    /// Moves the cell's own amount to its writer's open tally, or to a new one called `new`.
+    /// Moves the cell's own amount to the running total that its writer began at or after `era`, or to a new one called `new`.
     fn apply_own(&mut self, new: TallyName, era: Timestamp) {
         let Some(amount) = self.own.take() else { return };
         let open = self.tallies.iter().map(|tally| tally.name).rfind(|name| {
@@ -222,7 +230,7 @@ impl Account {
         added.total = added.total.wrapping_add(amount);
     }
 
-    /// The tally called `name`, which is created if necessary.
+    /// The running total of the writer or request in `name`, which is created if necessary.
     fn tally(&mut self, name: TallyName) -> &mut Tally {
         let position: usize = self.search(name).unwrap_or_else(|position| {
             let zero = Progress::default();
@@ -263,12 +271,12 @@ impl Cell {
 }
 
 impl Record {
-    /// The highest number of tallies in a cell.
+    /// The most running totals that any one cell stores for its counters' writers and request IDs.
     pub fn tally_count(&self) -> usize {
         self.cells().map(|(dot, cell)| Ledger::of(dot, cell).tally_count()).max().unwrap_or(0)
     }
 
-    /// The size of the largest ledger of a cell. It does not include the version vector.
+    /// The largest encoded size of any cell's counter and expiry metadata. It does not include the version vector.
     pub fn tally_bytes(&self) -> usize {
         let ledgers = self.cells().filter_map(|(_, cell)| cell.body.encoded_ledger());
         ledgers.map(Bytes::len).max().unwrap_or(0)

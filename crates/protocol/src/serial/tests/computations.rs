@@ -1,4 +1,4 @@
-//! Scripts and large values, which the driver computes between two offers.
+//! Scripts and large values, which the driver computes between two Paxos requests.
 
 use super::*;
 use crate::codec;

@@ -29,7 +29,7 @@ pub(super) const COMMON_FACTOR_MAX: u8 = 3;
 /// A placement table: a datacenter and a replication factor.
 pub type TableId = (DcIndex, u8);
 
-/// A change of the agreed tables.
+/// A change to the set of placement tables that the topology maintains.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -42,7 +42,7 @@ pub enum TableEdit {
     DropClosed,
 }
 
-/// The agreed tables above [`COMMON_FACTOR_MAX`].
+/// The placement tables that the topology maintains for replication factors above [`COMMON_FACTOR_MAX`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct AgreedTables(BTreeMap<TableId, TableState>);
 
@@ -81,7 +81,7 @@ impl Topology {
         factor <= COMMON_FACTOR_MAX || self.dc(dc).is_some_and(|dc| dc.replication_factor == factor)
     }
 
-    /// The agreed tables that can be dropped when no keyspace uses them.
+    /// The maintained placement tables that can be dropped when no keyspace uses them.
     #[doc(hidden)]
     pub fn optional_tables(&self) -> impl Iterator<Item = TableId> {
         self.agreed.iter().flat_map(|agreed| agreed.0.keys().copied())

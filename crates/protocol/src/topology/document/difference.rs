@@ -75,7 +75,7 @@ fn compress(base: &[u8], target: &[u8]) -> Option<Vec<u8>> {
     let both = [base, target].concat();
     let (base, target) = both.split_at(base.len());
     let mut context = CCtx::try_create()?;
-    // Long-distance matching finds the unchanged rows of a table, which lie one document apart.
+    // Long-distance matching finds the unchanged parts of a placement table, whose two copies lie one document apart.
     context.set_parameter(CParameter::EnableLongDistanceMatching(true)).ok()?;
     context.set_parameter(CParameter::WindowLog(WINDOW_LOG)).ok()?;
     context.set_parameter(CParameter::ChecksumFlag(true)).ok()?;

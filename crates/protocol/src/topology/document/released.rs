@@ -18,7 +18,7 @@ use crate::topology::{
 };
 
 pub(super) const VERSION: u8 = 1;
-/// Adds the owners, changed replication factors, and earlier shares of nodes.
+/// Adds the partition owners, changed replication factors, and the history of node capacities.
 const VERSION_WITH_OWNERS: u8 = 2;
 const VERSION_WITH_SCALING: u8 = 3;
 const VERSION_WITH_KEYSPACES: u8 = 4;

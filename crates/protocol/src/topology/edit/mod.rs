@@ -179,7 +179,7 @@ impl Topology {
     }
 
     /// Applies `edits` and returns the next epoch. If placement changes, this costs up to two calls of
-    /// [`assign`](crate::placement::assign) for each agreed table.
+    /// [`assign`](crate::placement::assign) for each placement table that the topology maintains.
     ///
     /// # Errors
     /// [`Refusal`] of the first edit that cannot be made.

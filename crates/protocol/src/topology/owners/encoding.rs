@@ -1,4 +1,5 @@
-//! The encoding of partition owners. It ends a topology document of version 2, and is also the input to the digest.
+//! The encoding of partition owners. It ends a topology document of version 2, and is also the input to the digest. A *row* lists
+//! the owners of one partition at one replication factor.
 //!
 //! ```text
 //! size field            all integers little-endian

@@ -8,7 +8,7 @@
 //!    then the move can be rolled back.
 //!
 //! Invariants
-//! - A move replaces owners one for one ([`Handover`]), so that a row keeps its length.
+//! - A move replaces owners one for one ([`Handover`]), so that a partition keeps its number of replicas.
 //! - An edit of a joint partition names the epoch in which it became joint, so edits for an earlier attempt are ignored.
 
 mod encoding;
@@ -69,7 +69,7 @@ pub(super) struct Owners {
     holders: BTreeSet<NodeIndex>,
 }
 
-/// Prints only counts, because a table has thousands of rows.
+/// Prints only counts, because a table lists thousands of partitions.
 impl fmt::Debug for Owners {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} tables, {} moves", self.tables.len(), self.moves.len())
@@ -108,7 +108,7 @@ impl Owners {
         self.lost.retain(|node| self.holders.contains(node));
     }
 
-    /// The handovers of one row.
+    /// Pairs each owner that leaves a partition with its replacement, at one replication factor.
     fn handovers(&self, place: DcPartition, factor: u8, next: &Move) -> Vec<Handover> {
         let (dc, partition) = place;
         let row = self.tables.get(&(dc, factor)).map_or(&[][..], |table| table.row(partition));
@@ -195,7 +195,7 @@ impl Topology {
         self.owners.moves.get(&place)
     }
 
-    /// The pending handovers of `place` for keyspaces with this replication factor.
+    /// The pending owner replacements of the partition `place`, for keyspaces with this replication factor.
     pub fn handovers(&self, place: DcPartition, factor: u8) -> Vec<Handover> {
         match self.owners.moves.get(&place) {
             Some(next) => self.owners.handovers(place, factor, next),
@@ -234,8 +234,8 @@ impl Topology {
         owners.update_holders();
     }
 
-    /// Drops the tables that are not agreed, with their rows in moves. A move that loses a row returns to the copy phase, because
-    /// other nodes may now be responsible for it.
+    /// Drops the placement tables that the topology no longer maintains, and their planned owners in pending moves. An affected
+    /// move returns to the copy phase, because other nodes may now be responsible for it.
     pub(super) fn drop_unagreed_tables(&mut self) {
         let mut owners = self.owners.as_ref().clone();
         owners.tables.retain(|table, _| self.is_agreed(*table));

@@ -89,7 +89,7 @@ impl Pipelines {
 }
 
 impl KeyspaceSettings {
-    /// The defaults of the extended settings. A default is not stored.
+    /// The defaults of all settings except the TTL and the record size limit. A default is not stored.
     fn extended_defaults() -> Self {
         Self {
             ttl: None,
@@ -105,7 +105,7 @@ impl KeyspaceSettings {
         }
     }
 
-    /// Validates the extended settings.
+    /// Validates all settings except the TTL and the record size limit.
     ///
     /// # Errors
     /// The first one that is unknown or invalid.
@@ -148,7 +148,7 @@ impl KeyspaceSettings {
         Self { ttl: None, record_bytes_max: None, keep_deletions_lowered: None, ..self.clone() }
     }
 
-    /// The edits for the settings that are not extended.
+    /// The edits for the TTL and the record size limit, the two settings that every release reads.
     #[doc(hidden)]
     pub fn released_edits(&self) -> Vec<KeyspaceEdit> {
         let ttl = self.ttl.map(KeyspaceEdit::Ttl);

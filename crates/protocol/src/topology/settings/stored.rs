@@ -1,4 +1,4 @@
-//! The extended keyspace settings in a topology.
+//! How a topology stores the *extended* keyspace settings: all except the TTL and the record size limit.
 //!
 //! Invariants
 //! - Defaults are not stored. Without other values, a topology has the digest and the document of releases without extensions.
@@ -16,7 +16,7 @@ use crate::ids::{Epoch, KeyspaceId};
 use crate::topology::digest::Canonical;
 use crate::topology::{Edit, InternalEdit, Refusal, Topology};
 
-/// The extended settings of all keyspaces that have any.
+/// The settings other than the TTL and the record size limit, for each keyspace that has any.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::topology) struct StoredSettings(BTreeMap<KeyspaceId, KeyspaceSettings>);
 
@@ -51,7 +51,7 @@ impl StoredSettings {
 }
 
 impl Edit {
-    /// The edit for the extended settings in `settings`, if there are any.
+    /// The edit for those `settings` other than the TTL and the record size limit, if there are any.
     #[doc(hidden)]
     pub fn for_extended_settings(
         keyspace: KeyspaceId,
@@ -64,7 +64,7 @@ impl Edit {
 }
 
 impl Topology {
-    /// The extended settings of a keyspace that differ from their defaults. A client's topology has none.
+    /// A keyspace's non-default settings, except the TTL and the record size limit. A client's topology has none.
     #[doc(hidden)]
     pub fn extended_settings(&self, keyspace: KeyspaceId) -> Option<&KeyspaceSettings> {
         self.settings.0.get(&keyspace)

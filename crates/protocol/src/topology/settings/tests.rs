@@ -1,4 +1,4 @@
-//! Extended settings in edits and documents.
+//! Tests how keyspace settings other than the TTL and the record size limit are edited and encoded.
 
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -29,7 +29,7 @@ const ADDRESS_BYTES_MAX: usize = 253 + 6;
 
 /// An encoded node index (`owners/encoding.rs`).
 const INDEX_BYTES: usize = 2;
-/// The encoded size of a move without its rows: datacenter (1 byte), partition (4), epoch (8) and row count (1).
+/// The encoded size of a move without its lists of new owners: datacenter (1 byte), partition (4), epoch (8) and list count (1).
 const MOVE_BYTES: usize = 14;
 /// The encoded size of a partition's minimum request epoch (its floor): datacenter (1 byte), partition (4) and epoch (8).
 const FLOOR_BYTES: usize = 13;

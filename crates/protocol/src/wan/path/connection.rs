@@ -16,7 +16,7 @@ const WINDOWS_IN_FLIGHT: usize = 3;
 /// The lower bound for a bundle's size limit. Bundles of this size still compress well.
 pub(super) const BODY_BYTES_MIN: usize = 12 * 1_024;
 
-/// A receipt is sent immediately after this many bytes.
+/// Delivery is acknowledged immediately once this many bytes have arrived.
 const RECEIPT_BYTES: usize = 10 * 1_024;
 
 /// The smallest flow control window. It is large enough to trigger three receipts, so a sender never waits for the receipt timer.
@@ -29,7 +29,7 @@ const WINDOW_BUNDLES_MAX: usize = 2_048;
 
 const _: () = assert!(RECEIPT_BYTES < BODY_BYTES_MIN && BODY_BYTES_MIN < WINDOW_BYTES_MIN);
 
-/// How long a receipt for a request waits for the reply, to share its packet.
+/// How long the delivery receipt for a request waits for the reply, so that both travel in one packet.
 const RECEIPT_DELAY: Duration = Duration::from_millis(20);
 
 /// After this time without a receipt, an empty bundle asks for one. The `Link` contract allows the loss of frames.
@@ -52,7 +52,7 @@ pub(super) struct Connection {
     requests: DeliveryMeter,
 }
 
-/// The bundles of a channel that have no receipt yet.
+/// The bundles (batches of frames) sent on a channel whose delivery the peer has not confirmed yet.
 #[derive(Debug, Default)]
 struct Window {
     bundles: VecDeque<InFlight>,
@@ -136,7 +136,7 @@ impl Connection {
         overdue.chain(self.receipts_due.map(|due| (due, None))).min()
     }
 
-    /// An empty bundle with the receipts that are owed.
+    /// An empty bundle that carries the delivery receipts not yet sent to the peer.
     pub(super) fn start_bundle(&mut self, sequence: u64, channel: Option<Channel>) -> Bundle {
         let mut bundle = Bundle { sequence, ..Bundle::default() };
         bundle.header.channel = channel;

@@ -1,4 +1,4 @@
-//! A flow: the FIFO queue of the frames that may share a bundle.
+//! A flow: a FIFO queue of frames that may be sent together in one batch (a bundle).
 
 use std::collections::VecDeque;
 use std::time::Duration;

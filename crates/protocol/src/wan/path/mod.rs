@@ -301,7 +301,7 @@ impl Path {
         (self.sent_bytes - before).saturating_mul(1_000) / millis
     }
 
-    /// The rank of a queue, lowest first, and when the bandwidth limit lets it send.
+    /// The priority of a queue (the lowest value is served first), and when the bandwidth limit lets it send.
     fn priority(&self, connection: &Connection, queue: Queue) -> ((u8, u8), MonoTime) {
         let within_background = match queue {
             Queue::Bulk if connection.bulk_waits_for == 0 && !seeded_bug(Mutant::BulkStarves) => 0,

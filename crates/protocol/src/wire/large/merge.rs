@@ -17,7 +17,7 @@ use crate::wire::{NodeReply, to_json};
 /// The size of a merged audit page. The rest of a message is for the nodes' names and problems.
 const AUDIT_BYTES_MAX: usize = META_BYTES_MAX / 2;
 
-/// The most rows of each kind in merged traffic. A client, a keyspace and a key take up to 1,000 bytes together.
+/// The most entries in each list of a merged traffic report. A client, a keyspace and a key take up to 1,000 bytes together.
 const TRAFFIC_ROWS_MAX: usize = 400;
 
 /// The period that all counts are scaled to. Rounding then changes a node's rate by under 0.001 per second.
@@ -44,7 +44,7 @@ pub fn merge_audit(replies: &mut [NodeReply<AuditPage>], limit: usize) {
     }
 }
 
-/// Moves the busiest rows of the whole cluster to the first result.
+/// Merges the nodes' traffic reports, and moves the busiest entries of the whole cluster to the first one.
 pub fn merge_traffic(replies: &mut [NodeReply<Traffic>]) {
     let mut clients = BTreeMap::<String, RequestCounts>::new();
     let mut keyspaces = clients.clone();

@@ -173,7 +173,7 @@ impl CreateKeyspace {
         }
     }
 
-    /// The request of wire format 1 with the same meaning; `None` if there are extended settings.
+    /// The equivalent request of wire format 1; `None` if it has settings other than the TTL and the record size limit.
     #[doc(hidden)]
     pub fn to_released(&self) -> Option<Request> {
         let request = KeyspaceRequest {
@@ -235,7 +235,7 @@ impl AlterKeyspace {
         Self { name, replication_factor: Vec::new(), settings }
     }
 
-    /// The change of wire format 1 with the same meaning; `None` if there are extended settings.
+    /// The equivalent change of wire format 1; `None` if it has settings other than the TTL and the record size limit.
     #[doc(hidden)]
     pub fn to_released(&self) -> Option<Change> {
         self.settings.extended().is_empty().then(|| Change::Keyspace {

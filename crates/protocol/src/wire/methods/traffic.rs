@@ -40,7 +40,7 @@ pub struct RequestCounts {
     pub denied: u64,
     /// Refused by the client's rate limit.
     pub rate_limited: u64,
-    /// Refused because the client had more than its share in flight.
+    /// Refused because the client had more than its fair share of the node's requests in flight.
     pub over_share: u64,
     /// Admitted, and then failed.
     pub failed: u64,

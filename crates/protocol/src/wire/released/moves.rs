@@ -14,12 +14,12 @@ use crate::token::Partition;
 pub enum MoveRequest {
     /// Asks for the receiver's progress on incoming partitions.
     Progress,
-    /// Seals partitions that the sender is taking over. Each is paired with the epoch in which it
-    /// became joint.
+    /// Makes the receiver reject requests planned before the joint phase, for partitions that the sender is taking over. Each is
+    /// paired with the epoch in which that phase began.
     Seal(Vec<(Partition, Epoch)>),
     /// Asks for the receiver's progress on replication factor changes.
     KeyspaceProgress,
-    /// Seals a keyspace that became joint in the given epoch.
+    /// Makes the receiver reject requests for a keyspace that were planned before the given epoch, in which it became joint.
     SealKeyspace(KeyspaceId, Epoch),
     /// Asks which partitions the receiver has copied for a keyspace's replication factor change.
     /// Requires [`Feature::CopiesNearby`](super::Feature::CopiesNearby).
@@ -31,11 +31,12 @@ pub enum MoveRequest {
 pub enum MoveReply {
     /// The reply to [`MoveRequest::Progress`].
     Progress(MoveProgress),
-    /// The partitions that are sealed, with all earlier writes durable. Retry for the others.
+    /// The partitions that now reject requests planned before their joint phase, with all earlier writes durable. Retry the
+    /// others.
     Sealed(Vec<Partition>),
     /// The reply to [`MoveRequest::KeyspaceProgress`].
     KeyspaceProgress(KeyspaceProgress),
-    /// Whether the keyspace is sealed.
+    /// Whether the keyspace now rejects requests planned before its joint phase.
     KeyspaceSealed(bool),
     /// The reply to [`MoveRequest::KeyspaceCopied`].
     KeyspaceCopied(Vec<Partition>),

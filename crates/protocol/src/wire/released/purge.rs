@@ -26,9 +26,9 @@ pub enum PurgeRequest {
         /// The partitions; at most [`PURGE_PARTITIONS_MAX`].
         partitions: Vec<Partition>,
     },
-    /// Stores new purge frontiers durably. Sent once all owners have been repaired past their cuts.
+    /// Stores new purge frontiers durably. Sent once repair has given all owners every write that the replies to `Cut` covered.
     Adopt {
-        /// The id of the receiver's cut that the frontiers are based on.
+        /// The id of the receiver's reply to `Cut`: the snapshot of its write position that the frontiers are based on.
         cut: u64,
         /// The keyspaces that the frontiers apply to.
         keyspaces: Vec<KeyspaceId>,
@@ -64,7 +64,7 @@ pub enum PurgeReply {
 /// A snapshot of an owner's write position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cut {
-    /// The id of the cut. It becomes invalid if the node restarts or loses records.
+    /// The id of this snapshot. It becomes invalid if the node restarts or loses records.
     pub id: u64,
     /// The incarnation under which the owner issues write counters.
     pub incarnation: Incarnation,

@@ -94,7 +94,7 @@ pub enum RepairRequest {
         partitions: Vec<Partition>,
         /// The sender's frontiers.
         frontiers: Vec<KnownFrontier>,
-        /// The receiver's stamp from before the comparison.
+        /// The receiver's stamp from before the comparison: an opaque number that becomes invalid if it loses records.
         incarnation: Incarnation,
     },
     /// Asks the receiver to drop the dead versions among these.
@@ -159,14 +159,14 @@ pub enum RepairReply {
         roots: Vec<u64>,
         /// The digest of these partitions' purge frontiers.
         frontiers: u64,
-        /// The receiver's stamp.
+        /// The receiver's stamp: an opaque number that becomes invalid if it loses records.
         incarnation: Incarnation,
     },
     /// The hashes of all leaves.
     Leaves {
         /// The hashes, in leaf order.
         leaves: Vec<u64>,
-        /// The receiver's stamp.
+        /// The receiver's stamp: an opaque number that becomes invalid if it loses records.
         incarnation: Incarnation,
     },
     /// A page of keys and digests.
@@ -203,7 +203,7 @@ pub enum RepairReply {
     Frontiers(Vec<KnownFrontier>),
     /// The reply to [`RepairRequest::Open`].
     Opened {
-        /// The receiver's stamp, taken before the rest of this answer.
+        /// The receiver's stamp, taken before the rest of this answer: an opaque number that becomes invalid if it loses records.
         stamp: Incarnation,
         /// The keyspaces in the placement group at the receiver, ascending.
         keyspaces: Vec<KeyspaceId>,

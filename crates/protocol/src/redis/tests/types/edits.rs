@@ -1,4 +1,4 @@
-//! Native edits, puts and deletes, request IDs, and the limits of a ledger.
+//! Native edits, puts and deletes, request IDs, and the size limits of counter metadata.
 
 use super::*;
 use crate::record::ValueType::{Hash, List, Set, SortedSet};

@@ -9,7 +9,7 @@ fn assert_hex(bytes: &[u8], golden: &str) {
     assert_eq!(hex, String::from_iter(golden.split_whitespace()));
 }
 
-/// Two siblings with a base, a folded sum, open and cancelled tallies, a request ID and an expiry.
+/// Two siblings with an assigned value, a compacted sum, active and cancelled per-writer totals, a request ID and an expiry.
 fn sample() -> Record {
     let mut replicas = Replicas::new();
     replicas.write(0, "hset k f 100; pexpireat k 50");

@@ -163,7 +163,7 @@ fn one_writer_gets_the_results_of_a_serial_database() {
     let commands: Vec<Operation> = LINES.split(';').map(command).collect();
     let serial = Rules { kind: Kind::Serial, ..TYPES };
     let (mut replicas, mut random) = (Replicas::new(), Prng::stream(0, "commands"));
-    // A concurrent deletion that has seen nothing makes the reader rebuild the value from bases and tallies.
+    // A concurrent deletion that has seen nothing makes the reader rebuild the value from assignments and additions.
     replicas.store(1, Update::Put(CellBody::Tombstone, None), &Context::new(0));
     for _ in 0..800 {
         let batch: Vec<Operation> =

@@ -36,7 +36,7 @@ fn edit_of(value_type: ValueType, changes: &str) -> KeyEdit {
 }
 
 impl Replicas {
-    /// Runs and stores one round, with the frontier's timestamp as the settled time.
+    /// Runs `operations` and stores them as one write. The purge frontier's timestamp decides whether counters are compacted.
     fn round(&mut self, replica: usize, operations: &[Operation]) -> Vec<Reply> {
         let settled: Timestamp = self.frontier.timestamp();
         let mut round = Round::new(&self.stored[replica], TYPES, at(self.clock), settled);

@@ -201,7 +201,7 @@ impl World {
             dot,
             history: history | 1 << number,
             effects,
-            // A reset on an older disk may miss a folded sum.
+            // A removal or assignment on a disk restored from an older copy may miss the compacted sum of old additions.
             must_remove: if self.stale == Some(index) { 0 } else { removed },
             may_remove: removed | ended,
             shown: 0,
@@ -498,7 +498,7 @@ fn merges_agree_with_many_histories() {
 fn tallies_stay_small_through_restarts() {
     let mut record = Record::empty(Conflict::Siblings);
     for life in 1..=150 {
-        // Three incarnations write in each era.
+        // Advance `settled` at every third restart, so that three incarnations write between compactions of the counter.
         let settled = Timestamp(at((life - 1) / 3 * 3).as_micros());
         let mut round = Round::new(&record, TYPES, at(life), settled);
         round.run(&[command("incr k")], TYPES, &NoScripts);

@@ -118,7 +118,7 @@ impl Oracle {
         assert_eq!(shown & gone, 0, "something removed is shown");
         assert_eq!(self.effects_of(history & !self.lost) & !may_go & !shown, 0, "a write is lost");
 
-        // An ended addition still counts if it shares a tally or a folded sum with a living one.
+        // An expired addition still counts if it is in the same per-writer total or compacted sum as an unexpired one.
         for (field, name) in FIELDS.into_iter().enumerate().filter(|_| ended & shown != 0) {
             let account = merged.ledger.accounts.get(&Field::new(ValueType::Hash, &name.into()));
             let of_field: Bits = self.of_field(field);

@@ -180,7 +180,7 @@ fn an_owner_hands_over_when_it_seals() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
-    /// Nodes join, leave and change capacity during moves. Rows stay valid, and the placement converges.
+    /// Nodes join, leave and change capacity during moves. Each partition's owners stay valid, and the placement converges.
     #[test]
     #[ignore = "slow"]
     fn changes_in_any_order_end(steps in prop::collection::vec((0..5u8, 0..6usize, any::<u64>()), 1..24)) {

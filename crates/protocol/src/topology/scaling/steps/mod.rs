@@ -21,7 +21,7 @@ const START_MAX: Duration = Duration::from_mins(10);
 /// The minimum start timeout under accelerated rules: a machine takes minutes to start in any cloud.
 const START_MAX_LEAST: Duration = Duration::from_mins(5);
 
-/// Share of the data of a new node, in hundredths.
+/// The capacity (relative weight) of a new node, in hundredths.
 const ORDINARY: u32 = 100;
 
 /// A running or starting server, as reported by its provider.
