@@ -52,7 +52,7 @@ pub enum Query {
     Records(Vec<Bytes>),
     /// Waits until a selected key has been written after the position `since`, or until the deadline.
     Wait {
-        /// The keys.
+        /// The keys whose writes end the wait.
         selection: Selection,
         /// The node's position.
         since: Option<Position>,

@@ -45,7 +45,7 @@ pub struct RoundId {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Paxos {
-    /// The time of the cell's term; zero without a cell.
+    /// The timestamp of the Paxos ballot in which the stored value was accepted; zero without a value.
     accepted: Timestamp,
     promise: Option<Term>,
     rounds: SmallVec<[RoundId; 1]>,

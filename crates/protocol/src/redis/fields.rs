@@ -24,7 +24,7 @@ pub(super) struct MergedFields {
     /// The encoded collection. Empty if no field survives.
     pub(super) data: Bytes,
     pub(super) origins: FieldOrigins,
-    /// The write meant when an index in `origins` refers to the cell itself.
+    /// The write that created this cell. Entries of `origins` that refer to the cell itself resolve to it.
     pub(super) own: Option<Origin>,
     /// The latest expiry of any sibling.
     pub(super) expires_at: Option<WallTime>,

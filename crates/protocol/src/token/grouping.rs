@@ -24,7 +24,7 @@ use crate::ids::KeyspaceId;
 /// The low 32 bits of an id that encodes a rule. An id from an older release matches by chance with probability 2^-32.
 const MARK: u32 = 0xA701_16D5;
 
-/// First bit of the rule, and of the kind.
+/// The bit positions in a keyspace ID of its grouping rule, and of its kind (such as serial).
 const RULE_SHIFT: u32 = 32;
 const KIND_SHIFT: u32 = 40;
 

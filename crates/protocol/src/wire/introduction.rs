@@ -79,7 +79,7 @@ pub enum Feature {
     Quotas = 37,
     /// Cluster version 5, keyspaces with data types, and native edits.
     DataTypes = 38,
-    /// Deltas to the last record that their coordinator sent, which the receiver keeps for each coordinator.
+    /// The node keeps the last record of a key from each sender, so that the sender can use it as the base of a delta.
     SenderBases = 39,
 }
 
