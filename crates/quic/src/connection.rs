@@ -29,8 +29,7 @@ use atoll_protocol::time::WallTime;
 use bytes::Bytes;
 use quinn::{RecvStream, SendStream};
 use rustls::pki_types::CertificateDer;
-use tokio::sync::mpsc::error::TrySendError;
-use tokio::sync::{Mutex, TryAcquireError, mpsc};
+use tokio::sync::{Mutex, TryAcquireError};
 
 use crate::alpn::Alpn;
 use crate::certified::Certified;
@@ -41,6 +40,7 @@ use crate::congestion::{Profile, profile_of};
 use crate::emulator::canonical;
 use crate::generation::Generation;
 use crate::lanes::gate::Gate;
+use crate::lanes::outbox::Outbox;
 use crate::lanes::reader::Inbound;
 use crate::lanes::writer::write_lanes;
 use crate::lanes::{LARGE_PAYLOAD_BYTES, Link, OUTBOX_BYTES_MAX, room_of};
@@ -115,19 +115,16 @@ pub(crate) struct Handle {
     lanes: u8,
     outbox_frames: usize,
     spawner: Spawner,
-    small: Outbox,
+    small: Arc<Outbox>,
     /// The send queue for large frames. It is created on first use, because most connections never need it.
-    large: OnceLock<Outbox>,
+    large: OnceLock<Arc<Outbox>>,
     /// The send queue of each ordered channel, created on first use.
-    channels: [OnceLock<Outbox>; CHANNELS],
+    channels: [OnceLock<Arc<Outbox>>; CHANNELS],
     /// On a WAN connection, holds back the channels' data until the congestion window has room.
     gate: Option<Arc<Gate>>,
     inbound: Mutex<Inbound>,
     _slot: Option<ClientSlot>,
 }
-
-/// The queue of frames for one writer task.
-type Outbox = mpsc::Sender<Box<Frame>>;
 
 impl Connection {
     /// Starts the tasks of an established connection.
@@ -167,7 +164,7 @@ impl Connection {
 
     /// Queues `frame` in an outbox. Frames may arrive in any order.
     ///
-    /// Cost: one compare-and-swap to reserve the bytes and one channel slot; no system call.
+    /// Cost: a compare-and-swap and a short lock; no system call.
     ///
     /// # Errors
     /// [`SendError`]; whatever it is, the frame has not been and will not be sent.
@@ -188,17 +185,16 @@ impl Connection {
     pub fn send_on(&self, channel: usize, frame: Frame) -> Result<(), SendError> {
         let room = checked_room(&frame)?;
         let outbox = self.handle.channels.get(channel).expect("the channel is below CHANNELS");
-        self.enqueue(
-            outbox.get_or_init(|| self.handle.start_lane(self.handle.gate.clone())),
-            room,
-            frame,
-        )
+        let outbox: &Arc<Outbox> =
+            outbox.get_or_init(|| self.handle.start_lane(self.handle.gate.clone()));
+        self.enqueue(outbox, room, frame)
     }
 
     /// Returns the free and the total slots of the outbox for small frames. One free slot is enough to queue a frame of at most
     /// [`SMALL_FRAME_BYTES`](crate::SMALL_FRAME_BYTES). Cost: an atomic read.
+    #[inline]
     pub fn slots(&self) -> (usize, usize) {
-        (self.handle.small.capacity(), self.handle.outbox_frames)
+        (self.handle.small.slots.available_permits(), self.handle.outbox_frames)
     }
 
     /// Waits until `frames` outbox slots are free, or the connection has ended. Supports one waiter at a time: only the latest is
@@ -227,9 +223,9 @@ impl Connection {
         let (outbox, room) = self.prepare(&frame)?;
         let permits = self.handle.link.outbox_room.acquire_many(room).await;
         let permits = permits.map_err(|_| SendError::Closed)?;
-        let slot = outbox.reserve().await.map_err(|_| SendError::Closed)?;
+        let slot = outbox.slots.acquire().await.map_err(|_| SendError::Closed)?;
         permits.forget();
-        slot.send(Box::new(frame));
+        outbox.push(slot, frame);
         Ok(())
     }
 
@@ -299,6 +295,7 @@ impl Connection {
     }
 
     /// The identity in the peer's certificate.
+    #[inline]
     pub fn identity(&self) -> &Identity {
         &self.handle.certified.identity
     }
@@ -329,6 +326,7 @@ impl Connection {
     }
 
     /// The protocol that was negotiated.
+    #[inline]
     pub fn alpn(&self) -> Alpn {
         self.handle.alpn
     }
@@ -337,6 +335,7 @@ impl Connection {
     ///
     /// Cost: an atomic read. Routing needs the RTT several times per request, and reading it from quinn takes the lock that
     /// packet processing uses.
+    #[inline]
     pub fn rtt(&self) -> Duration {
         self.handle.link.rtt()
     }
@@ -344,6 +343,7 @@ impl Connection {
     /// True once the connection has ended, and a writer of its lanes has noticed.
     ///
     /// Cost: as [`Self::rtt`].
+    #[inline]
     pub fn is_closed(&self) -> bool {
         self.handle.link.outbox_room.is_closed()
     }
@@ -364,20 +364,26 @@ impl Connection {
     }
 
     fn enqueue(&self, outbox: &Outbox, room: u32, frame: Frame) -> Result<(), SendError> {
-        let permits = match self.handle.link.outbox_room.try_acquire_many(room) {
-            Ok(permits) => permits,
-            Err(TryAcquireError::Closed) => return Err(SendError::Closed),
-            Err(TryAcquireError::NoPermits) => {
-                return Err(SendError::FullBytes { limit: OUTBOX_BYTES_MAX });
-            }
-        };
-        match outbox.try_send(Box::new(frame)) {
-            Ok(()) => permits.forget(),
-            Err(TrySendError::Closed(_)) => return Err(SendError::Closed),
-            Err(TrySendError::Full(_)) => {
-                return Err(SendError::Full { limit: self.handle.outbox_frames });
-            }
+        if self.is_closed() {
+            return Err(SendError::Closed);
         }
+        let refusal = |error: TryAcquireError, full: SendError| match error {
+            TryAcquireError::Closed => SendError::Closed,
+            TryAcquireError::NoPermits => full,
+        };
+        let bytes = (room > 0).then(|| self.handle.link.outbox_room.try_acquire_many(room));
+        let bytes = bytes
+            .transpose()
+            .map_err(|error| refusal(error, SendError::FullBytes { limit: OUTBOX_BYTES_MAX }))?;
+        let limit: usize = self.handle.outbox_frames;
+        let slot = outbox
+            .slots
+            .try_acquire()
+            .map_err(|error| refusal(error, SendError::Full { limit }))?;
+        if let Some(bytes) = bytes {
+            bytes.forget();
+        }
+        outbox.push(slot, frame);
         Ok(())
     }
 
@@ -385,19 +391,19 @@ impl Connection {
         let room = checked_room(frame)?;
         let handle = &*self.handle;
         let is_apart = frame.payload.len() >= LARGE_PAYLOAD_BYTES && handle.lanes > 1;
-        let outbox = if is_apart { handle.large() } else { &handle.small };
+        let outbox: &Outbox = if is_apart { handle.large() } else { &handle.small };
         Ok((outbox, room))
     }
 }
 
 impl Handle {
     /// The outbox for large frames. They use a single lane, so they are sent one after another and do not compete for bandwidth.
-    fn large(&self) -> &Outbox {
+    fn large(&self) -> &Arc<Outbox> {
         self.large.get_or_init(|| self.start_lane(None))
     }
 
     /// Starts a writer with a single lane, which keeps frames in order.
-    fn start_lane(&self, gate: Option<Arc<Gate>>) -> Outbox {
+    fn start_lane(&self, gate: Option<Arc<Gate>>) -> Arc<Outbox> {
         start_writer(&self.link, vec![None], self.outbox_frames, &self.spawner, gate)
     }
 }
@@ -418,9 +424,9 @@ fn start_writer(
     outbox_frames: usize,
     spawner: &Spawner,
     gate: Option<Arc<Gate>>,
-) -> Outbox {
-    let (outbox, waiting) = mpsc::channel(outbox_frames.max(1));
-    spawner("quic.writer", Box::pin(write_lanes(Arc::clone(link), lanes, waiting, gate)));
+) -> Arc<Outbox> {
+    let (outbox, drain) = Outbox::open(outbox_frames.max(1));
+    spawner("quic.writer", Box::pin(write_lanes(Arc::clone(link), lanes, drain, gate)));
     outbox
 }
 

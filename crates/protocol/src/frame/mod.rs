@@ -107,6 +107,7 @@ impl FrameHeader {
     ///
     /// # Errors
     /// [`FrameError`] names the first field that is not acceptable.
+    #[inline]
     pub fn decode(bytes: &[u8; HEADER_BYTES]) -> Result<Self, FrameError> {
         let mut buf = &bytes[..];
         let version = buf.get_u8();
@@ -129,11 +130,13 @@ impl FrameHeader {
     }
 
     /// Bytes that follow the header.
+    #[inline]
     pub fn body_length(&self) -> usize {
         self.meta_length as usize + self.payload_length as usize
     }
 }
 
+#[inline]
 fn checked_length(part: &'static str, got: u32, limit: usize) -> Result<u32, FrameError> {
     if got as usize > limit {
         return Err(FrameError::TooLarge { part, got: got as usize, limit });
@@ -163,6 +166,7 @@ impl Frame {
     ///
     /// # Panics
     /// If a part is longer than its cap: messages are bounded before they are framed.
+    #[inline]
     pub fn encode_header(&self) -> [u8; HEADER_BYTES] {
         assert!(self.meta.len() <= META_BYTES_MAX, "meta is bounded before it is framed");
         assert!(self.payload.len() <= PAYLOAD_BYTES_MAX, "payload is bounded before it is framed");
@@ -190,11 +194,13 @@ impl Frame {
     }
 
     /// Length on the wire in bytes.
+    #[inline]
     pub fn encoded_len(&self) -> usize {
         HEADER_BYTES + self.meta.len() + self.payload.len()
     }
 
     /// The budget as the header carries it: a budget below a microsecond still counts as one, because 0 means none.
+    #[inline]
     fn budget_micros(&self) -> u32 {
         match self.budget {
             None => 0,

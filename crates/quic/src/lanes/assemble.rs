@@ -4,14 +4,16 @@
 //!
 //! 1. Collect the 32 bytes of a header and decode it, which checks version, flags and lengths.
 //! 2. Return [`Assembled::Announced`], so that the caller can reserve memory for the body before it is allocated.
-//! 3. If the chunk has the whole body, copy only the payload. Otherwise collect the body in one allocation of exactly its size.
+//! 3. If the chunk has the whole body, copy at most the payload. Otherwise collect the body in one allocation of exactly its size.
 //!
 //! Invariants
 //! - A body is allocated only after its length was checked against `limits` and the caller has reserved the memory.
-//! - A payload never keeps a packet alive, because applications store values. The meta part may: it is dropped once it is decoded.
+//! - A payload keeps no packet alive, because applications store values. Only short-lived parts may: the meta part, which is
+//!   dropped once it is decoded, and the record in a peer's notice, which is dropped once it is written.
 //! - Never panics, whatever the bytes are.
 
 use atoll_protocol::frame::{Frame, FrameError, FrameHeader, HEADER_BYTES};
+use atoll_protocol::wire::Kind;
 use bytes::{Buf, Bytes};
 
 /// The result of feeding a chunk to the assembler.
@@ -52,9 +54,7 @@ impl Assembler {
             State::Announced(header) if header.body_length() <= chunk.len() => {
                 let FrameHeader { kind, budget, request, epoch, .. } = header;
                 let meta: Bytes = chunk.split_to(header.meta_length as usize);
-                let payload =
-                    Bytes::copy_from_slice(chunk.split_at(header.payload_length as usize).0);
-                chunk.advance(payload.len());
+                let payload: Bytes = take_payload(header, chunk);
                 Ok(Assembled::Complete(Frame { kind, budget, request, epoch, meta, payload }))
             }
             State::Announced(header) => {
@@ -111,6 +111,20 @@ impl Assembler {
         }
         Assembled::Complete(Frame::from_parts(header, Bytes::from(body)))
     }
+}
+
+/// Takes the payload that `header` announces from the front of `chunk`.
+fn take_payload(header: FrameHeader, chunk: &mut Bytes) -> Bytes {
+    let length: usize = header.payload_length as usize;
+    if length == 0 {
+        return Bytes::new();
+    }
+    if header.kind == Kind::PeerNotice.as_byte() {
+        return chunk.split_to(length);
+    }
+    let payload = Bytes::copy_from_slice(chunk.split_at(length).0);
+    chunk.advance(length);
+    payload
 }
 
 impl Default for State {

@@ -9,8 +9,8 @@
 //!      1    … frames, back to back (frame.rs)
 //! ```
 //!
-//! `writer.rs` drains the outboxes into our lanes, `reader.rs` reads the peer's lanes in the receiving task, and `assemble.rs`
-//! splits bytes into frames. `gate.rs` meters channels between datacenters. This module holds their shared state.
+//! `writer.rs` drains the outboxes (`outbox.rs`) into our lanes, `reader.rs` reads the peer's lanes in the receiving task, and
+//! `assemble.rs` splits bytes into frames. `gate.rs` meters channels between datacenters. This module holds their shared state.
 //!
 //! Invariants
 //! - Partly received frames use at most [`COLLECTED_BYTES_MAX`]; further data stays in QUIC's receive window. Outboxes hold at
@@ -32,6 +32,7 @@ use crate::close::{CloseCode, CloseReason, clip};
 
 mod assemble;
 pub(crate) mod gate;
+pub(crate) mod outbox;
 pub(crate) mod reader;
 pub(crate) mod writer;
 
@@ -88,6 +89,7 @@ impl Link {
     }
 
     /// The cached RTT estimate.
+    #[inline]
     pub(crate) fn rtt(&self) -> Duration {
         Duration::from_nanos(self.rtt_nanos.load(Ordering::Relaxed))
     }

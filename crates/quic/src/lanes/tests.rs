@@ -2,10 +2,13 @@
 
 use atoll_protocol::frame::{Frame, FrameError};
 use atoll_protocol::ids::Epoch;
+use atoll_protocol::wire::Kind;
 use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt;
 
 use crate::lanes::assemble::{Assembled, Assembler};
-use crate::lanes::writer::encode;
+use crate::lanes::outbox::Outbox;
+use crate::lanes::writer::{YieldPolicy, encode};
 
 fn frame(request: u64, meta: usize, payload: usize) -> Frame {
     Frame {
@@ -55,7 +58,7 @@ fn frames_survive_any_cutting() {
 fn coalescing_changes_no_byte_and_copies_no_large_payload() {
     let mut plain = BytesMut::new();
     sample().iter().for_each(|frame| frame.encode_into(&mut plain));
-    let mut frames: Vec<_> = sample().into_iter().map(Box::new).collect();
+    let mut frames: Vec<Frame> = sample();
     let large = frames[5].payload.as_ptr();
     let mut chunks = Vec::new();
     encode(&mut frames, &mut chunks);
@@ -92,6 +95,55 @@ fn lengths_are_refused_before_anything_is_announced() {
             "{refused:?}"
         );
     }
+}
+
+#[test]
+fn an_outbox_keeps_the_order_and_closes_with_its_writer() {
+    let (outbox, drain) = Outbox::open(sample().len());
+    let fill = || {
+        for frame in sample() {
+            outbox.push(outbox.slots.try_acquire().unwrap(), frame);
+        }
+    };
+    fill();
+    let mut frames = Vec::new();
+    drain.take(&mut frames);
+    assert_eq!(frames, sample());
+    fill();
+    let mut waiting = Box::pin(outbox.slots.acquire());
+    assert!(waiting.as_mut().now_or_never().is_none());
+    drop(drain);
+    assert!(waiting.now_or_never().unwrap().is_err());
+}
+
+#[test]
+fn a_writer_rarely_yields_until_its_senders_are_concurrent() {
+    let mut policy = YieldPolicy::default();
+    let mut yields = |senders: usize| {
+        let mut count: usize = 0;
+        for _ in 0..32 {
+            let has_yielded: bool = policy.should_yield(1);
+            policy.on_burst(if has_yielded { senders } else { 1 });
+            count += usize::from(has_yielded);
+        }
+        count
+    };
+    assert_eq!([yields(1), yields(1), yields(2), yields(1)], [32, 4, 32, 32]);
+}
+
+#[test]
+fn the_record_in_a_notice_is_not_copied() {
+    let notice = Frame { kind: Kind::PeerNotice.as_byte(), ..frame(1, 4, 1_024) };
+    let mut bytes = BytesMut::new();
+    notice.encode_into(&mut bytes);
+    let (mut chunk, mut assembler) = (bytes.freeze(), Assembler::default());
+    let packet = chunk.as_ptr_range();
+    assembler.advance(&mut chunk).unwrap();
+    let Ok(Assembled::Complete(received)) = assembler.advance(&mut chunk) else {
+        panic!("the frame is complete");
+    };
+    assert_eq!(received, notice);
+    assert!(packet.contains(&received.payload.as_ptr()));
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! The writing half: one task for small frames, and one each for large ones and for every channel, once they are used.
 //!
-//! 1. Wait for a frame. Unless half a burst is already queued, yield once so that other tasks can add theirs. Then drain the
-//!    outbox.
+//! 1. Wait for a frame. If other tasks are likely to add theirs, yield once ([`YieldPolicy`]). Then drain the outbox.
 //! 2. Encode the frames into as few chunks as possible. Small payloads are coalesced, and large ones are not copied.
 //! 3. Write the chunks to one lane in one call, and release their outbox space. The next burst uses the next lane.
 //!
@@ -16,27 +15,56 @@
 //! - A lane is opened with its first frame.
 //! - The writer takes at most the outbox's capacity at once, so memory stays bounded while senders refill the outbox.
 
+use std::future::poll_fn;
 use std::sync::Arc;
 
 use atoll_protocol::burst::BURST_REQUESTS_MAX;
 use atoll_protocol::frame::{Frame, HEADER_BYTES};
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use quinn::{SendStream, WriteError};
-use tokio::sync::mpsc;
 
 use crate::close::CloseCode;
 use crate::lanes::gate::Gate;
+use crate::lanes::outbox::{Drain, RETAINED_FRAMES};
 use crate::lanes::{Link, open_lane, room_of};
 
 /// Payloads up to this size are coalesced. Copying them (about 0.1 µs per KiB) is cheaper than a separate chunk in quinn's send
 /// buffer.
 const COALESCE_BYTES_MAX: usize = 4 * 1_024;
 
+/// After this many bursts of a single frame in a row, the connection is assumed to carry one request at a time.
+const LONE_BURSTS_MIN: u64 = 32;
+
+/// Such a connection still yields before every eighth burst, to notice when its senders become concurrent.
+const LONE_BURSTS_PER_YIELD: u64 = 8;
+
+/// Decides whether the writer yields, so that frames from other runnable tasks share the packet and the system call. A yield
+/// makes the runtime poll for I/O, which is a wasted system call if no frame follows.
+#[derive(Default)]
+pub(super) struct YieldPolicy {
+    /// The number of bursts since the last one with several frames.
+    lone_bursts: u64,
+}
+
+impl YieldPolicy {
+    /// Half a burst or more is sent immediately, so that the peer can process it while this side produces more.
+    pub(super) fn should_yield(&self, queued: usize) -> bool {
+        let is_lone: bool = queued == 1
+            && self.lone_bursts >= LONE_BURSTS_MIN
+            && !self.lone_bursts.is_multiple_of(LONE_BURSTS_PER_YIELD);
+        queued < BURST_REQUESTS_MAX / 2 && !is_lone
+    }
+
+    pub(super) fn on_burst(&mut self, frames: usize) {
+        self.lone_bursts = if frames == 1 { self.lone_bursts + 1 } else { 0 };
+    }
+}
+
 /// The writer task: sends the frames from `outbox` in bursts over `lanes`, until the connection ends.
 pub(crate) async fn write_lanes(
     link: Arc<Link>,
     mut lanes: Vec<Option<SendStream>>,
-    mut outbox: mpsc::Receiver<Box<Frame>>,
+    outbox: Drain,
     gate: Option<Arc<Gate>>,
 ) {
     let closed = link.quinn.closed();
@@ -44,24 +72,22 @@ pub(crate) async fn write_lanes(
     let mut frames = Vec::new();
     let mut chunks = Vec::new();
     let mut turn = 0;
+    let mut policy = YieldPolicy::default();
     loop {
-        tokio::select! {
+        let queued: usize = tokio::select! {
             biased;
-            taken = outbox.recv_many(&mut frames, usize::MAX) => if taken == 0 { return },
+            queued = poll_fn(|context| outbox.poll_queued(context)) => queued,
             _ = &mut closed => break,
-        }
-        // Yield so that frames from other runnable tasks share the packet and the system call. Half a burst or more is sent
-        // immediately, so that the peer can process it while this side produces more.
-        if frames.len() < BURST_REQUESTS_MAX / 2 {
+        };
+        if policy.should_yield(queued) {
             tokio::task::yield_now().await;
         }
-        if !outbox.is_empty() {
-            let limit: usize = outbox.max_capacity().saturating_sub(frames.len());
-            outbox.recv_many(&mut frames, limit).await;
-        }
+        outbox.take(&mut frames);
+        policy.on_burst(frames.len());
         link.drained.wake();
         let room: usize = frames.iter().map(|frame| room_of(frame.encoded_len())).sum();
         encode(&mut frames, &mut chunks);
+        frames.shrink_to(RETAINED_FRAMES);
         let Some(lane) = lanes.get_mut(turn) else { break };
         if let Err(problem) = write_chunks(&link.quinn, lane, &mut chunks, gate.as_deref()).await {
             if matches!(problem, WriteError::Stopped(_)) {
@@ -93,21 +119,20 @@ async fn write_chunks(
 }
 
 /// Encodes `frames` in order, appending to `chunks`; neighbours that are small share a chunk.
-#[expect(clippy::vec_box, reason = "an outbox holds boxes, so that an idle one is small")]
-pub(crate) fn encode(frames: &mut Vec<Box<Frame>>, chunks: &mut Vec<Bytes>) {
+pub(crate) fn encode(frames: &mut Vec<Frame>, chunks: &mut Vec<Bytes>) {
     let copied = |frame: &Frame| match frame.payload.len() {
         large if large > COALESCE_BYTES_MAX => HEADER_BYTES + frame.meta.len(),
         _ => frame.encoded_len(),
     };
-    let mut together = BytesMut::with_capacity(frames.iter().map(|frame| copied(frame)).sum());
+    let mut together = BytesMut::with_capacity(frames.iter().map(copied).sum());
     for frame in frames.drain(..) {
-        together.put_slice(&frame.encode_header());
-        together.put_slice(&frame.meta);
+        together.extend_from_slice(&frame.encode_header());
+        together.extend_from_slice(&frame.meta);
         if frame.payload.len() > COALESCE_BYTES_MAX {
             chunks.push(together.split().freeze());
             chunks.push(frame.payload);
         } else {
-            together.put_slice(&frame.payload);
+            together.extend_from_slice(&frame.payload);
         }
     }
     if !together.is_empty() {
