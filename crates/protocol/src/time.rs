@@ -31,12 +31,14 @@ impl MonoTime {
 
     /// This instant plus `span`, saturating at the end of time.
     #[must_use]
+    #[inline]
     pub fn after(self, span: Duration) -> Self {
         let nanos = u64::try_from(span.as_nanos()).unwrap_or(u64::MAX);
         Self(self.0.saturating_add(nanos))
     }
 
     /// The time elapsed since `earlier`, saturating at zero.
+    #[inline]
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }

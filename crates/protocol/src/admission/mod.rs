@@ -107,6 +107,7 @@ pub struct Gate {
 }
 
 /// The cost of a request with `operations` operations and `bytes` bytes of values.
+#[inline]
 pub fn cost(operations: usize, bytes: usize) -> u32 {
     u32::try_from(operations.max(1) + bytes / BYTES_PER_COST).unwrap_or(u32::MAX)
 }
@@ -164,6 +165,10 @@ impl Gate {
             self.peak.add(now, ticket.cost);
             self.served += u64::from(ticket.cost);
         }
+        if self.in_flight == 0 && self.shedding.is_none() {
+            *self = Self { peak: self.peak, ..Self::default() };
+            return;
+        }
         self.period.refused =
             self.period.refused.saturating_add(u32::from(outcome == Outcome::Refused));
         if outcome == Outcome::Served
@@ -185,9 +190,6 @@ impl Gate {
                 },
             );
         }
-        if self.in_flight == 0 && self.shedding.is_none() {
-            *self = Self { peak: self.peak, ..Self::default() };
-        }
     }
 
     /// Ends an admitted request that got no reply, where the caller has no clock.
@@ -196,6 +198,7 @@ impl Gate {
     }
 
     /// Whether it has recently refused requests.
+    #[inline]
     pub fn is_shedding(&self, now: MonoTime) -> bool {
         self.shedding.as_ref().is_some_and(|shedding| !shedding.is_over(now))
     }

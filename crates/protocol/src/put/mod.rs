@@ -33,6 +33,8 @@ mod interface;
 #[cfg(test)]
 pub(crate) mod tests;
 
+use smallvec::SmallVec;
+
 use crate::ids::{DcIndex, NodeIndex};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::quorum::{Tally, Verdict};
@@ -66,7 +68,7 @@ enum Stage {
 #[derive(Debug)]
 pub struct PutMachine {
     plan: PutPlan,
-    states: Vec<ReplicaState>,
+    states: SmallVec<[ReplicaState; 16]>,
     fallbacks: Fallbacks,
     tally: Tally,
     rerelay_at: Option<MonoTime>,
@@ -91,18 +93,11 @@ impl PutMachine {
         let is_alive = coordinator.is_some_and(|r| r.liveness == Liveness::Alive);
         assert!(is_alive, "a coordinator can reach its own replica");
         debug_assert!(plan.is_consistent(), "the spec was made from these replicas");
-        let mut alive = Tally::new(&plan.spec);
-        let mut fallbacks = Fallbacks::new(&plan);
-        for (slot, replica) in down(&plan.replicas) {
-            if fallbacks.assign(slot).is_none() {
-                alive.fail(replica);
-            }
-        }
-        if let Some(shortfall) = plan.spec.impossibility(&alive) {
-            return Err(PutError::Unavailable(shortfall));
+        if down(&plan.replicas).next().is_some() {
+            Self::check_available(&plan)?;
         }
         let tally = Tally::new(&plan.spec);
-        let states = vec![ReplicaState::Waiting; plan.replicas.len()];
+        let states = SmallVec::from_elem(ReplicaState::Waiting, plan.replicas.len());
         Ok(Self {
             fallbacks: Fallbacks::new(&plan),
             plan,
@@ -114,6 +109,18 @@ impl PutMachine {
             stage: Stage::Pending,
             minted: false,
         })
+    }
+
+    /// Checks that the live replicas and the fallbacks can satisfy the level.
+    fn check_available(plan: &PutPlan) -> Result<(), PutError> {
+        let mut alive = Tally::new(&plan.spec);
+        let mut fallbacks = Fallbacks::new(plan);
+        for (slot, replica) in down(&plan.replicas) {
+            if fallbacks.assign(slot).is_none() {
+                alive.fail(replica);
+            }
+        }
+        plan.spec.impossibility(&alive).map(PutError::Unavailable).map_or(Ok(()), Err)
     }
 
     /// Handles one input, and appends the resulting effects to `out`.
@@ -175,11 +182,11 @@ impl PutMachine {
         assert!(!self.minted, "a put mints one dot");
         self.minted = true;
         self.send_local_copies(out);
-        let dcs: Vec<DcIndex> = self.plan.spec.dcs().collect();
-        for dc in dcs {
-            if Some(dc) != self.coordinator_dc() {
-                self.send_through_relay(dc, out);
-            }
+        let here = self.coordinator_dc();
+        let remote: SmallVec<[DcIndex; 8]> =
+            self.plan.spec.dcs().filter(|dc| Some(*dc) != here).collect();
+        for dc in remote {
+            self.send_through_relay(dc, out);
         }
         for index in 0..self.plan.replicas.len() {
             self.miss_if_down(index, out);
@@ -287,7 +294,8 @@ impl PutMachine {
         if verdict == Verdict::Pending && now < self.plan.deadline {
             return;
         }
-        let answer = match spec.failed_clause(&self.tally) {
+        let failed = if verdict == Verdict::Met { None } else { spec.failed_clause(&self.tally) };
+        let answer = match failed {
             None => {
                 let held = self.fallbacks.acked();
                 debug_assert!(held <= self.tally.acked_total(), "fallbacks count among all");

@@ -125,9 +125,14 @@ impl QuorumSpec {
         spec.check(all, here)?;
         assert_eq!(spec.per_dc.len(), spec.replicas.len(), "one clause per datacenter");
         assert!(replicas.len() <= DCS_MAX, "a topology has few datacenters");
-        let none = Tally::new(&spec);
-        assert!(spec.shortfall(&none).is_some(), "every level needs at least one ack");
-        assert!(spec.impossibility(&none).is_none(), "all replicas together satisfy the level");
+        debug_assert!(
+            spec.shortfall(&Tally::new(&spec)).is_some(),
+            "every level needs at least one ack"
+        );
+        debug_assert!(
+            spec.impossibility(&Tally::new(&spec)).is_none(),
+            "all replicas together satisfy the level"
+        );
         Ok(spec)
     }
 
@@ -168,6 +173,14 @@ impl QuorumSpec {
         // The total clause of a level with per-datacenter clauses is implied by them.
         let total_stands_alone = self.per_dc.iter().all(|&need| need == 0);
         for_dc || for_others || (for_total && total_stands_alone)
+    }
+
+    /// Whether the replicas in `dc` can meet the level without any others.
+    pub fn is_satisfiable_in(&self, dc: DcIndex) -> bool {
+        let only_there = |set: &Self, _: &Tally, of: DcIndex| {
+            if of == dc { u16::from(set.replicas_in(dc)) } else { 0 }
+        };
+        self.first_unmet_of_any_set(&Tally::new(self), only_there, only_there).is_none()
     }
 
     /// True if a get at this level must write its result back to a quorum before it replies (promise P3).

@@ -103,6 +103,24 @@ fn every_state(replicas: &[u8]) -> Vec<(Vec<u16>, Vec<u16>)> {
     states
 }
 
+#[test]
+fn one_datacenter_satisfies_a_level_only_with_enough_replicas() {
+    for (level, replicas, expected) in [
+        (Level::One, [1, 3], true),
+        (Level::One, [0, 3], false),
+        (Level::Three, [2, 3], false),
+        (Level::Quorum, [3, 2], true),
+        (Level::Quorum, [3, 3], false),
+        (Level::EachQuorum, [3, 0], true),
+        (Level::EachQuorum, [3, 1], false),
+        (Level::LocalQuorumPlus(1), [3, 1], false),
+        (Level::All, [3, 1], false),
+    ] {
+        let spec = QuorumSpec::new(level, &replicas, DcIndex(0)).unwrap();
+        assert_eq!(spec.is_satisfiable_in(DcIndex(0)), expected, "{level} of {replicas:?}");
+    }
+}
+
 /// `SHAPE @LOCAL LEVEL -> clauses`, one per line.
 #[test]
 fn levels_over_shapes() {

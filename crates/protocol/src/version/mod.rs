@@ -18,7 +18,7 @@
 
 mod actor;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
@@ -214,7 +214,7 @@ impl Context {
         assert!(self.entries.len() <= usize::from(u16::MAX), "context counts fit 16 bits");
         let length =
             CONTEXT_HEAD_BYTES + self.entries.len() * CONTEXT_ENTRY_BYTES + CONTEXT_CHECKSUM_BYTES;
-        let mut out = BytesMut::with_capacity(length);
+        let mut out: Vec<u8> = Vec::with_capacity(length);
         out.put_u8(if self.is_backfill { BACKFILL_VERSION } else { CONTEXT_VERSION });
         out.put_u64_le(self.token);
         out.put_u64_le(self.timestamp.0);
@@ -226,7 +226,7 @@ impl Context {
         let sum = checksum(&out);
         out.put_u32_le(sum);
         debug_assert_eq!(out.len(), length);
-        out.freeze()
+        out.into()
     }
 
     /// True if both are contexts of one key.

@@ -9,7 +9,7 @@ use atoll_protocol::wire::Failure;
 
 use super::failure::overloaded;
 use super::slots::OperationSlot;
-use super::{Coordinator, Target, quorum_spec};
+use super::{Coordinator, Target, needs_other_dcs, quorum_spec};
 use crate::cluster::state::PerReplica;
 use crate::telemetry::counters::Counter;
 
@@ -39,7 +39,7 @@ impl Coordinator {
         deadline: MonoTime,
     ) -> Result<(), Failure> {
         self.has_room(target, level, local)?;
-        if level.is_local() {
+        if !self.waits_for_other_dcs(target, level) {
             return Ok(());
         }
         let is_late = |node: NodeIndex| {
@@ -48,6 +48,11 @@ impl Coordinator {
         };
         self.check_reachable(target, level, local, is_late)
             .inspect_err(|_| self.inner.counters.increment(Counter::RemoteRequestsShed))
+    }
+
+    /// Whether a put at `level` depends on the queues to other datacenters.
+    pub(super) fn waits_for_other_dcs(&self, target: &Target, level: Level) -> bool {
+        needs_other_dcs(&target.view, &target.keyspace, level, self.inner.cluster.own_dc())
     }
 
     /// Refuses a put whose level needs a live peer that `is_full`.
@@ -60,11 +65,11 @@ impl Coordinator {
     ) -> Result<(), Failure> {
         let (cluster, peers) = (&self.inner.cluster, &self.inner.peers);
         let (own, own_dc) = (cluster.own(), cluster.own_dc());
-        let nodes: PerReplica<_> = target.replicas.complete().collect();
         let is_full = |node: NodeIndex| node != own && is_full(node);
-        if !nodes.iter().any(|(node, _)| is_full(*node)) {
+        if !target.replicas.nodes.iter().any(|(node, _)| is_full(*node)) {
             return Ok(());
         }
+        let nodes: PerReplica<_> = target.replicas.complete().collect();
         let is_down = |node: NodeIndex| node != own && peers.liveness(node) == Liveness::Down;
         // A remote replica with a full outbox is still reachable if another replica of its datacenter can relay the put to it.
         let has_relay = |dc: DcIndex| {

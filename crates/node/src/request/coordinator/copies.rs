@@ -5,7 +5,7 @@
 //! 2. a delta to the record that the put replaced;
 //! 3. the whole record.
 //!
-//! Invariant: records enter `SentRecords` in the order in which they are queued for the relay.
+//! Invariant: the records of a key enter `SentRecords` in the order in which they are queued for the relay.
 
 use std::sync::Arc;
 
@@ -110,22 +110,23 @@ impl RunningPut {
         let class =
             if notice.extensions.is_asynchronous { Class::Replication } else { Class::Request };
         let delta = self.delta(run, to, class, attempt);
-        let mut sent = self.is_kept_as_base().then(|| inner.sent_records.lock());
+        let order = self.is_kept_as_base().then(|| inner.send_order.lock(key.token().0));
         let now = inner.env.mono();
         // Another put may have replaced the base while the delta was computed.
         let delta = delta.filter(|Delta { base, .. }| {
-            base.is_none() || *base == sent.as_ref().and_then(|sent| sent.last(key, to, now))
+            base.is_none()
+                || *base
+                    == order.as_ref().and_then(|_| inner.sent_records.lock().last(key, to, now))
         });
         let continues: Option<Chain> =
             delta.as_ref().and_then(|delta| delta.base.as_ref()).map(|base| base.chain);
         notice.extensions.is_delta = delta.is_some();
         let payload = delta.map_or_else(|| record.clone(), |delta| delta.payload);
         let is_queued = self.send(run, to, &notice, payload, class);
-        let chain: Option<Chain> = sent
-            .as_mut()
-            .filter(|_| is_queued)
-            .map(|sent| sent.insert(key.clone(), to, record.clone(), continues, now));
-        drop(sent);
+        let chain: Option<Chain> = (order.is_some() && is_queued).then(|| {
+            inner.sent_records.lock().insert(key.clone(), to, record.clone(), continues, now)
+        });
+        drop(order);
         if notice.extensions.is_delta {
             inner.counters.increment(Counter::DeltasSent);
             let next = match (attempt, chain) {

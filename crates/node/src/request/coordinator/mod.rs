@@ -77,6 +77,7 @@ use crate::healing::handoff::Handoff;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::delta::SentRecords;
 use crate::runtime::env::Env;
+use crate::runtime::sharded::Sharded;
 use crate::runtime::tasks::Tasks;
 use crate::store::replica::Replica;
 use crate::telemetry::Tracer;
@@ -130,6 +131,8 @@ struct Inner {
     hedges: HedgeBudget,
     delta_backoff: DeltaBackoff,
     sent_records: Mutex<SentRecords>,
+    /// Held, by token, from checking the base of a delta until its record has entered `sent_records`.
+    send_order: Sharded<()>,
     lag: Mutex<LagState>,
     feed_checks: feed::QuorumChecks,
     lookups: lookups::Lookups,
@@ -152,6 +155,7 @@ impl Coordinator {
         for queue in &timers {
             tasks.spawn_until_stopped("operation-timers", queue.clone().run(env.clone()));
         }
+        let sizing = env.sizing();
         let inner = Inner {
             scripts: Scripts::new(env.clone()),
             env,
@@ -159,13 +163,14 @@ impl Coordinator {
             peers,
             replica,
             handoff,
-            operations: Operations::new(first_id),
+            operations: Operations::new(first_id, sizing),
             counters,
-            serial: serial::SerialKeys::default(),
-            waiting_gets: batch::WaitingGets::default(),
+            serial: serial::SerialKeys::new(sizing),
+            waiting_gets: batch::WaitingGets::new(sizing),
             hedges: HedgeBudget::new(),
             delta_backoff: DeltaBackoff::default(),
             sent_records: Mutex::default(),
+            send_order: Sharded::default(),
             lag: Mutex::default(),
             feed_checks: feed::QuorumChecks::default(),
             lookups: lookups::Lookups::default(),
@@ -250,24 +255,23 @@ impl Coordinator {
         slots.iter().map(|(_, slot)| *slot).collect()
     }
 
-    /// Returns the replicas of `target` in preference order, and separately the slow ones. Slow and unresponsive replicas come
-    /// last, because the first replica of a remote datacenter is its relay. If `level` may wait for a relay, those with the
-    /// shortest backlog are preferred.
-    fn preference_list(
+    /// Sorts the replicas of a put into preference order, and returns the slow ones. Slow and unresponsive replicas come last,
+    /// because the first replica of a remote datacenter is its relay. If `level` needs a relay, those with the shortest backlog
+    /// are preferred.
+    fn sort_by_preference(
         &self,
+        slots: &mut [ReplicaSlot],
         target: &Target,
         level: Level,
         now: MonoTime,
-    ) -> (Vec<ReplicaSlot>, Vec<NodeIndex>) {
-        let nodes = target.replicas.nodes.iter();
-        let mut slots: Vec<ReplicaSlot> =
-            nodes.map(|&slot| self.replica_slot(target, slot)).collect();
+    ) -> Vec<NodeIndex> {
         let (own, peers) = (self.inner.cluster.own(), &self.inner.peers);
-        let slow_replicas = self.slow_replicas(&slots, now);
+        let slow_replicas = self.slow_replicas(slots, now);
         let here = self.inner.cluster.own_dc();
+        let needs_relay: bool = self.waits_for_other_dcs(target, level);
         let waits: PerReplica<(NodeIndex, Duration)> = slots
             .iter()
-            .filter(|slot| slot.dc != here && !level.is_local())
+            .filter(|slot| needs_relay && slot.dc != here)
             .filter_map(|slot| Some((slot.node, peers.request_backlog(slot.node)?.wait)))
             .collect();
         slots.sort_by_key(|&ReplicaSlot { node, dc, .. }| {
@@ -278,7 +282,7 @@ impl Coordinator {
                 waits.iter().find(|(of, _)| *of == node).map(|(_, wait)| *wait),
             )
         });
-        (slots, slow_replicas)
+        slow_replicas
     }
 
     /// The replicas in `slots` that are much slower than the others in their datacenter.

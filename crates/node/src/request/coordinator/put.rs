@@ -1,8 +1,11 @@
 //! Admits puts. They continue in `running_put.rs`.
 
+use std::time::Duration;
+
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::put::{Liveness, PutMachine, PutPlan, Replica as ReplicaSlot};
 use atoll_protocol::record::CellBody;
+use atoll_protocol::redis::Kind;
 use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::wire::{Acknowledged, Failure, QuorumKind};
 
@@ -58,7 +61,8 @@ impl Coordinator {
                 );
             }
         };
-        if put.is_replacement() {
+        let kind: Kind = put.target.kind();
+        if put.is_replacement(kind) {
             put.at_least = Some(with_session(&put.context, put.at_least.as_ref()));
         } else if put.at_least.is_none()
             && (self.is_ahead(&put) || self.may_replace_collection(&put))
@@ -66,12 +70,12 @@ impl Coordinator {
             put.at_least = Some(put.context.clone());
         }
         if put.at_least.is_none() {
-            return self.begin_put(put, machine, slot, answer);
+            return self.begin_put(put, kind, machine, slot, answer);
         }
         let coordinator = self.clone();
         self.inner.tasks.spawn("session-put", async move {
-            match coordinator.catch_up(&put).await {
-                Ok(()) => coordinator.begin_put(put, machine, slot, answer),
+            match coordinator.catch_up(&put, kind).await {
+                Ok(()) => coordinator.begin_put(put, kind, machine, slot, answer),
                 Err(failure) => answer(Err(failure)),
             }
         });
@@ -87,6 +91,7 @@ impl Coordinator {
     fn begin_put(
         &self,
         put: Put,
+        kind: Kind,
         machine: PutMachine,
         slot: OperationSlot,
         answer: Answer<Acknowledged>,
@@ -101,7 +106,7 @@ impl Coordinator {
             && target.view.topology.cluster_version() >= ClusterVersion::V3;
         let body = if keeps_context { CellBody::deletion_of(&context) } else { body };
         let id = self.inner.operations.next_id();
-        let operation = PutOperation::new(id, (target, params), context.clone(), &body);
+        let operation = PutOperation::new(id, (target, params), kind, context.clone(), &body);
         let request = MintRequest { conflict, body, context, expiry, deadline };
         RunningPut::new(self.clone(), slot, operation, machine, answer).begin(request);
     }
@@ -112,16 +117,22 @@ impl Coordinator {
         put: &PutParams,
     ) -> Result<PutMachine, Failure> {
         let spec = quorum_spec(target, put.level, put.local)?;
-        let now = self.inner.env.mono();
-        let (replicas, slow_replicas) = self.preference_list(target, put.level, now);
-        let plan = PutPlan {
+        let nodes = &target.replicas.nodes;
+        let mut plan = PutPlan {
             spec,
             coordinator: self.inner.cluster.own(),
-            rerelay_after: self.patience(&replicas, &slow_replicas, put.deadline.since(now)),
-            replicas,
+            rerelay_after: Duration::ZERO,
+            replicas: nodes.iter().map(|&node| self.replica_slot(target, node)).collect(),
             fallbacks: self.fallbacks(target, put.quorum),
             deadline: put.deadline,
         };
+        // Without relays and fallbacks, every replica gets its copy at once, so their order and distance do not matter.
+        let here = self.inner.cluster.own_dc();
+        if !plan.fallbacks.is_empty() || nodes.iter().any(|(_, dc)| *dc != here) {
+            let now = self.inner.env.mono();
+            let slow = self.sort_by_preference(&mut plan.replicas, target, put.level, now);
+            plan.rerelay_after = self.patience(&plan.replicas, &slow, put.deadline.since(now));
+        }
         PutMachine::admit(plan).map_err(|error| put_failure(error, target, put.level))
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use atoll_protocol::ids::DcIndex;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::{CellBody, Record};
+use atoll_protocol::redis::Kind;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::QuorumKind;
@@ -69,8 +70,8 @@ pub(super) struct PutParams {
 
 impl Put {
     /// Whether this is a plain put or delete of a key with data types, which replaces whatever the local replica has.
-    pub(super) fn is_replacement(&self) -> bool {
-        self.target.has_data_types() && !self.body.is_mergeable()
+    pub(super) fn is_replacement(&self, kind: Kind) -> bool {
+        kind == Kind::DataTypes && !self.body.is_mergeable()
     }
 
     pub(super) fn params(&self) -> PutParams {

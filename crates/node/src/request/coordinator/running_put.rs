@@ -19,6 +19,7 @@ use atoll_protocol::ids::{DcIndex, NodeIndex, OperationId};
 use atoll_protocol::limits::Limit;
 use atoll_protocol::put::{Miss, PutEffect, PutInput, PutMachine, PutOutcome};
 use atoll_protocol::record::{CellBody, Record};
+use atoll_protocol::redis::Kind;
 use atoll_protocol::serial::{Proposal, Vote};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::version::Context;
@@ -49,6 +50,7 @@ pub(super) struct PutOperation {
     pub(super) id: OperationId,
     pub(super) target: Target,
     params: PutParams,
+    kind: Kind,
     /// The versions that the client had seen.
     context: Context,
     is_deletion: bool,
@@ -90,11 +92,21 @@ impl PutOperation {
     pub(super) fn new(
         id: OperationId,
         (target, params): (Target, PutParams),
+        kind: Kind,
         context: Context,
         body: &CellBody,
     ) -> Self {
         let is_deletion = body.is_deletion();
-        Self { id, target, params, context, is_deletion, minted: OnceLock::new(), proposal: None }
+        Self {
+            id,
+            target,
+            params,
+            kind,
+            context,
+            is_deletion,
+            minted: OnceLock::new(),
+            proposal: None,
+        }
     }
 
     /// The next Paxos prepare or accept of `proposal`.
@@ -106,7 +118,13 @@ impl PutOperation {
     ) -> Self {
         Self {
             proposal: Some(proposal),
-            ..Self::new(id, (target, params), Context::default(), &CellBody::Tombstone)
+            ..Self::new(
+                id,
+                (target, params),
+                Kind::Serial,
+                Context::default(),
+                &CellBody::Tombstone,
+            )
         }
     }
 
@@ -333,17 +351,18 @@ impl RunningPut {
 
     fn acknowledged(&self, PutOutcome { acked, held }: PutOutcome) -> Acknowledged {
         let record = &self.own_mint().record;
+        let cells: usize = record.sibling_count();
         Acknowledged {
-            context: self.seen(record).encode(),
-            siblings: self.siblings(record),
+            context: self.seen(record, cells).encode(),
+            siblings: self.siblings(record, cells),
             acked,
             held,
         }
     }
 
     /// The number of distinct siblings, including this write.
-    fn siblings(&self, record: &Record) -> u16 {
-        if record.sibling_count() <= 1 || record.is_mergeable() {
+    fn siblings(&self, record: &Record, cells: usize) -> u16 {
+        if cells <= 1 || record.is_mergeable() {
             return 1;
         }
         let values = record.distinct_values(self.coordinator.inner.env.wall()).len();
@@ -352,11 +371,11 @@ impl RunningPut {
     }
 
     /// The context for the acknowledgement: the versions that the client has now seen.
-    fn seen(&self, record: &Record) -> Context {
+    fn seen(&self, record: &Record, cells: usize) -> Context {
         let context = &self.operation.context;
         // With data types, a put also replaces the cells that the client has not read.
-        let has_replaced_all: bool = record.sibling_count() == 1 && record.is_mergeable();
-        if has_replaced_all || record.sibling_count() > 1 && seeded_bug(Mutant::AckCoversRecord) {
+        let has_replaced_all: bool = cells == 1 && record.is_mergeable();
+        if has_replaced_all || cells > 1 && seeded_bug(Mutant::AckCoversRecord) {
             return record.context(context.token());
         }
         record.context_of_put(context)
@@ -387,7 +406,7 @@ impl RunningPut {
 
 impl Minter for RunningPut {
     fn has_data_types(&self) -> bool {
-        self.operation.target.has_data_types()
+        self.operation.kind == Kind::DataTypes
     }
 
     fn minted(self: Arc<Self>, minted: Result<Minted, MintError>) {

@@ -14,6 +14,7 @@
 use atoll_protocol::limits::Limit;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
+use atoll_protocol::redis::Kind;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Failure, QuorumKind};
@@ -34,12 +35,16 @@ impl Coordinator {
     /// # Errors
     /// [`Failure::SessionBehind`] if no responding replica has them, or an error from the get or from storage. The put was not
     /// written.
-    pub(super) async fn catch_up(&self, put: &Put) -> Result<(), Failure> {
+    pub(super) async fn catch_up(&self, put: &Put, kind: Kind) -> Result<(), Failure> {
         let Put { target, deadline, at_least: Some(session), .. } = put else {
             return Ok(());
         };
-        if put.is_replacement() {
-            Box::pin(self.read_before_replacing(put)).await?;
+        // The local record now includes whatever the get has found, so it need not be read again if that covers the session.
+        if put.is_replacement(kind)
+            && let Some(found) = Box::pin(self.read_before_replacing(put)).await?
+            && found.has_seen(session)
+        {
+            return Ok(());
         }
         let unpurged = self.unpurged(target, session);
         let session = match &unpurged {
@@ -58,8 +63,9 @@ impl Coordinator {
         self.store_found(put, &found).await
     }
 
-    /// Joins the result of a get at the level of `put` into the local record. A sloppy put continues if the get fails.
-    async fn read_before_replacing(&self, put: &Put) -> Result<(), Failure> {
+    /// Joins the result of a get at the level of `put` into the local record, and returns that result unless it is empty. A
+    /// sloppy put continues if the get fails.
+    async fn read_before_replacing(&self, put: &Put) -> Result<Option<Record>, Failure> {
         let mut get: Get = self.get_for(put);
         let is_sloppy: bool = put.quorum == QuorumKind::Sloppy;
         if is_sloppy {
@@ -68,18 +74,18 @@ impl Coordinator {
         }
         let found: Record = match self.await_get(get).await {
             Ok(found) => found.record,
-            Err(_) if is_sloppy => return Ok(()),
+            Err(_) if is_sloppy => return Ok(None),
             Err(failure) => return Err(failure),
         };
-        if found.is_empty()
-            || self.own_record(&put.target).await?.is_some_and(|own| own.absorbs(&found))
-        {
-            return Ok(());
+        if found.is_empty() {
+            return Ok(None);
         }
-        for piece in found.pieces() {
-            self.store_found(put, &piece).await?;
+        if !self.own_record(&put.target).await?.is_some_and(|own| own.absorbs(&found)) {
+            for piece in found.pieces() {
+                self.store_found(put, &piece).await?;
+            }
         }
-        Ok(())
+        Ok(Some(found))
     }
 
     /// Reads the local record, even if the replica is being refilled, because it still accepts puts.
@@ -142,12 +148,18 @@ impl Coordinator {
     }
 
     pub(super) async fn await_get(&self, get: Get) -> Result<GetAnswer, Failure> {
-        let (sender, answered) = oneshot::channel();
-        // Sending fails only if the caller is no longer waiting for the result.
-        let answer: Answer<GetAnswer> = Box::new(move |result| drop(sender.send(result)));
-        self.get(get, answer);
-        answered.await.unwrap_or_else(|_| Err(self.stopping()))
+        answer_of(|answer| self.get(get, answer)).await.unwrap_or_else(|_| Err(self.stopping()))
     }
+}
+
+/// Starts an operation, and returns a receiver for its result. Receiving fails if the operation is dropped unanswered.
+pub(super) fn answer_of<T: Send + 'static>(
+    begin: impl FnOnce(Answer<T>),
+) -> oneshot::Receiver<Result<T, Failure>> {
+    let (sender, answered) = oneshot::channel();
+    // Sending fails only if the caller is no longer waiting for the result.
+    begin(Box::new(move |result| drop(sender.send(result))));
+    answered
 }
 
 /// The versions in either `context` or `session`.

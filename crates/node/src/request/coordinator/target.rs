@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use atoll_protocol::ids::{DcIndex, Epoch, Name, NodeIndex};
 use atoll_protocol::keyspace::Keyspace;
-use atoll_protocol::quorum::Level;
+use atoll_protocol::limits::DCS_MAX;
+use atoll_protocol::quorum::{Level, QuorumSpec};
 use atoll_protocol::redis::{Kind, Rules};
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::IfAbsent;
 use atoll_protocol::wire::Invalid;
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use crate::cluster::state::{Cluster, Replicas, View};
 use crate::store::replica::StoredKey;
@@ -100,21 +102,11 @@ pub(crate) fn needs_other_dcs(
     if view.topology.dcs().len() == 1 || level.is_local() {
         return false;
     }
-    let (mut local, mut all): (u16, u16) = (0, 0);
+    let mut counts: SmallVec<[u8; DCS_MAX]> = SmallVec::from_elem(0, view.topology.dcs().len());
     for (dc, factor) in keyspace.pairs(&view.topology) {
-        all += u16::from(factor);
-        local += if dc == own { u16::from(factor) } else { 0 };
+        if let Some(count) = counts.get_mut(usize::from(dc.0)) {
+            *count = factor;
+        }
     }
-    local < replicas_needed(level, all)
-}
-
-/// How many of `all` replicas one datacenter must have to meet `level` alone.
-fn replicas_needed(level: Level, all: u16) -> u16 {
-    match level {
-        Level::One | Level::LocalOne | Level::LocalQuorum => 1,
-        Level::Two => 2,
-        Level::Three => 3,
-        Level::Quorum => all / 2 + 1,
-        Level::EachQuorum | Level::All | Level::LocalQuorumPlus(_) => all,
-    }
+    !QuorumSpec::new(level, &counts, own).is_ok_and(|spec| spec.is_satisfiable_in(own))
 }

@@ -7,7 +7,8 @@
 //! - Each cache has at most one record per key and peer, [`RECORDS_MAX`] records, and [`BYTES_MAX`] bytes of records.
 //! - A missing or outdated entry costs only bandwidth, because a delta names its base by digest.
 
-use std::collections::VecDeque;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
@@ -18,7 +19,7 @@ use parking_lot::Mutex;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::replica::StoredKey;
 
-/// The number of records in a cache, which is searched linearly.
+/// The number of records in a cache.
 pub(super) const RECORDS_MAX: usize = 512;
 /// The total size of the records in a cache: 32 KiB each on average.
 pub(super) const BYTES_MAX: usize = 16 * 1_024 * 1_024;
@@ -49,15 +50,19 @@ pub(in crate::request) struct SentRecord {
     pub(in crate::request) record: Bytes,
 }
 
-/// Records by key and peer, the newest first.
+/// Records by key and peer. The oldest are evicted first.
 struct RecentRecords<T> {
-    entries: VecDeque<Entry<T>>,
+    entries: BTreeMap<Address, Entry<T>>,
+    /// The address of each entry, by its number.
+    by_age: BTreeMap<u64, Address>,
     bytes: usize,
 }
 
+type Address = (StoredKey, NodeIndex);
+
 struct Entry<T> {
-    key: StoredKey,
-    peer: NodeIndex,
+    /// Later entries have higher numbers.
+    number: u64,
     record: Bytes,
     details: T,
 }
@@ -67,12 +72,12 @@ impl ReceivedRecords {
         let peer = if seeded_bug(Mutant::SendersShareDeltaBase) { NodeIndex(0) } else { from };
         // Copy the record, because a slice would keep its whole bundle in memory.
         let record = Bytes::copy_from_slice(record);
-        self.0.lock().insert(Entry { key, peer, record, details: () });
+        self.0.lock().insert((key, peer), record, ());
     }
 
     /// The record that `delta` describes, if its base is here. A coordinator's first delta may build on another one's record.
     pub(in crate::request) fn rebuild(&self, key: &StoredKey, delta: &[u8]) -> Option<Bytes> {
-        let bases = Vec::from_iter(self.0.lock().of_key(key).map(|entry| entry.record.clone()));
+        let bases = self.0.lock().of_key(key);
         bases.iter().find_map(|base| super::apply(base, delta))
     }
 }
@@ -85,7 +90,7 @@ impl SentRecords {
         to: NodeIndex,
         now: MonoTime,
     ) -> Option<SentRecord> {
-        let entry = self.records.of_key(key).find(|entry| entry.peer == to)?;
+        let entry = self.records.entries.get(&(key.clone(), to))?;
         let (chain, sent_at) = entry.details;
         (now.since(sent_at) < SENT_AGE_MAX)
             .then(|| SentRecord { chain, record: entry.record.clone() })
@@ -104,31 +109,37 @@ impl SentRecords {
             self.chains += 1;
             Chain(self.chains)
         });
-        self.records.insert(Entry { key, peer: to, record, details: (chain, now) });
+        self.records.insert((key, to), record, (chain, now));
         chain
     }
 }
 
 impl<T> Default for RecentRecords<T> {
     fn default() -> Self {
-        Self { entries: VecDeque::new(), bytes: 0 }
+        Self { entries: BTreeMap::new(), by_age: BTreeMap::new(), bytes: 0 }
     }
 }
 
 impl<T> RecentRecords<T> {
-    fn of_key(&self, key: &StoredKey) -> impl Iterator<Item = &Entry<T>> {
-        self.entries.iter().filter(move |entry| entry.key == *key)
+    /// The records of `key`, the newest first.
+    fn of_key(&self, key: &StoredKey) -> Vec<Bytes> {
+        let peers = (key.clone(), NodeIndex(0))..=(key.clone(), NodeIndex(u16::MAX));
+        let mut entries = Vec::from_iter(self.entries.range(peers).map(|(_, entry)| entry));
+        entries.sort_unstable_by_key(|entry| Reverse(entry.number));
+        entries.iter().map(|entry| entry.record.clone()).collect()
     }
 
-    fn insert(&mut self, new: Entry<T>) {
-        let index = self.entries.iter().position(|old| old.peer == new.peer && old.key == new.key);
-        if let Some(replaced) = index.and_then(|index| self.entries.remove(index)) {
+    fn insert(&mut self, address: Address, record: Bytes, details: T) {
+        let number: u64 = self.by_age.last_key_value().map_or(0, |(newest, _)| newest + 1);
+        self.bytes += record.len();
+        self.by_age.insert(number, address.clone());
+        if let Some(replaced) = self.entries.insert(address, Entry { number, record, details }) {
+            self.by_age.remove(&replaced.number);
             self.bytes -= replaced.record.len();
         }
-        self.bytes += new.record.len();
-        self.entries.push_front(new);
         while (self.entries.len() > RECORDS_MAX || self.bytes > BYTES_MAX)
-            && let Some(oldest) = self.entries.pop_back()
+            && let Some((_, address)) = self.by_age.pop_first()
+            && let Some(oldest) = self.entries.remove(&address)
         {
             self.bytes -= oldest.record.len();
         }

@@ -12,14 +12,11 @@ use std::time::Duration;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::limits::Limit;
-use atoll_protocol::quorum::Level;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::difference::KnownTopology;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::large::{ReplySpace, pack, unpack};
-use atoll_protocol::wire::{
-    self, Acknowledged, ClusterClaim, Envelope, Extended, Failure, Feature, Reply,
-};
+use atoll_protocol::wire::{self, ClusterClaim, Envelope, Extended, Failure, Feature, Reply};
 use bytes::Bytes;
 
 use super::ServiceParts;
@@ -29,7 +26,7 @@ use super::keyspace_sync::KeyspaceSync;
 use super::reports::Reports;
 use super::values::{ValueForm, is_sent_in_pieces, visible_cells};
 use crate::cluster::net::{ClientLink, Link, RequestPermit, SendFailure};
-use crate::request::coordinator::{Answer, GetAnswer, overloaded};
+use crate::request::coordinator::{GetAnswer, overloaded};
 use crate::store::replica::StoredKey;
 use crate::telemetry::audit::Entry;
 use crate::telemetry::request_latency::RequestKind;
@@ -61,6 +58,8 @@ pub(super) struct ReplyTo {
     pub(super) known_topology: Option<Box<KnownTopology>>,
     /// Held by a data request that was admitted.
     pub(super) slot: Option<Slot>,
+    /// When the result was known, if the clock was read for the latency metrics.
+    finished: Option<MonoTime>,
     /// The request's audit log entry, whose outcome is recorded before the reply is sent.
     pub(super) audit: Option<Entry>,
 }
@@ -76,6 +75,7 @@ impl ReplyTo {
             version_max: None,
             known_topology: None,
             slot: None,
+            finished: None,
             audit: None,
         }
     }
@@ -151,7 +151,7 @@ impl ReplyTo {
         // Read the clock only if a value may have an expiry.
         let expires =
             record.is_mergeable() || record.cells().any(|(_, cell)| cell.expires_at.is_some());
-        let now = if expires { self.context.parts.deps.env.wall() } else { WallTime::default() };
+        let now = if expires { self.wall() } else { WallTime::default() };
         self.found_at(
             answer,
             &record.context(key.binding()),
@@ -179,19 +179,22 @@ impl ReplyTo {
         self.send(&Reply::Get { context, cells, answered: *answered }, payload);
     }
 
-    /// Returns the callback that records the latency of a put that arrived at `begun`, and sends its reply.
-    pub(super) fn into_put_answer(self, level: Level, begun: MonoTime) -> Answer<Acknowledged> {
-        Box::new(move |result| {
-            self.context.parts.record_latency(
-                RequestKind::Put(level),
-                begun,
-                result.as_ref().err(),
-            );
-            match result {
-                Ok(acknowledged) => self.send(&Reply::Put(acknowledged), Bytes::new()),
-                Err(failure) => self.fail(failure),
-            }
-        })
+    /// Records the latency of a request that arrived at `begun`, and whose reply is about to be sent.
+    pub(super) fn record_latency(
+        &mut self,
+        kind: RequestKind,
+        begun: MonoTime,
+        failure: Option<&Failure>,
+    ) {
+        let parts: &ServiceParts = &self.context.parts;
+        let now: MonoTime = parts.deps.env.mono();
+        parts.scaling.durations().record(kind, now.since(begun), failure);
+        self.finished = Some(now);
+    }
+
+    /// This node's wall-clock time.
+    pub(super) fn wall(&self) -> WallTime {
+        self.context.parts.deps.env.wall()
     }
 
     /// Sends the result of a cluster-wide request, or `late` on a timeout. Few may run at once, because each loads every node.
@@ -237,7 +240,7 @@ impl ReplyTo {
                 slot,
                 &permit.link().identity().role,
                 first_failure(reply),
-                || parts.deps.env.mono(),
+                || self.finished.unwrap_or_else(|| parts.deps.env.mono()),
             );
         }
         let substitute = match reply {

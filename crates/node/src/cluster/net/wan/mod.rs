@@ -10,6 +10,7 @@ mod compression;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwapOption;
 use atoll_protocol::frame::Frame;
@@ -32,6 +33,8 @@ pub(crate) struct Wan {
     paths: Mutex<BTreeMap<DcIndex, Arc<WanPath>>>,
     /// The path to each peer in another datacenter.
     by_peer: PerNode<ArcSwapOption<WanPath>>,
+    /// Whether `by_peer` has ever had a path. In a single datacenter, this saves several lookups per request.
+    has_remote_peers: AtomicBool,
     pub(crate) announcements: Announcements,
 }
 
@@ -41,6 +44,7 @@ impl Wan {
             env,
             paths: Mutex::default(),
             by_peer: PerNode::of_defaults(0),
+            has_remote_peers: AtomicBool::new(false),
             announcements: Announcements::default(),
         }
     }
@@ -56,7 +60,11 @@ impl Wan {
 
     /// The path to `peer`, if it is in another datacenter.
     pub(crate) fn path_to(&self, peer: NodeIndex) -> Option<Arc<WanPath>> {
-        self.by_peer[peer].load_full()
+        self.slot(peer)?.load_full()
+    }
+
+    fn slot(&self, peer: NodeIndex) -> Option<&ArcSwapOption<WanPath>> {
+        self.has_remote_peers.load(Ordering::Acquire).then(|| &self.by_peer[peer])
     }
 
     /// Registers a new connection, which leads to `remote_dc` or stays in this datacenter.
@@ -67,6 +75,7 @@ impl Wan {
         remote_dc: Option<DcIndex>,
     ) -> Option<Arc<WanPath>> {
         let path = remote_dc.map(|dc| self.path(dc));
+        self.has_remote_peers.fetch_or(path.is_some(), Ordering::AcqRel);
         self.by_peer[link.peer].store(path.clone());
         path.inspect(|path| path.attach(tasks, link))
     }
@@ -80,7 +89,8 @@ impl Wan {
         frame: Frame,
         traffic: Traffic,
     ) -> Result<(), SendFailure> {
-        match &*self.by_peer[peer].load() {
+        let Some(slot) = self.slot(peer) else { return link.send(frame) };
+        match &*slot.load() {
             Some(path) => path.send(id, link, frame, traffic),
             None => link.send(frame),
         }

@@ -24,12 +24,13 @@ use atoll_protocol::limits::Limit;
 use atoll_protocol::sharing::{FLOOD_MIN, RateLimiter, SHARE_MIN, Share, Step};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::Right;
-use atoll_protocol::wire::Failure;
 use atoll_protocol::wire::methods::RequestCounts;
+use atoll_protocol::wire::{Failure, Invalid};
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::cluster::state::View;
 use crate::request::coordinator::overloaded;
+use crate::runtime::env::Sizing;
 use crate::runtime::sharded::Sharded;
 use gates::{Gates, Held, Pass};
 use shard::{Labels, Period, Shard, period_at};
@@ -87,6 +88,10 @@ struct Account {
 }
 
 impl Accounts {
+    pub(super) fn new(sizing: Sizing) -> Self {
+        Self { shards: Sharded::new(sizing), ..Self::default() }
+    }
+
     /// Admits and counts an authorized request, unless it would miss its deadline, or its client is over its rate limit or the
     /// per-client cap of an overloaded node.
     pub(super) fn charge(
@@ -137,6 +142,10 @@ impl Accounts {
         failure: Option<&Failure>,
         now: impl FnOnce() -> MonoTime,
     ) {
+        // A request for an unknown keyspace has waited in no queue. Dropping its slot records no latency sample.
+        if matches!(failure, Some(Failure::Invalid(Invalid::UnknownKeyspace { .. }))) {
+            return;
+        }
         let failure: Option<&Failure> =
             failure.filter(|failure| !matches!(failure, Failure::Invalid(_)));
         let is_flood: bool = slot.account.in_flight.load(Relaxed) >= FLOOD_MIN;

@@ -40,11 +40,16 @@ impl ClientService {
     ) -> Option<Load> {
         let KeyRequest { level, bytes, deadline, priority, is_step } = request;
         let has_one_dc: bool = view.topology.dcs().len() == 1;
-        if right == Right::Read
-            && !is_step
-            && (level == Some(Level::LocalOne) || level == Some(Level::One) && has_one_dc)
-        {
-            return None;
+        let cost: u32 = cost(count, bytes);
+        // Within one datacenter, the class of a plain read does not depend on its keyspace.
+        match level.filter(|_| right == Right::Read && !is_step) {
+            Some(Level::LocalOne) => return None,
+            Some(Level::One) if has_one_dc => return None,
+            Some(level) if has_one_dc || level.is_local() => {
+                let class = RequestClass { level, access: AccessKind::Read, is_remote: false };
+                return Some(Load { class, cost, deadline, priority, then: None });
+            }
+            _ => {}
         }
         let keyspace = view.keyspace(keyspace)?;
         let level: Level = level.unwrap_or_else(|| Kind::of(keyspace).level());
@@ -60,7 +65,7 @@ impl ClientService {
         let own: DcIndex = self.parts.deps.cluster.own_dc();
         let is_remote: bool = needs_other_dcs(view, keyspace, level, own);
         let class = RequestClass { level, access, is_remote };
-        Some(Load { class, cost: cost(count, bytes), deadline, priority, then })
+        Some(Load { class, cost, deadline, priority, then })
     }
 
     #[cold]

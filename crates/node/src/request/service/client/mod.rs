@@ -155,12 +155,12 @@ impl ClientService {
 
     /// Validates a get and passes it to the coordinator. With `ttl`, it extends the values found to at least that TTL.
     fn get(
-        self: &Arc<Self>,
+        &self,
         get: GetRequest,
         ttl: Option<Duration>,
         form: ValueForm,
         params: RequestParams,
-        reply_to: ReplyTo,
+        mut reply_to: ReplyTo,
     ) {
         if ttl.is_some()
             && let Err(failure) = self.parts.check_versions(Feature::Keyspaces)
@@ -182,18 +182,14 @@ impl ClientService {
         let key = target.stored.clone();
         let deadline = deadline.min(arrival.at.after(self.parts.purge.get_max()));
         let get = Get { target, level: get.level, local, at_least, ttl, deadline, arrival };
-        let (asked, service) = (RequestKind::Get(get.level), self.clone());
+        let asked = RequestKind::Get(get.level);
         let (is_serial, is_decided) = (get.target.keyspace.id.is_serial(), get.is_linearizable());
         self.parts.coordinator.get(get, move |result| {
-            service.parts.record_latency(asked, arrival.at, result.as_ref().err());
+            reply_to.record_latency(asked, arrival.at, result.as_ref().err());
             match result {
                 Ok(found) if is_serial => {
                     // This node's clock must not hide a value that was decided to be live.
-                    let now = if is_decided {
-                        WallTime::default()
-                    } else {
-                        service.parts.deps.env.wall()
-                    };
+                    let now = if is_decided { WallTime::default() } else { reply_to.wall() };
                     reply_to.found_at(
                         &found,
                         &Context::serial(key.binding(), found.record.timestamp_max()),
@@ -214,7 +210,7 @@ impl ClientService {
         request: SerialRequest,
         value: Bytes,
         params: RequestParams,
-        reply_to: ReplyTo,
+        mut reply_to: ReplyTo,
     ) {
         if let Action::PutTyped(..) = request.change.action
             && let Err(failure) = self.parts.check_versions(Feature::Redis)
@@ -223,14 +219,14 @@ impl ClientService {
         }
         self.parts.deps.replica.pacer().note_request(params.arrival.at);
         let level = level_of_change(&self.parts.deps.cluster.view(), &request);
-        let (asked, parts) = (RequestKind::Put(level), self.parts.clone());
+        let asked = RequestKind::Put(level);
         self.puts.change(
             request,
             value,
             params,
             None,
             Box::new(move |result| {
-                parts.record_latency(asked, params.arrival.at, result.as_ref().err());
+                reply_to.record_latency(asked, params.arrival.at, result.as_ref().err());
                 match result {
                     Ok(decided) => reply_to.send(&Reply::Serial(decided.reply), Bytes::new()),
                     Err(failure) => reply_to.fail(failure),
@@ -249,12 +245,18 @@ impl ClientService {
     }
 
     /// Begins the put of a client.
-    fn put_for(&self, put: PutRequest, value: Bytes, params: RequestParams, reply_to: ReplyTo) {
+    fn put_for(&self, put: PutRequest, value: Bytes, params: RequestParams, mut reply_to: ReplyTo) {
         if let Err(failure) = self.check_body(put.body) {
             return reply_to.fail(failure);
         }
         self.parts.deps.replica.pacer().note_request(params.arrival.at);
-        let answer = reply_to.into_put_answer(put.level, params.arrival.at);
-        self.puts.put(put, value, params, Origin::Client, answer);
+        let (asked, begun) = (RequestKind::Put(put.level), params.arrival.at);
+        self.puts.put(put, value, params, Origin::Client, move |result| {
+            reply_to.record_latency(asked, begun, result.as_ref().err());
+            match result {
+                Ok(acknowledged) => reply_to.send(&Reply::Put(acknowledged), Bytes::new()),
+                Err(failure) => reply_to.fail(failure),
+            }
+        });
     }
 }

@@ -35,10 +35,10 @@ impl PutRouter {
         put: PutRequest,
         value: Bytes,
         params: RequestParams,
-        answer: Answer<Acknowledged>,
+        answer: impl FnOnce(Result<Acknowledged, Failure>) + Send + 'static,
     ) -> Answer<Acknowledged> {
         if target.replicas.nodes.len() == 1 || seeded_bug(Mutant::DamagedPutNotForwarded) {
-            return answer;
+            return Box::new(answer);
         }
         let router = self.clone();
         Box::new(move |result: Result<Acknowledged, Failure>| match result {
@@ -50,6 +50,7 @@ impl PutRouter {
                 else {
                     return answer(Err(failure));
                 };
+                let answer: Answer<Acknowledged> = Box::new(answer);
                 parts.deps.tasks.spawn("forward-put", async move {
                     router.forward(target, put, value, params, Some(failure), answer).await;
                 });

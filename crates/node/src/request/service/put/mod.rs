@@ -48,7 +48,7 @@ impl PutRouter {
         value: Bytes,
         params: RequestParams,
         origin: Origin,
-        answer: Answer<Acknowledged>,
+        answer: impl FnOnce(Result<Acknowledged, Failure>) + Send + 'static,
     ) {
         let (target, context, at_least) = match self.check_put(&put, &value, &params, origin) {
             Ok(checked) => checked,
@@ -60,7 +60,7 @@ impl PutRouter {
             return answer(Err(failure));
         }
         if target.keyspace.id.is_serial() {
-            return self.put_serial(target, &put, &context, value, params, answer);
+            return self.put_serial(target, &put, &context, value, params, Box::new(answer));
         }
         let is_replica = target.replicas.is_complete(self.parts.deps.cluster.own());
         let is_passed_on = match (self.check_coordinator(&target, &put, origin), origin) {
@@ -77,7 +77,7 @@ impl PutRouter {
                 let detail = "a put was forwarded to a node that does not replicate its key";
                 return answer(Err(Failure::Internal { detail: detail.to_owned() }));
             }
-            let service = self.clone();
+            let (service, answer): (_, Answer<_>) = (self.clone(), Box::new(answer));
             return self.parts.deps.tasks.spawn("forward-put", async move {
                 service.forward(target, put, value, params, None, answer).await;
             });
@@ -94,7 +94,7 @@ impl PutRouter {
         let (body, expiry) = cell_of(&put, value.clone(), default_ttl);
         let answer: Answer<Acknowledged> = match origin {
             Origin::Client => self.forward_on_storage_failure(&target, put, value, params, answer),
-            Origin::Peer { .. } => answer,
+            Origin::Peer { .. } => Box::new(answer),
         };
         let put = Put {
             target,
