@@ -9,14 +9,25 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use bytes::{BufMut, Bytes};
 
 use super::collection::{Collection, put_entry};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::record::{Cell, ExpiredFields, FieldOrigins, Lineage, Origin, Record, ValueType};
+use crate::record::{
+    Cell, ExpiredFields, FieldOrigins, INDEX_BYTES, Lineage, ORIGIN_BYTES, Origin, Record,
+    ValueType,
+};
 use crate::time::WallTime;
 use crate::version::Dot;
+
+/// The numbers of values for which origins may be [`unshared`]. Fewer indices cost little in a delta, and the origins of more
+/// could exceed 1 MiB.
+const UNSHARED_VALUES: RangeInclusive<usize> = 256..=32_768;
+
+/// Origins are [`unshared`] only if they have at most this many values each on average. That adds at most 16 bytes per value.
+const UNSHARED_VALUES_PER_ORIGIN: usize = 3;
 
 /// The siblings of one type, merged.
 #[derive(Clone, Debug, Default)]
@@ -242,5 +253,24 @@ fn encode(value_type: ValueType, versions: &[Version<'_>]) -> (Bytes, FieldOrigi
             hidden.push((field, value, index_of(version.origin)));
         }
     }
-    (data.into(), FieldOrigins { writes: writes.into(), indices: indices.into(), hidden })
+    let origins = FieldOrigins { writes: writes.into(), indices: indices.into(), hidden };
+    let is_dense: bool = UNSHARED_VALUES.contains(&versions.len())
+        && versions.len() <= known.len() * UNSHARED_VALUES_PER_ORIGIN;
+    (data.into(), if is_dense { unshared(&origins) } else { origins })
+}
+
+/// The same origins, with a separate entry for each value. Shared entries are numbered in the order of their fields, so one new
+/// origin changes many indices, which then make up most of a delta between datacenters. Without sharing, the indices are consecutive.
+fn unshared(shared: &FieldOrigins) -> FieldOrigins {
+    let fields: usize = shared.indices.len() / INDEX_BYTES;
+    let mut writes: Vec<u8> = Vec::with_capacity((fields + shared.hidden.len()) * ORIGIN_BYTES);
+    let mut copy = |index: u32| {
+        let origin: Origin = shared.write(index).expect("a merge lists every origin");
+        FieldOrigins::push_write(&mut writes, origin)
+    };
+    let indices: Vec<u8> =
+        (0..fields).flat_map(|position| copy(shared.index(position)).to_le_bytes()).collect();
+    let mut hidden = shared.hidden.clone();
+    hidden.iter_mut().for_each(|(.., index)| *index = copy(*index));
+    FieldOrigins { writes: writes.into(), indices: indices.into(), hidden }
 }

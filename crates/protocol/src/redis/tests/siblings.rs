@@ -92,3 +92,30 @@ fn an_expired_string_keeps_hiding_an_older_one() {
     assert_eq!(replicas.purge(0), Trimmed::Nothing);
     replicas.assert_converges_to("none");
 }
+
+#[test]
+fn a_large_hash_with_many_origins_has_consecutive_indices_and_merges_as_usual() {
+    const RULES: Rules = Rules { bytes_max: 1 << 20, ..AVAILABLE };
+    let run = |replicas: &mut Replicas, replica: usize, line: &str| {
+        let (record, now) = (&replicas.stored[replica], at(replicas.clock));
+        let merged = Merged::new(record, now);
+        let mut key = Key::new(&merged.cell, RULES, now);
+        key.run(&[command(line)], RULES, &NoScripts);
+        let (update, context) = (merged.update(&key), record.context(0));
+        replicas.store(replica, update, &context);
+    };
+    let pairs = Vec::from_iter((100..230).map(|number| format!("{number}a 0 {number}b 0")));
+    let mut replicas = Replicas::new();
+    for pair in &pairs {
+        run(&mut replicas, 0, &format!("hset k {pair}"));
+    }
+    replicas.repair();
+    run(&mut replicas, 0, "hset k x older");
+    run(&mut replicas, 1, "hset k x newer");
+    replicas.send(1, 0);
+    run(&mut replicas, 0, "hset k y 1");
+    let origins = replicas.stored[0].cells().next().unwrap().1.body.lineage().fields;
+    assert!((0..=260).all(|position| origins.index(position) as usize == position));
+    run(&mut replicas, 1, "hdel k 100a 100b x");
+    replicas.assert_converges_to(&format!("hash {} x older y 1", pairs[1..].join(" ")));
+}
