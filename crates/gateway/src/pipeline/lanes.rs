@@ -8,6 +8,7 @@
 //!
 //! Invariant: waiting operations share their client and level, because commands that change these wait for all earlier ones.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -54,7 +55,6 @@ pub(crate) enum Pending {
 /// A database number and a key.
 type LaneId = (u16, Bytes);
 
-#[derive(Default)]
 struct Lane {
     /// For the operations in flight, and then for those that wait.
     senders: VecDeque<oneshot::Sender<Reply>>,
@@ -129,6 +129,24 @@ impl Pending {
     }
 }
 
+impl Lane {
+    /// Takes as many waiting operations as fit one request.
+    fn take_request(&mut self) -> Vec<Operation> {
+        // A single operation always fits, because `Lanes::check_size` has accepted it.
+        if self.waiting.len() == 1 {
+            return std::mem::take(&mut self.waiting).into();
+        }
+        let (mut bytes, mut reads) = (0, 0);
+        let fits = |operation: &&Operation| {
+            bytes += operation.size();
+            reads += usize::from(operation.right() == Right::Read);
+            bytes <= REQUEST_BYTES_MAX && reads <= READS_MAX
+        };
+        let count = self.waiting.iter().take(Operation::PER_REQUEST_MAX).take_while(fits).count();
+        self.waiting.drain(..count).collect()
+    }
+}
+
 impl Lanes {
     pub(super) fn new() -> Self {
         Self {
@@ -186,15 +204,7 @@ impl Lanes {
             && let Some((database, id)) = self.due.pop_front()
         {
             let Some(lane) = self.lanes.get_mut(&id) else { continue };
-            let (mut bytes, mut reads) = (0, 0);
-            let fits = |operation: &&Operation| {
-                bytes += operation.size();
-                reads += usize::from(operation.right() == Right::Read);
-                bytes <= REQUEST_BYTES_MAX && reads <= READS_MAX
-            };
-            let count =
-                lane.waiting.iter().take(Operation::PER_REQUEST_MAX).take_while(fits).count();
-            self.running.push(request(database, id, lane.waiting.drain(..count).collect()));
+            self.running.push(request(database, id, lane.take_request()));
         }
         has_released
     }
@@ -207,15 +217,16 @@ impl Lanes {
         {
             self.window = (WINDOW_BYTES / replies.iter().map(Reply::size).sum::<usize>().max(1))
                 .clamp(1, WINDOW_MAX);
-            let Some(lane) = self.lanes.get_mut(&id) else { continue };
+            let Entry::Occupied(mut entry) = self.lanes.entry(id) else { continue };
+            let lane: &mut Lane = entry.get_mut();
             for (sender, reply) in
                 lane.senders.drain(..lane.senders.len() - lane.waiting.len()).zip(replies)
             {
                 drop(sender.send(reply));
             }
             match lane.waiting.is_empty() {
-                true => drop(self.lanes.remove(&id)),
-                false => self.due.push_back((database, id)),
+                true => drop(entry.remove()),
+                false => self.due.push_back((database, entry.key().clone())),
             }
         }
         self.running.len() < before
@@ -291,21 +302,26 @@ impl Lanes {
     }
 
     fn enter(&mut self, Held { database, id, operation, sender, .. }: Held) {
-        let mut waiting = Some(operation);
-        if !self.lanes.contains_key(&id) {
-            // A first read leaves at once, unless other keys would have to wait for two requests instead of one.
-            match waiting.take_if(|operation| {
-                !database.is_ordered()
-                    && operation.right() == Right::Read
-                    && self.running.len() < self.window
-            }) {
-                None => self.due.push_back((database, id.clone())),
-                Some(read) => self.running.push(request(database, id.clone(), vec![read])),
+        let vacant = match self.lanes.entry(id) {
+            Entry::Vacant(vacant) => vacant,
+            Entry::Occupied(mut lane) => {
+                lane.get_mut().senders.push_back(sender);
+                return lane.get_mut().waiting.push_back(operation);
             }
+        };
+        let id: LaneId = vacant.key().clone();
+        let lane: &mut Lane =
+            vacant.insert(Lane { senders: [sender].into(), waiting: VecDeque::new() });
+        // A first read leaves at once, unless other keys would have to wait for two requests instead of one.
+        if !database.is_ordered()
+            && operation.right() == Right::Read
+            && self.running.len() < self.window
+        {
+            self.running.push(request(database, id, vec![operation]));
+        } else {
+            lane.waiting = [operation].into();
+            self.due.push_back((database, id));
         }
-        let lane = self.lanes.entry(id).or_default();
-        lane.senders.push_back(sender);
-        lane.waiting.extend(waiting);
     }
 }
 

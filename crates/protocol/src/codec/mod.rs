@@ -98,7 +98,16 @@ fn payload_configuration() -> impl bincode::config::Config {
 /// # Errors
 /// [`CodecError::TooLarge`] if it does not fit the payload of a frame.
 pub fn encode_payload<M: Serialize>(document: &M) -> Result<Bytes, CodecError> {
-    let bytes = bincode::serde::encode_to_vec(document, payload_configuration())
+    encode_payload_with_capacity(document, 0)
+}
+
+/// [`encode_payload`] with one allocation, if the document has at most `capacity` bytes.
+pub(crate) fn encode_payload_with_capacity<M: Serialize + ?Sized>(
+    document: &M,
+    capacity: usize,
+) -> Result<Bytes, CodecError> {
+    let mut bytes: Vec<u8> = Vec::with_capacity(capacity.min(PAYLOAD_BYTES_MAX));
+    bincode::serde::encode_into_std_write(document, &mut bytes, payload_configuration())
         .map_err(|error| CodecError::Malformed { detail: error.to_string() })?;
     match bytes.len() {
         got if got > PAYLOAD_BYTES_MAX => {

@@ -164,12 +164,14 @@ impl Reply {
 
 /// `replies` as the payload of a frame. If they do not fit, errors replace the large ones.
 pub fn encode_replies(mut replies: Vec<Reply>) -> Bytes {
-    if replies.iter().map(Reply::size).sum::<usize>() > PAYLOAD_BYTES_MAX {
+    let size: usize = replies.iter().map(Reply::size).sum();
+    if size > PAYLOAD_BYTES_MAX {
         let share = PAYLOAD_BYTES_MAX / replies.len();
         replies
             .iter_mut()
             .filter(|reply| reply.size() > share)
             .for_each(|reply| *reply = Reply::too_large());
+        return codec::encode_payload(&replies).unwrap_or_default();
     }
-    codec::encode_payload(&replies).unwrap_or_default()
+    codec::encode_payload_with_capacity(&replies, size).unwrap_or_default()
 }

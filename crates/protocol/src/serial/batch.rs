@@ -5,20 +5,20 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use super::change::tombstone;
 use super::{Action, Change, Outcome, Version, lease};
-use crate::codec;
 use crate::record::Cell;
-use crate::redis::{Key, Operation, Reply, ScriptEngine};
+use crate::redis::{Key, Operation, Reply, ScriptEngine, decode_operations};
 use crate::time::WallTime;
 
 /// The largest combined size of a value and its Redis operations that a stripe processes inline, which takes about 50 µs.
 const LIGHT_BYTES: usize = 16 << 10;
 
-/// Changes in their order.
-#[derive(Debug)]
-pub(super) struct Batch(Vec<Entry>);
+/// Changes in their order. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(super) struct Batch(Arc<[Entry]>);
 
 #[derive(Debug)]
 struct Entry {
@@ -31,7 +31,7 @@ struct Entry {
 /// A computation that is too slow to run on a stripe.
 #[derive(Debug)]
 pub struct Computation {
-    pub(super) batch: Arc<Batch>,
+    pub(super) batch: Batch,
     pub(super) base: Cell,
     pub(super) now: WallTime,
 }
@@ -44,7 +44,7 @@ pub struct Run {
     pub(super) cell: Cell,
     pub(super) has_changed: bool,
     /// For each change: its outcome, the cell after it, and the replies of its operations.
-    pub(super) results: Vec<(Outcome, Cell, Vec<Reply>)>,
+    pub(super) results: SmallVec<[(Outcome, Cell, Vec<Reply>); 1]>,
 }
 
 impl Computation {
@@ -63,8 +63,8 @@ impl Batch {
     pub(super) fn new(changes: Vec<(Change, Bytes)>) -> Self {
         assert!(!changes.is_empty(), "a proposal has a change");
         let entry = |(change, value): (Change, Bytes)| {
-            let operations = matches!(change.action, Action::Redis(_))
-                .then(|| codec::decode_payload(&value).ok());
+            let operations =
+                matches!(change.action, Action::Redis(_)).then(|| decode_operations(&value).ok());
             Entry { change, operations: operations.flatten().unwrap_or_default(), value }
         };
         Self(changes.into_iter().map(entry).collect())
@@ -94,7 +94,7 @@ impl Batch {
 
     pub(super) fn run(&self, base: Cell, now: WallTime, engine: &dyn ScriptEngine) -> Run {
         let (mut cell, mut has_changed, mut results) =
-            (base.clone(), false, Vec::with_capacity(self.len()));
+            (base.clone(), false, SmallVec::with_capacity(self.len()));
         // Consecutive Redis changes share one decoded key.
         for group in self.0.chunk_by(|a, b| {
             matches!((a.change.action, b.change.action), (Action::Redis(_), Action::Redis(_)))

@@ -10,9 +10,10 @@
 //! - No outcome is returned before a majority has accepted a cell, not even a failed condition.
 //! - The cells of one term form a chain: each is made from the one before.
 
-use std::sync::Arc;
+use std::borrow::Cow;
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use super::batch::{Batch, Computation, Run};
 use super::change::tombstone;
@@ -90,10 +91,10 @@ struct Attempt {
 /// The changes of one key that are decided together.
 #[derive(Debug)]
 pub struct Proposal {
-    changes: Arc<Batch>,
+    changes: Batch,
     wanted: Option<Box<Computation>>,
     computed: Option<Box<Run>>,
-    attempts: Vec<Attempt>,
+    attempts: SmallVec<[Attempt; 1]>,
     /// The join of the records that came with votes.
     learned: Record,
     /// Some replica refuses terms up to this time.
@@ -110,10 +111,10 @@ impl Proposal {
     pub fn new(changes: Vec<(Change, Bytes)>) -> Self {
         let (learned, never) = (Record::empty(Conflict::Lww), Timestamp::default());
         Self {
-            changes: Arc::new(Batch::new(changes)),
+            changes: Batch::new(changes),
             wanted: None,
             computed: None,
-            attempts: Vec::new(),
+            attempts: SmallVec::new(),
             learned,
             refused: never,
             yielded_to: never,
@@ -151,8 +152,10 @@ impl Proposal {
         if self.stage == Stage::Abandoned {
             return None;
         }
-        let mut known = own.stored.clone();
-        known.join(&self.learned);
+        let mut known = Cow::Borrowed(own.stored);
+        if self.learned.is_serial() {
+            known.to_mut().join(&self.learned);
+        }
         if let Some(term) = self.own_term(&known, own) {
             return self.accept(RoundId { term, counter: own.dot.counter }, &known, own);
         }
@@ -285,13 +288,12 @@ impl Proposal {
             cell = base;
         }
         let (listed, index) = (has_changed.then_some(round), self.attempts.len());
-        let decisions = results.into_iter().map(|(outcome, cell, replies)| Decision {
-            outcome,
-            cell,
-            round,
-            replies,
-        });
-        self.attempts.push(Attempt { round: listed, decisions: decisions.collect() });
+        // `collect` would allocate room for at least four decisions, and most rounds have one.
+        let mut decisions: Vec<Decision> = Vec::with_capacity(results.len());
+        for (outcome, cell, replies) in results {
+            decisions.push(Decision { outcome, cell, round, replies });
+        }
+        self.attempts.push(Attempt { round: listed, decisions });
         let is_early = listed.is_none() && seeded_bug(Mutant::FailedConditionAnswersEarly);
         self.stage = if is_early { Stage::Accepted(index) } else { Stage::Accepting(index) };
         let others = history.filter(|earlier| {

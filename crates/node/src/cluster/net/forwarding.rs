@@ -3,15 +3,18 @@
 //! Invariant: after [`Peers::end_forwarding`] returns, no write is in flight to that peer, and none is sent until it reconnects.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use atoll_protocol::frame::Frame;
 use atoll_protocol::health::Avoidance;
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{Extended, Extensions, Failure, PeerReply, PeerRequest};
+use atoll_protocol::wan::Traffic;
+use atoll_protocol::wire::{self, Envelope, Extended, Extensions, Failure, PeerReply, PeerRequest};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 
 use super::peers::Peers;
 use super::rpc::CallError;
@@ -32,8 +35,15 @@ struct State {
     avoidance: Avoidance,
 }
 
-/// Counts a write until it ends or is cancelled.
-struct InFlight<'a>(&'a Forwarding);
+/// A forwarded write in flight. Dropping it abandons the call; the peer may still carry it out.
+pub(crate) struct ForwardCall {
+    peers: Arc<Peers>,
+    to: NodeIndex,
+    id: u64,
+}
+
+/// The reply to a forwarded write, and its payload.
+pub(crate) type ForwardAnswer = Result<(PeerReply, Bytes), CallError>;
 
 impl Forwarding {
     /// Forgets what was learned on earlier connections.
@@ -42,19 +52,45 @@ impl Forwarding {
         *state = State { in_flight: state.in_flight, ..State::default() };
     }
 
-    fn begin(&self) -> Option<InFlight<'_>> {
-        let mut state = Some(self.state.lock()).filter(|state| !state.is_stopping)?;
+    /// Counts a write, unless the peer is stopping.
+    fn begin(&self) -> Result<(), CallError> {
+        let mut state = self.state.lock();
+        if state.is_stopping {
+            return Err(CallError::NotSent);
+        }
         state.in_flight += 1;
-        Some(InFlight(self))
+        Ok(())
     }
 }
 
-impl Drop for InFlight<'_> {
+impl ForwardCall {
+    /// Ends the call, and records its result for outlier detection.
+    pub(crate) fn finish(self, answer: &ForwardAnswer) {
+        let avoidance = &mut self.peers.slots[self.to].forwarding.state.lock().avoidance;
+        match answer {
+            Ok((
+                PeerReply::Failed(
+                    Failure::Storage { .. }
+                    | Failure::NotServing { .. }
+                    | Failure::Unavailable { .. },
+                ),
+                _,
+            ))
+            | Err(CallError::Deadline) => avoidance.on_failure(self.peers.env.mono()),
+            Ok((PeerReply::Failed(_), _)) | Err(_) => {}
+            Ok(_) => avoidance.on_success(),
+        }
+    }
+}
+
+impl Drop for ForwardCall {
     fn drop(&mut self) {
-        let mut state = self.0.state.lock();
+        self.peers.calls.forget(self.id);
+        let forwarding: &Forwarding = &self.peers.slots[self.to].forwarding;
+        let mut state = forwarding.state.lock();
         state.in_flight -= 1;
         if state.in_flight == 0 && state.is_stopping {
-            self.0.drained.notify_waiters();
+            forwarding.drained.notify_waiters();
         }
     }
 }
@@ -76,33 +112,48 @@ impl Peers {
             || self.slots[peer].forwarding.state.lock().avoidance.is_active(now)
     }
 
-    /// Forwards a write, and records the result for outlier detection.
+    /// Forwards a write, and waits for its reply.
     pub(crate) async fn forward(
-        &self,
+        self: &Arc<Self>,
         to: NodeIndex,
         planned: Epoch,
         request: Extended<&PeerRequest>,
         payload: Bytes,
         deadline: MonoTime,
-    ) -> Result<(PeerReply, Bytes), CallError> {
-        let forwarding = &self.slots[to].forwarding;
-        let _in_flight = forwarding.begin().ok_or(CallError::NotSent)?;
-        let result = self.call_extended(to, planned, request, payload, deadline).await;
-        let avoidance = &mut forwarding.state.lock().avoidance;
-        match &result {
-            Ok((
-                PeerReply::Failed(
-                    Failure::Storage { .. }
-                    | Failure::NotServing { .. }
-                    | Failure::Unavailable { .. },
-                ),
-                _,
-            ))
-            | Err(CallError::Deadline) => avoidance.on_failure(self.env.mono()),
-            Ok((PeerReply::Failed(_), _)) | Err(_) => {}
-            Ok(_) => avoidance.on_success(),
-        }
-        result
+    ) -> ForwardAnswer {
+        let (sender, reply) = oneshot::channel();
+        let then = move |answer: ForwardAnswer| drop(sender.send(answer));
+        let call: ForwardCall =
+            self.begin_forward(to, planned, request, payload, deadline, then)?;
+        let answer: ForwardAnswer = match self.env.until(deadline, reply).await {
+            Some(reply) => reply.unwrap_or(Err(CallError::Lost)),
+            None => Err(CallError::Deadline),
+        };
+        call.finish(&answer);
+        answer
+    }
+
+    /// Forwards a write, or fails with [`CallError::NotSent`]. `then` runs on the task that receives the reply, and must not block.
+    /// The caller needs its own timer for the deadline.
+    pub(crate) fn begin_forward(
+        self: &Arc<Self>,
+        to: NodeIndex,
+        planned: Epoch,
+        request: Extended<&PeerRequest>,
+        payload: Bytes,
+        deadline: MonoTime,
+        then: impl FnOnce(ForwardAnswer) + Send + 'static,
+    ) -> Result<ForwardCall, CallError> {
+        let open = self.newest(to).ok_or(CallError::NotSent)?;
+        self.slots[to].forwarding.begin()?;
+        let id: u64 = self.calls.register(open.id, Box::new(move |frame| then(decode(frame))));
+        let call = ForwardCall { peers: self.clone(), to, id };
+        let budget = Some(deadline.since(self.env.mono()));
+        let envelope = Envelope { request: id, epoch: self.epoch_of(planned), budget };
+        let traffic = Traffic::of_request(request.message, deadline);
+        let frame: Frame = request.to_frame(payload, envelope).map_err(|_| CallError::NotSent)?;
+        self.wan.send(to, open.id, &*open.link, frame, traffic).map_err(|_| CallError::NotSent)?;
+        Ok(call)
     }
 
     /// Stops forwarding to `peer`, and waits for the writes in flight.
@@ -119,4 +170,13 @@ impl Peers {
             drained.await;
         }
     }
+}
+
+/// Decodes a reply. `None` means that the link broke.
+fn decode(frame: Option<Frame>) -> ForwardAnswer {
+    let frame: Frame = frame.ok_or(CallError::Lost)?;
+    let reply: Extended<PeerReply> = wire::from_extended_frame(&frame)
+        .and_then(Extended::refuse_critical)
+        .map_err(|_| CallError::Malformed)?;
+    Ok((reply.message, frame.payload))
 }

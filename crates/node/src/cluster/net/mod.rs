@@ -57,6 +57,7 @@ pub use backpressure::takes;
 pub use clients::{ClientLink, Question, RequestPermit};
 pub use duplicate_node::Admission;
 pub use faults::{EmulatedLinks, FaultPolicy, Faults, Peer as EmulatedPeer};
+pub(crate) use forwarding::{ForwardAnswer, ForwardCall};
 pub use health::{Greeting, LastContact, PeerHealth};
 pub use links::{LinkServer, serve_links};
 pub use local::LocalLink;

@@ -23,16 +23,25 @@ impl Coordinator {
         candidates: &mut Vec<NodeIndex>,
         deadline: MonoTime,
     ) -> Option<NodeIndex> {
+        match self.candidate_without_probe(candidates) {
+            Some(node) => Some(node),
+            // Boxed, because every forwarded put would otherwise carry this future.
+            None => Box::pin(self.probe_candidates(candidates, deadline)).await,
+        }
+    }
+
+    /// Takes the first reachable candidate off the list, if it needs no probe.
+    pub(super) fn candidate_without_probe(
+        &self,
+        candidates: &mut Vec<NodeIndex>,
+    ) -> Option<NodeIndex> {
         let Inner { env, peers, cluster, .. } = &*self.inner;
         candidates.retain(|node| *node == cluster.own() || !self.is_cut_off_from(*node));
         let (first, now) = (*candidates.first()?, env.mono());
         let is_heard = first == cluster.own()
             || now.since(peers.last_heard(first)) <= HEARD_WITHIN && !peers.is_contested(first);
-        if candidates.len() == 1 || is_heard || seeded_bug(Mutant::ForwardedToSilent) {
-            return Some(candidates.remove(0));
-        }
-        // Boxed, because every forwarded write would otherwise carry this future.
-        Box::pin(self.probe_candidates(candidates, deadline)).await
+        (candidates.len() == 1 || is_heard || seeded_bug(Mutant::ForwardedToSilent))
+            .then(|| candidates.remove(0))
     }
 
     async fn probe_candidates(

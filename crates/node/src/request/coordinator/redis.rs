@@ -1,10 +1,11 @@
 //! Requests of Redis databases. Reads are gets; writes are changes, which wait in the queue of their key (`serial`).
 
-use atoll_protocol::codec;
 use atoll_protocol::put::Liveness;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
-use atoll_protocol::redis::{Key, Merged, NoScripts, Operation, Reply, Rules, ScanOptions};
+use atoll_protocol::redis::{
+    Key, Merged, NoScripts, Operation, Reply, Rules, ScanOptions, encode_operations,
+};
 use atoll_protocol::serial::{Action, Change, is_settled, write_level};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Token;
@@ -180,7 +181,7 @@ impl Coordinator {
 
     fn propose_operations(&self, call: RedisCall, answer: Answer<Vec<Reply>>) {
         let RedisCall { target, rules, operations, level, deadline, arrival } = call;
-        let value = match codec::encode_payload(&operations) {
+        let value = match encode_operations(&operations) {
             Ok(value) => value,
             Err(error) => {
                 return answer(Err(Invalid::Message { detail: error.to_string() }.into()));

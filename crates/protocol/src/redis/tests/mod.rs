@@ -5,6 +5,7 @@ mod collection;
 mod deletions;
 mod expiry;
 mod laws;
+mod payloads;
 mod records;
 mod rules;
 mod siblings;

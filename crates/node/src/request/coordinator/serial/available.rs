@@ -6,22 +6,21 @@
 
 use std::time::Duration;
 
-use atoll_protocol::codec;
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::record::Record;
 use atoll_protocol::redis::{
     Key, Kind, LineageVersion, Merged, NoScripts, Operation, Reply, Round, Rules, ScriptEngine,
-    Update,
+    Update, decode_operations,
 };
 use atoll_protocol::serial::{Action, Outcome, Version};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::IfAbsent;
 use atoll_protocol::version::{Context, Timestamp};
 use atoll_protocol::wire::{Acknowledged, Failure, Feature, QuorumKind, SerialReply};
-use tokio::sync::oneshot;
 
 use super::{Decided, Pending, SerialChange};
 use crate::mutants::{Mutant, seeded_bug};
+use crate::request::coordinator::session::answer_of;
 use crate::request::coordinator::{Answer, Coordinator, Get, Put, Target};
 use crate::store::replica::Expiry;
 
@@ -233,9 +232,7 @@ impl Coordinator {
         get: &Get,
         begin: impl FnOnce(Answer<T>),
     ) -> Result<T, Failure> {
-        let (sender, result) = oneshot::channel();
-        begin(Box::new(move |answer| drop(sender.send(answer))));
-        result.await.unwrap_or_else(|_| Err(Failure::nothing_acked(get.level)))
+        answer_of(begin).await.unwrap_or_else(|_| Err(Failure::nothing_acked(get.level)))
     }
 }
 
@@ -243,7 +240,7 @@ fn commands_of(request: &SerialChange) -> Commands {
     let Action::Redis(rules) = request.change.action else {
         unreachable!("other changes need a serial keyspace")
     };
-    (rules, codec::decode_payload(&request.value).unwrap_or_default())
+    (rules, decode_operations(&request.value).unwrap_or_default())
 }
 
 /// A placeholder for keys without data types, whose clients get only the Redis replies.

@@ -4,9 +4,8 @@
 
 use std::time::Duration;
 
-use atoll_protocol::codec;
 use atoll_protocol::quorum::Level;
-use atoll_protocol::redis::{EditAction, Edited, KeyEdit, Operation};
+use atoll_protocol::redis::{EditAction, Edited, KeyEdit, encode_operations};
 use atoll_protocol::serial::{Action, Change};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::IfAbsent;
@@ -36,8 +35,7 @@ pub(crate) struct EditCall {
 impl EditCall {
     fn into_change(self) -> Result<SerialChange, Failure> {
         let Self { target, edit, level, deadline, arrival } = self;
-        let operations: Vec<Operation> = vec![edit.into()];
-        let value = codec::encode_payload(&operations)
+        let value = encode_operations(&[edit.into()])
             .map_err(|error| Invalid::Message { detail: error.to_string() })?;
         let change = Change::always(Action::Redis(target.rules(IfAbsent::Refuse)));
         Ok(SerialChange { target, level, change, value, hops: 0, deadline, arrival })

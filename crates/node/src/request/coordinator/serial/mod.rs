@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! change ─▶ route.rs ─this node─▶ queue.rs ─batch─▶ propose.rs ─each offer─▶ running_put.rs
-//!    ▲          └─▶ another replica
+//!    ▲          └─▶ forward.rs ─▶ another replica
 //! read.rs: a get whose result needs a Paxos round
 //! ```
 //!
@@ -15,6 +15,7 @@
 mod edit;
 mod read;
 mod route;
+mod forward;
 mod propose;
 mod available;
 mod queue;

@@ -71,9 +71,8 @@ impl Coordinator {
             return Box::pin(self.merge_and_write(batch)).await;
         }
         let Some((proposal, target, params)) = self.plan(&batch, now) else { return };
-        let proposal = Arc::new(Mutex::new(proposal));
-        let decided = self.run_proposal(&proposal, &target, params).await;
-        match decided.inspect_err(|failure| self.report_refused(params.subject(&target), failure)) {
+        let decided = self.run_proposal(&proposal, target, params).await;
+        match decided.inspect_err(|failure| self.report_refused(params.subject(target), failure)) {
             Ok((decisions, acked)) => {
                 self.inner.counters.add(Counter::SerialChanges, batch.len() as u64);
                 batch
@@ -82,11 +81,12 @@ impl Coordinator {
                     .for_each(|(pending, decision)| answer(pending, decision, acked));
             }
             Err(failure) if proposal.lock().abandon() => {
+                let unknown: Failure = self.unknown_outcome(target, params.level);
                 for Pending { request, answer, .. } in batch {
                     answer(Err(match &failure {
                         _ if request.change.action == Action::Read => not_applied(failure.clone()),
                         Failure::Unknown { .. } => failure.clone(),
-                        _ => self.unknown_outcome(&target, params.level),
+                        _ => unknown.clone(),
                     }));
                 }
             }
@@ -97,7 +97,11 @@ impl Coordinator {
     }
 
     /// One proposal for all of `batch`, which runs until the latest deadline; `None` if it is empty.
-    fn plan(&self, batch: &[Pending], now: MonoTime) -> Option<(Proposal, Target, PutParams)> {
+    fn plan<'a>(
+        &self,
+        batch: &'a [Pending],
+        now: MonoTime,
+    ) -> Option<(Arc<Mutex<Proposal>>, &'a Target, PutParams)> {
         let requests = || batch.iter().map(|pending| &pending.request);
         let last = requests().max_by_key(|request| request.deadline)?;
         let params = PutParams {
@@ -113,7 +117,8 @@ impl Coordinator {
         let changes = requests().map(|request| (request.change, request.value.clone())).collect();
         let settings = last.target.view.topology.extended_settings(last.target.keyspace.id);
         let floor = settings.and_then(|settings| settings.version_floor).unwrap_or(0);
-        Some((Proposal::new(changes).above(Timestamp(floor)), last.target.clone(), params))
+        let proposal: Proposal = Proposal::new(changes).above(Timestamp(floor));
+        Some((Arc::new(Mutex::new(proposal)), &last.target, params))
     }
 
     /// Sends Paxos prepares and accepts until the changes are decided. Returns the decisions and the number of votes.
@@ -139,11 +144,11 @@ impl Coordinator {
                 proposal.lock().on_majority();
             }
             let next = proposal.lock().advance();
+            if let Next::Decided(decisions) = next {
+                return Ok((decisions, counted.map_or(0, |votes| votes.acked)));
+            }
             let began: MonoTime = std::mem::replace(&mut params.arrival.at, env.mono());
             let (failure, is_contended) = match (next, counted) {
-                (Next::Decided(decisions), counted) => {
-                    return Ok((decisions, counted.map_or(0, |votes| votes.acked)));
-                }
                 (Next::Offer, Ok(_)) if self.is_too_late(&proposal.lock(), began, &params) => {
                     self.inner.counters.increment(Counter::WritesShed);
                     return Err(overloaded(Limit::OperationsInflight));

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 
 use super::{Pending, SerialChange};
 use crate::request::coordinator::needs_other_dcs;
+use crate::runtime::env::Sizing;
 use crate::runtime::sharded::Sharded;
 use crate::store::replica::StoredKey;
 
@@ -44,6 +45,11 @@ pub(super) struct Turn {
 }
 
 impl SerialKeys {
+    pub(in crate::request::coordinator) fn new(sizing: Sizing) -> Self {
+        let queues = || Arc::new(Sharded::new(sizing));
+Self { queues: queues(), remote_edits: queues(), ..Self::default() }
+    }
+
     /// Queues a change at a node of the datacenter `own`. Returns the turn if no proposal runs for its queue.
     pub(super) fn push(&self, pending: Pending, own: DcIndex) -> Option<Turn> {
         let SerialChange { target, level, .. } = &pending.request;

@@ -1,4 +1,4 @@
-//! Edits, puts and touches of a key with data types, on one replica.
+//! Edits, puts and touches of a key with data types, on one replica, and the forwarding of changes.
 
 use std::time::Duration;
 
@@ -9,14 +9,16 @@ use atoll_protocol::record::{Cell, CellBody, Record};
 use atoll_protocol::redis::{
     EditAction, KeyEdit, NoScripts, Operation, RequestId, Round, Step, Update, portable,
 };
-use atoll_protocol::time::WallTime;
+use atoll_protocol::serial::{Action, Change};
+use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::{Edit, IfAbsent, KeyspaceSettings};
 use atoll_protocol::version::{Context, Timestamp};
-use atoll_protocol::wire::{ErrorCode, Failure};
+use atoll_protocol::wire::{self, Envelope, ErrorCode, Failure, PeerReply};
 use bytes::Bytes;
+use futures_util::FutureExt;
 use tempfile::TempDir;
 
-use super::EditCall;
+use super::{EditCall, Pending, SerialChange};
 use crate::cluster::net::fake_link::FakeLink;
 use crate::deps::Deps;
 use crate::deps::tests::first_of;
@@ -191,4 +193,39 @@ async fn an_expired_merge_is_purged_although_a_sibling_has_no_ttl() {
         bench.deps.env.sleep(PURGE_AFTER).await;
     }
     assert_eq!(bench.add(1, None).await, "1");
+}
+
+#[tokio::test]
+async fn a_forwarded_change_ends_with_its_reply_or_its_deadline() {
+    const PEER: NodeIndex = NodeIndex(1);
+    let bench = Bench::in_dcs(&["eu", "us"]);
+    let (peers, link) = (&bench.deps.peers, FakeLink::create());
+    let forward = |deadline: MonoTime| {
+        let Get { target, level, arrival, .. } = bench.get.clone();
+        let (change, value) = (Change::always(Action::Delete), Bytes::new());
+        let request = SerialChange { target, level, change, value, hops: 0, deadline, arrival };
+        let (sender, failure) = tokio::sync::oneshot::channel::<Failure>();
+        let pending = Pending {
+            request,
+            answer: Box::new(move |result| drop(sender.send(result.err().unwrap()))),
+            _slot: bench.node.enter().unwrap(),
+        };
+        bench.node.forward(pending, vec![PEER], None);
+        failure
+    };
+    assert!(!forward(bench.get.deadline).await.unwrap().may_have_applied(), "there is no link");
+
+    peers.adopt(PEER, link.clone());
+    let declined = forward(bench.get.deadline);
+    let request: u64 = link.sent.lock().last().unwrap().request;
+    let refusal = Failure::Storage { detail: "the disk is full".to_owned() };
+    let envelope = Envelope { request, epoch: bench.get.target.planned(), budget: None };
+    peers.complete(
+        wire::to_frame(&PeerReply::Failed(refusal.clone()), Bytes::new(), envelope).unwrap(),
+    );
+    assert_eq!(declined.await.unwrap(), refusal);
+
+    assert!(forward(bench.deps.env.mono()).await.unwrap().may_have_applied());
+    assert_eq!(bench.node.operations().running(), 0);
+    assert!(peers.end_forwarding(PEER).now_or_never().is_some(), "no write is in flight");
 }

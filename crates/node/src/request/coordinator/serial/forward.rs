@@ -1,0 +1,200 @@
+//! Sends a change to the proposers that `route.rs` has chosen, one at a time.
+//!
+//! As with puts and gets, the thread that receives the reply continues the work. Only a probe needs a task.
+//!
+//! Invariant: an attempt ends once, with its reply, the loss of its link, or its deadline, whichever comes first.
+
+use std::sync::Arc;
+
+use atoll_protocol::codec;
+use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::limits::Limit;
+use atoll_protocol::record::Record;
+use atoll_protocol::serial::Action;
+use atoll_protocol::wire::{Failure, Invalid, PeerReply, PeerRequest, SerialRequest};
+use parking_lot::Mutex;
+
+use super::{Decided, Pending, SerialChange};
+use crate::cluster::net::{CallError, ForwardAnswer, ForwardCall};
+use crate::mutants::{Mutant, seeded_bug};
+use crate::request::coordinator::timers::{Deadlines, OnTimer};
+use crate::request::coordinator::{Coordinator, overloaded};
+
+/// A change and the proposers that it has not tried yet.
+struct Route {
+    pending: Pending,
+    candidates: Vec<NodeIndex>,
+    /// The failure of the last proposer that declined the change.
+    refusal: Option<Failure>,
+}
+
+/// A change that was sent to one peer.
+struct Attempt {
+    coordinator: Coordinator,
+    /// `None` once the attempt has ended.
+    state: Mutex<Option<(Route, ForwardCall, Deadlines)>>,
+}
+
+impl Coordinator {
+    /// Tries `candidates` in order until one accepts the change. `refusal` is this node's own failure, if it has tried the change.
+    pub(super) fn forward(
+        &self,
+        mut pending: Pending,
+        candidates: Vec<NodeIndex>,
+        refusal: Option<Failure>,
+    ) {
+        pending.request.hops += 1;
+        self.try_next_proposer(Route { pending, candidates, refusal });
+    }
+
+    fn try_next_proposer(&self, mut route: Route) {
+        let node: Option<NodeIndex> = self.candidate_without_probe(&mut route.candidates);
+        if node.is_some() || route.candidates.is_empty() {
+            return self.try_proposer(node, route);
+        }
+        let this: Self = self.clone();
+        self.inner.tasks.spawn("forward-change", async move {
+            let deadline = route.pending.request.deadline;
+            let node: Option<NodeIndex> =
+                this.next_candidate(&mut route.candidates, deadline).await;
+            this.try_proposer(node, route);
+        });
+    }
+
+    /// Gives the change to `node`, or fails it if no proposer is left.
+    fn try_proposer(&self, node: Option<NodeIndex>, route: Route) {
+        match node {
+            None => {
+                let SerialChange { target, level, .. } = &route.pending.request;
+                let failure: Failure =
+                    route.refusal.unwrap_or_else(|| self.no_coordinator(target, *level));
+                (route.pending.answer)(Err(failure));
+            }
+            Some(node) if node == self.inner.cluster.own() => {
+                self.propose_or_forward(route.pending, route.candidates);
+            }
+            Some(node) if self.inner.peers.is_full(node) => {
+                (route.pending.answer)(Err(overloaded(Limit::OutboxFrames)));
+            }
+            Some(node) => self.propose_at(node, route),
+        }
+    }
+
+    /// Proposes a change that `forward` has routed to this node. If local storage fails, the remaining `candidates` are tried.
+    fn propose_or_forward(&self, mut pending: Pending, candidates: Vec<NodeIndex>) {
+        let request = SerialChange {
+            target: pending.request.target.clone(),
+            value: pending.request.value.clone(),
+            // Undo the hop to this node, because `forward` increments the count again if the change is retried.
+            hops: pending.request.hops - 1,
+            ..pending.request
+        };
+        let (this, answer) = (self.clone(), pending.answer);
+        pending.answer = Box::new(move |result: Result<Decided, Failure>| match result {
+            Err(failure @ Failure::Storage { .. }) if !candidates.is_empty() => {
+                match this.enter() {
+                    Ok(slot) => {
+                        this.forward(
+                            Pending { request, answer, _slot: slot },
+                            candidates,
+                            Some(failure),
+                        );
+                    }
+                    Err(_) => answer(Err(failure)),
+                }
+            }
+            result => answer(result),
+        });
+        self.propose(pending);
+    }
+
+    fn propose_at(&self, node: NodeIndex, route: Route) {
+        let SerialChange { ref target, level, change, ref value, hops, deadline, arrival } =
+            route.pending.request;
+        let request = SerialRequest {
+            keyspace: target.keyspace.name.clone(),
+            key: target.key.clone(),
+            level,
+            change,
+            trace: arrival.trace,
+        };
+        let request = PeerRequest::Propose { request, keyspace: target.keyspace.id, hops };
+        let attempt = Arc::new(Attempt { coordinator: self.clone(), state: Mutex::new(None) });
+        let receiver: Arc<Attempt> = attempt.clone();
+        // Lock before sending, because another thread may receive the reply at once.
+        let mut state = attempt.state.lock();
+        let Ok(call) = self.inner.peers.begin_forward(
+            node,
+            target.planned(),
+            (&request).into(),
+            value.clone(),
+            deadline,
+            move |answer| receiver.end(answer),
+        ) else {
+            drop(state);
+            return self.try_next_proposer(route);
+        };
+        let mut deadlines = Deadlines::default();
+        deadlines.add(deadline);
+        deadlines.set_timer(self.timer_queue(target.partition), &attempt);
+        *state = Some((route, call, deadlines));
+    }
+
+    /// The result that a peer's `answer` gives for `request`; `None` if the request may be sent to another peer instead.
+    fn forwarded_result(
+        &self,
+        request: &SerialChange,
+        answer: ForwardAnswer,
+    ) -> Option<Result<Decided, Failure>> {
+        let action: Action = request.change.action;
+        let unknown = || self.unknown_outcome(&request.target, request.level);
+        match answer {
+            Ok((PeerReply::Decided(reply), payload)) if matches!(action, Action::Redis(_)) => {
+                let replies = codec::decode_payload(&payload).map_err(|_| unknown());
+                Some(replies.map(|replies| Decided { reply, record: None, replies }))
+            }
+            Ok((PeerReply::Decided(reply), record)) => Some(Ok(Decided {
+                reply,
+                record: Record::decode(record).ok(),
+                replies: Vec::new(),
+            })),
+            Ok((PeerReply::Failed(Failure::Invalid(Invalid::UnknownKeyspace { .. })), _)) => None,
+            Ok((PeerReply::Failed(failure), _)) => Some(Err(failure)),
+            Err(CallError::Lost)
+                if action == Action::Read || seeded_bug(Mutant::AddRepeatedByForwarder) =>
+            {
+                None
+            }
+            Ok(_) | Err(_) => Some(Err(unknown())),
+        }
+    }
+}
+
+impl Attempt {
+    fn end(&self, answer: ForwardAnswer) {
+        let Some((mut route, call, mut deadlines)) = self.state.lock().take() else { return };
+        let coordinator: &Coordinator = &self.coordinator;
+        deadlines.clear(coordinator.timer_queue(route.pending.request.target.partition));
+        call.finish(&answer);
+        match coordinator.forwarded_result(&route.pending.request, answer) {
+            None => {}
+            Some(Err(refusal)) if is_of_one_node(&refusal) => route.refusal = Some(refusal),
+            Some(result) => return (route.pending.answer)(result),
+        }
+        coordinator.try_next_proposer(route);
+    }
+}
+
+impl OnTimer for Attempt {
+    fn on_timer(self: Arc<Self>) {
+        self.end(Err(CallError::Deadline));
+    }
+}
+
+/// Whether the failure is specific to one proposer, so that another may succeed.
+pub(super) fn is_of_one_node(failure: &Failure) -> bool {
+    matches!(
+        failure,
+        Failure::Storage { .. } | Failure::NotServing { .. } | Failure::Unavailable { .. }
+    )
+}
