@@ -163,7 +163,7 @@ impl Peers {
     /// [verified](Peers::reset_sequence), because they would be attributed to its predecessor.
     pub fn note_sequence(&self, from: &PeerLink, sequence: u64) {
         let slot = &self.slots[from.peer];
-        if from.id.0 <= slot.judged.load(Ordering::Relaxed) {
+        if from.id.0 <= slot.judged.load(Ordering::Acquire) {
             slot.sequence.fetch_max(sequence, Ordering::Relaxed);
         }
     }
@@ -172,12 +172,13 @@ impl Peers {
     pub fn reset_sequence(&self, from: &PeerLink, sequence: u64) {
         let slot = &self.slots[from.peer];
         slot.sequence.store(sequence, Ordering::Relaxed);
-        slot.judged.fetch_max(from.id.0, Ordering::Relaxed);
+        // Release ordering keeps the reset from overwriting a report that `note_sequence` accepts afterwards.
+        slot.judged.fetch_max(from.id.0, Ordering::Release);
     }
 
     /// Whether a process has been verified on a newer link than `link`.
     pub fn has_judged_later(&self, link: &PeerLink) -> bool {
-        link.id.0 < self.slots[link.peer].judged.load(Ordering::Relaxed)
+        link.id.0 < self.slots[link.peer].judged.load(Ordering::Acquire)
     }
 
     /// The highest storage sequence number that the current process of `peer` has reported.

@@ -13,9 +13,9 @@ impl Peers {
         if seeded_bug(Mutant::FrameSaysNewestEpoch) { self.epoch() } else { planned }
     }
 
-    /// The epoch that frames are sent with.
+    /// The epoch that frames are sent with. A view that is loaded afterwards is at least this recent.
     pub fn epoch(&self) -> Epoch {
-        Epoch(self.epoch.load(Ordering::Relaxed))
+        Epoch(self.epoch.load(Ordering::Acquire))
     }
 
     /// Records a peer's epoch. Returns true if it is newer than this node's.

@@ -170,22 +170,22 @@ impl Cluster {
     /// Whether some node runs a release without `feature`. If neither this nor [`all_know`](Self::all_know) holds, this node has
     /// yet to learn the features of a peer.
     pub(crate) fn is_known_to_lack(&self, feature: Feature) -> bool {
-        Features(self.lacked.load(Ordering::Relaxed)).has(feature)
+        Features(self.lacked.load(Ordering::Acquire)).has(feature)
     }
 
     /// Records the features that all nodes with a known release support.
     pub(crate) fn set_announced(&self, announced: Features) {
-        self.lacked.store(!announced.0, Ordering::Relaxed);
+        self.lacked.store(!announced.0, Ordering::Release);
     }
 
     /// The features that every node supports.
     pub(crate) fn common_features(&self) -> Features {
-        Features(self.common.load(Ordering::Relaxed))
+        Features(self.common.load(Ordering::Acquire))
     }
 
     /// Records the features that every node supports.
     pub fn set_common(&self, common: Features) {
-        self.common.store(common.0, Ordering::Relaxed);
+        self.common.store(common.0, Ordering::Release);
     }
 
     /// Whether this node may carry out a request for a partition of a keyspace that was planned in the epoch `planned`.

@@ -35,7 +35,7 @@ impl Cluster {
 
     /// Whether the cluster has a later topology that this release cannot read. Grants and owners may have changed in it.
     pub(crate) fn is_release_too_old(&self) -> bool {
-        self.unreadable.load(Ordering::Relaxed) > self.epoch.load(Ordering::Relaxed)
+        self.unreadable.load(Ordering::Relaxed) > self.epoch.load(Ordering::Acquire)
             && !seeded_bug(Mutant::UnreadableTopologyIgnored)
     }
 

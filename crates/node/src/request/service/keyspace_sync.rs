@@ -67,7 +67,7 @@ impl KeyspaceSync {
         self.parts.deps.tasks.spawn("keyspace-exchange", async move {
             let deadline = sync.parts.deps.env.mono().after(BUDGET_DEFAULT);
             sync.exchange_keyspaces(peer, &KeyspaceMap::default(), deadline).await;
-            sync.exchanges.fetch_sub(1, Ordering::Relaxed);
+            sync.exchanges.fetch_sub(1, Ordering::Release);
         });
     }
 
@@ -77,7 +77,7 @@ impl KeyspaceSync {
         let may_lack = || {
             self.parts.deps.replica.standing() != ServingState::Serving
                 || self.parts.deps.cluster.view().awaits_tables()
-                || self.exchanges.load(Ordering::Relaxed) > 0
+                || self.exchanges.load(Ordering::Acquire) > 0
         };
         (is_denial && may_lack() && !seeded_bug(Mutant::UnheardKeyspaceDenied))
             .then(|| self.parts.not_serving("it may not know all keyspaces yet"))

@@ -32,7 +32,7 @@ impl LocalReplica {
                 .started_empty
                 .get()
                 .is_some_and(|at| self.env.mono().since(*at) < UNDECIDED_MAX),
-            ServingState::Filling => !self.is_refilled.load(Ordering::Relaxed),
+            ServingState::Filling => !self.is_refilled.load(Ordering::Acquire),
         }
     }
 }
@@ -61,7 +61,7 @@ impl Initiator {
             }
             self.local.received.lock().extend(trees.iter().map(|owned| owned.tree.partition));
         }
-        self.local.is_refilled.store(true, Ordering::Relaxed);
+        self.local.is_refilled.store(true, Ordering::Release);
     }
 
     /// Spreads `trees` over their sources in runs of adjacent partitions, preferring this datacenter.
