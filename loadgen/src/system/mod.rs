@@ -84,7 +84,8 @@ pub(crate) fn machine() -> Machine {
         system: text(names.sysname()),
         kernel: text(names.release()),
         architecture: text(names.machine()),
-        processor: value_of(&processors, "model name").unwrap_or_default().to_owned(),
+        // Linux reports no model name on ARM.
+        processor: value_of(&processors, "model name").unwrap_or(std::env::consts::ARCH).to_owned(),
         cores: std::thread::available_parallelism().map_or(1, usize::from),
         memory_bytes: kib * 1_024,
     }
