@@ -58,7 +58,8 @@ pub struct Options {
     pub tables_l0_max: usize,
     /// Bytes after which compaction closes an output table and begins the next.
     pub table_bytes: u64,
-    /// Maximum number of threads that share one unit of compaction. Also limited by the number of concurrent `maintain` callers.
+    /// Maximum number of `maintain` callers that share one unit of compaction, unless the engine has
+    /// [helpers](crate::Engine::set_helpers).
     pub subcompactions_max: usize,
     /// Bytes of level 1; each deeper level holds ten times more. Near `tables_l0_trigger` × `memtable_bytes_max`,
     /// so that merging level 0 into level 1 rewrites about as much as it adds.

@@ -15,8 +15,8 @@
 //!
 //! Invariants
 //! - The cache's content never affects the result of a read.
-//! - The same calls produce the same content in every process: the hasher is unseeded and the number of shards does not depend on
-//!   the machine. Simulated disks therefore see the same reads.
+//! - The same calls produce the same content in every process: the hasher is unseeded and the number of shards depends only on
+//!   the arguments. Simulated disks therefore see the same reads.
 //!
 //! Source: Yang et al., "FIFO Queues are All You Need for Cache Eviction" (S3-FIFO), SOSP 2023, by way of `quick_cache`.
 
@@ -45,8 +45,11 @@ use admission::Admission;
 use hasher::CacheKeyHasher;
 use rows::RowValidity;
 
-/// Number of independently locked shards: enough that 16 readers rarely contend, few enough that each can hold a large value.
-const SHARDS: usize = 16;
+/// The number of independently locked shards for up to as many readers.
+const SHARDS_MIN: usize = 16;
+
+/// Shards are added for more readers only while each keeps this capacity, so that it can hold large values.
+const SHARD_BYTES_MIN: u64 = 4 << 20;
 
 /// Bytes that an entry costs beside its content: about 80 for the slot, its links and the hash table's share, and 48
 /// for the header of the shared bytes and the allocator's rounding.
@@ -77,6 +80,8 @@ pub(crate) enum CacheUse {
     Bypass,
     /// The reader must not block on the disk: data that is not in memory gives [`Error::NotInMemory`]. Blocks are still cached.
     MemoryOnly,
+    /// Like `MemoryOnly`, but does not cache a join, which the coming write of the key would make useless.
+    BeforeWrite,
 }
 
 impl CacheUse {
@@ -84,7 +89,7 @@ impl CacheUse {
     pub(crate) fn source(self) -> ReadSource {
         match self {
             CacheUse::Fill | CacheUse::Bypass => ReadSource::Disk,
-            CacheUse::MemoryOnly => ReadSource::Memory,
+            CacheUse::MemoryOnly | CacheUse::BeforeWrite => ReadSource::Memory,
         }
     }
 }
@@ -161,12 +166,19 @@ struct Counters {
 
 impl Cache {
     /// Creates a cache with a capacity of `bytes`; 0 disables it.
-    ///
-    /// Entries larger than a shard (1/16 of the capacity, or a larger fraction in a small cache) are not cached.
     pub(crate) fn new(bytes: u64) -> Cache {
+        Cache::for_readers(bytes, 1)
+    }
+
+    /// Like [`new`](Cache::new), with about one shard for each of `readers`. Entries larger than a shard are not cached.
+    pub(crate) fn for_readers(bytes: u64, readers: usize) -> Cache {
+        let mut count: usize = SHARDS_MIN;
+        while count < readers && bytes / (2 * count as u64) >= SHARD_BYTES_MIN {
+            count *= 2;
+        }
         let entries = usize::try_from(bytes / ENTRY_BYTES_ESTIMATE).unwrap_or(usize::MAX);
         let options = OptionsBuilder::new()
-            .shards(SHARDS)
+            .shards(count)
             .estimated_items_capacity(entries.max(1))
             .weight_capacity(bytes)
             .build()
@@ -179,7 +191,7 @@ impl Cache {
                 DefaultLifecycle::default(),
             )
         });
-        assert!(shards.as_ref().is_none_or(|shards| shards.num_shards() <= SHARDS));
+        assert!(shards.as_ref().is_none_or(|shards| shards.num_shards() <= count));
         Cache {
             shards,
             admission: Admission::new(bytes),

@@ -113,3 +113,13 @@ fn an_empty_join_is_not_taken_for_the_newest_operand() {
     assert_eq!(joined(8), Some(Payload::Inline(operand.clone())));
     assert_eq!(joined(9), None);
 }
+
+#[test]
+fn shards_follow_the_readers_while_they_stay_large() {
+    let shards =
+        |mib: u64, readers| Cache::for_readers(mib << 20, readers).shards.unwrap().num_shards();
+    assert_eq!(
+        [shards(256, 1), shards(256, 63), shards(128, 63), shards(32, 63)],
+        [16, 64, 32, 16]
+    );
+}

@@ -5,7 +5,7 @@
 //! 1. One run per upper table of level 0, or one for the upper level; one run for the lower tables. A relocation has one
 //!    run over adjacent tables, which it rewrites in their own level.
 //! 2. For each key, collect its entries, fold them and append the result to the outputs.
-//!    A large compaction may be cut into pieces by ranges of keys, which several threads run.
+//!    A large unit may be cut into pieces by ranges of keys, which several threads run.
 //! 3. Stop before the next key once `budget_bytes` were taken from the inputs or written as values (in the last piece).
 //! 4. Inputs that end before that key are removed; inputs that reach it are trimmed to it (removed and added again
 //!    with a new bound); those not reached stay as they are.
@@ -20,6 +20,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::dropped::DroppedRange;
+use crate::entry::Payload;
 use crate::error::Error;
 use crate::fold::{Floor, Stack};
 use crate::manifest::TableRecord;
@@ -94,6 +95,13 @@ pub(crate) struct Piece {
     end: Option<Bytes>,
 }
 
+impl Piece {
+    /// Only the last piece may stop early: the others have to end where the next one begins.
+    fn budget_bytes(&self, job: &Job<'_>) -> u64 {
+        if self.end.is_some() { u64::MAX } else { job.budget_bytes }
+    }
+}
+
 /// The result of merging one piece.
 pub(crate) struct PieceOutput {
     /// The completed output files.
@@ -125,6 +133,49 @@ pub(crate) fn split(
         }
         bytes += live.table.meta().bytes;
     }
+    assert!(bounds.len() < pieces_max.max(1));
+    pieces_between(bounds)
+}
+
+/// Cuts a relocation into at most `pieces_max` pieces. Each except the last reads and copies `piece_bytes`.
+///
+/// Cost: reads the table entries of those pieces, but no values. Table sizes would say little about the size of the values.
+pub(crate) fn split_relocation(
+    version: &Version,
+    first: TableAt,
+    files_to_empty: &BTreeSet<u64>,
+    pieces_max: usize,
+    piece_bytes: u64,
+) -> Result<Vec<Piece>, Error> {
+    if pieces_max <= 1 {
+        return Ok(vec![Piece::default()]);
+    }
+    let run = chain(&relocated_tables(version, first, files_to_empty), &Piece::default())?;
+    let mut entries = MergedRuns::new(vec![run], Arc::clone(version.dropped()));
+    let mut stack = Stack::default();
+    let mut bounds: Vec<Bytes> = Vec::new();
+    let mut bytes: u64 = 0;
+    while bounds.len() + 1 < pieces_max
+        && let Some(key_bytes) = entries.next_key(&mut stack)?
+    {
+        bytes += key_bytes;
+        for payload in stack.payloads() {
+            if let Payload::Stored(pointer) = payload
+                && files_to_empty.contains(&pointer.file_id)
+            {
+                bytes += u64::from(pointer.bytes);
+            }
+        }
+        if bytes >= piece_bytes {
+            bounds.extend(entries.peek_key().map(Bytes::copy_from_slice));
+            bytes = 0;
+        }
+    }
+    Ok(pieces_between(bounds))
+}
+
+/// The pieces before, between and after the ascending `bounds`.
+fn pieces_between(bounds: Vec<Bytes>) -> Vec<Piece> {
     let mut pieces = Vec::with_capacity(bounds.len() + 1);
     let mut start = Bytes::new();
     for bound in bounds {
@@ -132,7 +183,6 @@ pub(crate) fn split(
         start = bound;
     }
     pieces.push(Piece { start, end: None });
-    assert!(pieces.len() <= pieces_max.max(1));
     pieces
 }
 
@@ -155,9 +205,7 @@ pub(crate) fn merge_piece(
         runs.push(chain(&uppers, piece)?);
     }
     runs.push(chain(&lowers, piece)?);
-    // Only the last piece may stop early: the others have to end where the next one begins.
-    let budget_bytes = if piece.end.is_some() { u64::MAX } else { job.budget_bytes };
-    merge_runs(job, runs, inputs.floor, budget_bytes)
+    merge_runs(job, runs, inputs.floor, piece.budget_bytes(job))
 }
 
 /// Combines the results of a unit's pieces, given in key order.
@@ -170,27 +218,46 @@ pub(crate) fn combine(version: &Version, inputs: &Inputs, parts: Vec<PieceOutput
     outcome
 }
 
-/// Rewrites a table in its level, without values in the files to empty. It continues with adjacent tables that point into those
-/// files, so that small tables do not produce small value files.
-pub(crate) fn relocate(
+/// Runs one piece of a relocation, which rewrites tables in their level, without values in the files to empty.
+pub(crate) fn relocate_piece(
     job: &Job<'_>,
     version: &Version,
-    TableAt { level, file_id }: TableAt,
-) -> Result<Outcome, Error> {
-    assert!(level > 0, "tables of level 0 are in the order of their age, and cannot be split");
-    let following = version.level(level).iter().skip_while(|live| live.file_id() != file_id);
-    let is_input = |live: &&LiveTable| {
-        live.file_id() == file_id || live.points_into(|id| job.files_to_empty.contains(&id))
-    };
-    let table: Vec<LiveTable> = following.take_while(is_input).cloned().collect();
+    first: TableAt,
+    piece: &Piece,
+) -> Result<PieceOutput, Error> {
     // Deeper levels were not checked for older entries, so tombstones must be kept.
     let assumes_bottom = seeded_bug(Mutant::RelocationTakesBottom);
     let floor = if assumes_bottom { Floor::Bottom } else { Floor::Maybe };
-    let runs = vec![chain(&table, &Piece::default())?];
-    let part = merge_runs(job, runs, floor, job.budget_bytes)?;
-    let (mut outcome, stopped_at) = gather_parts(vec![part], level);
-    retire(&mut outcome, level, &table, stopped_at.as_ref());
-    Ok(outcome)
+    let runs = vec![chain(&relocated_tables(version, first, job.files_to_empty), piece)?];
+    merge_runs(job, runs, floor, piece.budget_bytes(job))
+}
+
+/// Combines the results of a relocation's pieces, given in key order.
+pub(crate) fn combine_relocation(
+    version: &Version,
+    first: TableAt,
+    files_to_empty: &BTreeSet<u64>,
+    parts: Vec<PieceOutput>,
+) -> Outcome {
+    let tables = relocated_tables(version, first, files_to_empty);
+    let (mut outcome, stopped_at) = gather_parts(parts, first.level);
+    retire(&mut outcome, first.level, &tables, stopped_at.as_ref());
+    outcome
+}
+
+/// The inputs of a relocation. It continues with adjacent tables that point into `files_to_empty`, so that small tables do not
+/// produce small value files.
+fn relocated_tables(
+    version: &Version,
+    TableAt { level, file_id }: TableAt,
+    files_to_empty: &BTreeSet<u64>,
+) -> Vec<LiveTable> {
+    assert!(level > 0, "tables of level 0 are in the order of their age, and cannot be split");
+    let following = version.level(level).iter().skip_while(|live| live.file_id() != file_id);
+    let is_input = |live: &&LiveTable| {
+        live.file_id() == file_id || live.points_into(|id| files_to_empty.contains(&id))
+    };
+    following.take_while(is_input).cloned().collect()
 }
 
 /// Merges `runs` into new tables.

@@ -6,7 +6,7 @@
 //! 2. [`merge_piece`] merges the inputs key by key from their lowest live key, folds each key, and writes new tables.
 //! 3. A unit ends at the key where its budget runs out. Fully consumed inputs are removed, and partly consumed ones are *trimmed*
 //!    to that key. The next unit continues with the trimmed ones.
-//! 4. [`choose_files`] decides which value files to empty; [`relocate`] rewrites a table without pointers into them.
+//! 4. [`choose_files`] decides which value files to empty; [`relocate_piece`] rewrites a table without pointers into them.
 //! 5. [`salvage`] rewrites a damaged table without its unreadable entries.
 //! 6. The engine commits removals, trims and additions as one manifest edit.
 //!
@@ -29,7 +29,8 @@ mod relocation;
 mod outputs;
 
 pub(crate) use execute::{
-    Job, Outcome, Piece, PieceOutput, TableAt, combine, merge_piece, relocate, split,
+    Job, Outcome, Piece, PieceOutput, TableAt, combine, combine_relocation, merge_piece,
+    relocate_piece, split, split_relocation,
 };
 pub(crate) use outputs::{Counts, FileIds, OutputContext, OutputRules, Outputs, Values};
 pub(crate) use relocation::{Demand, FileShape, Urgency, choose_files, limit_files};

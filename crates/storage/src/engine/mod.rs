@@ -106,7 +106,7 @@ pub use snapshot::Snapshot;
 pub use statistics::{LevelShape, Statistics, ValueSizes};
 pub use survey::Survey;
 
-use compactor::Compactor;
+use compactor::{Compactor, Helpers};
 use demand::{DemandMeter, Rewriting};
 use flusher::Flusher;
 use log_sync::LogSync;
@@ -151,10 +151,24 @@ impl Engine {
         options: Options,
         merge: Arc<dyn MergeOperator>,
     ) -> Result<Engine, Error> {
-        let opened = recovery::open(Arc::clone(&disk), options.clone(), Arc::clone(&merge));
+        Engine::open_for_readers(disk, options, merge, 1)
+    }
+
+    /// Like [`open`](Engine::open), with enough cache shards for this many concurrent `readers`.
+    ///
+    /// # Errors
+    /// As [`open`](Engine::open).
+    pub fn open_for_readers(
+        disk: Arc<dyn Disk>,
+        options: Options,
+        merge: Arc<dyn MergeOperator>,
+        readers: usize,
+    ) -> Result<Engine, Error> {
+        let opened =
+            recovery::open(Arc::clone(&disk), options.clone(), Arc::clone(&merge), readers);
         let opened = match opened {
             Err(error) if Reserve::default().release_if_full(&*disk, &error) => {
-                recovery::open(disk, options, merge)
+                recovery::open(disk, options, merge, readers)
             }
             opened => opened,
         };
@@ -267,6 +281,20 @@ impl Engine {
     /// As [`maintain`](Engine::maintain).
     pub fn maintain_without_rewrite(&self, budget: Budget) -> Result<Progress, Error> {
         self.maintain_with(budget, Some(Rewriting::Paused))
+    }
+
+    /// Announces `count` threads that call [`help`](Engine::help) when they are woken. Compactions and relocations are then cut
+    /// into up to `1 + count` pieces, and the budget applies to each. `wake` is called for each piece that is offered.
+    ///
+    /// Only the first call has an effect. Maintenance never waits for a helper to start.
+    pub fn set_helpers(&self, count: usize, wake: impl Fn() + Send + Sync + 'static) {
+        self.compactor.helpers.get_or_init(|| Helpers { count, wake: Box::new(wake) });
+    }
+
+    /// Runs one piece of another thread's compaction or relocation, and returns whether there was one. That thread commits the
+    /// result or reports the error.
+    pub fn help(&self) -> bool {
+        self.compactor.help()
     }
 
     /// Sets the test for values that expire too soon to be worth rewriting. By default, none do.
@@ -417,7 +445,8 @@ impl Engine {
         self.store.health.check_writable()?;
         self.store.sweep();
         self.writer.prepare_spare()?;
-        let demand = self.demand.observe(self.store.tree.sequence_visible());
+        let written_bytes: u64 = self.store.counters.written_bytes.value();
+        let demand = self.demand.observe(self.store.tree.sequence_visible(), written_bytes);
         let is_worth_flushing = self.store.tree.load().active.bytes()
             > self.store.options.memtable_bytes_max / IDLE_FLUSH_FRACTION;
         if self.demand.is_idle() && is_worth_flushing && self.has_space_for(Purpose::Store) {

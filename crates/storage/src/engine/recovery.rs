@@ -58,6 +58,7 @@ pub(super) fn open(
     disk: Arc<dyn Disk>,
     options: Options,
     merge: Arc<dyn MergeOperator>,
+    readers: usize,
 ) -> Result<Opened, Error> {
     options.validate()?;
     disk.create_dir(ROOT).map_err(|error| Error::disk("create", "the directory", error))?;
@@ -65,7 +66,8 @@ pub(super) fn open(
     let names = disk.list(ROOT).map_err(|error| Error::disk("list", "the directory", error))?;
     let state = read_store(&*disk, &names)?;
     let file_ids = FileIds::starting_at(file_id_after(&names).max(state.file_id_next));
-    let (cache, value_files) = (Arc::new(Cache::new(options.cache_bytes)), ValueFiles::default());
+    let cache = Arc::new(Cache::for_readers(options.cache_bytes, readers));
+    let value_files = ValueFiles::default();
     let context = TableContext { disk: &*disk, values: &value_files, cache: &cache };
     let version = open_version(&context, &state)?;
     let log = Relog { disk: &*disk, merge: &*merge, state: &state, file_id: file_ids.mint() };

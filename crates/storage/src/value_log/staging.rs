@@ -6,11 +6,11 @@
 //! Invariant: it is only a cache. The file has no name and is never synced, and a value that is missing or does not match its
 //! digest is read from its segment.
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::file::ValueFile;
 use super::verify::{RecordWalk, Section};
@@ -51,7 +51,8 @@ pub(crate) struct Staging {
 #[derive(Default)]
 struct Run {
     blocks: Vec<BlockHandle>,
-    current: RefCell<Option<Block>>,
+    /// The block that each reader has read last.
+    current: Mutex<BTreeMap<usize, Block>>,
 }
 
 struct BlockHandle {
@@ -99,12 +100,13 @@ impl Staging {
     }
 
     /// Returns the staged copy of the value of `key` at `pointer`; `None` if there is none or its digest does not match.
-    pub(crate) fn get(&self, key: &[u8], pointer: &Pointer) -> Option<Bytes> {
+    /// Concurrent callers pass different numbers as `reader`, and so keep their own positions.
+    pub(crate) fn get(&self, reader: usize, key: &[u8], pointer: &Pointer) -> Option<Bytes> {
         let run = self
             .runs
             .get(&pointer.file_id)
             .filter(|_| u64::from(pointer.bytes) <= VALUE_BYTES_MAX)?;
-        let mut current = run.current.borrow_mut();
+        let mut current = run.current.lock().remove(&reader);
         if current.as_ref().is_none_or(|block| !block.values.contains_key(&pointer.offset)) {
             let key = index_key(key);
             // The block index holds truncated keys, so keys with a long common prefix can match several consecutive blocks.
@@ -115,11 +117,14 @@ impl Staging {
                 Some(block) => block.number + 1,
                 None => run.blocks.partition_point(|handle| *handle.key_last < *key),
             };
-            *current = self.read_block(run, number);
+            current = self.read_block(run, number);
         }
-        let value = current.as_ref()?.values.get(&pointer.offset)?;
-        (digest(value) == pointer.digest || seeded_bug(Mutant::StagedValueUnchecked))
-            .then(|| value.clone())
+        let block: Block = current?;
+        let value: Option<Bytes> = block.values.get(&pointer.offset).cloned();
+        run.current.lock().insert(reader, block);
+        value.filter(|value| {
+            digest(value) == pointer.digest || seeded_bug(Mutant::StagedValueUnchecked)
+        })
     }
 
     fn read_block(&self, run: &Run, number: usize) -> Option<Block> {

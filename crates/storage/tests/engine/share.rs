@@ -8,7 +8,7 @@ use atoll_storage::{
     Budget, Disk, DiskFile, Engine, Lock, LockError, OpenHow, Options, Progress, SyncError, Work,
 };
 
-use crate::harness::{Concat, content, put, settle, tiny};
+use crate::harness::{Concat, Content, content, put, settle, tiny};
 use crate::mem_disk::MemDisk;
 
 /// Blocks the next thread that creates a table, until the gate is opened.
@@ -173,4 +173,66 @@ fn writers_and_maintainers_together_lose_nothing() {
     let all = content(&engine.snapshot(), 100);
     assert_eq!(all.len(), 600);
     assert!(all.values().all(|value| value == "value7"), "the newest everywhere");
+}
+
+fn long_value(index: usize, round: usize) -> String {
+    format!("{index:050}{round:050}")
+}
+
+/// Writes separated values for about ten pieces of a relocation.
+fn write_long_values(engine: &Engine, round: usize) {
+    (0..200).for_each(|index| put(engine, &key(index), &long_value(index, round)).unwrap());
+}
+
+fn assert_long_values(engine: &Engine, round: usize) {
+    let expected: Content = (0..200).map(|index| (key(index), long_value(index, round))).collect();
+    assert_eq!(content(&engine.snapshot(), 100), expected);
+}
+
+#[test]
+fn helpers_sort_values_while_the_owner_is_blocked() {
+    let disk = GateDisk::default();
+    let engine = Engine::open(Arc::new(disk.clone()), options(), Arc::new(Concat)).unwrap();
+    write_long_values(&engine, 0);
+    assert!(!engine.help(), "no unit is running");
+    // The owner wakes all helpers of a unit before it runs its own piece, so this blocks it in the first divided unit.
+    // That is a relocation, because merges into an empty level are not divided.
+    let (woken, first_wake) = std::sync::mpsc::channel();
+    let (gate, once) = (Arc::clone(&disk.gate), std::sync::Once::new());
+    let ended = woken.clone();
+    engine.set_helpers(3, move || {
+        once.call_once(|| {
+            gate.set(State::Armed);
+            woken.send(true).unwrap();
+        });
+    });
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            settle(&engine);
+            ended.send(false).unwrap();
+        });
+        assert!(first_wake.recv().unwrap(), "no unit was divided");
+        disk.gate.wait_for(State::Holding);
+        let helpers = [(); 4].map(|()| scope.spawn(|| engine.help()));
+        let helped = helpers.map(|helper| helper.join().is_ok_and(|has_helped| has_helped));
+        disk.gate.set(State::Open);
+        assert_eq!(helped.iter().filter(|has_helped| **has_helped).count(), 3);
+    });
+    assert!(engine.value_sizes().saved_bytes() > 0);
+    assert_long_values(&engine, 0);
+}
+
+#[test]
+fn a_store_opens_with_any_number_of_helpers() {
+    let disk = MemDisk::default();
+    for (round, helpers) in [30, 0, 2].into_iter().enumerate() {
+        let engine = Engine::open(Arc::new(disk.clone()), options(), Arc::new(Concat)).unwrap();
+        engine.set_helpers(helpers, || {});
+        if round > 0 {
+            assert_long_values(&engine, round - 1);
+        }
+        write_long_values(&engine, round);
+        settle(&engine);
+        assert_long_values(&engine, round);
+    }
 }

@@ -4,7 +4,7 @@
 //! and it depends only on the [`Store`].
 //!
 //! 1. `choose.rs` says which unit is due.
-//! 2. A merge may be shared with other threads of maintenance (`share.rs`); a relocation is done here.
+//! 2. The unit may be cut into pieces that other threads run in parallel (`share.rs`).
 //! 3. The outcome is one edit of the manifest.
 //! 4. A range drop is also one edit, and so is each table that `salvage.rs` rewrites.
 //!
@@ -24,15 +24,14 @@ mod share;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::batch::Purpose;
-use crate::compaction::pick::Inputs;
-use crate::compaction::{Demand, Job, Outcome, combine, relocate, split};
+use crate::compaction::{Demand, Job, Outcome, Piece, split, split_relocation};
 use crate::dropped::DroppedRange;
 use crate::entry::Payload;
 use crate::error::Error;
@@ -51,11 +50,22 @@ use super::view::ValueReader;
 pub use salvage::Salvaged;
 
 use choose::{RelocationState, Situation, Unit, choose_unit};
-use share::SharedUnit;
-use stage::StagedReading;
+use share::{SharedUnit, Task};
+use stage::Frames;
 
 /// A unit of compaction writes at most about 1/8 of the free disk space, because its inputs are freed only when it ends.
 const UNIT_FRACTION_OF_FREE: u64 = 8;
+
+/// A piece of a relocation copies at most this many times `table_bytes`. With default options, its value file is then as large as
+/// that of an undivided unit.
+const RELOCATION_PIECE_TABLES: u64 = 2;
+
+/// Threads that wait for pieces.
+pub(super) struct Helpers {
+    pub(super) count: usize,
+    /// Wakes one of them.
+    pub(super) wake: Box<dyn Fn() + Send + Sync>,
+}
 
 /// Merges tables downwards and empties value files.
 pub(super) struct Compactor {
@@ -63,10 +73,11 @@ pub(super) struct Compactor {
     running: Mutex<RelocationState>,
     /// The sequence number up to which a reclamation pass merges tables down, while one runs.
     reclaiming: Mutex<Option<u64>>,
-    /// The running merge, if it is split into key ranges (pieces) that other threads may work on.
+    /// The running unit, if it is split into key ranges (pieces) that other threads may work on.
     offered: Mutex<Option<Arc<SharedUnit>>>,
     /// Maintenance calls that found a unit running since the last merge began. Estimates the number of available threads.
     helpers_seen: AtomicUsize,
+    pub(super) helpers: OnceLock<Helpers>,
     /// The size of the values waiting to be sorted and compressed, as a percentage of the size at which writers are throttled.
     pub(super) backlog_percent: AtomicU64,
     pub(super) expires_soon: Mutex<Option<Arc<ExpiresSoon>>>,
@@ -86,6 +97,7 @@ impl Compactor {
             reclaiming: Mutex::default(),
             offered: Mutex::default(),
             helpers_seen: AtomicUsize::new(0),
+            helpers: OnceLock::new(),
             backlog_percent: AtomicU64::new(0),
             expires_soon: Mutex::default(),
             store,
@@ -117,6 +129,7 @@ impl Compactor {
         rewriting: Rewriting,
     ) -> Result<Step, Error> {
         let Some(mut emptying) = self.running.try_lock() else {
+            self.helpers_seen.fetch_add(usize::from(flushed.is_none()), Ordering::Relaxed);
             let has_helped = flushed.is_none() && self.help();
             return Ok(match has_helped {
                 true => Step { did: Some(Work::Compaction), pending: Pending::More },
@@ -231,19 +244,21 @@ impl Compactor {
             (situation.free_bytes / UNIT_FRACTION_OF_FREE).max(store.options.table_bytes / 16);
         // A budget below the table size would produce many small tables.
         let budget = Budget { bytes: budget.bytes.max(store.options.table_bytes).min(room) };
-        let (work, outcome) = match &unit {
-            Unit::Merge(inputs) => (
-                Work::Compaction,
-                self.merge_shared(&emptying.files_to_empty, &version, inputs, budget),
-            ),
+        let spare_bytes: u64 = if situation.is_short() { 0 } else { room - budget.bytes };
+        let (work, task, files_to_empty) = match &unit {
+            Unit::Merge(inputs) => {
+                (Work::Compaction, Task::Merge(inputs.clone()), &emptying.files_to_empty)
+            }
             Unit::Sample(file_id) => {
                 self.sample(emptying, &version, *file_id);
                 return Ok(Some(Work::Relocation));
             }
             Unit::Relocate(table) | Unit::Rewrite(table) => {
                 let RelocationState { files_to_empty, rewrite, stage, .. } = &mut *emptying;
-                let files_to_empty =
-                    if matches!(unit, Unit::Rewrite(_)) { &rewrite.pass } else { &*files_to_empty };
+                let (files_to_empty, frames) = match unit {
+                    Unit::Rewrite(_) => (&rewrite.pass, Frames::Keep),
+                    _ => (&*files_to_empty, Frames::Renew),
+                };
                 // Subtract the expected size of the output from the disk space that staging (a temporary sorted copy) may use.
                 let output: u64 = files_to_empty
                     .iter()
@@ -256,12 +271,17 @@ impl Compactor {
                 if !situation.is_short() && stage.step(store, &version, files_to_empty, room) {
                     return Ok(Some(Work::Relocation));
                 }
-                let values = StagedReading { stage, reading: store.reading(&version) };
-                let mut job = self.job(&values.reading, files_to_empty, budget);
-                job.context.values = &values;
-                (Work::Relocation, relocate(&job, &version, *table))
+                (
+                    Work::Relocation,
+                    Task::Relocate(*table, Arc::clone(&stage.staging), frames),
+                    files_to_empty,
+                )
             }
         };
+        let outcome =
+            self.divide(&version, &task, files_to_empty, budget, spare_bytes).and_then(|pieces| {
+                self.run_shared(SharedUnit::new(&version, task, pieces, files_to_empty, budget))
+            });
         let outcome =
             store.health.settle(outcome).inspect_err(|error| self.replan(emptying, error))?;
         drop(version);
@@ -312,20 +332,44 @@ impl Compactor {
         emptying.rewrite.lasting_bytes.insert(file_id, lasting.unwrap_or(u64::MAX));
     }
 
-    /// Merges `inputs`, offering one extra piece for each `maintain` call that found a unit running since the last merge began.
-    fn merge_shared(
+    /// Cuts `task` into one piece for this thread and one for each helper, as far as their output fits in `spare_bytes` of disk
+    /// space. Without helpers, a merge gets one extra piece for each `maintain` call that found a unit running.
+    fn divide(
         &self,
+        version: &Version,
+        task: &Task,
         files_to_empty: &BTreeSet<u64>,
-        version: &Arc<Version>,
-        inputs: &Inputs,
         budget: Budget,
-    ) -> Result<Outcome, Error> {
-        let helpers = self.helpers_seen.swap(0, Ordering::Relaxed);
-        let pieces_max = (1 + helpers).min(self.store.options.subcompactions_max);
-        let pieces = split(version, inputs, pieces_max, budget.bytes);
-        let unit = Arc::new(SharedUnit::new(version, inputs, pieces, files_to_empty, budget));
-        if unit.is_divided() {
+        spare_bytes: u64,
+    ) -> Result<Vec<Piece>, Error> {
+        let options = &self.store.options;
+        let piece_bytes: u64 =
+            options.table_bytes.saturating_mul(RELOCATION_PIECE_TABLES).min(budget.bytes).max(1);
+        let fitting = usize::try_from(spare_bytes / piece_bytes).unwrap_or(usize::MAX);
+        let helpers: usize = self.helpers.get().map_or(0, |helpers| helpers.count.min(fitting));
+        match task {
+            Task::Relocate(first, ..) => {
+                split_relocation(version, *first, files_to_empty, 1 + helpers, piece_bytes)
+            }
+            // Give each full table of the lower level its own piece.
+            Task::Merge(inputs) if helpers > 0 => {
+                Ok(split(version, inputs, 1 + helpers, options.table_bytes.div_ceil(2)))
+            }
+            Task::Merge(inputs) => {
+                let callers: usize = 1 + self.helpers_seen.swap(0, Ordering::Relaxed);
+                Ok(split(version, inputs, callers.min(options.subcompactions_max), budget.bytes))
+            }
+        }
+    }
+
+    /// Offers the pieces of `unit` to other threads, runs those that none takes, and waits for the rest.
+    fn run_shared(&self, unit: SharedUnit) -> Result<Outcome, Error> {
+        let unit = Arc::new(unit);
+        if unit.spare_pieces() > 0 {
             *self.offered.lock() = Some(Arc::clone(&unit));
+        }
+        if let Some(Helpers { wake, .. }) = self.helpers.get() {
+            (0..unit.spare_pieces()).for_each(|_| wake());
         }
         while self.run_piece(&unit) {}
         *self.offered.lock() = None;
@@ -337,7 +381,7 @@ impl Compactor {
             }
         }
         let Some(error) = failed else {
-            return Ok(combine(version, inputs, parts));
+            return Ok(unit.combine(parts));
         };
         // If any piece fails, discard the output of all pieces.
         let tables = parts.into_iter().flat_map(|part| part.finished.tables);
@@ -347,8 +391,7 @@ impl Compactor {
     }
 
     /// Runs a piece of a unit that another thread owns, if there is one.
-    fn help(&self) -> bool {
-        self.helpers_seen.fetch_add(1, Ordering::Relaxed);
+    pub(super) fn help(&self) -> bool {
         let offered = self.offered.lock().clone();
         let has_helped = offered.is_some_and(|unit| self.run_piece(&unit));
         self.store.counters.subcompactions.add(u64::from(has_helped));
@@ -360,8 +403,7 @@ impl Compactor {
         let Some(piece) = unit.take(&self.store.health) else {
             return false;
         };
-        let reading = self.store.reading(&unit.version);
-        piece.run(&self.job(&reading, &unit.files_to_empty, unit.budget));
+        piece.run(self);
         true
     }
 

@@ -1,9 +1,9 @@
-//! [`SharedUnit`]: one merge cut into pieces that several threads take.
+//! [`SharedUnit`]: one merge or relocation cut into pieces that several threads take.
 //!
-//! Used by the [`Compactor`](super::Compactor). The engine has no threads: those that call `maintain` while a unit runs take
-//! pieces of it.
+//! Used by the [`Compactor`]. The engine has no threads: those that call `maintain` or `help` while a unit
+//! runs take pieces of it.
 //!
-//! 1. The unit's owner offers the pieces; it and every other thread that calls `maintain` take them one by one.
+//! 1. The unit's owner offers the pieces; it and those threads take them one by one.
 //! 2. The owner waits for the last piece, and commits all of them as one edit.
 //!
 //! Invariant: every piece has exactly one result, also if the thread that took it panics (the engine is then poisoned).
@@ -13,19 +13,31 @@ use std::sync::Arc;
 
 use parking_lot::{Condvar, Mutex};
 
+use super::Compactor;
+use super::stage::{Frames, SharedStaging, StagedReading};
 use crate::compaction::pick::Inputs;
-use crate::compaction::{Job, Piece, PieceOutput, merge_piece};
+use crate::compaction::{
+    Job, Outcome, Piece, PieceOutput, TableAt, combine, combine_relocation, merge_piece,
+    relocate_piece,
+};
 use crate::engine::health::Health;
 use crate::engine::progress::Budget;
 use crate::error::Error;
 use crate::version::Version;
 
-/// A compaction that is split into key ranges (pieces), which several threads can merge in parallel.
+/// What the pieces of a unit do.
+pub(super) enum Task {
+    Merge(Inputs),
+    /// A relocation that begins with this table.
+    Relocate(TableAt, SharedStaging, Frames),
+}
+
+/// A unit that is split into key ranges (pieces), which several threads can run in parallel.
 pub(super) struct SharedUnit {
-    pub(super) version: Arc<Version>,
-    inputs: Inputs,
-    pub(super) files_to_empty: BTreeSet<u64>,
-    pub(super) budget: Budget,
+    version: Arc<Version>,
+    task: Task,
+    files_to_empty: BTreeSet<u64>,
+    budget: Budget,
     pieces: Vec<Piece>,
     stages: Mutex<Vec<Stage>>,
     /// Notified when a piece is done.
@@ -40,10 +52,10 @@ enum Stage {
 }
 
 impl SharedUnit {
-    /// A unit that merges `inputs` of `version` in `pieces`.
+    /// A unit that runs `task` on `version` in `pieces`.
     pub(super) fn new(
         version: &Arc<Version>,
-        inputs: &Inputs,
+        task: Task,
         pieces: Vec<Piece>,
         files_to_empty: &BTreeSet<u64>,
         budget: Budget,
@@ -51,7 +63,7 @@ impl SharedUnit {
         assert!(!pieces.is_empty());
         SharedUnit {
             version: Arc::clone(version),
-            inputs: inputs.clone(),
+            task,
             files_to_empty: files_to_empty.clone(),
             budget,
             stages: Mutex::new(pieces.iter().map(|_| Stage::Waiting).collect()),
@@ -60,9 +72,19 @@ impl SharedUnit {
         }
     }
 
-    /// Whether there is more than one piece.
-    pub(super) fn is_divided(&self) -> bool {
-        self.pieces.len() > 1
+    /// The number of pieces that other threads can take while the owner runs one.
+    pub(super) fn spare_pieces(&self) -> usize {
+        self.pieces.len() - 1
+    }
+
+    /// Combines the results of all pieces, given in key order.
+    pub(super) fn combine(&self, parts: Vec<PieceOutput>) -> Outcome {
+        match &self.task {
+            Task::Merge(inputs) => combine(&self.version, inputs, parts),
+            Task::Relocate(first, ..) => {
+                combine_relocation(&self.version, *first, &self.files_to_empty, parts)
+            }
+        }
     }
 
     /// Claims an unclaimed piece, if any.
@@ -96,11 +118,26 @@ pub(super) struct TakenPiece<'a> {
 }
 
 impl TakenPiece<'_> {
-    /// Merges the piece.
-    pub(super) fn run(mut self, job: &Job<'_>) {
+    /// Writes the output files of the piece.
+    pub(super) fn run(mut self, compactor: &Compactor) {
         let unit = self.unit;
         let piece = unit.pieces.get(self.number).expect("there is a stage for each piece");
-        self.result = Some(merge_piece(job, &unit.version, &unit.inputs, piece));
+        let (staging, frames) = match &unit.task {
+            Task::Merge(_) => (None, Frames::Renew),
+            Task::Relocate(_, staging, frames) => (Some(staging.read()), *frames),
+        };
+        let values = StagedReading {
+            staging: staging.as_deref().and_then(Option::as_ref),
+            piece: self.number,
+            frames,
+            reading: compactor.store.reading(&unit.version),
+        };
+        let mut job: Job<'_> = compactor.job(&values.reading, &unit.files_to_empty, unit.budget);
+        job.context.values = &values;
+        self.result = Some(match &unit.task {
+            Task::Merge(inputs) => merge_piece(&job, &unit.version, inputs, piece),
+            Task::Relocate(first, ..) => relocate_piece(&job, &unit.version, *first, piece),
+        });
     }
 }
 

@@ -5,8 +5,10 @@
 //! 3. If it is large, or the page cache does not keep them, they are staged (`value_log/staging.rs`). That writes them once more.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::RwLock;
 
 use super::rewrite::PASS_FILES_MAX;
 use crate::compaction::Values;
@@ -14,7 +16,7 @@ use crate::engine::store::Store;
 use crate::engine::view::ValueReader;
 use crate::entry::{Fetch, Pointer};
 use crate::error::Error;
-use crate::value_log::{SegmentReader, Staging, ValueKind};
+use crate::value_log::{SegmentReader, Staging, Unpacked, ValueKind};
 use crate::version::{LiveValues, Version};
 
 /// A log segment is read in advance only if at least 1/16 of it is live. Below that, random reads of 1 KiB are faster on a cloud
@@ -24,11 +26,14 @@ const LIVE_FRACTION: u64 = 16;
 /// The number of log segments that the page cache is expected to hold: 4 GiB with default options. Larger passes use staging.
 const CACHED_FILES_MAX: usize = 128;
 
+/// The temporary sorted copy, if there is one. All pieces of a relocation read it.
+pub(super) type SharedStaging = Arc<RwLock<Option<Staging>>>;
+
 /// The log segments that were prepared for a relocation: either loaded into the page cache, or staged, which means copied in key
 /// order to a temporary file.
 #[derive(Default)]
 pub(super) struct Stage {
-    staging: Option<Staging>,
+    pub(super) staging: SharedStaging,
     /// The segments for which staging was attempted. If it failed, their values are read directly from the segment.
     tried: BTreeSet<u64>,
     /// The segments that were read into the page cache, and how often one of them had to be read again.
@@ -59,10 +64,11 @@ impl Stage {
         if !reader.is_done() {
             self.reader = Some(reader);
         } else if is_staged {
-            if self.staging.is_none() {
-                self.staging = Staging::create(&*store.disk, store.file_ids.mint()).ok();
+            let mut staging = self.staging.write();
+            if staging.is_none() {
+                *staging = Staging::create(&*store.disk, store.file_ids.mint()).ok();
             }
-            let written = self.staging.as_mut().and_then(|staging| staging.add(reader).ok());
+            let written = staging.as_mut().and_then(|staging| staging.add(reader).ok());
             store.counters.relocated_bytes.add(written.unwrap_or(0));
         }
         true
@@ -103,9 +109,21 @@ impl Stage {
     }
 }
 
+/// What a relocation does with values that are compressed with a dictionary.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Frames {
+    /// They are copied as they are, with their dictionary.
+    Keep,
+    /// They are compressed again. Garbage collection does this, because their dictionary may hold fragments of deleted values.
+    Renew,
+}
+
 /// Reads a value from the temporary sorted copy of its segment if there is one, and otherwise from its value file.
 pub(super) struct StagedReading<'a> {
-    pub(super) stage: &'a Stage,
+    pub(super) staging: Option<&'a Staging>,
+    /// The number of the piece that reads.
+    pub(super) piece: usize,
+    pub(super) frames: Frames,
     pub(super) reading: ValueReader<'a>,
 }
 
@@ -120,8 +138,11 @@ impl Values for StagedReading<'_> {
         self.reading.kind(file_id)
     }
 
-    fn fetch_in_order(&self, key: &[u8], pointer: &Pointer) -> Result<Bytes, Error> {
-        let staged = self.stage.staging.as_ref().and_then(|staging| staging.get(key, pointer));
-        staged.map_or_else(|| self.reading.fetch_in_order(key, pointer), Ok)
+    fn fetch_in_order(&self, key: &[u8], pointer: &Pointer) -> Result<Unpacked, Error> {
+        if self.frames == Frames::Keep && pointer.encoded_bytes > 0 {
+            return self.reading.version.value_file(pointer).read_with_frame(pointer);
+        }
+        let staged = self.staging.and_then(|staging| staging.get(self.piece, key, pointer));
+        staged.map_or_else(|| self.reading.fetch_in_order(key, pointer), |value| Ok(value.into()))
     }
 }
