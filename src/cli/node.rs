@@ -32,7 +32,7 @@ use tokio::sync::oneshot;
 use super::exit::Error;
 use super::flags::flag;
 use super::log::{self, Filter, LEVEL_DEFAULT, LogFormat};
-use crate::dev::own_binary;
+use crate::dev::{WORKERS_VARIABLE, own_binary};
 
 /// Most threads that serve requests.
 const WORKERS_MAX: i64 = 256;
@@ -60,7 +60,8 @@ pub(super) struct NodeArgs {
     #[arg(long, action = ArgAction::SetTrue, value_parser = flag(FirstStart::FromFile, FirstStart::NewCluster))]
     new_cluster: FirstStart,
     /// Number of worker threads that serve requests [default: number of CPUs minus one]
-    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=WORKERS_MAX))]
+    #[arg(long, value_name = "COUNT", env = WORKERS_VARIABLE, hide_env_values = true)]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=WORKERS_MAX))]
     workers: Option<u16>,
     /// Directory of the `atoll dev` cluster that starts and stops servers, unless `scale.command` is configured
     #[arg(long, value_name = "DIR", hide = true)]

@@ -35,6 +35,9 @@ use super::roster::Roster;
 use super::supervisor::{Deps, Event, Message, Supervisor, order};
 use super::{DevError, access, control, ready};
 
+/// The environment variable that sets `atoll node --workers`.
+pub(crate) const WORKERS_VARIABLE: &str = "ATOLL_WORKERS";
+
 /// Messages that may wait for the supervisor: an exit and an order per node, many times over.
 const INBOX_MAX: usize = 256;
 
@@ -295,7 +298,7 @@ fn deaths(states: &[NodeState]) -> u32 {
     states.iter().map(|state| state.deaths).sum()
 }
 
-/// The command line of a node with `workers` threads for requests.
+/// The command line of a node with `workers` threads for requests, unless it inherits [`WORKERS_VARIABLE`].
 fn launch_of(
     node: &PlannedNode,
     workers: usize,
@@ -307,11 +310,12 @@ fn launch_of(
         "--config".to_owned(),
         node.config.to_string_lossy().into_owned(),
         "--watch-stdin".to_owned(),
-        "--workers".to_owned(),
-        workers.to_string(),
         "--dev-dir".to_owned(),
         dir.to_string_lossy().into_owned(),
     ];
+    if std::env::var_os(WORKERS_VARIABLE).is_none() {
+        arguments.extend(["--workers".to_owned(), workers.to_string()]);
+    }
     if let Some(most) = options.requests_max {
         arguments.extend(["--requests-max".to_owned(), most.to_string()]);
     }

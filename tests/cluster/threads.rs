@@ -4,13 +4,13 @@ use atoll_client::Level;
 
 use crate::harness::{Cluster, Seats, until};
 
-/// Enough that each of 16 stripes is likely to have some.
+/// Enough that most stripes are likely to have some.
 const KEYS: usize = 100;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn nodes_with_many_threads_serve_and_find_each_other_after_a_kill() {
-    let mut cluster = Cluster::start(Seats::all().await, &[("eu", 3)], &["--workers", "16"]).await;
+    let mut cluster = Cluster::start(Seats::all().await, &[("eu", 3)], &["--workers", "63"]).await;
     let keyspace = cluster.client().await.keyspace("default");
     let keys = || (0..KEYS).map(|number| format!("key-{number}"));
     for key in keys() {

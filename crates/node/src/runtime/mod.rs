@@ -6,6 +6,6 @@ pub mod pacer;
 pub mod per_node;
 pub mod tasks;
 pub mod disk;
+pub(crate) mod sharded;
 pub mod env;
 pub mod logging;
-pub(crate) mod sharded;

@@ -4,23 +4,34 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::{Mutex, MutexGuard};
 
-/// The number of shards: one for each stripe of the largest node.
-const SHARDS: u8 = 16;
+use crate::runtime::env::Sizing;
 
 /// Several instances of `T`, chosen by a number.
-#[derive(Debug, Default)]
-pub(crate) struct Sharded<T>(Box<[Shard<T>; SHARDS as usize]>);
+#[derive(Debug)]
+pub(crate) struct Sharded<T>(Box<[Shard<T>]>);
 
 /// Aligned so that no two share a cache line.
 #[derive(Debug, Default)]
 #[repr(align(64))]
 struct Shard<T>(Mutex<T>);
 
+impl<T: Default> Default for Sharded<T> {
+    /// The shards of the smallest node.
+    fn default() -> Self {
+        Self::new(Sizing::new(1, None))
+    }
+}
+
+impl<T: Default> Sharded<T> {
+    pub(crate) fn new(sizing: Sizing) -> Self {
+        Self((0..sizing.shards()).map(|_| Shard::default()).collect())
+    }
+}
+
 impl<T> Sharded<T> {
     /// Locks the instance that `number` belongs to.
     pub(crate) fn lock(&self, number: u64) -> MutexGuard<'_, T> {
-        let [low, ..] = number.to_le_bytes();
-        self.0.get(usize::from(low % SHARDS)).expect("the remainder is in range").0.lock()
+        self.0.get(shard_index(number, self.0.len())).expect("the remainder is in range").0.lock()
     }
 
     /// Locks the instance of the calling thread. Threads beyond the number of instances share them.
@@ -32,6 +43,13 @@ impl<T> Sharded<T> {
     pub(crate) fn each(&self) -> impl Iterator<Item = MutexGuard<'_, T>> {
         self.0.iter().map(|shard| shard.0.lock())
     }
+}
+
+/// The remainder of `number` divided by `count`, which is a power of two.
+#[inline]
+pub(crate) fn shard_index(number: u64, count: usize) -> usize {
+    debug_assert!(count.is_power_of_two());
+    usize::try_from(number & (count as u64 - 1)).unwrap_or(0)
 }
 
 /// A number that identifies the calling thread. It must not affect the order of events: a simulation can run on any thread.

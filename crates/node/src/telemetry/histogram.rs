@@ -2,8 +2,11 @@
 //!
 //! Each thread counts in one of a few stripes, so that threads rarely write to the same cache line. A snapshot adds them up.
 
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+
+use crate::runtime::env::{Sizing, runtime_threads};
+use crate::runtime::sharded::{shard_index, thread_number};
 
 /// The buckets' upper bounds in microseconds: from a get served from memory to half the maximum request timeout.
 const BOUNDS: [u64; 18] = [
@@ -11,21 +14,11 @@ const BOUNDS: [u64; 18] = [
     1_000_000, 2_000_000, 5_000_000, 10_000_000, 30_000_000,
 ];
 
-/// Stripes of a histogram: a few threads serve requests.
-const STRIPES: usize = 4;
-
-/// The number of threads that have recorded a sample.
-static THREADS: AtomicUsize = AtomicUsize::new(0);
-
-thread_local! {
-    /// The stripe in which this thread records samples.
-    static STRIPE: usize = THREADS.fetch_add(1, Ordering::Relaxed) % STRIPES;
-}
-
 /// A cumulative histogram of durations.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct DurationHistogram {
-    stripes: [Stripe; STRIPES],
+    /// The length is a power of two.
+    stripes: Box<[Stripe]>,
 }
 
 #[derive(Debug, Default)]
@@ -45,12 +38,19 @@ pub struct Durations {
     pub sum: f64,
 }
 
+impl Default for DurationHistogram {
+    fn default() -> Self {
+        let count: usize = Sizing::new(runtime_threads(), None).histogram_stripes();
+        Self { stripes: (0..count).map(|_| Stripe::default()).collect() }
+    }
+}
+
 impl DurationHistogram {
     /// Records one duration.
     pub fn record(&self, took: Duration) {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         let bucket = BOUNDS.partition_point(|bound| *bound < micros);
-        let stripe = self.stripes.get(STRIPE.with(|stripe| *stripe));
+        let stripe = self.stripes.get(shard_index(thread_number(), self.stripes.len()));
         if let Some(stripe) = stripe
             && let Some(count) = stripe.buckets.get(bucket)
         {

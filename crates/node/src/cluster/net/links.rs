@@ -29,10 +29,6 @@ use crate::runtime::tasks::Tasks;
 /// Frames received per batch. A burst needs one wake-up, and blocks other tasks for less than a millisecond.
 const BATCH_FRAMES: NonZeroUsize = NonZeroUsize::new(64).expect("64 is not zero");
 
-/// Each peer link gets one reader task per this many request threads. One task may not keep up on a large machine: with two
-/// peers, handling the frames of each takes a sixth of the node's CPU time.
-const THREADS_PER_READER: usize = 4;
-
 /// Serves one node's links.
 #[derive(Clone)]
 pub struct LinkServer {
@@ -107,7 +103,7 @@ impl LinkServer {
         }
         let opened = self.open_numbered(link.clone(), number).await;
         if let Some(calling) = calling {
-            calling.fetch_sub(1, Ordering::Relaxed);
+            calling.fetch_sub(1, Ordering::Release);
         }
         // `REPLACED` is not an error: the peer withdrew its connection because this node dialled it at the same time.
         if let Some(reason) = opened.err().filter(|reason| !reason.contains(REPLACED)) {
@@ -160,7 +156,7 @@ impl LinkServer {
     /// Returns once every frame of the link is handled. Frames keep no order, so several tasks can take turns receiving them.
     async fn read_in_parallel(&self, from: &PeerLink) {
         let (running, mut ended) = mpsc::channel::<()>(1);
-        for _ in 1..self.peers.env.parallelism().div_ceil(THREADS_PER_READER) {
+        for _ in 1..self.peers.env.sizing().peer_readers() {
             let (server, from, running) = (self.clone(), from.clone(), running.clone());
             self.tasks.spawn("peer-reader", async move {
                 server.read_frames(&from).await;

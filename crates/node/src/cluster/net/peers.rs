@@ -181,7 +181,7 @@ impl Peers {
             calling: AtomicUsize::new(0),
         };
         let slots = PerNode::new(count, slot);
-        let (latest_epoch, calls) = (AtomicU64::default(), Calls::default());
+        let (latest_epoch, calls) = (AtomicU64::default(), Calls::new(env.sizing()));
         Self {
             wan: Wan::new(env.clone()),
             env,
@@ -415,7 +415,7 @@ impl Peers {
 
     /// Whether a connection from `peer` is in its handshake.
     pub(crate) fn is_calling(&self, peer: NodeIndex) -> bool {
-        self.slots[peer].calling.load(Ordering::Relaxed) > 0
+        self.slots[peer].calling.load(Ordering::Acquire) > 0
     }
 
     /// Closes every link.

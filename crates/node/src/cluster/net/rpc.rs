@@ -10,6 +10,7 @@ use atoll_protocol::frame::Frame;
 use tokio::sync::oneshot;
 
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::env::Sizing;
 use crate::runtime::sharded::Sharded;
 
 /// Number of a link within this process.
@@ -57,6 +58,10 @@ struct Waiting {
 pub(super) type Then = Box<dyn FnOnce(Option<Frame>) + Send>;
 
 impl Calls {
+    pub(super) fn new(sizing: Sizing) -> Self {
+        Self { waiting: Sharded::new(sizing), ..Self::default() }
+    }
+
     /// Registers a call on `link`. `then` is called once at most: not if the call is forgotten.
     pub(super) fn register(&self, link: LinkId, then: Then) -> u64 {
         let id = self.next.fetch_add(1, Ordering::Relaxed) + 1;

@@ -170,7 +170,7 @@ impl Coordinator {
             hedges: HedgeBudget::new(),
             delta_backoff: DeltaBackoff::default(),
             sent_records: Mutex::default(),
-            send_order: Sharded::default(),
+            send_order: Sharded::new(sizing),
             lag: Mutex::default(),
             feed_checks: feed::QuorumChecks::default(),
             lookups: lookups::Lookups::default(),

@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use super::running_put::RunningPut;
 use super::slots::Slots;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::env::Sizing;
 use crate::runtime::sharded::Sharded;
 
 /// The operations of one coordinator.
@@ -40,11 +41,11 @@ impl Operations {
     /// Creates an empty table whose IDs start at `first`.
     ///
     /// `first` must be random, so that a late acknowledgement from before a restart cannot match a new operation.
-    pub(super) fn new(first: u64) -> Self {
+    pub(super) fn new(first: u64, sizing: Sizing) -> Self {
         Self {
             next: AtomicU64::new(first),
             slots: Slots::default(),
-            puts: Sharded::default(),
+            puts: Sharded::new(sizing),
 
             replacements: AtomicU64::default(),
             replaced: Mutex::default(),

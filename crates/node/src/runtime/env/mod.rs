@@ -10,12 +10,13 @@
 
 mod real;
 mod time;
+mod sizing;
 mod memory;
 mod io;
 
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use atoll_protocol::time::{MonoTime, WallTime};
@@ -24,7 +25,9 @@ use tokio::sync::oneshot;
 
 pub(crate) use io::IoKind;
 pub use memory::Memory;
+pub(crate) use real::runtime_threads;
 pub use real::{RealEnv, spare_processors, stop_at_panics};
+pub(crate) use sizing::Sizing;
 pub(crate) use time::PeerClocks;
 
 /// A boxed future, for the traits that the simulator replaces.
@@ -96,12 +99,17 @@ pub struct Env {
 struct Shared {
     time: time::ClusterTime,
     io: io::IoCounters,
+    sizing: OnceLock<Sizing>,
 }
 
 impl Env {
     /// An environment on `backend`.
     pub fn new(backend: Arc<dyn EnvBackend>) -> Self {
-        let shared = Shared { time: time::ClusterTime::new(), io: io::IoCounters::default() };
+        let shared = Shared {
+            time: time::ClusterTime::new(),
+            io: io::IoCounters::default(),
+            sizing: OnceLock::new(),
+        };
         Self { backend, shared: Arc::new(shared) }
     }
 
@@ -203,6 +211,11 @@ impl Env {
     /// The number of tasks that can run in parallel; at least one.
     pub fn parallelism(&self) -> usize {
         self.backend.parallelism()
+    }
+
+    /// How many queues, locks and threads the node has. It does not change while the node runs.
+    pub(crate) fn sizing(&self) -> Sizing {
+        *self.shared.sizing.get_or_init(|| Sizing::new(self.parallelism(), self.memory().limit))
     }
 
     /// The CPU time used by the process.

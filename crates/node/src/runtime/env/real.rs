@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use atoll_protocol::time::{MonoTime, WallTime};
 
-use super::{BoxFuture, Env, EnvBackend, Memory};
+use super::{BoxFuture, Env, EnvBackend, Memory, Sizing};
 use crate::runtime::logging;
 
 /// Exit code of a process that stopped itself; the same as for any internal error.
@@ -26,17 +26,15 @@ pub struct RealEnv {
 #[derive(Default)]
 struct BackgroundThreads(OnceLock<tokio::runtime::Runtime>);
 
-/// The maximum pool size. Some jobs take seconds, and must not block the others.
-const BACKGROUND_THREADS: usize = 8;
-
 /// The nice value of the pool. Against a busy thread of normal priority, a pool thread gets about a tenth of a CPU.
 const BACKGROUND_NICE: i32 = 10;
 
 impl BackgroundThreads {
-    fn run(&self, job: Box<dyn FnOnce() + Send>) {
+    fn run(&self, env: &RealEnv, job: Box<dyn FnOnce() + Send>) {
         let runtime = self.0.get_or_init(|| {
+            let sizing = Sizing::new(env.parallelism(), env.memory().limit);
             let mut builder = tokio::runtime::Builder::new_current_thread();
-            builder.thread_name("background").max_blocking_threads(BACKGROUND_THREADS);
+            builder.thread_name("background").max_blocking_threads(sizing.background_threads());
             // If lowering the priority is not permitted, the threads keep normal priority.
             builder.on_thread_start(|| atoll_platform::lower_thread_priority(BACKGROUND_NICE));
             builder.build().expect("it has no driver that could fail")
@@ -86,6 +84,11 @@ pub fn spare_processors(nodes: usize) -> usize {
     (processors.saturating_sub(1) / nodes.max(1)).max(1)
 }
 
+/// The number of request threads of the current runtime, for code that has no [`Env`]. It must not affect the order of events.
+pub(crate) fn runtime_threads() -> usize {
+    tokio::runtime::Handle::try_current().map_or(1, |runtime| runtime.metrics().num_workers())
+}
+
 impl EnvBackend for RealEnv {
     fn mono(&self) -> MonoTime {
         let elapsed = atoll_platform::boot_time().saturating_sub(self.start);
@@ -125,7 +128,7 @@ impl EnvBackend for RealEnv {
     }
 
     fn background(&self, job: Box<dyn FnOnce() + Send>) {
-        self.background.run(job);
+        self.background.run(self, job);
     }
 
     fn exit(&self, reason: &str) -> ! {

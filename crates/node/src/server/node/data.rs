@@ -84,7 +84,10 @@ impl Data {
     ) -> Result<Self, StartError> {
         let syncs = Arc::new(SyncMeter::new());
         let disk = Arc::new(MeteredDisk::new(env.clone(), places.storage, syncs.clone()));
-        let engine = Arc::new(Engine::open(disk, options.clone(), Arc::new(JoinRecords))?);
+        let readers: usize = env.sizing().shards();
+        let engine =
+            Engine::open_for_readers(disk, options.clone(), Arc::new(JoinRecords), readers);
+        let engine = Arc::new(engine?);
         let path = format!("of {}", claim.owner);
         let unusable = |detail| StartError::DataDirectory { path: path.clone(), detail };
         create_meta(&*places.root, &meta, unusable)?;

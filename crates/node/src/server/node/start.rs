@@ -37,9 +37,6 @@ use crate::store::meta::{Meta, Owner};
 use crate::telemetry::otlp::exporters;
 use crate::telemetry::{Resource, SpanQueue, Tracer};
 
-/// Request threads per socket. Each socket has one receiving task, and receiving is a tenth of the work for small packets.
-const THREADS_PER_SOCKET: usize = 4;
-
 /// Startup options that are not in the configuration file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeOptions {
@@ -166,9 +163,9 @@ fn bind(
 ) -> Result<Endpoint, BindError> {
     let spawn_env = env.clone();
     let spawner = Arc::new(move |name, task| spawn_env.spawn(name, task));
-    let threads = if atoll_platform::USES_LINUX { env.parallelism() } else { 1 };
+    let sockets = if atoll_platform::USES_LINUX { env.sizing().sockets() } else { 1 };
     let endpoint = EndpointConfig {
-        sockets: u8::try_from(threads.div_ceil(THREADS_PER_SOCKET)).unwrap_or(u8::MAX),
+        sockets: u8::try_from(sockets).unwrap_or(u8::MAX),
         emulator: Some(emulator),
         profile: network.profile(),
         segmentation_offload: network.offload(),

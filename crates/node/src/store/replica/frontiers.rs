@@ -18,6 +18,7 @@ use parking_lot::RwLock;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::keys::StoredKey;
+use crate::runtime::env::Sizing;
 use crate::runtime::sharded::Sharded;
 use crate::store::meta::StoredFrontier;
 
@@ -53,6 +54,11 @@ impl Frontiers {
     pub fn new(stored: impl IntoIterator<Item = StoredFrontier>) -> Self {
         let stored = stored.into_iter().map(|(of, frontier)| (of, Arc::new(frontier))).collect();
         Self { stored: RwLock::new(stored), ..Self::default() }
+    }
+
+    /// Like [`new`](Self::new), with the locks for a node of this size.
+    pub(super) fn sized(stored: impl IntoIterator<Item = StoredFrontier>, sizing: Sizing) -> Self {
+        Self { cuts: Sharded::new(sizing), unsettled: Sharded::new(sizing), ..Self::new(stored) }
     }
 
     /// The frontier that applies to `key`.

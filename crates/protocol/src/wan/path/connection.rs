@@ -161,6 +161,16 @@ impl Connection {
         window.active = now;
     }
 
+    /// Corrects the size of a bundle that was counted before its compression.
+    pub(super) fn resize(&mut self, channel: Channel, sequence: u64, bytes: usize) {
+        if let Some(window) = self.in_flight.get_mut(&channel)
+            && let Some(bundle) = window.bundles.iter_mut().rfind(|of| of.sequence == sequence)
+        {
+            window.bytes = window.bytes - bundle.bytes + bytes;
+            bundle.bytes = bytes;
+        }
+    }
+
     pub(super) fn on_received(&mut self, now: MonoTime, bundle: &Bundle) {
         for (channel, receipt) in Channel::ALL.into_iter().zip(bundle.header.receipts) {
             if let Some(sequence) = receipt {

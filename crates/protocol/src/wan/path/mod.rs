@@ -1,7 +1,7 @@
 //! The scheduler for everything that a node sends to one remote datacenter.
 //!
 //! The driver queues frames with [`Path::enqueue`], takes bundles with [`Path::poll`], compresses them, and reports their size with
-//! [`Path::on_sent`].
+//! [`Path::on_sent`]. With [`Path::reserve`], it can compress several at the same time.
 //!
 //! Invariants
 //! - Control traffic is counted against the bandwidth limit, but never delayed.
@@ -36,6 +36,10 @@ const REQUEST_DEBT_MAX: Duration = Duration::from_secs(1);
 
 /// A connection whose oldest queued write is this old takes no more. Later writes become hints, which merge the writes of a key.
 const QUEUE_DELAY_MAX: Duration = Duration::from_secs(2);
+
+/// The lowest bandwidth limit, in bytes per second, under which bundles are compressed in parallel. They are charged only when
+/// they are sent, and 16 of the largest overdraw this limit by 31 ms. One core can serve a lower limit.
+const PARALLEL_RATE_MIN: u64 = 64 << 20;
 
 /// The IP, UDP, QUIC and frame headers of a packet.
 const PACKET_HEADER_BYTES: usize = 64;
@@ -74,12 +78,22 @@ pub struct Outgoing {
     since: MonoTime,
     /// The length of the body before compression.
     plain_bytes: usize,
+    /// Whether it already occupies its flow control window.
+    is_reserved: bool,
 }
 
 /// A frame was not queued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct QueueFull;
+
+impl Outgoing {
+    /// Its entry in a flow control window, with the uncompressed size.
+    fn in_flight(&self) -> InFlight {
+        let Self { class, since, plain_bytes, .. } = *self;
+        InFlight { sequence: self.bundle.sequence, class, since, bytes: plain_bytes, plain_bytes }
+    }
+}
 
 impl Path {
     /// Adds a connection, or updates its congestion window.
@@ -168,7 +182,7 @@ impl Path {
         self.connections.get(&connection)?.request_backlog(now)
     }
 
-    /// The next bundle. The driver must pass it to [`Self::on_sent`] before it polls again.
+    /// The next bundle. The driver must pass it to [`Self::on_sent`] or [`Self::reserve`] before it polls again.
     ///
     /// # Errors
     /// Nothing can be sent before the returned time, unless a frame is queued or a bundle arrives.
@@ -216,25 +230,54 @@ impl Path {
         self.empty_bundle(now, connection, None)
     }
 
+    /// Whether the bandwidth limit is high enough to prepare several bundles at the same time.
+    pub fn allows_parallel_compression(&self) -> bool {
+        self.bucket.rate().is_none_or(|rate| rate >= PARALLEL_RATE_MIN)
+    }
+
+    /// Counts a bundle as in flight with its uncompressed size, so that the driver can poll again while it is compressed. The
+    /// driver must still send all bundles in order.
+    pub fn reserve(&mut self, now: MonoTime, outgoing: &mut Outgoing) {
+        outgoing.is_reserved = true;
+        let channel = outgoing.bundle.header.channel;
+        // This postpones the connection's next heartbeat.
+        self.charge(now, outgoing.connection, 0);
+        self.count_in_flight(now, outgoing.connection, channel, outgoing.in_flight());
+    }
+
     /// Accounts for a bundle after its compression, and returns its frame.
     pub fn on_sent(&mut self, now: MonoTime, outgoing: Outgoing) -> Frame {
-        let Outgoing { connection: id, bundle, class, since, plain_bytes, .. } = outgoing;
-        assert_eq!(bundle.sequence, self.sequence, "one bundle is prepared at a time");
+        let plain: InFlight = outgoing.in_flight();
+        let Outgoing { connection: id, bundle, is_reserved, .. } = outgoing;
         let channel = bundle.header.channel;
         let frame = bundle.into_frame();
         let bytes = frame.encoded_len();
         self.charge(now, id, bytes);
+        if !is_reserved {
+            self.count_in_flight(now, id, channel, InFlight { bytes, ..plain });
+        } else if let (Some(connection), Some(channel)) = (self.connections.get_mut(&id), channel) {
+            connection.resize(channel, plain.sequence, bytes);
+        }
+        frame
+    }
+
+    /// Adds the latest bundle to its flow control window, and to the share of its class.
+    fn count_in_flight(
+        &mut self,
+        now: MonoTime,
+        id: u64,
+        channel: Option<Channel>,
+        bundle: InFlight,
+    ) {
+        assert_eq!(bundle.sequence, self.sequence, "a bundle is counted before the next poll");
+        let InFlight { class, bytes, .. } = bundle;
         self.background_waits_for = match class {
             Class::Control | Class::Request => self.background_waits_for.saturating_sub(bytes),
             Class::Replication | Class::Bulk => bytes * PRIORITY_WEIGHT,
         };
         if let (Some(connection), Some(channel)) = (self.connections.get_mut(&id), channel) {
             self.active.insert(id);
-            connection.on_sent(
-                now,
-                channel,
-                InFlight { sequence: self.sequence, class, since, bytes, plain_bytes },
-            );
+            connection.on_sent(now, channel, bundle);
             match class {
                 Class::Replication => {
                     connection.bulk_waits_for = connection.bulk_waits_for.saturating_sub(bytes)
@@ -251,7 +294,6 @@ impl Path {
                 other.bulk_waits_for = other.bulk_waits_for.saturating_sub(bytes / PRIORITY_WEIGHT);
             }
         }
-        frame
     }
 
     /// Processes the receipts of a bundle from the peer, and schedules its own receipt.
@@ -330,6 +372,7 @@ impl Path {
             class: Class::Control,
             since: now,
             plain_bytes: 0,
+            is_reserved: false,
         })
     }
 
@@ -353,7 +396,15 @@ impl Path {
         let class = key.queue.class();
         self.count_removed(class, (before.0 - after.0, before.1 - after.1));
         let plain_bytes: usize = bundle.body.len();
-        Some(Outgoing { connection: id, scope: key.scope, bundle, class, since, plain_bytes })
+        Some(Outgoing {
+            connection: id,
+            scope: key.scope,
+            bundle,
+            class,
+            since,
+            plain_bytes,
+            is_reserved: false,
+        })
     }
 
     fn count_removed(&mut self, class: Class, removed: (usize, usize)) {

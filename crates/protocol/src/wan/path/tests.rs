@@ -222,3 +222,22 @@ proptest! {
         prop_assert_eq!(arrived, expected);
     }
 }
+
+#[test]
+fn reserved_bundles_fill_the_window_until_they_are_compressed() {
+    let mut pair = Pair::new();
+    pair.queue(Class::Request, 4, 12_000);
+    let mut reserved: Vec<Outgoing> = Vec::new();
+    while let Ok(mut next) = pair.sender.poll(pair.now) {
+        pair.sender.reserve(pair.now, &mut next);
+        reserved.push(next);
+    }
+    assert_eq!((reserved.len(), pair.sender.sent_bytes()), (3, 0));
+    for mut next in reserved {
+        next.bundle.body.truncate(100);
+        pair.sender.on_sent(pair.now, next);
+    }
+    assert!(pair.sender.sent_bytes() < 1_000, "only the compressed bytes are charged");
+    assert_eq!(pair.round_trips(1).len(), 1, "the window has room again");
+    assert_eq!(pair.sender.undelivered_since(0, Class::Request), None);
+}

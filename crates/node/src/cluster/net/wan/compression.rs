@@ -4,9 +4,10 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use atoll_protocol::wan::{BODY_BYTES_MAX, Bundle, Codec, Scope};
+use parking_lot::Mutex;
 use zstd::zstd_safe::{CCtx, DCtx, compress_bound, get_frame_content_size};
 
-/// The zstd compression level. It is the fastest regular one, because a single core compresses all traffic to a datacenter.
+/// The zstd compression level. It is the fastest regular one, because compression runs on the request threads.
 const LEVEL: i32 = 1;
 
 /// The minimum size of a body that is compressed. For a shorter one, the zstd header costs more than compression saves.
@@ -18,35 +19,46 @@ const SAVING_MIN: usize = 32;
 /// After this many consecutive incompressible bundles of a scope (such as a keyspace), only one bundle in this many is tried.
 const FAILURES_MAX: u32 = 8;
 
-/// The compressor of one path.
+/// The compressor of one path. Several threads can use it at the same time.
 #[derive(Default)]
 pub(super) struct Compressor {
-    context: CCtx<'static>,
+    /// The contexts that are not in use.
+    contexts: Mutex<Vec<CCtx<'static>>>,
     /// For each scope, the number of bundles since the last one that compressed well.
-    failures: BTreeMap<Scope, u32>,
+    failures: Mutex<BTreeMap<Scope, u32>>,
 }
 
 impl Compressor {
     /// Compresses the body of `bundle` if its scope allows that and enough bytes are saved.
-    pub(super) fn compress(&mut self, scope: Scope, bundle: &mut Bundle) {
+    pub(super) fn compress(&self, scope: Scope, bundle: &mut Bundle) {
         let length = bundle.body.len();
         if scope == Scope::Mixed || length < BODY_BYTES_MIN {
             return;
         }
-        let failures = self.failures.entry(scope).or_default();
-        *failures = failures.wrapping_add(1);
-        if *failures > FAILURES_MAX && !failures.is_multiple_of(FAILURES_MAX) {
-            return;
+        let attempt: u32 =
+            self.failures.lock().get(&scope).map_or(1, |count| count.wrapping_add(1));
+        if attempt > FAILURES_MAX && !attempt.is_multiple_of(FAILURES_MAX) {
+            return self.count_failure(scope);
         }
+        let mut context = self.contexts.lock().pop().unwrap_or_default();
         let mut compressed = Vec::with_capacity(compress_bound(length));
-        let result = self.context.compress(&mut compressed, &bundle.body, LEVEL);
+        let result = context.compress(&mut compressed, &bundle.body, LEVEL);
+        self.contexts.lock().push(context);
         if result.is_ok_and(|size| size <= length - length / SAVING_MIN) {
-            self.failures.remove(&scope);
+            self.failures.lock().remove(&scope);
             // Free the spare capacity, because flow control limits only the length of queued bundles, not their allocations.
             compressed.shrink_to_fit();
             bundle.body = compressed.into();
             bundle.header.codec = Some(Codec::Zstd);
+        } else {
+            self.count_failure(scope);
         }
+    }
+
+    fn count_failure(&self, scope: Scope) {
+        let mut failures = self.failures.lock();
+        let count: &mut u32 = failures.entry(scope).or_default();
+        *count = count.wrapping_add(1);
     }
 }
 
@@ -70,7 +82,7 @@ mod tests {
 
     use super::*;
 
-    fn is_compressed(compressor: &mut Compressor, scope: Scope, body: &[u8]) -> bool {
+    fn is_compressed(compressor: &Compressor, scope: Scope, body: &[u8]) -> bool {
         let mut bundle = Bundle::default();
         bundle.body = body.to_vec().into();
         compressor.compress(scope, &mut bundle);
@@ -80,13 +92,13 @@ mod tests {
 
     #[test]
     fn mixed_and_incompressible_data_is_skipped() {
-        let mut compressor = Compressor::default();
+        let compressor = Compressor::default();
         let [photos, carts] = [1, 2].map(|id| Scope::Keyspace(KeyspaceId(id)));
         let noise: Vec<u8> = (0..=255).collect();
-        assert!(!is_compressed(&mut compressor, Scope::Mixed, &[7; 500]));
-        assert!((0..FAILURES_MAX).all(|_| !is_compressed(&mut compressor, photos, &noise)));
-        assert!(is_compressed(&mut compressor, carts, &[7; 500]), "keyspaces are independent");
-        let resumed = (1..).find(|_| is_compressed(&mut compressor, photos, &[7; 500]));
+        assert!(!is_compressed(&compressor, Scope::Mixed, &[7; 500]));
+        assert!((0..FAILURES_MAX).all(|_| !is_compressed(&compressor, photos, &noise)));
+        assert!(is_compressed(&compressor, carts, &[7; 500]), "keyspaces are independent");
+        let resumed = (1..).find(|_| is_compressed(&compressor, photos, &[7; 500]));
         assert_eq!(resumed, Some(FAILURES_MAX));
     }
 

@@ -1,6 +1,7 @@
-//! Drives the scheduler of one remote datacenter (`protocol::wan::Path`): one task compresses its bundles and sends them.
+//! Drives the scheduler of one remote datacenter (`protocol::wan::Path`): one task takes its bundles and sends them in order.
+//! On a large node, other tasks compress the large bundles in parallel.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use atoll_protocol::wan::{
 };
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 
 use super::compression::{Compressor, decompress};
 use super::heartbeats::Heartbeats;
@@ -25,10 +26,20 @@ use crate::runtime::tasks::Tasks;
 /// For this long after a packet loss, heartbeats are sent as bundles, which QUIC retransmits, instead of as empty datagrams.
 const LOSS_MEMORY: Duration = Duration::from_secs(10);
 
+/// The smallest body that is worth compressing in another task.
+const PARALLEL_BYTES_MIN: usize = 8 * 1_024;
+
+/// A bundle that is ready to be sent.
+struct Compressed {
+    outgoing: Outgoing,
+    saved_bytes: usize,
+}
+
 /// The path to one datacenter.
 pub(crate) struct WanPath {
     env: Env,
     state: Mutex<State>,
+    compressor: Compressor,
     wake: Notify,
     started: Once,
 }
@@ -64,7 +75,13 @@ pub(crate) struct PathBytes {
 
 impl WanPath {
     pub(super) fn new(env: Env) -> Self {
-        Self { env, state: Mutex::default(), wake: Notify::new(), started: Once::new() }
+        Self {
+            env,
+            state: Mutex::default(),
+            compressor: Compressor::default(),
+            wake: Notify::new(),
+            started: Once::new(),
+        }
     }
 
     pub(super) fn attach(self: &Arc<Self>, tasks: &Tasks, link: &PeerLink) {
@@ -80,7 +97,8 @@ impl WanPath {
         state.connections.insert(link.id.0, connection);
         state.by_peer.insert((link.peer, link.id.0));
         drop(state);
-        self.started.call_once(|| tasks.spawn_until_stopped("wan-path", self.clone().run()));
+        self.started
+            .call_once(|| tasks.spawn_until_stopped("wan-path", self.clone().run(tasks.clone())));
     }
 
     /// Discards what is queued for a connection that has ended.
@@ -224,29 +242,70 @@ impl WanPath {
         PathBytes { queued: queued.iter().sum(), sent, uncompressed: sent + state.saved_bytes }
     }
 
-    async fn run(self: Arc<Self>) {
-        let mut compressor = Compressor::default();
+    async fn run(self: Arc<Self>, tasks: Tasks) {
+        let compressors: usize = self.env.sizing().wan_compressors();
+        let mut pending: VecDeque<oneshot::Receiver<Compressed>> = VecDeque::new();
         loop {
-            let next = self.state.lock().next(self.env.mono());
+            let has_room: bool = pending.len() < compressors;
+            let next = if has_room { self.state.lock().next(self.env.mono()) } else { Err(None) };
             match next {
+                // A small bundle must not overtake the pending ones.
+                Ok(outgoing)
+                    if !pending.is_empty()
+                        || compressors > 1 && self.is_worth_a_task(&outgoing) =>
+                {
+                    pending.push_back(self.spawn_compression(&tasks, outgoing));
+                }
                 Ok(outgoing) => {
-                    self.transmit(&mut compressor, outgoing);
+                    self.transmit(self.compress(outgoing));
                     tokio::task::yield_now().await;
                 }
-                Err(Some(at)) => _ = self.env.until(at, self.wake.notified()).await,
-                Err(None) => self.wake.notified().await,
+                Err(due) => match (pending.pop_front(), due) {
+                    (Some(oldest), _) => {
+                        // The task ends without a result only if the process is stopping.
+                        let Ok(compressed) = oldest.await else { return };
+                        self.transmit(compressed);
+                    }
+                    (None, Some(at)) => _ = self.env.until(at, self.wake.notified()).await,
+                    (None, None) => self.wake.notified().await,
+                },
             }
         }
     }
 
-    fn transmit(&self, compressor: &mut Compressor, mut outgoing: Outgoing) {
+    fn is_worth_a_task(&self, outgoing: &Outgoing) -> bool {
+        let state = self.state.lock();
+        outgoing.bundle.body.len() >= PARALLEL_BYTES_MIN
+            && !state.is_uncompressed
+            && state.path.allows_parallel_compression()
+    }
+
+    fn spawn_compression(
+        self: &Arc<Self>,
+        tasks: &Tasks,
+        mut outgoing: Outgoing,
+    ) -> oneshot::Receiver<Compressed> {
+        self.state.lock().path.reserve(self.env.mono(), &mut outgoing);
+        let (done, compressed) = oneshot::channel();
+        let path: Arc<Self> = self.clone();
+        tasks.spawn("wan-compress", async move {
+            let _ = done.send(path.compress(outgoing));
+        });
+        compressed
+    }
+
+    fn compress(&self, mut outgoing: Outgoing) -> Compressed {
         let length = outgoing.bundle.body.len();
         if !self.state.lock().is_uncompressed {
-            compressor.compress(outgoing.scope, &mut outgoing.bundle);
+            self.compressor.compress(outgoing.scope, &mut outgoing.bundle);
         }
+        Compressed { saved_bytes: length - outgoing.bundle.body.len(), outgoing }
+    }
+
+    fn transmit(&self, Compressed { outgoing, saved_bytes }: Compressed) {
         let channel = outgoing.bundle.header.channel;
         let mut state = self.state.lock();
-        state.saved_bytes += (length - outgoing.bundle.body.len()) as u64;
+        state.saved_bytes += saved_bytes as u64;
         let link = state.connections.get(&outgoing.connection).map(|of| of.link.link.clone());
         let frame = state.path.on_sent(self.env.mono(), outgoing);
         drop(state);

@@ -18,6 +18,7 @@ use atoll_protocol::wire::Feature;
 
 use super::{Answer, Coordinator, Get, GetAnswer, OperationSlot, Target};
 use crate::cluster::state::PerReplica;
+use crate::runtime::env::Sizing;
 use crate::runtime::sharded::{Sharded, thread_number};
 use crate::runtime::tasks::yield_to_ready;
 use crate::store::replica::ReadSource;
@@ -25,7 +26,6 @@ use crate::store::replica::ReadSource;
 use running::Batch;
 
 /// The gets that have not been sent yet, by replica set. All gets in a group have the same consistency level.
-#[derive(Default)]
 pub(super) struct WaitingGets(Sharded<BTreeMap<ReplicaSet, Vec<Group>>>);
 
 type ReplicaSet = (KeyspaceId, Epoch, PerReplica<NodeIndex>);
@@ -37,6 +37,12 @@ struct Member {
     slot: OperationSlot,
     get: Get,
     answer: Answer<GetAnswer>,
+}
+
+impl WaitingGets {
+    pub(super) fn new(sizing: Sizing) -> Self {
+        Self(Sharded::new(sizing))
+    }
 }
 
 impl Coordinator {

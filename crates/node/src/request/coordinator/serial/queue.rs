@@ -47,7 +47,7 @@ pub(super) struct Turn {
 impl SerialKeys {
     pub(in crate::request::coordinator) fn new(sizing: Sizing) -> Self {
         let queues = || Arc::new(Sharded::new(sizing));
-Self { queues: queues(), remote_edits: queues(), ..Self::default() }
+        Self { queues: queues(), remote_edits: queues(), ..Self::default() }
     }
 
     /// Queues a change at a node of the datacenter `own`. Returns the turn if no proposal runs for its queue.

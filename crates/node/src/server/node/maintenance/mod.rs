@@ -1,6 +1,7 @@
 //! The workers that flush and compact, and sync on an interval.
 //!
-//! 1. There are two identical workers, so one can flush sealed memtables while the other compacts.
+//! 1. There are two identical workers, so one can flush sealed memtables while the other compacts. A large node also has
+//!    helpers, which the engine wakes to run pieces of that compaction in parallel.
 //! 2. An idle worker wakes when enough has been written, or after [`IDLE_PAUSE`].
 //! 3. After each unit of work, `pace` computes how long compaction and relocation pause. After a failure, only flushes run for a
 //!    while. Value rewriting also yields to requests, unless it is overdue.
@@ -23,17 +24,18 @@ use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_storage::{Budget, Debt, Engine, Error, Pending, Progress, Work};
 use bytes::Bytes;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use super::pace::{Pacing, Pauses, Turn, plan_pause, plan_turn};
-use crate::runtime::env::{Env, IoKind};
+use crate::runtime::env::{Env, IoKind, Sizing};
 use crate::runtime::pacer::{Pacer, WorkClass};
 use crate::runtime::tasks::Tasks;
 use crate::runtime::workers::{Ending, Next, Report, Worker, Workers};
 use crate::server::config::Durability;
 use crate::store::replica::WriteSignal;
 
-/// Workers that flush and compact: the engine does one of each at a time.
-const COMPACTORS: usize = 2;
+/// The longest sleep of a helper. It need not poll, because the engine wakes it.
+const HELPER_PAUSE: Duration = Duration::from_secs(60 * 60);
 
 /// The longest sleep of an idle or paused worker. A write rate too low to wake it needs seconds to fill a memtable.
 const IDLE_PAUSE: Duration = Duration::from_millis(100);
@@ -82,15 +84,27 @@ impl Maintenance {
     /// Starts the workers; they end with `tasks`.
     pub(super) fn start(self, workers: &Workers, tasks: &Tasks, durability: Durability) {
         let shared = Arc::new(Mutex::new(Shared::default()));
-        for _ in 0..COMPACTORS {
+        for _ in 0..Sizing::COMPACTORS {
             let compactor = Compactor { maintenance: self.clone(), shared: shared.clone() };
             workers.start(tasks, "compaction", compactor);
         }
+        self.start_helpers(workers, tasks);
         workers.start(tasks, "reclaim", Reclaimer { maintenance: self.clone() });
         if let Durability::Periodic(interval) = durability {
             let Self { env, engine, .. } = self;
             workers.start(tasks, "log-sync", LogSync { env, engine, interval });
         }
+    }
+
+    fn start_helpers(&self, workers: &Workers, tasks: &Tasks) {
+        let allowed: usize = self.pacing.helpers_max(self.engine.options());
+        let count: usize = self.env.sizing().compaction_helpers().min(allowed);
+        let offered = Arc::new(Notify::new());
+        for _ in 0..count {
+            let helper = Helper { maintenance: self.clone(), offered: offered.clone() };
+            workers.start(tasks, "compaction", helper);
+        }
+        self.engine.set_helpers(count, move || offered.notify_one());
     }
 }
 
@@ -109,6 +123,31 @@ impl Worker for Compactor {
 
     async fn woken(&mut self) -> Duration {
         self.maintenance.writes.wait().await;
+        Duration::ZERO
+    }
+}
+
+/// Runs pieces of the unit that a [`Compactor`] has begun. That worker accounts for their bytes and reports their errors.
+struct Helper {
+    maintenance: Maintenance,
+    offered: Arc<Notify>,
+}
+
+impl Worker for Helper {
+    const ENDING: Ending = Ending::AfterStep;
+
+    fn first(&self) -> Next {
+        Next::Wait(HELPER_PAUSE)
+    }
+
+    async fn step(&mut self, _report: &Report) -> Next {
+        let engine = self.maintenance.engine.clone();
+        let has_helped: bool = self.maintenance.run_job(move || engine.help()).await;
+        if has_helped { Next::Step } else { Next::Wait(HELPER_PAUSE) }
+    }
+
+    async fn woken(&mut self) -> Duration {
+        self.offered.notified().await;
         Duration::ZERO
     }
 }
@@ -253,8 +292,12 @@ impl Maintenance {
             });
             JobResult { progress, after }
         };
+        self.run_job(job).await
+    }
+
+    async fn run_job<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
         // Use normal priority if writers are about to stall on this job: under load, a low-priority job takes ten times as long.
-        match is_overdue || self.pacing.is_near_bound(self.engine.debt()) {
+        match self.engine.is_rewrite_overdue() || self.pacing.is_near_bound(self.engine.debt()) {
             true => self.env.blocking(job).await,
             false => self.env.background(job).await,
         }

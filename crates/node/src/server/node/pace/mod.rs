@@ -62,6 +62,15 @@ impl Pacing {
         }
     }
 
+    /// The most compaction helpers that the rate limit allows. Each adds up to two tables' worth of bytes to a unit, and the pause
+    /// comes only after the unit, so this bounds a burst to about two seconds of the limit.
+    pub(super) fn helpers_max(&self, options: &Options) -> usize {
+        match self.limit.bytes_per_second_max {
+            0 => usize::MAX,
+            rate => usize::try_from(rate / options.table_bytes).unwrap_or(usize::MAX),
+        }
+    }
+
     /// Whether level 0 is nearly full, or the number of immutable memtables is within one of its limit.
     pub(super) fn is_near_bound(&self, debt: Debt) -> bool {
         let sealed_near = self.memtables_sealed_max.saturating_sub(1).max(1);

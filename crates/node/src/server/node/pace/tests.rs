@@ -96,3 +96,10 @@ fn an_engine_that_allows_one_sealed_memtable_is_paced_until_there_is_one() {
         assert_eq!(plan_pause(MIB, Duration::ZERO, debt(0, 1), &pacing), Duration::ZERO);
     }
 }
+
+#[test]
+fn the_rate_limit_bounds_the_helpers() {
+    let options = Options::default();
+    let helpers = |rate: u64| Pacing::new(&options, rate).helpers_max(&options);
+    assert_eq!([MIB, 256 * MIB, 0].map(helpers), [0, 16, usize::MAX]);
+}
