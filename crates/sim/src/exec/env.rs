@@ -13,7 +13,7 @@ use super::{Exec, unwind};
 /// The latency range of a blocking job, in nanoseconds, modelled on an NVMe write and sync.
 const JOB_NANOS: (u64, u64) = (20_000, 400_000);
 
-/// The parallelism reported to a process. Execution is sequential, but the node creates several queues, as on a large machine.
+/// The usual parallelism of a process. Execution is sequential, but the node creates several queues, as on a large machine.
 const PARALLELISM: usize = 4;
 
 /// The task of a node that writes and syncs the log.
@@ -23,11 +23,15 @@ pub(super) struct SimEnv {
     exec: Exec,
     owner: Owner,
     features: Features,
+    threads: usize,
 }
 
 impl SimEnv {
-    pub(super) fn new(exec: Exec, owner: Owner, features: Features) -> Self {
-        Self { exec, owner, features }
+    pub(super) fn new(exec: Exec, owner: Owner, features: Features, cores: Option<u8>) -> Self {
+        // Every third start has the usual size, so that data written with one core count is opened with another.
+        let cores: Option<u8> = cores.filter(|_| owner.life % 3 != 2);
+        let threads: usize = cores.map_or(PARALLELISM, |cores| usize::from(cores.max(2)) - 1);
+        Self { exec, owner, features, threads }
     }
 }
 
@@ -83,7 +87,7 @@ impl EnvBackend for SimEnv {
     }
 
     fn parallelism(&self) -> usize {
-        if self.exec.shared.state.lock().commit_time.is_some() { 1 } else { PARALLELISM }
+        if self.exec.shared.state.lock().commit_time.is_some() { 1 } else { self.threads }
     }
 
     fn features(&self) -> Features {

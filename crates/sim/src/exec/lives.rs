@@ -46,11 +46,16 @@ impl Exec {
     /// # Panics
     /// If it is running.
     pub fn start_process(&self, id: ProcessId) -> (Owner, Env) {
-        self.start_process_with(id, Features::OWN)
+        self.start_process_with(id, Features::OWN, None)
     }
 
-    /// Like `start_process`, for a node that supports only `features`.
-    pub(crate) fn start_process_with(&self, id: ProcessId, features: Features) -> (Owner, Env) {
+    /// Like `start_process`, for a node that supports only `features`, and may have an unusual number of `cores`.
+    pub(crate) fn start_process_with(
+        &self,
+        id: ProcessId,
+        features: Features,
+        cores: Option<u8>,
+    ) -> (Owner, Env) {
         let mut state = self.shared.state.lock();
         let now = state.now;
         let process = state.processes.get_mut(id.0);
@@ -63,7 +68,7 @@ impl Exec {
         process.busy_until = 0;
         let owner = Owner { process: id, life: process.lives };
         drop(state);
-        (owner, Env::new(Arc::new(SimEnv::new(self.clone(), owner, features))))
+        (owner, Env::new(Arc::new(SimEnv::new(self.clone(), owner, features, cores))))
     }
 
     /// Kills a process, dropping its tasks and pending waits.

@@ -25,6 +25,8 @@ pub(super) struct SimLink {
     identity: Identity,
     other: ProcessId,
     protocol: Protocol,
+    /// Readers take turns, so that a frame does not wake all readers of a large node.
+    reading: tokio::sync::Mutex<()>,
 }
 
 impl SimLink {
@@ -34,7 +36,7 @@ impl SimLink {
         (identity, other): (Identity, ProcessId),
         protocol: Protocol,
     ) -> Self {
-        Self { net, end, identity, other, protocol }
+        Self { net, end, identity, other, protocol, reading: tokio::sync::Mutex::default() }
     }
 }
 
@@ -270,7 +272,10 @@ impl Link for SimLink {
     }
 
     fn recv(&self) -> BoxFuture<'_, Option<Frame>> {
-        self.receive(Pair::receive)
+        Box::pin(async move {
+            let _turn = self.reading.lock().await;
+            self.receive(Pair::receive).await
+        })
     }
 
     fn send_datagram(&self, datagram: Bytes) -> Result<(), SendFailure> {

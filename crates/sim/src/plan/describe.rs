@@ -22,8 +22,9 @@ impl Plan {
             Some(interval_ms) => format!(", periodic {interval_ms} ms"),
             None => String::new(),
         };
+        let cores = self.knobs.cores.map(|cores| format!(", {cores} cores")).unwrap_or_default();
         format!(
-            "{}{}, {} clients{}, {} operations on {} keys at {}{durability}, {} of faults",
+            "{}{}{cores}, {} clients{}, {} operations on {} keys at {}{durability}, {} of faults",
             self.shape,
             match self.tier {
                 Tier::Messages => "",

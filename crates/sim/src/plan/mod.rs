@@ -21,9 +21,9 @@ use serde::{Deserialize, Serialize};
 pub use check::{PlanError, Problem};
 pub use draw::{
     ALTERATIONS, BACKUPS, COLD_KEYS, DATA_TYPES, ELASTIC, EMPTIED_FOUNDER, FEEDS, HINTS_ALONE,
-    LOSSY_READS, LOST_DC, LOST_MACHINES, LOST_NODE, MANY_PARTITIONS, MIXED, MOVES, OVERLOAD,
-    PUBSUB, PURGES, REDIS, REGROUPING, RETIRED_NODES, SCANS, SERIAL, SICK, THREE_REGIONS, TOUCHES,
-    WAN,
+    LOSSY_READS, LOST_DC, LOST_MACHINES, LOST_NODE, MANY_CORES, MANY_PARTITIONS, MIXED, MOVES,
+    OVERLOAD, PUBSUB, PURGES, REDIS, REGROUPING, RETIRED_NODES, SCANS, SERIAL, SICK, THREE_REGIONS,
+    TOUCHES, WAN,
 };
 pub use file::{FailureFile, FileError};
 pub use overload::{Bottleneck, Overload};
@@ -136,6 +136,9 @@ pub struct Knobs {
     /// Whether nodes keep an audit log (I44).
     #[serde(default)]
     pub audit: Audit,
+    /// The number of cores that a node is sized for, in two of three starts. Otherwise it has four request threads.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cores: Option<u8>,
 }
 
 /// The repair mechanisms that are enabled besides read repair.

@@ -95,6 +95,7 @@ impl Knobs {
             wan: None,
             overload: None,
             applications: false,
+            cores: None,
             audit: super::Audit::Off,
             drift_ppm: vec![0; usize::from(nodes)],
         }

@@ -108,12 +108,17 @@ pub(super) fn settle_audit(world: &mut World, healed: MonoTime) {
 /// Checks for leaked tasks, by comparison with the idle counts from before the first operation (I13).
 pub(super) fn check_rest(world: &World, resting: &[BTreeMap<&'static str, usize>]) {
     for (node, (before, now)) in resting.iter().zip(world.tasks()).enumerate() {
+        let links: usize = now.get("peer-link").copied().unwrap_or(0);
+        let usual_links: usize = before.get("peer-link").copied().unwrap_or(0);
+        let cores = usize::from(world.plan().knobs.cores.unwrap_or(0));
         for (name, count) in now {
             let usual = before.get(name).copied().unwrap_or(0);
             // Client links open and close, and a peer link is briefly duplicated if both sides dial. Anti-entropy keeps running,
             // so each peer may have a request in flight.
             let slack = match name {
                 "peer-request" => resting.len(),
+                // Each additional link of a large node has its own readers.
+                "peer-reader" => links.saturating_sub(usual_links) * cores,
                 "subscriber" | "pubsub-grants" => 1,
                 _ if name.contains("link") || name.starts_with("quic.") => 200,
                 _ => 0,

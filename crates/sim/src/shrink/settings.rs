@@ -92,7 +92,7 @@ fn usual_knobs(search: &mut impl Attempts) {
     if search.try_change("usual settings", &|plan| plan.knobs = plain.clone()) {
         return;
     }
-    let changes: [fn(&mut Knobs, &Knobs); 14] = [
+    let changes: [fn(&mut Knobs, &Knobs); 15] = [
         |knobs, plain| knobs.periodic_ms = plain.periodic_ms,
         |knobs, plain| knobs.memtable_bytes = plain.memtable_bytes,
         |knobs, plain| knobs.segment_bytes = plain.segment_bytes,
@@ -104,6 +104,7 @@ fn usual_knobs(search: &mut impl Attempts) {
         |knobs, plain| knobs.cache_bytes = plain.cache_bytes,
         |knobs, plain| knobs.purge_after_ms = plain.purge_after_ms,
         |knobs, plain| knobs.audit = plain.audit,
+        |knobs, plain| knobs.cores = plain.cores,
         |knobs, plain| knobs.disk_bytes = plain.disk_bytes,
         |knobs, plain| knobs.skew_ms.clone_from(&plain.skew_ms),
         |knobs, plain| knobs.drift_ppm.clone_from(&plain.drift_ppm),

@@ -129,7 +129,8 @@ impl World {
         }
         let disk = member.disk.copy(disk_prng);
         let process = self.exec.add_process(ClockSetting::default(), prng);
-        let (owner, env) = self.exec.start_process_with(process, member.features());
+        let (owner, env) =
+            self.exec.start_process_with(process, member.features(), self.plan.knobs.cores);
         let started = self.exec.run_as(owner, || self.start_clone(number, (owner, &env), &disk));
         let life = match started {
             Ok(Ok(node)) => Some((owner, node)),

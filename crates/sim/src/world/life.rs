@@ -59,7 +59,8 @@ impl World {
             member.release = member.installed;
             self.recorder.reach(if is_upgrade { "node upgraded" } else { "node rolled back" });
         }
-        let (owner, env) = self.exec.start_process_with(member.process, member.features());
+        let (owner, env) =
+            self.exec.start_process_with(member.process, member.features(), self.plan.knobs.cores);
         let index = member.own.0;
         self.recorder.state().history.started.entry(index).or_insert(self.exec.now());
         self.note_outage(Affected::Node(index), LOOK);

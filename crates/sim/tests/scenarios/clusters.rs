@@ -26,6 +26,7 @@ fn quiet(seed: u64) -> Plan {
             wan: None,
             overload: None,
             applications: false,
+            cores: None,
             audit: Audit::Off,
             periodic_ms: None,
             memtable_bytes: 4_096,
@@ -206,5 +207,17 @@ fn changes_are_audited_while_nodes_crash() {
     let report = run(&plan, Trace::Hash);
     assert!(report.violations.is_empty(), "{:?}", report.violations);
     assert!(report.situations.contains_key("audit record checked"), "{:?}", report.situations);
+    assert_eq!(report.trace_hash, run(&plan, Trace::Hash).trace_hash);
+}
+
+/// Nodes restart with another core count, and divide their compactions into pieces.
+#[test]
+#[ignore = "slow"]
+fn nodes_with_many_cores_crash_and_lose_nothing() {
+    let mut plan: Plan = stormy(2);
+    plan.knobs.cores = Some(64);
+    plan.knobs.table_bytes = 256;
+    let report = run(&plan, Trace::Hash);
+    assert!(report.violations.is_empty(), "{:?}", report.violations);
     assert_eq!(report.trace_hash, run(&plan, Trace::Hash).trace_hash);
 }

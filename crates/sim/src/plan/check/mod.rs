@@ -176,6 +176,10 @@ impl Check {
             self.refuse("knobs", error.to_string());
         }
         self.range("knobs.disk_bytes", knobs.disk_bytes, DISK_BYTES_MIN..=u64::MAX);
+        if let Some(cores) = knobs.cores {
+            // The first start must not be smaller than later ones, because the check for leaked tasks compares with it.
+            self.range("knobs.cores", u64::from(cores), 5..=255);
+        }
         if let Some(wan) = &knobs.wan {
             self.range("knobs.wan.bytes_per_second", wan.bytes_per_second, 10_000..=1_000_000_000);
             self.range("knobs.wan.load_percent", wan.load_percent, 1..=90);

@@ -56,6 +56,7 @@ pub(super) fn draw(prng: &mut Prng, nodes: u16) -> Knobs {
         wan: None,
         overload: None,
         applications: false,
+        cores: None,
         audit: Audit::On,
         healers: plain.healers,
         purge_after_ms: plain.purge_after_ms,

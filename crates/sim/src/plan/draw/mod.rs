@@ -42,7 +42,7 @@ pub use mixed::MIXED;
 pub use overload::OVERLOAD;
 pub use serial::{PUBSUB, REDIS, SERIAL};
 pub use sick::SICK;
-pub use sizes::{MANY_PARTITIONS, RETIRED_NODES};
+pub use sizes::{MANY_CORES, MANY_PARTITIONS, RETIRED_NODES};
 pub use wan::WAN;
 
 /// The share of runs with sloppy writes.
@@ -161,6 +161,7 @@ impl Plan {
                 OVERLOAD,
                 LOSSY_READS,
                 COLD_KEYS,
+                MANY_CORES,
                 MANY_PARTITIONS,
                 RETIRED_NODES,
                 THREE_REGIONS,
@@ -239,6 +240,7 @@ impl Plan {
             plan.draw_overload();
         }
         plan.draw_data_types(share(DATA_TYPES));
+        plan.draw_many_cores(share(MANY_CORES));
         debug_assert_eq!(plan.check(), Ok(()), "seed {seed} draws a plan that cannot be run");
         plan
     }

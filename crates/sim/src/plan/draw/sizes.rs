@@ -1,4 +1,4 @@
-//! Small clusters with large topologies: many partitions, or many retired nodes. Both are rare, because they cost CPU time.
+//! Small clusters with many partitions, retired nodes or cores. These are rare, because they cost CPU time.
 
 use atoll_prng::Prng;
 
@@ -14,6 +14,11 @@ pub const RETIRED_NODES: &str = "retired_nodes";
 /// The probability of each of these two features, among the plans that allow it.
 const MANY_PARTITIONS_PER_MILLE: u32 = 20;
 const RETIRED_NODES_PER_MILLE: u32 = 60;
+
+/// Nodes have the stripes, shards and workers of a large machine.
+pub const MANY_CORES: &str = "many_cores";
+const MANY_CORES_PER_MILLE: u32 = 30;
+const CORES: u8 = 64;
 
 /// The maximum round-trip time in plans with many partitions. Moves, and the scans of older releases, need round trips for each
 /// partition, and must still end within the time limits of a run.
@@ -48,6 +53,14 @@ impl Plan {
         let kind = FaultKind::Churn { node, count: if prng.per_mille(250) { 300 } else { 1_200 } };
         self.faults.push(Fault { at_ms: prng.below(self.safety_ms), for_ms: 0, kind });
         self.faults.sort_by_key(|fault| fault.at_ms);
+    }
+
+    pub(super) fn draw_many_cores(&mut self, share: Share) {
+        let mut prng = Prng::stream(self.seed, "plan/cores");
+        // The load of an overload plan is calibrated for nodes of the usual size.
+        if share.draws(&mut prng, MANY_CORES_PER_MILLE) && self.knobs.overload.is_none() {
+            self.knobs.cores = Some(CORES);
+        }
     }
 
     /// Whether the plan can afford a large topology. Tiny disks and rate-limited links only have room for the workload.
