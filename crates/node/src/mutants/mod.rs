@@ -409,7 +409,7 @@ background::mutants_with_background! {
     BatchIgnoresPromise = "batch-ignores-promise", "Atoll design", "P3", Tests("atoll_node", "an_unsettled_serial_record"),
         "a get returns a value that is never decided";
 
-    /// A merge operand leaves the cached round of its key (`store/replica/stripe/rounds`).
+    /// A merge operand leaves the cached round of its key (`store/replica/stripe/versions`).
     /// Circumstance: an accept of an old term follows a prepare.
     CachedRoundHidesPromise = "cached-round-hides-promise", "Atoll design", "P3", Tests("atoll_node", "a_cached_round_hides"),
         "a replica breaks its promise";
@@ -418,6 +418,11 @@ background::mutants_with_background! {
     /// Circumstance: a bulk transfer contains a later term.
     CachedRoundSurvivesIngest = "cached-round-survives-ingest", "Atoll design", "P3", Tests("atoll_node", "a_cached_round_hides"),
         "a replica votes in a superseded term";
+
+    /// A merge operand leaves the cached version vector of its key (`store/replica/stripe/versions`).
+    /// Circumstance: a concurrent write arrives between two overwrites of a key.
+    CachedVersionHidesSibling = "cached-version-hides-sibling", "Atoll design", "P1", Tests("atoll_node", "a_cached_version_hides"),
+        "a put replaces a sibling that its client has not read";
 
     /// Finalization does not check the members (`request/service/admin/upgrade`).
     /// Circumstance: a node was rolled back.

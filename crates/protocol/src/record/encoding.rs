@@ -27,7 +27,7 @@
 //! - The encoding is canonical: equal records have equal bytes, and decoding refuses any other order.
 //! - The decoder never panics and allocates no more than the bytes that it was given.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes};
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
@@ -81,10 +81,10 @@ impl Cell {
 impl Record {
     /// The canonical bytes of this record.
     pub fn encode(&self) -> Bytes {
-        let mut out = BytesMut::with_capacity(self.encoded_len());
-        self.encode_parts(&mut |part| out.put_slice(part));
+        let mut out: Vec<u8> = Vec::with_capacity(self.encoded_len());
+        self.encode_parts(&mut |part| out.extend_from_slice(part));
         debug_assert_eq!(out.len(), self.encoded_len());
-        out.freeze()
+        out.into()
     }
 
     /// Streams the canonical encoding to `out` in chunks.

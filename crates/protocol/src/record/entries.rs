@@ -17,6 +17,7 @@ pub(super) struct Entries {
 }
 
 impl Entries {
+    #[inline]
     pub(super) fn len(&self) -> usize {
         self.sorted.len()
     }
@@ -25,6 +26,7 @@ impl Entries {
         self.sorted.is_empty()
     }
 
+    #[inline]
     pub(super) fn iter(&self) -> impl Iterator<Item = (Incarnation, &Entry)> + '_ {
         self.sorted.iter().map(|(incarnation, entry)| (*incarnation, entry))
     }
@@ -33,6 +35,7 @@ impl Entries {
         self.sorted.iter_mut().map(|(incarnation, entry)| (*incarnation, entry))
     }
 
+    #[inline]
     pub(super) fn values(&self) -> impl Iterator<Item = &Entry> + '_ {
         self.sorted.iter().map(|(_, entry)| entry)
     }

@@ -13,6 +13,7 @@ pub(super) struct Entry {
 }
 
 impl Entry {
+    #[inline]
     pub(super) fn counter_max(&self) -> u64 {
         self.cells.last().map_or(self.floor, |(counter, _)| self.floor.max(*counter))
     }

@@ -93,6 +93,7 @@ pub struct Record {
 
 impl Record {
     /// The record of a key that was never written.
+    #[inline]
     pub fn empty(conflict: Conflict) -> Self {
         Self { conflict, entries: Entries::default(), paxos: None }
     }
@@ -218,6 +219,7 @@ impl Record {
     }
 
     /// How concurrent writes of this key are resolved.
+    #[inline]
     pub fn conflict(&self) -> Conflict {
         self.conflict
     }
@@ -264,6 +266,7 @@ impl Record {
     }
 
     /// Every live cell with its dot, values and tombstones alike, in order of dots.
+    #[inline]
     pub fn cells(&self) -> impl Iterator<Item = (Dot, &Cell)> + '_ {
         self.entries.iter().flat_map(|(incarnation, entry)| {
             entry
@@ -313,6 +316,7 @@ impl Record {
     }
 
     /// Live cells, tombstones included: what counts against the sibling limits.
+    #[inline]
     pub fn sibling_count(&self) -> usize {
         self.entries.values().map(|entry| entry.cells.len()).sum()
     }
@@ -328,6 +332,7 @@ impl Record {
     }
 
     /// The greatest counter of each incarnation that this record names.
+    #[inline]
     pub fn counters(&self) -> impl Iterator<Item = (Incarnation, u64)> + '_ {
         self.entries.iter().map(|(incarnation, entry)| (incarnation, entry.counter_max()))
     }
@@ -348,6 +353,7 @@ impl Record {
     }
 
     /// Greatest timestamp of a live cell.
+    #[inline]
     pub fn timestamp_max(&self) -> Timestamp {
         self.cells().map(|(_, cell)| cell.timestamp).max().unwrap_or_default()
     }

@@ -79,6 +79,7 @@ impl Record {
     }
 
     /// The round that wrote the cell of a serial key.
+    #[inline]
     pub fn accepted(&self) -> Option<RoundId> {
         let time = self.paxos.as_ref()?.accepted;
         let (Dot { incarnation, counter }, _) = self.cells().next()?;
@@ -86,6 +87,7 @@ impl Record {
     }
 
     /// The promised term, if it is above the cell's term.
+    #[inline]
     pub fn promise(&self) -> Option<Term> {
         self.paxos.as_ref()?.promise
     }

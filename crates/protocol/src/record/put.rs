@@ -12,7 +12,7 @@
 //!
 //! Invariant: the context of an acknowledgement covers no live write but the new one and what the put's context covered.
 
-use super::{Cell, Record};
+use super::{Cell, Entry, Record};
 use crate::ids::Incarnation;
 use crate::keyspace::Conflict;
 use crate::mutants::{Mutant, seeded_bug};
@@ -23,6 +23,28 @@ use crate::version::{Context, Dot, actors};
 const ACTORS_BEFORE_REUSE: usize = 8;
 
 impl Record {
+    /// A `siblings` record whose version vector is `context`, and whose only cell is `cell`. A put with that context supersedes
+    /// the cell whatever its dot is, so this can stand in for a stored record that was not read.
+    pub fn placeholder(context: &Context, cell: Cell) -> Self {
+        let mut record = Self::empty(Conflict::Siblings);
+        record.entries.reserve(context.entries().count());
+        for (incarnation, floor) in context.entries().filter(|(_, counter)| *counter > 0) {
+            record.entries.push(incarnation, Entry { floor, ..Entry::default() });
+        }
+        if let Some((_, entry)) = record.entries.iter_mut().next() {
+            entry.cells.push((entry.floor, cell));
+            entry.floor -= 1;
+        }
+        record
+    }
+
+    /// For each incarnation with superseded writes, the counter up to which they are superseded.
+    #[inline]
+    pub fn floors(&self) -> impl Iterator<Item = (Incarnation, u64)> + '_ {
+        let floors = self.entries.iter().map(|(incarnation, entry)| (incarnation, entry.floor));
+        floors.filter(|(_, floor)| *floor > 0)
+    }
+
     /// The incarnation for a put with this context, on the node whose base incarnation is `life`. `None` if all of its
     /// incarnations have siblings that the client has not read.
     pub fn actor_of(&self, life: Incarnation, context: &Context) -> Option<Incarnation> {

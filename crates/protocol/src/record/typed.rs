@@ -186,6 +186,7 @@ impl CellBody {
     }
 
     /// The type and bytes of its value; `None` for a deletion.
+    #[inline]
     pub fn typed_value(&self) -> Option<(ValueType, &Bytes)> {
         match self {
             Self::Value(value) => Some((ValueType::PLAIN, value)),
@@ -195,11 +196,13 @@ impl CellBody {
     }
 
     /// The bytes of its value; `None` for a deletion.
+    #[inline]
     pub fn value(&self) -> Option<&Bytes> {
         self.typed_value().map(|(_, data)| data)
     }
 
     /// Whether this body is a deletion.
+    #[inline]
     pub fn is_deletion(&self) -> bool {
         self.typed_value().is_none()
     }

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::{Envelope, ErrorCode, Feature, Features, Message};
 use crate::codec::{self, CodecError};
 use crate::frame::Frame;
-use crate::ids::{DcIndex, Epoch, NodeIndex};
+use crate::ids::{DcIndex, Epoch, NodeIndex, OperationId};
 use crate::keyspace::ExpectedKeyspace;
 use crate::limits::{META_BYTES_MAX, PAYLOAD_BYTES_MAX};
 use crate::tagged::{self, CRITICAL, Reader, Writer};
@@ -40,6 +40,7 @@ const EXPECTED_KEYSPACE: u16 = 31;
 const SHED: u16 = 32;
 const RENEWAL: u16 = 33;
 const STEP: u16 = 34;
+const OTHER_OPERATIONS: u16 = 35;
 const SILENCE_DIGEST: u16 = 17;
 
 /// The extensions of one message.
@@ -85,6 +86,8 @@ pub struct Extensions {
     pub is_renewal: bool,
     /// On a client's request: it is the read or the write of an operation that has both, and is admitted as a whole.
     pub is_step: bool,
+    /// On an acknowledgement or a vote: more operations with the same outcome. Only for nodes with [`Feature::GroupedAcks`].
+    pub other_operations: Option<Box<[OperationId]>>,
 }
 
 /// What a node announces about its traffic to other datacenters.
@@ -135,7 +138,13 @@ impl Extensions {
             shed: None,
             is_renewal: false,
             is_step: false,
+            other_operations: None,
         }
+    }
+
+    /// All operations that an acknowledgement or a vote for `first` answers.
+    pub fn operations(&self, first: OperationId) -> impl Iterator<Item = OperationId> + '_ {
+        std::iter::once(first).chain(self.other_operations.iter().flatten().copied())
     }
 
     /// Whether ignoring these extensions would change the meaning of the message.
@@ -164,6 +173,7 @@ impl Extensions {
             shed,
             is_renewal,
             is_step,
+            other_operations,
         } = self;
         fields.put_flag(accepts_extensions.then_some(ACCEPTS_EXTENSIONS));
         if let Some(trace) = trace {
@@ -208,6 +218,9 @@ impl Extensions {
         }
         fields.put_flag(is_renewal.then_some(RENEWAL));
         fields.put_flag(is_step.then_some(STEP));
+        if let Some(operations) = other_operations {
+            fields.put(OTHER_OPERATIONS, &codec::encode(operations)?);
+        }
         Ok(())
     }
 
@@ -234,6 +247,7 @@ impl Extensions {
                 SHED => extensions.shed = NonZeroU32::new(codec::decode(value)?),
                 RENEWAL => extensions.is_renewal = true,
                 STEP => extensions.is_step = true,
+                OTHER_OPERATIONS => extensions.other_operations = Some(codec::decode(value)?),
                 SILENCE_DIGEST => {
                     extensions.silence_digest = NonZeroU64::new(codec::decode(value)?)
                 }

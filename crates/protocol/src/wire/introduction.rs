@@ -81,6 +81,8 @@ pub enum Feature {
     DataTypes = 38,
     /// The node keeps the last record of a key from each sender, so that the sender can use it as the base of a delta.
     SenderBases = 39,
+    /// One notice may acknowledge several writes.
+    GroupedAcks = 40,
 }
 
 /// A set of [features](Feature).
@@ -180,6 +182,7 @@ impl Features {
         .with(Feature::FeedHistory)
         .with(Feature::ReadBatches)
         .with(Feature::SenderBases)
+        .with(Feature::GroupedAcks)
         .with(Feature::Finalization)
         .with(Feature::Quotas)
         .with(Feature::DataTypes)
@@ -247,7 +250,7 @@ mod tests {
 
     #[test]
     fn a_set_has_what_was_put_in() {
-        assert_eq!(Features::OWN, Features(0xe6_3dff_ffff));
+        assert_eq!(Features::OWN, Features(0x1e6_3dff_ffff));
         assert!(Features::OWN.has(Feature::Introductions));
         assert!(!Features::NONE.has(Feature::Introductions));
         assert!(!Features(0b1).has(Feature::Traces), "a node that only knows introductions");

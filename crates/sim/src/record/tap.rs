@@ -170,7 +170,13 @@ impl TapLink {
                     if notice.extensions.error_code == Some(wire::ErrorCode::BaseMissing) {
                         return self.recorder.reach("delta rejected");
                     }
-                    self.on_notice(notice.message, frame);
+                    if let PeerNotice::Applied { operation, outcome } = notice.message {
+                        for operation in notice.extensions.operations(operation) {
+                            self.on_notice(PeerNotice::Applied { operation, outcome }, frame);
+                        }
+                    } else {
+                        self.on_notice(notice.message, frame);
+                    }
                 }
             }
             Some(Kind::PeerRequest) => self.on_request_sent(frame),

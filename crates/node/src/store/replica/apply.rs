@@ -1,13 +1,35 @@
 //! Applies records from other nodes, for requests or for background work.
 
+use std::sync::Arc;
+
 use atoll_protocol::time::WallTime;
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
-use super::stripe::{Admission, Job, Then};
+use super::answers::{Acknowledger, Callback, Then, Ticket};
+use super::stripe::{Admission, Job, Sender, VoteJob};
 use super::{Applied, Replica, ReplicaError, StoredKey, overloaded};
 
 impl Replica {
+    /// Applies a peer's write, or votes on it if its key is serial. `to` gets the outcome, unless the node stops first. Background
+    /// work yields to the write.
+    pub(crate) fn write_for_peer(
+        &self,
+        key: StoredKey,
+        record: Bytes,
+        ticket: Ticket,
+        to: Arc<dyn Acknowledger>,
+    ) {
+        let (partition, since) = (key.partition(self.inner.partitions), self.inner.env.mono());
+        if ticket.keyspace.is_serial() {
+            let then = Then::Peer { to, ticket, partition, since };
+            self.submit_vote(key, VoteJob { record, sender: Sender::Proposer, then });
+        } else {
+            let then = Then::Peer { to, ticket, partition, since };
+            self.submit((key, record), Admission::Frontier, then);
+        }
+    }
+
     /// [Applies](Replica::apply) a record from a put or get, and calls `then` with the outcome. Background work yields to it.
     /// `then` runs on the stripe's task and must not block. It is not called if the node stops first.
     pub fn apply_then(
@@ -16,14 +38,20 @@ impl Replica {
         record: Bytes,
         then: impl FnOnce(Result<Applied, ReplicaError>) + Send + 'static,
     ) {
-        let inner = self.inner.clone();
-        let since = inner.env.mono();
-        let then = Box::new(move |applied| {
+        self.submit((key, record), Admission::Frontier, self.timed(then));
+    }
+
+    /// Wraps the callback of a request, so that its latency is reported to the pacer.
+    pub(super) fn timed<T>(
+        &self,
+        then: impl FnOnce(Result<T, ReplicaError>) + Send + 'static,
+    ) -> Then<T> {
+        let (inner, since) = (self.inner.clone(), self.inner.env.mono());
+        Then::Call(Box::new(move |result| {
             let now = inner.env.mono();
             inner.pacer.note_latency(now, now.since(since));
-            then(applied);
-        });
-        self.submit((key, record), Admission::Frontier, then);
+            then(result);
+        }))
     }
 
     /// [`apply_then`](Replica::apply_then) as a future.
@@ -52,7 +80,7 @@ impl Replica {
         before: WallTime,
     ) -> Result<Applied, ReplicaError> {
         let (then, applied) = awaited();
-        self.submit((key, record), Admission::Before(before), then);
+        self.submit((key, record), Admission::Before(before), Then::Call(then));
         applied.await
     }
 
@@ -62,7 +90,7 @@ impl Replica {
     /// As [`apply`](Replica::apply).
     pub async fn restore(&self, key: StoredKey, record: Bytes) -> Result<(), ReplicaError> {
         let (then, applied) = awaited();
-        self.submit((key, record), Admission::Unchecked, then);
+        self.submit((key, record), Admission::Unchecked, Then::Call(then));
         applied.await.map(drop)
     }
 
@@ -71,17 +99,18 @@ impl Replica {
         &self,
         (key, record): (StoredKey, Bytes),
         admission: Admission,
-        then: Then,
+        then: Then<Applied>,
     ) {
         let refused = self.enqueue(Job::Apply { key, record, admission, then }).err();
         if let Some(Job::Apply { then, .. }) = refused.map(|job| *job) {
-            then(Err(overloaded()));
+            then.fail(&self.inner, overloaded());
         }
     }
 }
 
 /// Returns a callback for the outcome of an apply, and a future that resolves to that outcome.
-pub(super) fn awaited() -> (Then, impl Future<Output = Result<Applied, ReplicaError>>) {
+pub(super) fn awaited() -> (Callback<Applied>, impl Future<Output = Result<Applied, ReplicaError>>)
+{
     let (sender, answer) = oneshot::channel();
     let then = Box::new(move |applied| {
         // The caller may have dropped the future.

@@ -15,7 +15,7 @@ use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::limits::KEY_BYTES_MAX;
 use atoll_protocol::scan::KeyFilter;
 use atoll_protocol::token::{Grouping, Partition, Partitions, Token};
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 
 use crate::mutants::{Mutant, seeded_bug};
 
@@ -37,11 +37,10 @@ impl StoredKey {
     /// The stored form of `key` in `keyspace`.
     pub fn new(keyspace: KeyspaceId, key: &[u8]) -> Self {
         let token = Token::of(keyspace, key);
-        let mut bytes = BytesMut::with_capacity(HEAD_BYTES + key.len());
-        bytes.put_u64(token.0);
-        bytes.put_u64(keyspace.0);
-        bytes.put_slice(key);
-        Self { token, bytes: bytes.freeze() }
+        let mut bytes: Vec<u8> = Vec::with_capacity(HEAD_BYTES + key.len());
+        bytes.extend_from_slice([token.0, keyspace.0].map(u64::to_be_bytes).as_flattened());
+        bytes.extend_from_slice(key);
+        Self { token, bytes: bytes.into() }
     }
 
     /// Validates a stored key received from a peer; `None` if it is invalid.
@@ -113,7 +112,7 @@ impl StoredKey {
             Ok(Grouping::Before(_) | Grouping::First(_))
                 if !seeded_bug(Mutant::ContextBoundToGroup) =>
             {
-                Token::of_key(keyspace, &self.user_key()).0
+                Token::of_key(keyspace, Self::key_in(&self.bytes).unwrap_or_default()).0
             }
             _ => self.token.0,
         }

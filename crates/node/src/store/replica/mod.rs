@@ -11,7 +11,7 @@
 //! 2. A worker drains its queue into one batch. For a mint it reads the local record, raises the floors named in the context and
 //!    adds the cell under a fresh dot. The coordinator gets the record immediately and replicates it while the batch is synced.
 //! 3. A peer's record is written without a read, as a *merge operand* that the engine later joins with the stored record. Only
-//!    keys of `lww` keyspaces are read first, to count losers.
+//!    keys of `lww` keyspaces are read first, to count losers. A cache of versions saves most overwrites both the read and the merge.
 //! 4. A write that must wait for the disk goes to a committer, which combines the batches of its workers (group commit).
 //! 5. Purged writes are not accepted again ([`Frontiers`]). A stripe deletes a record once its owners have agreed.
 //! 6. Every write marks its Merkle leaf ([`DirtyLeaves`]), so that `healing/repair` hashes only what changed.
@@ -46,6 +46,7 @@ mod scan;
 mod spans;
 mod range;
 mod pacing;
+mod answers;
 mod apply;
 mod serial;
 mod signal;
@@ -88,6 +89,7 @@ use purge_index::PurgeIndex;
 use refusal::Refusal;
 use stripe::Worker;
 
+pub(crate) use answers::{Acknowledger, PeerAnswer, PeerOutcome, Ticket};
 pub use deletions::DeletionMarks;
 pub use dirty_leaves::DirtyLeaves;
 pub use frontiers::Frontiers;
@@ -104,13 +106,6 @@ pub(crate) use spans::{Span, SpanLists};
 pub use stripe::Applied;
 use stripe::Forget;
 pub use suspects::Suspects;
-
-/// Most stripes of one node. With four, puts stopped growing at eight cores (`docs/internals/decisions/0032`).
-///
-/// A node has no more stripes than it can run in parallel, because extra ones only shrink the batches. With three single-threaded
-/// nodes on two CPUs, one stripe instead of four cuts the CPU time of a QUORUM put from 103 to 93 us (`periodic`), and from 147
-/// to 117 us (`fsync`).
-const STRIPES_MAX: usize = 16;
 
 /// The number of stripes that share one group commit task. With several such tasks, one can insert into the memtable while
 /// another syncs the log.
@@ -248,7 +243,8 @@ impl Replica {
     ) -> Self {
         let initial =
             RwLock::new(CurrentIncarnation::new(state.incarnation, state.minted, partitions));
-        let count = env.parallelism().clamp(1, STRIPES_MAX);
+        let sizing = env.sizing();
+        let count = sizing.stripes();
         let purge_index = PurgeIndex::new(partitions, engine.options().memtable_bytes_max);
         let sizes = sizes::Samples::new(env.machine_wall().as_micros(), partitions, count);
         let inner = Arc::new(Inner {
@@ -263,7 +259,7 @@ impl Replica {
             marks: DirtyLeaves::new(partitions),
             deletions: DeletionMarks::new(partitions),
             purge_index,
-            frontiers: Frontiers::new(state.frontiers),
+            frontiers: Frontiers::sized(state.frontiers, sizing),
             pacer: Arc::default(),
             refusal: Refusal::default(),
             standing: AtomicU8::new(ServingState::Serving as u8),
@@ -321,7 +317,7 @@ impl Replica {
     /// [`ReplicaError`]; the record is not stored, or storage failed and the node is about to stop.
     pub async fn apply(&self, key: StoredKey, record: Bytes) -> Result<Applied, ReplicaError> {
         let (then, applied) = apply::awaited();
-        self.submit((key, record), stripe::Admission::Frontier, then);
+        self.submit((key, record), stripe::Admission::Frontier, answers::Then::Call(then));
         applied.await
     }
 
@@ -437,7 +433,7 @@ impl Replica {
 
     /// Whether peers may hold cells of this incarnation that are not on this disk: then it must not be used again.
     pub fn has_unwritten(&self) -> bool {
-        self.inner.unwritten.load(Ordering::Relaxed) > 0
+        self.inner.unwritten.load(Ordering::Acquire) > 0
     }
 
     /// Refuses a new write of `key` that its stripe cannot complete before `deadline`.

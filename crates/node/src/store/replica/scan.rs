@@ -55,7 +55,7 @@ impl Replica {
         }
         let written = self.inner.engine.write(batch);
         written.map_err(|error| ReplicaError::Storage(error.to_string()))?;
-        self.inner.sizes.note(keys.iter().map(|key| (key.bytes().clone(), Stored::Nothing)));
+        self.inner.sizes.note(keys.iter().map(|key| (key.as_bytes(), Stored::Nothing)));
         keys.iter().for_each(|key| self.marks().mark(key.token()));
         Ok(())
     }

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use super::answers::Then;
 use super::stripe::{Job, OfferJob, Sender, VoteJob};
 use super::{Minter, Replica, ReplicaError, StoredKey, overloaded};
 
@@ -41,12 +42,7 @@ impl Replica {
         record: Bytes,
         then: impl FnOnce(Ballot) + Send + 'static,
     ) {
-        let (inner, since) = (self.inner.clone(), self.inner.env.mono());
-        let then = Box::new(move |ballot| {
-            let now = inner.env.mono();
-            inner.pacer.note_latency(now, now.since(since));
-            then(ballot);
-        });
+        let then = self.timed(then);
         self.submit_vote(key, VoteJob { record, sender: Sender::Proposer, then });
     }
 
@@ -56,7 +52,7 @@ impl Replica {
     /// As [`apply`](Self::apply), and if this replica does not vote for it.
     pub async fn confirm(&self, key: StoredKey, record: Bytes) -> Result<(), ReplicaError> {
         let (voted, ballot) = oneshot::channel();
-        let then = Box::new(move |ballot| drop(voted.send(ballot)));
+        let then = Then::Call(Box::new(move |ballot: Ballot| drop(voted.send(ballot))));
         self.submit_vote(key, VoteJob { record, sender: Sender::Get, then });
         match ballot.await.map_err(|_| ReplicaError::Stopping)?? {
             (Vote::Granted, _) => Ok(()),
@@ -64,11 +60,11 @@ impl Replica {
         }
     }
 
-    fn submit_vote(&self, key: StoredKey, job: VoteJob) {
+    pub(super) fn submit_vote(&self, key: StoredKey, job: VoteJob) {
         if let Some(Job::Vote { job, .. }) =
             self.enqueue(Job::Vote { key, job }).err().map(|job| *job)
         {
-            (job.then)(Err(overloaded()));
+            job.then.fail(&self.inner, overloaded());
         }
     }
 }

@@ -99,17 +99,17 @@ impl Samples {
     }
 
     /// Notes the writes of a successful batch.
-    pub(super) fn note(&self, writes: impl IntoIterator<Item = (Bytes, Stored)>) {
+    pub(super) fn note<K: AsRef<[u8]>>(&self, writes: impl IntoIterator<Item = (K, Stored)>) {
         for (key, stored) in writes {
             let length: usize = match stored {
                 Stored::Record(length) | Stored::Operand(length) => length,
                 Stored::Nothing => 0,
             };
-            let Some(size) = self.describe(&key, length as u64) else { continue };
+            let Some(size) = self.describe(key.as_ref(), length as u64) else { continue };
             self.update(size, |sample, capacity| match stored {
                 Stored::Nothing => sample.remove(size.key),
                 Stored::Operand(_) if sample.contains(size.key) => {
-                    sample.set(size.key, size.bytes, Some(&*key), capacity)
+                    sample.set(size.key, size.bytes, Some(key.as_ref()), capacity)
                 }
                 Stored::Record(_) | Stored::Operand(_) => {
                     sample.set(size.key, size.bytes, None, capacity)

@@ -5,7 +5,7 @@
 //! Invariant: a write is reported after it can be read. A watcher registers before it looks for changes, and so misses none.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicUsize, Ordering, fence};
+use std::sync::atomic::{AtomicBool, Ordering, fence};
 use std::time::Duration;
 
 use atoll_protocol::feed::peer::Selection;
@@ -20,9 +20,6 @@ use super::keys::StoredKey;
 /// The most watchers of one node. With its task, each takes a few KiB.
 const WATCHERS_MAX: usize = 20_000;
 
-/// Writers keep reporting their keys for this many batches after the last watcher has left, because a consumer usually returns.
-const UNWATCHED_BATCHES: usize = 10_000;
-
 /// How much earlier than requested a long poll may time out, so that it can end together with other polls.
 const TIMEOUT_SLACK: Duration = Duration::from_secs(1);
 
@@ -34,8 +31,8 @@ const POLLS_PER_TIMEOUT: usize = 32;
 
 #[derive(Default)]
 pub(super) struct Watchers {
-    /// Writers report their keys while this is positive. It counts down once there is no watcher.
-    credit: AtomicUsize,
+    /// False only if `table` is empty. Writers then skip its lock.
+    is_watched: AtomicBool,
     table: Mutex<Table>,
     /// The timeouts that more polls can share, with their number of polls.
     timeouts: Mutex<BTreeMap<MonoTime, usize>>,
@@ -74,7 +71,7 @@ impl Watchers {
         prefixes.entry(prefix).or_default().insert(id);
         let (wake, woken) = oneshot::channel();
         table.by_id.insert(id, (selection, wake));
-        self.credit.store(UNWATCHED_BATCHES, Ordering::Relaxed);
+        self.is_watched.store(true, Ordering::Relaxed);
         fence(Ordering::SeqCst);
         Some(Watcher { watchers: self, id, woken })
     }
@@ -104,26 +101,21 @@ impl Watchers {
         timeout
     }
 
-    /// The argument that a writer must pass to [`wake`](Self::wake) after writing `keys`.
-    pub(super) fn collect<'a>(
-        &self,
-        keys: impl Iterator<Item = &'a StoredKey>,
-    ) -> Option<Vec<StoredKey>> {
-        (self.credit.load(Ordering::Relaxed) > 0).then(|| keys.cloned().collect())
+    /// Wakes all watchers, after a write of unknown keys.
+    pub(super) fn wake_all(&self) {
+        *self.table.lock() = Table::default();
     }
 
-    /// Wakes the watchers of the `written` keys, or all if the keys are unknown.
-    pub(super) fn wake(&self, written: Option<Vec<StoredKey>>) {
+    /// Wakes the watchers of the `written` keys.
+    pub(super) fn wake<'a>(&self, written: impl Iterator<Item = &'a StoredKey>) {
         fence(Ordering::SeqCst);
-        if self.credit.load(Ordering::Relaxed) == 0 {
+        if !self.is_watched.load(Ordering::Relaxed) {
             return;
         }
         let mut table = self.table.lock();
         if table.by_id.is_empty() {
-            let credit = self.credit.load(Ordering::Relaxed).saturating_sub(1);
-            return self.credit.store(credit, Ordering::Relaxed);
+            return self.is_watched.store(false, Ordering::Relaxed);
         }
-        let Some(written) = written else { return *table = Table::default() };
         for key in written {
             for id in table.matching(key.as_bytes()) {
                 table.remove(id);

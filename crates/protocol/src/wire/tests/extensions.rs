@@ -40,6 +40,7 @@ const ALL: Extensions = Extensions {
     shed: None,
     is_renewal: false,
     is_step: false,
+    other_operations: None,
 };
 
 pub(super) fn call() -> Call {
@@ -176,4 +177,13 @@ fn the_admission_extensions_keep_their_bytes() {
     let meta = Request::Status.encode_meta(&extensions).unwrap();
     assert_eq!(Request::decode_meta(&meta).unwrap().extensions, extensions);
     assert_eq!(meta[4..], [32, 0, 4, 0, 0, 0, 7, 0, 0, 0, 33, 0, 0, 0, 0, 0, 34, 0, 0, 0, 0, 0]);
+}
+
+#[test]
+fn a_grouped_acknowledgement_keeps_its_bytes() {
+    let [first, other] = [6, 7].map(crate::ids::OperationId);
+    let extensions = Extensions { other_operations: Some([other].into()), ..Extensions::NONE };
+    let field = [35, 0, 16, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0];
+    assert!(Request::Status.encode_meta(&extensions).unwrap().ends_with(&field));
+    assert!(status_with(&field).unwrap().operations(first).eq([first, other]));
 }

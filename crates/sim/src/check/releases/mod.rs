@@ -101,6 +101,9 @@ const DELTA: u16 = 6 | CRITICAL;
 /// The extension that replaces the silence report in gossip. An older release would skip it, and conclude that no node is silent.
 const SILENCE_DIGEST: u16 = 17;
 
+/// The extension of a grouped acknowledgement. A release that skipped it would miss acknowledgements.
+const OTHER_OPERATIONS: u16 = 35;
+
 /// The last critical section of a topology document in [`Release::Sixth`].
 const POLICY_SECTION: u16 = 12 | CRITICAL;
 
@@ -222,6 +225,7 @@ fn of_frame<M: DeserializeOwned>(
             // The payload is a delta, so it must not be checked as if it were a record.
             DELTA => payload = &[],
             SILENCE_DIGEST => oldest = Release::Eighth,
+            OTHER_OPERATIONS => oldest = Release::Current,
             0..CRITICAL | EXPECTED_EPOCH => {}
             _ => return None,
         }

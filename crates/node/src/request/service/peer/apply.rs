@@ -1,7 +1,7 @@
 //! Records that other nodes send to this replica.
 //!
 //! An `Apply` is relayed first, so that the other replicas do not wait for this node's disk. It is then applied and acknowledged
-//! directly to the coordinator, even if it came through a relay.
+//! directly to the coordinator, even if it came through a relay (`acks.rs`). For a serial key, the acknowledgement is a vote.
 
 use std::sync::Arc;
 
@@ -14,11 +14,11 @@ use atoll_protocol::wire::{ApplyOutcome, Extended, Extensions, PeerNotice};
 use bytes::Bytes;
 
 use super::PeerService;
+use super::acks::Route;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::service::check::check_key;
-use crate::store::replica::{ReplicaError, StoredKey};
-use crate::telemetry::{Span, SpanKind};
+use crate::store::replica::{ReplicaError, StoredKey, Ticket};
 
 /// A record received from a coordinator or relay.
 pub(super) struct Incoming {
@@ -47,48 +47,26 @@ pub(super) struct Planned {
 impl PeerService {
     pub(super) fn on_apply(self: &Arc<Self>, incoming: Incoming) {
         let tracer = &self.parts.deps.tracer;
-        let span = incoming.trace.map(|trace| tracer.open_now(trace));
+        let span = incoming.trace.map(|trace| Box::new(tracer.open_now(trace)));
         if !incoming.relay_to.is_empty() {
             self.relay(&incoming);
         }
-        if incoming.keyspace.is_serial() {
-            return self.on_offer(incoming, span);
-        }
-        let service = self.clone();
-        if !incoming.relay_to.is_empty() && seeded_bug(Mutant::RelayAcksBeforeWrite) {
+        if !incoming.relay_to.is_empty()
+            && !incoming.keyspace.is_serial()
+            && seeded_bug(Mutant::RelayAcksBeforeWrite)
+        {
             let (operation, outcome) = (incoming.operation, ApplyOutcome::Durable);
             let ack = PeerNotice::Applied { operation, outcome };
             let _ = self.parts.deps.peers.notify(incoming.coordinator, &ack, Bytes::new());
         }
         let Incoming { operation, coordinator, keyspace, key, record, planned, class, .. } =
             incoming;
-        let then = move |applied: Result<Planned, ReplicaError>| {
-            let applied = applied.and_then(|request| service.check_admitted(request));
-            if let Some(span) = span {
-                let error = applied.as_ref().err().map(ToString::to_string);
-                let describe =
-                    |span: Span| span.named("apply").of_kind(SpanKind::Server).failed(error);
-                service.parts.deps.tracer.close_write(&span, describe);
-            }
-            let outcome = match applied {
-                Ok(()) => ApplyOutcome::Durable,
-                Err(error) => {
-                    // A disk that rejects writes is logged only once (`store/replica/refusal.rs`).
-                    let is_known = matches!(error, ReplicaError::Moved);
-                    if !is_known && !service.parts.deps.replica.is_refusing() {
-                        tracing::warn!(%error, "record from a peer refused");
-                    }
-                    ApplyOutcome::Refused
-                }
-            };
-            service.acknowledge(operation, coordinator, outcome, class);
-        };
+        let ticket = Ticket { operation, coordinator, keyspace, planned, class, span };
         match self.admitted_key(keyspace, &key, planned) {
-            Ok((key, request)) => {
-                let replica = &self.parts.deps.replica;
-                replica.apply_then(key, record, move |applied| then(applied.map(|_| request)));
+            Ok((key, _)) => {
+                self.parts.deps.replica.write_for_peer(key, record, ticket, self.clone())
             }
-            Err(error) => then(Err(error)),
+            Err(error) => self.refuse(&ticket, &error),
         }
     }
 
@@ -141,7 +119,9 @@ impl PeerService {
                     ApplyOutcome::Refused
                 }
             };
-            service.acknowledge(operation, coordinator, outcome, Class::Request);
+            let route = Route { coordinator, class: Class::Request, serial: None };
+            let ack = PeerNotice::Applied { operation, outcome };
+            service.send_ack(route, (&ack).into(), Bytes::new());
         });
     }
 
@@ -165,27 +145,6 @@ impl PeerService {
         match self.parts.deps.cluster.admits(keyspace, partition, epoch) {
             true => Ok(()),
             false => Err(ReplicaError::Moved),
-        }
-    }
-
-    fn acknowledge(
-        &self,
-        operation: OperationId,
-        to: NodeIndex,
-        outcome: ApplyOutcome,
-        class: Class,
-    ) {
-        let ack = PeerNotice::Applied { operation, outcome };
-        let peers = &self.parts.deps.peers;
-        let sent = peers.notify_extended(
-            to,
-            peers.epoch(),
-            (&ack).into(),
-            Bytes::new(),
-            Traffic::new(class, Scope::Internal),
-        );
-        if let Err(error) = sent {
-            tracing::debug!(%to, %error, "acknowledgement not sent");
         }
     }
 

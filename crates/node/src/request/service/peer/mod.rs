@@ -6,6 +6,7 @@ mod read;
 mod range;
 mod serial;
 mod delta;
+mod acks;
 mod apply;
 mod asker;
 mod cancelled;
@@ -237,10 +238,15 @@ impl PeerService {
                 self.parts.coordinator.operations().on_base_missing(from.peer, operation);
             }
             PeerNotice::Applied { operation, outcome } => {
-                self.parts.coordinator.operations().on_applied(from.peer, operation, outcome);
+                for operation in extensions.operations(operation) {
+                    self.parts.coordinator.operations().on_applied(from.peer, operation, outcome);
+                }
             }
             PeerNotice::Voted { operation, vote } => {
-                self.parts.coordinator.operations().on_voted(from.peer, operation, vote, payload);
+                let operations = self.parts.coordinator.operations();
+                for operation in extensions.operations(operation) {
+                    operations.on_voted(from.peer, operation, vote, payload.clone());
+                }
             }
             PeerNotice::Gossip(gossip) => {
                 self.parts.deps.peers.hear_health(from.peer, &extensions);

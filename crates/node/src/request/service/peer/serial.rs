@@ -1,66 +1,20 @@
-//! Handles Paxos prepares, accepts and forwarded changes of serial keys.
-
-use std::sync::Arc;
+//! Handles forwarded changes of serial keys.
 
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::redis::encode_replies;
-use atoll_protocol::serial::Vote;
-use atoll_protocol::wan::{Scope, Traffic};
-use atoll_protocol::wire::{Failure, PeerNotice, PeerReply, SerialRequest};
+use atoll_protocol::wire::{Failure, PeerReply, SerialRequest};
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::PeerService;
-use super::apply::Incoming;
 use super::asker::Asker;
 use crate::cluster::net::PeerLink;
 use crate::request::coordinator::Decided;
 use crate::request::service::params::RequestParams;
 use crate::request::service::put::Forwarded;
-use crate::store::replica::Ballot;
-use crate::telemetry::{OpenSpan, SpanKind};
 
 impl PeerService {
-    /// Votes on a prepare or an accept. A replica that has handed the partition over abstains.
-    pub(super) fn on_offer(self: &Arc<Self>, offer: Incoming, span: Option<OpenSpan>) {
-        let Incoming { operation, coordinator, keyspace, key, record, planned, class, .. } = offer;
-        let answer = move |service: &Self, ballot: Ballot| {
-            if let Some(span) = span {
-                let error = ballot.as_ref().err().map(ToString::to_string);
-                service.parts.deps.tracer.close_write(&span, |span| {
-                    span.named("vote").of_kind(SpanKind::Server).failed(error)
-                });
-            }
-            let (vote, record) = ballot.unwrap_or((Vote::Abstained, Bytes::new()));
-            let send = |vote, record| {
-                let peers = &service.parts.deps.peers;
-                let notice = PeerNotice::Voted { operation, vote };
-                peers.notify_extended(
-                    coordinator,
-                    peers.epoch(),
-                    (&notice).into(),
-                    record,
-                    Traffic::new(class, Scope::Keyspace(keyspace)),
-                )
-            };
-            // If the vote cannot be sent, abstain instead. That notice carries no record, so even a full outbox accepts it.
-            if let Err(error) = send(vote, record).or_else(|_| send(Vote::Abstained, Bytes::new()))
-            {
-                tracing::debug!(%coordinator, %error, "vote not sent");
-            }
-        };
-        match self.admitted_key(keyspace, &key, planned) {
-            Ok((key, request)) => {
-                let service = self.clone();
-                self.parts.deps.replica.vote_then(key, record, move |ballot| {
-                    answer(&service, service.check_admitted(request).and(ballot))
-                });
-            }
-            Err(error) => answer(self, Err(error)),
-        }
-    }
-
     /// Proposes a change that another node has forwarded.
     pub(super) async fn propose(
         &self,

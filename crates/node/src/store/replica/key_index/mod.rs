@@ -6,11 +6,12 @@
 //!
 //! Invariant: the index lists a superset of the stored keys. A key is added before it is written, and is never removed alone.
 
+mod key_list;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::{Bound, Range};
+use std::collections::BTreeMap;
+use std::ops::Range;
 
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::token::{Partition, Partitions};
@@ -22,13 +23,15 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::pacer::WorkClass;
 use crate::runtime::workers::{Next, Report, Worker};
 
+use key_list::KeyList;
+
 /// Memory for one keyspace: about 30,000 short keys.
 const KEYSPACE_BYTES_MAX: usize = 4 << 20;
 
 /// Memory for all keyspaces.
 const BYTES_MAX: usize = 4 * KEYSPACE_BYTES_MAX;
 
-/// The memory overhead of an entry, excluding its key.
+/// The memory overhead of an entry, excluding its key. Most of it is spare capacity.
 const ENTRY_BYTES: usize = 80;
 
 /// The bytes of keys that one step of the startup scan reads. A step of this size takes a few milliseconds.
@@ -44,7 +47,7 @@ struct PartitionKeys {
     /// Whether the startup pass has read all of the partition.
     is_complete: bool,
     /// Each keyspace's keys and the bytes of memory that they use; `None` for a keyspace that is too large to index.
-    keyspaces: BTreeMap<KeyspaceId, Option<(BTreeSet<Bytes>, usize)>>,
+    keyspaces: BTreeMap<KeyspaceId, Option<(KeyList, usize)>>,
     bytes: usize,
 }
 
@@ -62,15 +65,16 @@ impl KeyIndex {
 
     /// Adds a stored key.
     pub(super) fn note(&self, key: &[u8]) {
-        let (Some(part), Some(keyspace)) = (self.part_of(key), StoredKey::keyspace_in(key)) else {
+        let Some(part) = self.part_of(key) else { return };
+        let Some((token, keyspace)) = StoredKey::head(key).zip(StoredKey::keyspace_in(key)) else {
             return;
         };
         let PartitionKeys { keyspaces, bytes: total, .. } = &mut *part.lock();
         let indexed = keyspaces.entry(keyspace).or_insert_with(|| Some(Default::default()));
-        let Some((keys, bytes)) = indexed.as_mut().filter(|(keys, _)| !keys.contains(key)) else {
+        let Some((keys, bytes)) = indexed.as_mut() else { return };
+        if !keys.insert(token, key) {
             return;
-        };
-        keys.insert(Bytes::copy_from_slice(key));
+        }
         *bytes += ENTRY_BYTES + key.len();
         *total += ENTRY_BYTES + key.len();
         if *bytes > KEYSPACE_BYTES_MAX / self.parts.len() || *total > BYTES_MAX / self.parts.len() {
@@ -92,8 +96,8 @@ impl KeyIndex {
             return None;
         }
         let Some(indexed) = part.keyspaces.get(&keyspace) else { return Some(Vec::new()) };
-        let bounds = (Bound::Included(range.start), Bound::Excluded(range.end));
-        Some(indexed.as_ref()?.0.range::<[u8], _>(bounds).take(limit).cloned().collect())
+        let keys = indexed.as_ref()?.0.range(range.start, range.end);
+        Some(keys.take(limit).map(Bytes::copy_from_slice).collect())
     }
 
     /// The first `limit` keys of `keyspace` that may exist in `range` and that `takes` selects, and where to continue. The list ends
@@ -121,12 +125,11 @@ impl KeyIndex {
                 None if part.is_usable() => continue,
                 _ => return (found, Some(Bytes::copy_from_slice(start))),
             };
-            let bounds = (Bound::Included(start), Bound::Excluded(&range.end[..]));
-            for key in keys.range::<[u8], _>(bounds).filter(|key| takes(key)) {
+            for key in keys.range(start, &range.end).filter(|key| takes(key)) {
                 if found.len() == limit {
-                    return (found, Some(key.clone()));
+                    return (found, Some(Bytes::copy_from_slice(key)));
                 }
-                found.push(key.clone());
+                found.push(Bytes::copy_from_slice(key));
             }
         }
         (found, None)

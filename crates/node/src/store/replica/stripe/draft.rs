@@ -1,22 +1,19 @@
 //! The jobs of a stripe, and the batch that they become.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use atoll_protocol::purge::{PurgeFrontier, Trimmed};
-use atoll_protocol::record::Record;
+use atoll_protocol::serial::Vote;
 use atoll_protocol::time::{MonoTime, WallTime};
-use atoll_protocol::token::{Partition, Partitions};
+use atoll_protocol::token::{Partition, Partitions, Token};
 use atoll_protocol::version::Dot;
 use atoll_storage::Purpose;
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
-use super::super::{MintRequest, Minter, ReplicaError, StoredKey, deletions};
+use super::super::answers::Then;
+use super::super::{MintRequest, Minter, StoredKey};
 use super::{Image, OfferJob, VoteJob};
-
-/// Called by the stripe with the outcome of an apply. It must not block.
-pub(in crate::store::replica) type Then = Box<dyn FnOnce(Result<Applied, ReplicaError>) + Send>;
 
 /// A paused stripe continues when this is dropped.
 pub(in crate::store::replica) type Resume = oneshot::Sender<()>;
@@ -32,7 +29,7 @@ pub(in crate::store::replica) enum Job {
         since: MonoTime,
     },
     /// A record from another node.
-    Apply { key: StoredKey, record: Bytes, admission: Admission, then: Then },
+    Apply { key: StoredKey, record: Bytes, admission: Admission, then: Then<Applied> },
     /// A Paxos offer (prepare or accept) that this node makes for a serial key.
     Offer { key: StoredKey, job: OfferJob },
     /// A vote on a record of a serial key.
@@ -102,16 +99,25 @@ impl Job {
 /// A batch under construction.
 #[derive(Default)]
 pub(super) struct Draft {
-    pub(super) writes: BTreeMap<StoredKey, Write>,
+    /// One write per key, in the order of arrival.
+    pending: Vec<Pending>,
+    /// The token and the index of each write in `pending`, in key order.
+    order: Vec<(Token, usize)>,
     pub(super) waiters: Vec<Waiter>,
-    /// Keys whose writes contain all locally minted cells, and may already have been sent to peers.
-    pub(super) minted: BTreeSet<StoredKey>,
     /// The total size of the records added so far: an upper bound on the batch size.
     pub(super) bytes: usize,
     /// The lowest-priority `Purpose` among the jobs. It decides how much free disk space the batch needs.
     pub(super) purpose: Option<Purpose>,
     /// Keys that are deleted or purged.
     pub(super) deleted: Vec<StoredKey>,
+}
+
+/// The write of one key.
+pub(super) struct Pending {
+    pub(super) key: StoredKey,
+    pub(super) write: Write,
+    /// Whether the write contains all locally minted cells, and may already have been sent to peers.
+    pub(super) is_minted: bool,
 }
 
 pub(super) enum Write {
@@ -125,7 +131,8 @@ pub(super) enum Write {
 
 pub(super) enum Waiter {
     Mint(Arc<dyn Minter>, MonoTime),
-    Apply(Applied, Then),
+    Apply(Applied, Then<Applied>),
+    Vote((Vote, Bytes), Then<(Vote, Bytes)>),
     Cut(Partition, oneshot::Sender<u64>),
     Purge(Trimmed, oneshot::Sender<Trimmed>),
     Retry(oneshot::Sender<()>),
@@ -133,15 +140,32 @@ pub(super) enum Waiter {
 }
 
 impl Write {
+    /// The record that it writes.
+    pub(super) fn image(&self) -> Option<&Image> {
+        match self {
+            Self::Whole(image) | Self::Operand(image) => Some(image),
+            Self::Purge => None,
+        }
+    }
+
     /// Bytes of the value that it writes.
     pub(super) fn encoded_len(&self) -> usize {
-        match self {
-            Self::Whole(image) | Self::Operand(image) => image.encoded_len(),
-            Self::Purge => 0,
+        self.image().map_or(0, |image| image.encoded_len)
+    }
+
+    /// Combines this write with a `later` one of the same key.
+    fn follow_with(&mut self, later: Self) {
+        match (self, later) {
+            (Self::Whole(image) | Self::Operand(image), Self::Operand(operand)) => {
+                image.join(&operand.to_record());
+            }
+            (purged, Self::Operand(operand)) => *purged = Self::Whole(operand),
+            (earlier, later) => *earlier = later,
         }
     }
 }
 
+#[expect(clippy::indexing_slicing, reason = "`order` has only indices of `pending`")]
 impl Draft {
     /// Records that a job writes `key` for `purpose`.
     pub(super) fn note(&mut self, key: &StoredKey, purpose: Purpose) {
@@ -156,35 +180,59 @@ impl Draft {
         self.purpose = Some(self.purpose.map_or(purpose, |lowest| lowest.min(purpose)));
     }
 
-    /// Replaces the pending write of `key`.
-    pub(super) fn insert(&mut self, key: StoredKey, write: Write) {
+    /// Adds a write of `key`. An operand is joined into the key's pending write, and any other write replaces it.
+    pub(super) fn add(&mut self, key: StoredKey, write: Write) -> &mut Pending {
         self.bytes += write.encoded_len();
-        self.writes.insert(key, write);
-    }
-
-    /// Joins `record` into the pending write of `key`.
-    pub(super) fn join(&mut self, key: StoredKey, record: Record) {
-        self.bytes += record.encoded_len();
-        match self.writes.get_mut(&key) {
-            Some(Write::Whole(image) | Write::Operand(image)) => image.join(&record),
-            Some(purged @ Write::Purge) => *purged = Write::Whole(Image::of(record)),
-            None => drop(self.writes.insert(key, Write::Operand(Image::of(record)))),
+        match self.find(&key) {
+            Ok(index) => {
+                self.pending[index].write.follow_with(write);
+                &mut self.pending[index]
+            }
+            Err(place) => {
+                let index: usize = self.pending.len();
+                self.order.insert(place, (key.token(), index));
+                self.pending.push(Pending { key, write, is_minted: false });
+                &mut self.pending[index]
+            }
         }
     }
 
-    /// The key and earliest purge time of each write that has a tombstone or a TTL.
-    pub(super) fn dead_from(&self) -> Vec<(StoredKey, WallTime)> {
-        self.writes.iter().filter_map(dead_from).collect()
+    /// Adds a write that contains all locally minted cells of `key`.
+    pub(super) fn add_minted(&mut self, key: StoredKey, write: Write) {
+        self.add(key, write).is_minted = true;
     }
-}
 
-/// The key and earliest purge time of a write, if it has one.
-fn dead_from((key, write): (&StoredKey, &Write)) -> Option<(StoredKey, WallTime)> {
-    match write {
-        Write::Whole(image) | Write::Operand(image) => {
-            deletions::dead_from(image.record()).map(|at| (key.clone(), at))
-        }
-        Write::Purge => None,
+    /// The pending write of `key`.
+    pub(super) fn get(&self, key: &StoredKey) -> Option<&Write> {
+        self.find(key).ok().map(|index| &self.pending[index].write)
+    }
+
+    /// Whether a key with this token has a pending write.
+    pub(super) fn has_token(&self, token: Token) -> bool {
+        self.order.binary_search_by_key(&token, |(token, _)| *token).is_ok()
+    }
+
+    /// The pending writes, in key order.
+    pub(super) fn writes(&self) -> impl ExactSizeIterator<Item = &Pending> {
+        self.order.iter().map(|(_, index)| &self.pending[*index])
+    }
+
+    /// Empties the batch, and keeps its buffers.
+    pub(super) fn clear(&mut self) {
+        let Self { pending, order, waiters, bytes, purpose, deleted } = self;
+        pending.clear();
+        order.clear();
+        waiters.clear();
+        deleted.clear();
+        (*bytes, *purpose) = (0, None);
+    }
+
+    /// The index of `key` in `pending`, or its insertion point in `order`.
+    fn find(&self, key: &StoredKey) -> Result<usize, usize> {
+        let place = self.order.binary_search_by(|(token, index)| {
+            token.cmp(&key.token()).then_with(|| self.pending[*index].key.cmp(key))
+        });
+        place.map(|place| self.order[place].1)
     }
 }
 

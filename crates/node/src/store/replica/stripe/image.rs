@@ -1,73 +1,85 @@
-//! A record to write, with its cached encoding. Minted records were already encoded for replication, and records from peers
-//! arrive encoded.
+//! A record to write. Minted records were already encoded for replication, and records from peers arrive encoded, so a batch keeps
+//! only those bytes and a summary. They are decoded again only if the batch has another job for the key, or if it fails.
 //!
-//! Invariant: the cached bytes are the record's encoding, which is canonical.
+//! Invariant: the bytes are the record's encoding, which is canonical.
 
+use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::limits::PAYLOAD_BYTES_MAX;
 use atoll_protocol::record::Record;
+use atoll_protocol::time::WallTime;
 use atoll_storage::Batch;
 use bytes::Bytes;
 
+use super::super::deletions;
+use super::versions::Version;
+
 pub(super) struct Image {
-    record: Record,
-    bytes: Option<Bytes>,
+    content: Content,
+    pub(super) encoded_len: usize,
+    pub(super) conflict: Conflict,
+    pub(super) is_serial: bool,
+    /// The earliest purge time, if the record has a tombstone or a TTL.
+    pub(super) dead_from: Option<WallTime>,
+    pub(super) version: Option<Version>,
+}
+
+enum Content {
+    Encoded(Bytes),
+    Decoded(Box<Record>),
 }
 
 impl Image {
     /// A record that was not encoded yet.
     pub(super) fn of(record: Record) -> Self {
-        Self { record, bytes: None }
+        let summary = Self::summarize(&record, record.encoded_len(), Bytes::new());
+        Self { content: Content::Decoded(Box::new(record)), ..summary }
     }
 
     /// A record and its bytes.
-    pub(super) fn encoded(record: Record, bytes: Bytes) -> Self {
+    pub(super) fn encoded(record: &Record, bytes: Bytes) -> Self {
         debug_assert_eq!(record.encode(), bytes, "equal records have equal bytes");
-        Self { record, bytes: Some(bytes) }
+        Self::summarize(record, bytes.len(), bytes)
     }
 
-    pub(super) fn record(&self) -> &Record {
-        &self.record
+    fn summarize(record: &Record, encoded_len: usize, bytes: Bytes) -> Self {
+        Self {
+            content: Content::Encoded(bytes),
+            encoded_len,
+            conflict: record.conflict(),
+            is_serial: record.is_serial(),
+            dead_from: deletions::dead_from(record),
+            version: Version::of(record, encoded_len),
+        }
     }
 
-    pub(super) fn into_record(self) -> Record {
-        self.record
+    pub(super) fn to_record(&self) -> Record {
+        match &self.content {
+            Content::Encoded(bytes) => Record::decode(bytes.clone()).expect("it encodes a record"),
+            Content::Decoded(record) => Record::clone(record),
+        }
     }
 
     /// Joins `other` into the record.
     pub(super) fn join(&mut self, other: &Record) {
-        self.record.join(other);
-        self.bytes = None;
+        let mut record: Record = self.to_record();
+        record.join(other);
+        *self = Self::of(record);
     }
 
-    pub(super) fn encoded_len(&self) -> usize {
-        self.bytes.as_ref().map_or_else(|| self.record.encoded_len(), Bytes::len)
-    }
-
-    /// Adds a put of the record to `batch`. The engine rejects values larger than a frame, so a larger record is split into
-    /// pieces.
-    pub(super) fn put_in(&self, batch: &mut Batch, key: &[u8]) {
-        if self.encoded_len() <= PAYLOAD_BYTES_MAX {
-            return batch.put(key, &self.bytes());
+    /// Adds the record to `batch` with `add`, which is a put or a merge. The engine rejects values larger than a frame, so a larger
+    /// record is split into pieces, and the later pieces are merged into the first.
+    pub(super) fn add_to(&self, batch: &mut Batch, key: &[u8], add: fn(&mut Batch, &[u8], &[u8])) {
+        if self.encoded_len <= PAYLOAD_BYTES_MAX {
+            return match &self.content {
+                Content::Encoded(bytes) => add(batch, key, bytes),
+                Content::Decoded(record) => add(batch, key, &record.encode()),
+            };
         }
-        let pieces = self.record.pieces();
+        let pieces = self.to_record().pieces();
         let mut pieces = pieces.iter().map(Record::encode);
         if let Some(first) = pieces.next() {
-            batch.put(key, &first);
+            add(batch, key, &first);
         }
         pieces.for_each(|piece| batch.merge(key, &piece));
-    }
-
-    /// Adds the record to `batch` for the engine to merge with the stored one. It is split into pieces if it is larger than a
-    /// frame.
-    pub(super) fn merge_in(&self, batch: &mut Batch, key: &[u8]) {
-        if self.encoded_len() <= PAYLOAD_BYTES_MAX {
-            return batch.merge(key, &self.bytes());
-        }
-        self.record.pieces().iter().for_each(|piece| batch.merge(key, &piece.encode()));
-    }
-
-    /// Returns the cached encoding, or encodes the record.
-    fn bytes(&self) -> Bytes {
-        self.bytes.clone().unwrap_or_else(|| self.record.encode())
     }
 }

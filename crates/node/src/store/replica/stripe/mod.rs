@@ -2,9 +2,9 @@
 //!
 //! 1. Wait for a job, yield once, then take up to `BATCH_JOBS_MAX` queued jobs. Large records get their own batch.
 //! 2. Run the jobs whose records are in memory. Then read the remaining records from disk in one call, and run their jobs
-//!    (`fetch`).
+//!    (`fetch`). A job that replaces a cached version needs no record (`versions`).
 //! 3. Mint in order. An overlay holds the batch's pending write for each key, so a put sees earlier puts in the same batch.
-//! 4. Write one engine batch: a put for each record that was read and joined, and a merge operand (which the engine joins later)
+//! 4. Write one engine batch: a put for each record that replaces the stored one, and a merge operand (which the engine joins later)
 //!    for the others. During the sync, mint for the next batch (`overlap`).
 //! 5. Notify every waiter. Purges are also jobs (`purge.rs`).
 //!
@@ -19,12 +19,13 @@ mod draft;
 mod fetch;
 mod hot;
 mod image;
+mod key_cache;
 mod not_minted;
 mod overlap;
 mod purge;
-mod rounds;
 mod serial;
 mod space;
+mod versions;
 mod write;
 
 use std::collections::BTreeMap;
@@ -50,16 +51,17 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::tasks::Tasks;
 use crate::telemetry::counters::Counter;
 
-use draft::{Draft, Waiter, Write};
+use draft::{Draft, Pending, Waiter, Write};
 use fetch::Fetched;
 use hot::HotKeys;
 use image::Image;
+use key_cache::KeyCache;
 use not_minted::NotMinted;
 use overlap::Overlap;
-use rounds::RoundCache;
+use versions::Version;
 
 pub use draft::Applied;
-pub(super) use draft::{Admission, Forget, Job, Resume, Then};
+pub(super) use draft::{Admission, Forget, Job, Resume};
 pub(super) use serial::{OfferJob, Sender, VoteJob};
 
 /// The maximum number of jobs in a batch. With 10 KiB records that is 2.5 MiB of log, which takes a few milliseconds to write.
@@ -77,7 +79,7 @@ const UNWRITTEN_KEYS_MAX: usize = 1_024;
 pub(super) async fn run(worker: Worker, jobs: mpsc::Receiver<Job>, tasks: Tasks) {
     let Worker { inner, committer, batch_time } = worker;
     let mut stripe = Stripe {
-        rounds: RoundCache::new(inner.env.parallelism().clamp(1, super::STRIPES_MAX)),
+        versions: KeyCache::new(inner.env.sizing().stripes()),
         inner,
         committer,
         jobs,
@@ -90,6 +92,7 @@ pub(super) async fn run(worker: Worker, jobs: mpsc::Receiver<Job>, tasks: Tasks)
         pause: Duration::ZERO,
     };
     let mut batch = Vec::with_capacity(BATCH_JOBS_MAX);
+    let mut draft = Draft::default();
     loop {
         batch.append(&mut stripe.taken);
         if batch.is_empty() && stripe.next.waiters.is_empty() {
@@ -110,7 +113,7 @@ pub(super) async fn run(worker: Worker, jobs: mpsc::Receiver<Job>, tasks: Tasks)
             batch.push(job);
         }
         let began: MonoTime = stripe.inner.env.mono();
-        stripe.work(&mut batch).await;
+        stripe.work(&mut batch, &mut draft).await;
         stripe.slow_down().await;
         batch_time.record(stripe.inner.env.mono().since(began));
     }
@@ -132,7 +135,7 @@ struct Stripe {
     /// The next batch, with the records minted during the last write.
     next: Draft,
     hot_keys: HotKeys,
-    rounds: RoundCache,
+    versions: KeyCache<Version>,
     /// Records that were minted and sent to peers, but that the engine refused.
     unwritten: BTreeMap<StoredKey, Record>,
     /// When a purge round last asked for each partition's counter (`Job::Cut`).
@@ -144,21 +147,23 @@ struct Stripe {
 }
 
 impl Stripe {
-    /// Runs all `jobs`: first those whose records are in memory, then the rest after a batched disk read.
-    async fn work(&mut self, jobs: &mut Vec<Job>) {
+    /// Runs all `jobs`: first those whose records are in memory, then the rest after a batched disk read. `draft` is empty
+    /// before and after the call, and only lends its buffers.
+    async fn work(&mut self, jobs: &mut Vec<Job>, draft: &mut Draft) {
         loop {
-            let (mut draft, mut cold) = (std::mem::take(&mut self.next), Vec::new());
+            std::mem::swap(draft, &mut self.next);
+            let mut cold: Vec<Job> = Vec::new();
             for job in jobs.drain(..) {
                 if draft.bytes > BATCH_BYTES_MAX {
-                    self.write(std::mem::take(&mut draft), Overlap::Nothing).await;
+                    self.write(draft, Overlap::Nothing).await;
                     // The write may have made fetched records stale.
                     self.fetched.clear();
                 }
-                cold.extend(self.begin(&mut draft, job));
+                cold.extend(self.begin(draft, job));
             }
             self.fetched.clear();
             if cold.is_empty() {
-                let overlap = Overlap::beside(&draft);
+                let overlap = Overlap::beside(draft);
                 return self.write(draft, overlap).await;
             }
             self.write(draft, Overlap::Nothing).await;
@@ -172,11 +177,12 @@ impl Stripe {
     fn begin(&mut self, draft: &mut Draft, job: Job) -> Option<Job> {
         match job {
             Job::Mint { key, request, minter, since } => {
-                match self.mint(draft, key.clone(), &request, &*minter) {
+                match self.mint(draft, &key, &request, &*minter) {
                     Err(NotMinted::Cold) => return Some(Job::Mint { key, request, minter, since }),
                     Err(NotMinted::Refused(error)) => minter.minted(Err(error)),
-                    Ok(minted) => {
+                    Ok((minted, write)) => {
                         draft.note(&key, space::purpose_of_put(&request.body));
+                        draft.add_minted(key, write);
                         draft.waiters.push(Waiter::Mint(minter.clone(), since));
                         minter.minted(Ok(minted));
                     }
@@ -187,15 +193,21 @@ impl Stripe {
                 let is_late =
                     matches!(admission, Admission::Before(at) if self.inner.env.wall() >= at);
                 if is_late && !seeded_bug(Mutant::ExtendedTooLate) {
-                    then(Err(ReplicaError::Storage("the value has expired".to_owned())));
+                    let error = ReplicaError::Storage("the value has expired".to_owned());
+                    then.fail(&self.inner, error);
                     return None;
                 }
-                match self.apply(draft, key.clone(), record.clone(), admission) {
-                    Ok(applied) => draft.waiters.push(Waiter::Apply(applied, then)),
+                match self.apply(draft, &key, &record, admission) {
+                    Ok((applied, write)) => {
+                        if let Some(write) = write {
+                            draft.add(key, write);
+                        }
+                        draft.waiters.push(Waiter::Apply(applied, then));
+                    }
                     Err(ReplicaError::NotInMemory) => {
                         return Some(Job::Apply { key, record, admission, then });
                     }
-                    Err(error) => then(Err(error)),
+                    Err(error) => then.fail(&self.inner, error),
                 }
             }
             Job::Offer { key, job } => return self.begin_offer(draft, key, job),
@@ -240,19 +252,20 @@ impl Stripe {
 
     fn mint(
         &self,
-        draft: &mut Draft,
-        key: StoredKey,
+        draft: &Draft,
+        key: &StoredKey,
         request: &MintRequest,
         minter: &dyn Minter,
-    ) -> Result<Minted, NotMinted> {
-        self.may_mint(&key, space::purpose_of_put(&request.body), request.deadline)?;
-        let unread = seeded_bug(Mutant::OnlyNewCellShipped) && !draft.writes.contains_key(&key);
-        let current = if unread {
-            Ok(Record::empty(request.conflict))
-        } else {
-            self.current(draft, &key, request.conflict)
+    ) -> Result<(Minted, Write), NotMinted> {
+        self.may_mint(key, space::purpose_of_put(&request.body), request.deadline)?;
+        let unread = seeded_bug(Mutant::OnlyNewCellShipped) && draft.get(key).is_none();
+        // With data types, the new cell depends on the value that it replaces.
+        let has_data_types: bool = minter.has_data_types();
+        let mut record: Record = match self.superseded_by_put(draft, key, request) {
+            _ if unread => Record::empty(request.conflict),
+            Some(placeholder) if !has_data_types => placeholder,
+            _ => self.current(draft, key, request.conflict)?,
         };
-        let mut record = current?;
         let previous = delta_base(&record);
         let partition = key.partition(self.inner.partitions);
         let history = {
@@ -263,10 +276,10 @@ impl Stripe {
             if seeded_bug(Mutant::CounterRestart) {
                 *counter = record.counter_max(incarnation);
             }
-            let frontier = self.inner.frontiers.of(&key, self.inner.partitions);
+            let frontier = self.inner.frontiers.of(key, self.inner.partitions);
             let later_than = frontier.map(|frontier| frontier.timestamp()).unwrap_or_default();
             let time = MintTime { now: self.inner.env.wall(), later_than };
-            if minter.has_data_types() || record.is_mergeable() {
+            if has_data_types || record.is_mergeable() {
                 mint::mint_mergeable(&mut record, request, incarnation, counter, time)?
             } else {
                 mint::mint(&mut record, request, incarnation, counter, time)?
@@ -284,96 +297,98 @@ impl Stripe {
             return self.mint_long(draft, key, request.conflict, &record);
         }
         let bytes = record.encode();
-        draft.minted.insert(key.clone());
-        let write = if unread { Write::Operand } else { Write::Whole };
-        draft.insert(key, write(Image::encoded(record.clone(), bytes.clone())));
-        Ok(Minted { record, bytes, previous })
+        let image = Image::encoded(&record, bytes.clone());
+        let write = if unread { Write::Operand(image) } else { Write::Whole(image) };
+        Ok((Minted { record, bytes, previous }, write))
     }
 
     /// Handles a put to a key whose siblings exceed a frame. The put is accepted only if it shrinks the record, so that the key
     /// can still be merged or deleted. Large siblings reach this limit long before the limit on their number.
     fn mint_long(
         &self,
-        draft: &mut Draft,
-        key: StoredKey,
+        draft: &Draft,
+        key: &StoredKey,
         conflict: Conflict,
         record: &Record,
-    ) -> Result<Minted, NotMinted> {
-        let before = self.current(draft, &key, conflict)?;
+    ) -> Result<(Minted, Write), NotMinted> {
+        let before = self.current(draft, key, conflict)?;
         if record.encoded_len() >= before.encoded_len() {
             let siblings = u16::try_from(record.sibling_count()).unwrap_or(u16::MAX);
             return Err(MintError::TooManySiblings { siblings }.into());
         }
         let put = record.latest_alone();
-        draft.minted.insert(key.clone());
-        let mut written = put.clone();
-        if let Some(refused) = self.unwritten.get(&key) {
-            written.join(refused);
-        }
-        draft.join(key, written);
         let bytes = put.encode();
-        Ok(Minted { record: put, bytes, previous: None })
+        let write: Write = self.operand(key, Image::encoded(&put, bytes.clone()));
+        Ok((Minted { record: put, bytes, previous: None }, write))
     }
 
+    /// A merge operand with `image`, and with any record of `key` that is kept in memory after a failed write.
+    fn operand(&self, key: &StoredKey, mut image: Image) -> Write {
+        if let Some(refused) = self.unwritten.get(key) {
+            image.join(refused);
+        }
+        Write::Operand(image)
+    }
+
+    /// Checks a record from another node, notes its purpose in the batch, and returns its write.
     fn apply(
         &mut self,
         draft: &mut Draft,
-        key: StoredKey,
-        bytes: Bytes,
+        key: &StoredKey,
+        bytes: &Bytes,
         admission: Admission,
-    ) -> Result<Applied, ReplicaError> {
+    ) -> Result<(Applied, Option<Write>), ReplicaError> {
         let mut incoming = Record::decode(bytes.clone())
             .map_err(|error| ReplicaError::Storage(error.to_string()))?;
         let applied = match admission {
-            Admission::Frontier | Admission::Before(_) => self.strip(draft, &key, &mut incoming)?,
+            Admission::Frontier | Admission::Before(_) => self.strip(draft, key, &mut incoming)?,
             Admission::Unchecked => Applied::Joined,
         };
         if applied != Applied::Joined && incoming.cells().next().is_none() && !incoming.is_serial()
         {
-            return Ok(applied);
+            return Ok((applied, None));
         }
-        let purpose = self.purpose_of(&key, &incoming);
+        let purpose = self.purpose_of(key, &incoming);
         if !self.admits(purpose) {
             return Err(ReplicaError::Storage(space::DISK_FULL.to_owned()));
         }
-        draft.note(&key, purpose);
-        if incoming.conflict() == Conflict::Lww || self.hot_keys.count(&key) {
-            match self.current(draft, &key, incoming.conflict()) {
+        draft.note(key, purpose);
+        let replaces_all: bool = self.is_superseded(draft, key, &incoming);
+        if !replaces_all && (incoming.conflict() == Conflict::Lww || self.hot_keys.count(key)) {
+            match self.current(draft, key, incoming.conflict()) {
                 Ok(mut record) => {
                     self.count_lww_loser(&record, &incoming);
                     record.join(&incoming);
                     if record.encoded_len() <= PAYLOAD_BYTES_MAX {
-                        draft.insert(key, Write::Whole(Image::of(record)));
-                        return Ok(applied);
+                        return Ok((applied, Some(Write::Whole(Image::of(record)))));
                     }
                 }
                 // Let the engine merge the record later, which needs no read now and repairs the key.
                 Err(ReplicaError::Damaged(_)) => {}
                 Err(ReplicaError::NotInMemory) => {
                     // The job is retried after a disk read. Make sure that the retry also rewrites the whole record.
-                    self.hot_keys.keep_hot(&key);
+                    self.hot_keys.keep_hot(key);
                     return Err(ReplicaError::NotInMemory);
                 }
                 Err(error) => return Err(error),
             }
         }
         let incoming = match applied {
-            Applied::Joined => Image::encoded(incoming, bytes),
+            Applied::Joined => Image::encoded(&incoming, bytes.clone()),
             Applied::Stripped(_) => Image::of(incoming),
         };
-        match draft.writes.get(&key) {
+        let write: Write = match draft.get(key) {
             Some(Write::Whole(image) | Write::Operand(image))
-                if image.record().conflict() != incoming.record().conflict() =>
+                if image.conflict != incoming.conflict =>
             {
                 return Err(conflict_mismatch());
             }
-            None if seeded_bug(Mutant::BlindApplyOverwrites) => {
-                draft.insert(key, Write::Whole(incoming));
+            None if replaces_all || seeded_bug(Mutant::BlindApplyOverwrites) => {
+                Write::Whole(incoming)
             }
-            None => draft.insert(key, Write::Operand(incoming)),
-            Some(_) => draft.join(key, incoming.into_record()),
-        }
-        Ok(applied)
+            _ => Write::Operand(incoming),
+        };
+        Ok((applied, Some(write)))
     }
 
     /// The stored record, joined with the pending write and any record of `key` that is kept in memory after a failed write.
@@ -383,9 +398,9 @@ impl Stripe {
         key: &StoredKey,
         conflict: Conflict,
     ) -> Result<Record, ReplicaError> {
-        let pending = match draft.writes.get(key) {
-            Some(Write::Whole(image)) => return Ok(image.record().clone()),
-            Some(Write::Operand(image)) => Some(image.record()),
+        let pending = match draft.get(key) {
+            Some(Write::Whole(image)) => return Ok(image.to_record()),
+            Some(Write::Operand(image)) => Some(image.to_record()),
             Some(Write::Purge) => return Ok(Record::empty(conflict)),
             None => None,
         };
@@ -393,7 +408,7 @@ impl Stripe {
         if record.conflict() != conflict {
             return Err(conflict_mismatch());
         }
-        for unseen in pending.into_iter().chain(self.unwritten.get(key)) {
+        for unseen in pending.iter().chain(self.unwritten.get(key)) {
             record.join(unseen);
         }
         Ok(record)

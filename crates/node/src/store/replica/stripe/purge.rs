@@ -42,10 +42,10 @@ impl Stripe {
         frontier: &PurgeFrontier,
         what: &Forget,
     ) -> Result<Trimmed, ReplicaError> {
-        let record = match draft.writes.get(&key) {
+        let record = match draft.get(&key) {
             Some(Write::Purge) => None,
             Some(Write::Whole(image) | Write::Operand(image)) => {
-                Some(self.current(draft, &key, image.record().conflict())?)
+                Some(self.current(draft, &key, image.conflict)?)
             }
             None => self.stored(&key)?,
         };
@@ -60,14 +60,13 @@ impl Stripe {
                 Forget::DeadOf(dots) => frontier.trim(&mut record, Some(dots)),
                 Forget::Refused(dots) => frontier.discard(&mut record, dots),
             };
-            if trimmed != Trimmed::Nothing {
-                draft.note(&key, Purpose::Delete);
-            }
-            match trimmed {
-                Trimmed::Nothing => {}
-                Trimmed::Some => draft.insert(key, Write::Whole(Image::of(record))),
-                Trimmed::All => draft.insert(key, Write::Purge),
-            }
+            let write: Write = match trimmed {
+                Trimmed::Nothing => return Ok(trimmed),
+                Trimmed::Some => Write::Whole(Image::of(record)),
+                Trimmed::All => Write::Purge,
+            };
+            draft.note(&key, Purpose::Delete);
+            draft.add(key, write);
         }
         Ok(trimmed)
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::keyspace::Conflict;
-use atoll_protocol::record::{Cell, CellBody, Record};
+use atoll_protocol::record::Record;
 use atoll_protocol::serial::{Acceptor, Proposal, Proposer, Vote};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::version::Dot;
@@ -14,7 +14,8 @@ use atoll_storage::Purpose;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::super::{Ballot, MintError, Minted, Minter, ReplicaError, StoredKey};
+use super::super::answers::Then;
+use super::super::{MintError, Minted, Minter, ReplicaError, StoredKey};
 use super::space::DISK_FULL;
 use super::{Applied, Draft, Image, Job, NotMinted, Stripe, Waiter, Write, delta_base};
 
@@ -31,7 +32,7 @@ pub(in crate::store::replica) struct OfferJob {
 pub(in crate::store::replica) struct VoteJob {
     pub(in crate::store::replica) record: Bytes,
     pub(in crate::store::replica) sender: Sender,
-    pub(in crate::store::replica) then: Box<dyn FnOnce(Ballot) + Send>,
+    pub(in crate::store::replica) then: Then<(Vote, Bytes)>,
 }
 
 /// The origin of a vote request.
@@ -52,7 +53,8 @@ impl Stripe {
         match self.offer(draft, &key, &job) {
             Err(NotMinted::Cold) => return Some(Job::Offer { key, job }),
             Err(NotMinted::Refused(error)) => job.minter.minted(Err(error)),
-            Ok(minted) => {
+            Ok((minted, write)) => {
+                draft.add_minted(key, write);
                 draft.waiters.push(Waiter::Mint(job.minter.clone(), job.since));
                 job.minter.minted(Ok(minted));
             }
@@ -69,10 +71,12 @@ impl Stripe {
     ) -> Option<Job> {
         match self.vote(draft, &key, &job) {
             Err(ReplicaError::NotInMemory) => return Some(Job::Vote { key, job }),
-            Err(error) => (job.then)(Err(error)),
-            Ok(ballot) => {
-                let then = move |written: Result<_, _>| (job.then)(written.map(|_| ballot));
-                draft.waiters.push(Waiter::Apply(Applied::Joined, Box::new(then)));
+            Err(error) => job.then.fail(&self.inner, error),
+            Ok((vote, record, write)) => {
+                if let Some(write) = write {
+                    draft.add(key, write);
+                }
+                draft.waiters.push(Waiter::Vote((vote, record), job.then));
             }
         }
         None
@@ -83,7 +87,7 @@ impl Stripe {
         draft: &mut Draft,
         key: &StoredKey,
         job: &OfferJob,
-    ) -> Result<Minted, NotMinted> {
+    ) -> Result<(Minted, Write), NotMinted> {
         if self.inner.standing() != ServingState::Serving {
             return Err(ReplicaError::Filling.into());
         }
@@ -104,21 +108,21 @@ impl Stripe {
         // `Expired` is only a placeholder: the coordinator learns from the proposal itself why there is nothing to send.
         let record = proposal.offer(own).ok_or(MintError::Expired)?;
         let bytes = record.encode();
-        draft.minted.insert(key.clone());
-        self.join_offer(
-            draft,
-            key,
-            &stored,
-            Image::encoded(record.clone(), bytes.clone()),
-            purpose,
-        );
-        Ok(Minted { record, bytes, previous: delta_base(&stored) })
+        let write: Write = self.write_of_offer(draft, key, &stored, &record, &bytes, purpose);
+        Ok((Minted { record, bytes, previous: delta_base(&stored) }, write))
     }
 
-    fn vote(&self, draft: &mut Draft, key: &StoredKey, job: &VoteJob) -> Ballot {
+    /// Returns the vote, the stored record if the proposer needs it, and the write that must precede the answer.
+    fn vote(
+        &self,
+        draft: &mut Draft,
+        key: &StoredKey,
+        job: &VoteJob,
+    ) -> Result<(Vote, Bytes, Option<Write>), ReplicaError> {
         let mut offer = Record::decode(job.record.clone())
             .map_err(|error| ReplicaError::Storage(error.to_string()))?;
-        let cached = self.superseded(draft, key, &offer).filter(|_| job.sender == Sender::Proposer);
+        let cached =
+            self.superseded_by_offer(draft, key, &offer).filter(|_| job.sender == Sender::Proposer);
         let stored = match cached.map_or_else(|| self.current(draft, key, Conflict::Lww), Ok) {
             Err(ReplicaError::Damaged(_)) => None,
             stored => Some(stored?),
@@ -133,7 +137,7 @@ impl Stripe {
             Sender::Get => Vote::Ended(floor),
         };
         let (Vote::Granted | Vote::Outvoted(_), Some(stored)) = (vote, stored) else {
-            return Ok((vote, Bytes::new()));
+            return Ok((vote, Bytes::new(), None));
         };
         let purpose = self.purpose_of(key, &offer);
         if !self.admits(purpose) {
@@ -141,38 +145,26 @@ impl Stripe {
         }
         let is_wanted =
             vote == Vote::Granted && offer.accepted().is_none() && stored.accepted().is_some();
-        self.join_offer(draft, key, &stored, Image::encoded(offer, job.record.clone()), purpose);
-        Ok((vote, if is_wanted { stored.encode() } else { Bytes::new() }))
+        let write: Write = self.write_of_offer(draft, key, &stored, &offer, &job.record, purpose);
+        Ok((vote, if is_wanted { stored.encode() } else { Bytes::new() }, Some(write)))
     }
 
-    /// Returns a placeholder for the stored record if the cache shows that `offer` has a later round. This saves a read: the
-    /// stored value is about to be replaced, so only its round matters.
-    fn superseded(&self, draft: &Draft, key: &StoredKey, offer: &Record) -> Option<Record> {
-        let round = self.rounds.get(key)?;
-        let is_current = !draft.writes.contains_key(key) && !self.unwritten.contains_key(key);
-        let cell = Cell { timestamp: round.term.time, expires_at: None, body: CellBody::Tombstone };
-        (is_current && offer.accepted()? > round).then(|| Record::proposing(round, cell, []))
-    }
-
-    /// Adds `offer` to the batch. A promise is written alone and merged by the engine, so that the value is not written again.
-    fn join_offer(
+    /// Notes the purpose of `offer` in the batch, and returns its write. A promise is written alone and merged by the engine, so that
+    /// the value is not written again.
+    fn write_of_offer(
         &self,
         draft: &mut Draft,
         key: &StoredKey,
         stored: &Record,
-        offer: Image,
+        offer: &Record,
+        bytes: &Bytes,
         purpose: Purpose,
-    ) {
-        match offer.record().accepted() {
+    ) -> Write {
+        match offer.accepted() {
             Some(_) => draft.note(key, purpose),
             None => draft.limit_purpose(purpose),
         }
-        if offer.record().absorbs(stored) {
-            return draft.insert(key.clone(), Write::Whole(offer));
-        }
-        draft.join(key.clone(), offer.into_record());
-        if let Some(refused) = self.unwritten.get(key) {
-            draft.join(key.clone(), refused.clone());
-        }
+        let image = Image::encoded(offer, bytes.clone());
+        if offer.absorbs(stored) { Write::Whole(image) } else { self.operand(key, image) }
     }
 }

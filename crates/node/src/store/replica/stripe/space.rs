@@ -12,7 +12,7 @@ use atoll_storage::Purpose;
 use tokio::sync::oneshot;
 
 use super::super::StoredKey;
-use super::{BATCH_BYTES_MAX, Draft, Stripe, Waiter};
+use super::{BATCH_BYTES_MAX, Draft, Image, Stripe, Waiter, Write};
 
 /// The error for a job that the disk has no space for.
 pub(super) const DISK_FULL: &str = "the disk is full: only deletes are accepted";
@@ -30,8 +30,7 @@ impl Stripe {
             if draft.bytes > BATCH_BYTES_MAX {
                 break; // The next retry writes the rest.
             }
-            draft.join(key.clone(), refused.clone());
-            draft.minted.insert(key.clone());
+            draft.add_minted(key.clone(), Write::Operand(Image::of(refused.clone())));
             draft.limit_purpose(Purpose::Tombstone);
         }
         draft.waiters.push(Waiter::Retry(done));

@@ -11,8 +11,6 @@
 #[cfg(test)]
 mod tests;
 
-use atoll_protocol::token::Token;
-
 use super::super::StoredKey;
 use super::{BATCH_BYTES_MAX, BATCH_JOBS_MAX, Draft, Job, Stripe, Waiter};
 use crate::mutants::{Mutant, seeded_bug};
@@ -35,21 +33,17 @@ impl Overlap {
 }
 
 impl Stripe {
-    /// Waits for `write`, and meanwhile dequeues up to one batch of jobs. `written` lists the tokens that are being written; puts
+    /// Waits for `write`, and meanwhile dequeues up to one batch of jobs. `written` is the batch that is being written; puts
     /// to other tokens are minted right away if `overlap` allows it.
     pub(super) async fn mint_during<T>(
         &mut self,
         overlap: Overlap,
-        written: &[Token],
+        written: &mut Draft,
         write: impl Future<Output = T>,
     ) -> T {
         if overlap == Overlap::Nothing {
             return write.await;
         }
-        debug_assert!(written.is_sorted(), "stored keys begin with their token");
-        let is_free = |key: &StoredKey| {
-            written.binary_search(&key.token()).is_err() || seeded_bug(Mutant::MintedBesideOwnWrite)
-        };
         let mut next = std::mem::take(&mut self.next);
         tokio::pin!(write);
         let outcome = loop {
@@ -59,6 +53,9 @@ impl Stripe {
                 biased;
                 outcome = &mut write => break outcome,
                 Some(job) = self.jobs.recv(), if has_room => job,
+            };
+            let is_free = |key: &StoredKey| {
+                !written.has_token(key.token()) || seeded_bug(Mutant::MintedBesideOwnWrite)
             };
             let waits = match &job {
                 Job::Mint { key, .. } | Job::Offer { key, .. } if is_free(key) => {

@@ -1,0 +1,131 @@
+//! Acknowledges the writes of peers. The successful writes of a batch share one notice per coordinator.
+//!
+//! Invariant: ownership is checked for each write after it is stored. A refusal, or a vote that has more to say than "granted", gets
+//! its own notice.
+
+use atoll_protocol::ids::{KeyspaceId, NodeIndex, OperationId};
+use atoll_protocol::serial::Vote;
+use atoll_protocol::wan::{Class, Scope, Traffic};
+use atoll_protocol::wire::{ApplyOutcome, Extended, Feature, PeerNotice};
+use bytes::Bytes;
+use smallvec::SmallVec;
+
+use super::PeerService;
+use super::apply::Planned;
+use crate::store::replica::{Acknowledger, PeerAnswer, PeerOutcome, ReplicaError, Ticket};
+use crate::telemetry::SpanKind;
+
+/// Where and how an acknowledgement is sent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Route {
+    pub(super) coordinator: NodeIndex,
+    pub(super) class: Class,
+    /// The keyspace of a vote; `None` for other acknowledgements.
+    pub(super) serial: Option<KeyspaceId>,
+}
+
+/// Successful writes with the same route.
+struct Group {
+    route: Route,
+    first: OperationId,
+    others: Vec<OperationId>,
+}
+
+impl Acknowledger for PeerService {
+    fn acknowledge(&self, outcomes: Vec<PeerOutcome>) {
+        let mut groups: SmallVec<[Group; 4]> = SmallVec::new();
+        for PeerOutcome { ticket, partition, result } in outcomes {
+            let Ticket { operation, keyspace, planned: epoch, .. } = ticket;
+            let request = Planned { keyspace, partition, epoch };
+            let answer: PeerAnswer = match self.check_admitted(request).and(result) {
+                Ok(answer) => answer,
+                Err(error) => {
+                    self.refuse(&ticket, &error);
+                    continue;
+                }
+            };
+            self.close_span(&ticket, None);
+            let route = Route::of(&ticket);
+            if let PeerAnswer::Voted(vote, record) = answer
+                && (vote != Vote::Granted || !record.is_empty())
+            {
+                // If the vote cannot be sent, abstain instead. That notice carries no record, so even a full outbox accepts it.
+                if !self.send_ack(route, (&PeerNotice::Voted { operation, vote }).into(), record) {
+                    self.send_ack(route, (&route.refusal(operation)).into(), Bytes::new());
+                }
+            } else if let Some(group) = groups.iter_mut().find(|group| group.route == route) {
+                group.others.push(operation);
+            } else {
+                groups.push(Group { route, first: operation, others: Vec::new() });
+            }
+        }
+        groups.into_iter().for_each(|group| self.send_group(group));
+    }
+}
+
+impl PeerService {
+    /// Refuses a write, or abstains from a vote.
+    pub(super) fn refuse(&self, ticket: &Ticket, error: &ReplicaError) {
+        self.close_span(ticket, Some(error));
+        // A disk that rejects writes is logged only once (`store/replica/refusal.rs`).
+        let is_known: bool = ticket.keyspace.is_serial() || matches!(error, ReplicaError::Moved);
+        if !is_known && !self.parts.deps.replica.is_refusing() {
+            tracing::warn!(%error, "record from a peer refused");
+        }
+        let route = Route::of(ticket);
+        self.send_ack(route, (&route.refusal(ticket.operation)).into(), Bytes::new());
+    }
+
+    /// Returns whether the notice was queued.
+    pub(super) fn send_ack(&self, route: Route, ack: Extended<&PeerNotice>, record: Bytes) -> bool {
+        let (peers, Route { coordinator, class, serial }) = (&self.parts.deps.peers, route);
+        let traffic = Traffic::new(class, serial.map_or(Scope::Internal, Scope::Keyspace));
+        let sent = peers.notify_extended(coordinator, peers.epoch(), ack, record, traffic);
+        if let Err(error) = &sent {
+            tracing::debug!(%coordinator, %error, "acknowledgement not sent");
+        }
+        sent.is_ok()
+    }
+
+    fn send_group(&self, Group { route, first, others }: Group) {
+        let peers = &self.parts.deps.peers;
+        if !others.is_empty() && peers.link_supports(route.coordinator, Feature::GroupedAcks) {
+            let notice: PeerNotice = route.success(first);
+            let mut ack = Extended::from(&notice);
+            ack.extensions.other_operations = Some(others.into());
+            self.send_ack(route, ack, Bytes::new());
+        } else {
+            for operation in std::iter::once(first).chain(others) {
+                self.send_ack(route, (&route.success(operation)).into(), Bytes::new());
+            }
+        }
+    }
+
+    fn close_span(&self, ticket: &Ticket, error: Option<&ReplicaError>) {
+        let Some(span) = &ticket.span else { return };
+        let name: &str = if ticket.keyspace.is_serial() { "vote" } else { "apply" };
+        self.parts.deps.tracer.close_write(span, |span| {
+            span.named(name).of_kind(SpanKind::Server).failed(error.map(ToString::to_string))
+        });
+    }
+}
+
+impl Route {
+    fn of(&Ticket { coordinator, class, keyspace, .. }: &Ticket) -> Self {
+        Self { coordinator, class, serial: keyspace.is_serial().then_some(keyspace) }
+    }
+
+    fn success(self, operation: OperationId) -> PeerNotice {
+        match self.serial {
+            Some(_) => PeerNotice::Voted { operation, vote: Vote::Granted },
+            None => PeerNotice::Applied { operation, outcome: ApplyOutcome::Durable },
+        }
+    }
+
+    fn refusal(self, operation: OperationId) -> PeerNotice {
+        match self.serial {
+            Some(_) => PeerNotice::Voted { operation, vote: Vote::Abstained },
+            None => PeerNotice::Applied { operation, outcome: ApplyOutcome::Refused },
+        }
+    }
+}
