@@ -29,9 +29,8 @@ impl ChecksumSeed {
         if seeded_bug(Mutant::ChecksumWithoutPlace) {
             return parts.iter().fold(0, |crc, part| crc32c::crc32c_append(crc, part));
         }
-        let mut crc = crc32c::crc32c(&self.file_id.to_le_bytes());
-        crc = crc32c::crc32c_append(crc, &self.offset.to_le_bytes());
-        crc = crc32c::crc32c_append(crc, &self.sequence.to_le_bytes());
+        let place = [self.file_id, self.offset, self.sequence].map(u64::to_le_bytes);
+        let mut crc = crc32c::crc32c(place.as_flattened());
         for part in parts {
             crc = crc32c::crc32c_append(crc, part);
         }

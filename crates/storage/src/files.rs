@@ -103,7 +103,7 @@ pub(crate) enum ReadSource {
 /// An open file that knows its name and loops over short transfers.
 #[derive(Clone)]
 pub(crate) struct StoreFile {
-    name: String,
+    name: Arc<str>,
     file: Arc<dyn DiskFile>,
 }
 
@@ -111,7 +111,7 @@ impl StoreFile {
     /// Opens `name` on `disk`.
     pub(crate) fn open(disk: &dyn Disk, name: &str, how: OpenHow) -> Result<StoreFile, Error> {
         let file = disk.open(name, how).map_err(|error| Error::disk("open", name, error))?;
-        Ok(StoreFile { name: name.to_owned(), file: Arc::from(file) })
+        Ok(StoreFile { name: name.into(), file: Arc::from(file) })
     }
 
     /// Opens `name` for reading. If it does not exist, reports corruption with the message `missing`.

@@ -80,10 +80,10 @@ impl Cache {
 
     fn current_row(&self, key: &[u8]) -> Option<(Arc<[u8]>, u64)> {
         let hash = xxh3_64(key);
-        let written = self.rows.slot(hash).load(Ordering::Acquire);
         let Cached::Row(row) = self.find(CacheKey { file_id: ROWS, offset: hash })? else {
             return None;
         };
+        let written = self.rows.slot(hash).load(Ordering::Acquire);
         let mut rest: &[u8] = &row;
         let [generation, sequence, key_bytes, digest] = std::array::from_fn(|_| rest.get_u64_ne());
         let is_current = generation == self.rows.generation.load(Ordering::Acquire)

@@ -169,13 +169,13 @@ impl View<'_> {
     fn entries_to_join(&self, key: &[u8]) -> Result<Stack, Error> {
         let mut stack = Stack::default();
         stack.begin(floor_of(self.tree.version.dropped(), key));
+        let hash = KeyHash::of(key);
         for memtable in self.tree.memtables() {
-            memtable.gather(key, self.sequence, &mut stack);
+            memtable.gather(key, hash, self.sequence, &mut stack);
             if self.settle_from_cache(&mut stack) {
                 return Ok(stack);
             }
         }
-        let hash = KeyHash::of(key);
         for table in self.tree.version.tables_of(key) {
             table.gather(key, hash, &mut stack, CacheUse::Fill)?;
             if self.settle_from_cache(&mut stack) {

@@ -37,15 +37,17 @@ impl Engine {
     /// [`Error::NotInMemory`]; otherwise as [`get`](Engine::get).
     pub fn get_in_memory(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
         let stamp = self.store.cache.row_stamp(self.sequence());
-        self.find_in_memory(key, |value| self.store.cache.offer_row(stamp, key, value))
+        self.find_in_memory(key, CacheUse::MemoryOnly, |value| {
+            self.store.cache.offer_row(stamp, key, value)
+        })
     }
 
-    /// Like `get_in_memory`, but does not cache the row. For a key that is about to be written.
+    /// Like `get_in_memory`, but caches neither the row nor a join. For a key that is about to be written.
     ///
     /// # Errors
     /// As [`get_in_memory`](Engine::get_in_memory).
     pub fn peek_in_memory(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        self.find_in_memory(key, |_| {})
+        self.find_in_memory(key, CacheUse::BeforeWrite, |_| {})
     }
 
     /// The XXH3-64 digest of the value of `key`.
@@ -80,6 +82,7 @@ impl Engine {
     fn find_in_memory(
         &self,
         key: &[u8],
+        usage: CacheUse,
         on_miss: impl FnOnce(&Bytes),
     ) -> Result<Option<Bytes>, Error> {
         self.store.health.check_readable()?;
@@ -87,7 +90,7 @@ impl Engine {
             return Ok(Some(row));
         }
         let tree = self.store.tree.load();
-        Ok(self.store.view(&tree).get(key, CacheUse::MemoryOnly)?.inspect(on_miss))
+        Ok(self.store.view(&tree).get(key, usage)?.inspect(on_miss))
     }
 
     /// Starts reading the values of `keys`, up to about `bytes_max`, so that the disk reads for subsequent gets run in parallel.

@@ -30,7 +30,7 @@ use crate::merge::MergeOperator;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::run::{MergedRuns, Run};
 use crate::sstable::KeyHash;
-use crate::value_log::{Packer, ValueKind};
+use crate::value_log::{Packer, Unpacked, ValueKind};
 use crate::version::Version;
 
 use super::extents::read_values;
@@ -62,13 +62,13 @@ impl View<'_> {
         let mut lookup = Lookup::new(*self, key, reading);
         let forgets = !self.tree.sealed.is_empty() && seeded_bug(Mutant::SealedMemtableUnread);
         let memtables_max = if forgets { 1 } else { usize::MAX };
+        let hash = KeyHash::of(key);
         for memtable in self.tree.memtables().take(memtables_max) {
-            memtable.gather(key, self.sequence, &mut lookup.stack);
+            memtable.gather(key, hash, self.sequence, &mut lookup.stack);
             if let ControlFlow::Break(value) = lookup.settle()? {
                 return Ok(value);
             }
         }
-        let hash = KeyHash::of(key);
         for table in self.tree.version.tables_of(key) {
             table.gather(key, hash, &mut lookup.stack, usage)?;
             if let ControlFlow::Break(value) = lookup.settle()? {
@@ -253,7 +253,7 @@ impl<'a> Lookup<'a> {
         }
         let resolved = self.stack.resolve(self.key, self.view.merge, &self.reading)?;
         if let Resolved::Joined(join) = &resolved
-            && self.reading.usage != CacheUse::Bypass
+            && matches!(self.reading.usage, CacheUse::Fill | CacheUse::MemoryOnly)
         {
             self.view.cache.offer_join(self.view.tree.version.losses(), join);
         }
@@ -312,14 +312,15 @@ impl ValueReader<'_> {
 }
 
 impl Values for ValueReader<'_> {
-    fn fetch_in_order(&self, _key: &[u8], pointer: &Pointer) -> Result<Bytes, Error> {
-        match self.fetch_from(pointer, ReadSource::Memory) {
+    fn fetch_in_order(&self, _key: &[u8], pointer: &Pointer) -> Result<Unpacked, Error> {
+        let value = match self.fetch_from(pointer, ReadSource::Memory) {
             Err(Error::NotInMemory) => {
                 self.version.value_file(pointer).read_ahead(pointer);
                 self.fetch(pointer)
             }
             result => result,
-        }
+        };
+        value.map(Unpacked::from)
     }
 
     fn kind(&self, file_id: u64) -> ValueKind {

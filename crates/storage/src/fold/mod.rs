@@ -23,10 +23,13 @@ use crate::error::Error;
 use crate::merge::{MergeError, MergeOperator};
 use crate::mutants::{Mutant, seeded_bug};
 
+/// A key with up to this many entries is read and joined without allocating a list of them.
+const ENTRIES_INLINE: usize = 4;
+
 /// The entries of one key, newest first.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Stack {
-    entries: SmallVec<[Entry; 1]>,
+    entries: SmallVec<[Entry; ENTRIES_INLINE]>,
     /// Entries up to this sequence number were deleted by a range drop.
     floor: u64,
     /// Whether a dropped entry was reached, in which case all older ones are dropped too.
@@ -283,7 +286,7 @@ fn join(
     fetch: &dyn Fetch,
 ) -> Result<Result<Join, MergeError>, Error> {
     let mut existing = None;
-    let mut operands = Vec::with_capacity(entries.len());
+    let mut operands = SmallVec::<[Bytes; ENTRIES_INLINE]>::with_capacity(entries.len());
     for entry in entries {
         match &entry.value {
             Value::Merge(operand) => operands.push(operand.load(fetch)?),
@@ -296,7 +299,10 @@ fn join(
     operands.reverse();
     let sequence = entries.first().map_or(0, |newest| newest.sequence);
     Ok(merge.merge(key, existing.as_ref(), &operands).map(|value| {
-        let is_newest = operands.last() == Some(&value);
+        // The operator usually returns the newest operand itself, whose bytes then need no comparison.
+        let is_newest = operands
+            .last()
+            .is_some_and(|newest| std::ptr::eq::<[u8]>(&**newest, &*value) || *newest == value);
         Join { sequence, value, is_newest }
     }))
 }

@@ -6,15 +6,13 @@
 //! Invariant: no lock is held between calls.
 
 use std::collections::VecDeque;
-use std::ops::Bound;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use crate::entry::Entry;
 
-use super::chain::visible;
-use super::key::{KeyView, Probe};
 use super::{Memtable, SHARDS, shard_of};
 
 /// Keys a cursor copies per lock acquisition: long enough to amortise the lock, short enough not to stall the writer.
@@ -23,9 +21,10 @@ pub(super) const CURSOR_KEYS_MAX: usize = 128;
 /// Iterates over a memtable. It stays on the current entry until `take` is called.
 pub(crate) struct MemtableCursor {
     memtable: Arc<Memtable>,
-    shard: usize,
-    /// The position at which to resume in the current shard.
-    from: Bound<Bytes>,
+    /// The shards that are left to visit.
+    shards: Range<usize>,
+    /// The key at which to resume.
+    from: Bytes,
     end: Option<Bytes>,
     sequence: u64,
     ready: VecDeque<(Bytes, Entry)>,
@@ -40,8 +39,8 @@ impl MemtableCursor {
     ) -> MemtableCursor {
         let mut cursor = MemtableCursor {
             memtable,
-            shard: shard_of(start),
-            from: Bound::Included(Bytes::copy_from_slice(start)),
+            shards: shard_of(start)..end.map_or(SHARDS, |end| shard_of(end) + 1),
+            from: Bytes::copy_from_slice(start),
             end: end.map(Bytes::copy_from_slice),
             sequence,
             ready: VecDeque::new(),
@@ -65,39 +64,24 @@ impl MemtableCursor {
     }
 
     fn refill(&mut self) {
-        while self.ready.is_empty() && self.shard < SHARDS {
-            if let Some(last) = self.copy_from_shard() {
-                self.from = Bound::Excluded(last);
-            } else {
-                self.shard += 1;
-                self.from = Bound::Unbounded;
+        while self.ready.is_empty() && !self.shards.is_empty() {
+            match self.copy_from_shard() {
+                Some(next) => self.from = next,
+                None => self.shards.start += 1,
             }
         }
     }
 
-    /// Buffers the shard's next keys. Returns the key to resume after, or `None` if the shard is exhausted.
+    /// Buffers the current shard's next keys. Returns the key to resume at, or `None` if the shard is exhausted.
     fn copy_from_shard(&mut self) -> Option<Bytes> {
-        let chains = self.memtable.shards.get(self.shard)?.read();
-        if let (Bound::Included(start) | Bound::Excluded(start), Some(end)) =
-            (&self.from, &self.end)
-            && start >= end
-        {
-            return None; // BTreeMap::range refuses an empty range
+        let shard = self.memtable.shards.get(self.shards.start)?.read();
+        let mut chains = shard
+            .chains_from(&self.from)
+            .take_while(|chain| self.end.as_ref().is_none_or(|end| chain.key() < end));
+        for chain in chains.by_ref().take(CURSOR_KEYS_MAX) {
+            let entries = shard.visible(chain, self.sequence);
+            self.ready.extend(entries.map(|entry| (chain.key().clone(), entry)));
         }
-        let from = self.from.as_ref().map(|key| Probe::new(key));
-        let end =
-            self.end.as_ref().map_or(Bound::Unbounded, |key| Bound::Excluded(Probe::new(key)));
-        let bounds = (from.as_ref().map(Probe::view), end.as_ref().map(Probe::view));
-        let range = chains.range::<dyn KeyView + '_, _>(bounds);
-        let mut last = None;
-        for (copied, (key, chain)) in range.enumerate() {
-            if copied == CURSOR_KEYS_MAX {
-                return last;
-            }
-            let entries = visible(chain, self.sequence);
-            self.ready.extend(entries.map(|entry| (key.bytes().clone(), entry)));
-            last = Some(key.bytes().clone());
-        }
-        if self.ready.is_empty() { None } else { last }
+        chains.next().map(|chain| chain.key().clone())
     }
 }

@@ -1,11 +1,11 @@
-//! The memtable: the newest entries, in memory, in key order.
+//! The memtable: the newest entries, in memory.
 //!
 //! Writers insert entries after logging them. Reads look here first. A flush turns a sealed memtable
 //! into an SSTable. Each memtable belongs to exactly one log segment, which becomes a value file when it is flushed.
 //!
-//! 1. Keys are sharded by their first bits, which keeps trees small and locks rarely contended. Stored keys begin
+//! 1. Keys are sharded by their first bits, which keeps sorts short and locks rarely contended. Stored keys begin
 //!    with a token, so that shards fill evenly (`docs/internals/decisions/0006`: measured against a skiplist).
-//! 2. Each key has a *chain* (`chain.rs`): its entries, oldest first, only ever appended to.
+//! 2. Each key has a *chain* of entries, which is only ever appended to, and is found through a hash index (`shard.rs`).
 //! 3. A reader at sequence number *s* ignores links newer than *s*, so later writes do not affect it.
 //!
 //! Invariants
@@ -13,16 +13,13 @@
 //! - A group of batches becomes visible as a whole, when the engine publishes its last sequence number.
 //! - A sealed memtable never changes (the engine keeps no path that would insert).
 
-mod chain;
-
 mod cursor;
 
-mod key;
+mod shard;
 
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -34,11 +31,11 @@ use crate::entry::{Entry, Value};
 use crate::error::Error;
 use crate::fold::Stack;
 use crate::merge::MergeOperator;
+use crate::sstable::KeyHash;
 
 pub(crate) use cursor::MemtableCursor;
 
-use chain::{Chain, append, push_visible};
-use key::{MemtableKey, Probe};
+use shard::Shard;
 
 /// Bits of a key's first byte that choose its shard: 64 shards of about 1 000 records each at 64 MiB of 1 KiB values.
 const SHARD_BITS: u32 = 6;
@@ -46,16 +43,13 @@ const SHARD_BITS: u32 = 6;
 /// Shards of a memtable.
 const SHARDS: usize = 1 << SHARD_BITS;
 
-/// Estimated bytes of tree node, chain and reference counts per entry, on top of key and value: 104 bytes at about 70 %
-/// occupancy of the tree's nodes, and 40 for the allocation of the batch.
+/// Estimated bytes per entry, on top of key and value: about 150 for its link, chain and index slots, and unused capacity.
 const ENTRY_OVERHEAD_BYTES: u64 = 192;
-
-type Shard = RwLock<BTreeMap<MemtableKey, Chain>>;
 
 /// Entries of one log segment, by key.
 pub(crate) struct Memtable {
     segment_id: u64,
-    shards: Box<[Shard]>,
+    shards: Box<[RwLock<Shard>]>,
     bytes: AtomicU64,
     sequence_last: AtomicU64,
 }
@@ -65,7 +59,7 @@ impl Memtable {
     pub(crate) fn new(segment_id: u64, sequence_before: u64) -> Memtable {
         Memtable {
             segment_id,
-            shards: (0..SHARDS).map(|_| RwLock::new(BTreeMap::new())).collect(),
+            shards: (0..SHARDS).map(|_| RwLock::default()).collect(),
             bytes: AtomicU64::new(0),
             sequence_last: AtomicU64::new(sequence_before),
         }
@@ -85,13 +79,7 @@ impl Memtable {
             sequence_last += 1;
             added_bytes += key.len() as u64 + value.payload_bytes() + ENTRY_OVERHEAD_BYTES;
             let entry = Entry { sequence: sequence_last, value };
-            let mut chains = self.shard(&key).write();
-            match chains.get_mut(Probe::new(&key).view()) {
-                Some(chain) => added_bytes += append(chain, &key, entry, merge),
-                None => {
-                    chains.insert(MemtableKey::new(key), Chain::One(entry));
-                }
-            }
+            added_bytes += self.shard(&key).write().insert(key, entry, merge);
         }
         self.bytes.fetch_add(added_bytes, Ordering::Relaxed);
         assert!(sequence_last >= sequence_first, "a batch has an operation");
@@ -99,17 +87,20 @@ impl Memtable {
     }
 
     /// Pushes the entries of `key` up to `sequence` on `stack`, newest first, until older ones cannot affect the value.
-    pub(crate) fn gather(&self, key: &[u8], sequence: u64, stack: &mut Stack) {
-        let chains = self.shard(key).read();
-        if let Some(chain) = chains.get(Probe::new(key).view()) {
-            push_visible(chain, sequence, stack);
+    pub(crate) fn gather(&self, key: &[u8], hash: KeyHash, sequence: u64, stack: &mut Stack) {
+        let shard = self.shard(key).read();
+        if let Some(chain) = shard.find(key, hash) {
+            shard.push_visible(chain, sequence, stack);
         }
     }
 
     /// The payload bytes of every entry of `key`, newest first, including those that newer entries hide.
     pub(crate) fn payload_sizes(&self, key: &[u8]) -> Vec<u64> {
-        let chains = self.shard(key).read();
-        chains.get(Probe::new(key).view()).map(Chain::payload_sizes).unwrap_or_default()
+        let shard = self.shard(key).read();
+        shard
+            .find(key, KeyHash::of(key))
+            .map(|chain| shard.payload_sizes(chain))
+            .unwrap_or_default()
     }
 
     /// Calls `each` for every key in order, with a stack of its entries that excludes the `dropped` ones.
@@ -122,10 +113,11 @@ impl Memtable {
     ) -> Result<(), Error> {
         let mut stack = Stack::default();
         for shard in &self.shards {
-            for (key, chain) in shard.read().iter() {
-                stack.begin(floor_of(dropped, key.bytes()));
-                push_visible(chain, u64::MAX, &mut stack);
-                each(key.bytes(), &mut stack)?;
+            let shard = shard.read();
+            for chain in shard.chains_from(&[]) {
+                stack.begin(floor_of(dropped, chain.key()));
+                shard.push_visible(chain, u64::MAX, &mut stack);
+                each(chain.key(), &mut stack)?;
             }
         }
         Ok(())
@@ -161,7 +153,7 @@ impl Memtable {
         MemtableCursor::new(Arc::clone(self), start, end, sequence)
     }
 
-    fn shard(&self, key: &[u8]) -> &Shard {
+    fn shard(&self, key: &[u8]) -> &RwLock<Shard> {
         self.shards.get(shard_of(key)).expect("the first bits name a shard")
     }
 }

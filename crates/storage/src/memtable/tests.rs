@@ -1,8 +1,10 @@
 //! Visibility by sequence number, stored joins of hot keys, and cursors that agree with gathers.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use proptest::prelude::*;
 
 use super::Memtable;
 use super::cursor::CURSOR_KEYS_MAX;
@@ -10,6 +12,7 @@ use crate::entry::{Fetch, Payload, Pointer, Value, digest};
 use crate::error::Error;
 use crate::fold::Stack;
 use crate::merge::{MergeError, MergeOperator};
+use crate::sstable::KeyHash;
 
 struct Concat;
 
@@ -39,7 +42,7 @@ fn payload(bytes: &[u8]) -> Payload {
 
 fn read(memtable: &Memtable, key: &str, sequence: u64) -> Option<Bytes> {
     let mut stack = Stack::default();
-    memtable.gather(key.as_bytes(), sequence, &mut stack);
+    memtable.gather(key.as_bytes(), KeyHash::of(key.as_bytes()), sequence, &mut stack);
     stack.resolve(key.as_bytes(), &Concat, &Nowhere).unwrap().into_value()
 }
 
@@ -60,7 +63,7 @@ fn a_hot_key_reads_right_at_every_sequence() {
         let value = read(&memtable, "hot", sequence as u64).unwrap();
         assert_eq!(value, letters[..sequence], "at {sequence}");
         let mut stack = Stack::default();
-        memtable.gather(b"hot", sequence as u64, &mut stack);
+        memtable.gather(b"hot", KeyHash::of(b"hot"), sequence as u64, &mut stack);
         assert!(format!("{stack:?}").matches("Merge").count() <= 17, "a read joins few operands");
     }
     assert_eq!(read(&memtable, "hot", 0), None);
@@ -119,4 +122,45 @@ fn a_cursor_walks_all_shards_in_order() {
     assert!(keys.is_sorted());
     assert_eq!((keys.first(), keys.last()), (Some(&vec![3, 7, 7]), Some(&vec![199, 7, 7])));
     assert_eq!(keys.len(), 1 + 3 * 196);
+}
+
+#[test]
+fn a_cursor_ignores_keys_that_are_inserted_between_its_refills() {
+    let memtable = Arc::new(Memtable::new(1, 0));
+    let count = CURSOR_KEYS_MAX as u64 * 3;
+    (1..=count).for_each(|at| insert(&memtable, at, &format!("{at:05}"), Value::Delete));
+    let mut cursor = memtable.cursor(&[], None, count);
+    for at in 1..=count {
+        insert(&memtable, count + at, &format!("{:05}x", at * 7 % count), Value::Delete);
+        assert_eq!(cursor.take().unwrap().sequence, at);
+    }
+    assert!(cursor.take().is_none());
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    /// The keys often share their first eight bytes, or differ only in trailing zeroes.
+    #[test]
+    fn walks_and_reads_between_inserts_agree_with_an_ordered_map(
+        rounds in prop::collection::vec(prop::collection::vec("(a{7})?[\0ab]{0,3}", 0..20), 1..6),
+    ) {
+        let (memtable, mut model) = (Memtable::new(1, 0), BTreeMap::<String, Vec<u8>>::new());
+        let mut sequence: u8 = 0;
+        for keys in rounds {
+            for key in keys {
+                sequence += 1;
+                insert(&memtable, sequence.into(), &key, Value::Merge(payload(&[sequence])));
+                model.entry(key).or_default().push(sequence);
+            }
+            let mut expected = model.iter();
+            memtable.walk(&[], |walked, _| {
+                let (key, value) = expected.next().unwrap();
+                assert_eq!(walked, key.as_bytes());
+                assert_eq!(read(&memtable, key, u64::MAX).unwrap(), *value);
+                Ok(())
+            }).unwrap();
+            prop_assert!(expected.next().is_none());
+        }
+    }
 }

@@ -30,7 +30,7 @@ const SALTS: [u32; 8] = [
     0x5c6b_fb31,
 ];
 
-/// The hash of a key, as all filters use it.
+/// The hash of a key, as all filters and memtables use it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct KeyHash(u64);
 
@@ -38,6 +38,11 @@ impl KeyHash {
     /// Hashes `key`.
     pub(crate) fn of(key: &[u8]) -> KeyHash {
         KeyHash(xxhash_rust::xxh3::xxh3_64(key))
+    }
+
+    /// The hash as an integer.
+    pub(crate) fn bits(self) -> u64 {
+        self.0
     }
 
     fn block(self, blocks: u64) -> usize {

@@ -16,6 +16,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 
 use crate::batch::EncodedBatch;
 use crate::disk::SyncError;
@@ -23,6 +24,7 @@ use crate::error::Error;
 use crate::files::StoreFile;
 use crate::mutants::{Mutant, seeded_bug};
 
+use super::format::PADDING;
 use super::segment::{Appended, Segment};
 
 /// The log is preallocated with padding only if the padding can hold this many records as large as the last one. For larger
@@ -32,8 +34,8 @@ const RECORDS_PER_PADDING_MIN: usize = 8;
 /// The log of a running engine.
 pub(crate) struct Log {
     active: Segment,
-    /// Bytes that are preallocated at once; 0 for none.
-    padding_bytes: usize,
+    /// The bytes that one preallocation writes; empty for none.
+    padding: Vec<u8>,
     durable: Arc<Durable>,
 }
 
@@ -70,13 +72,13 @@ impl Log {
     pub(crate) fn new(active: Segment) -> Log {
         let (active_id, active_bytes) = (active.file_id(), active.bytes());
         let marks = SyncState { sealed: Vec::new(), active_id, active_bytes };
-        Log { active, padding_bytes: 0, durable: Arc::new(Durable { marks: Mutex::new(marks) }) }
+        Log { active, padding: Vec::new(), durable: Arc::new(Durable { marks: Mutex::new(marks) }) }
     }
 
     /// Extends segments by `padding_bytes` at a time while records are small. Syncing a file that has not grown needs no commit
     /// of the file system's journal. Use this only if every record is synced before the next call.
     pub(crate) fn preallocating(self, padding_bytes: usize) -> Log {
-        Log { padding_bytes, ..self }
+        Log { padding: vec![PADDING; padding_bytes], ..self }
     }
 
     /// Appends the operations of all `batches` as one record. A single large batch is moved instead of copied. See
@@ -98,8 +100,8 @@ impl Log {
                 self.active.append(encoded, operations, vouched)
             }
         }?;
-        if appended.operations.len() <= self.padding_bytes / RECORDS_PER_PADDING_MIN {
-            self.active.preallocate(self.padding_bytes)?;
+        if appended.operations.len() <= self.padding.len() / RECORDS_PER_PADDING_MIN {
+            self.active.preallocate(&self.padding)?;
         }
         Ok(appended)
     }
@@ -128,9 +130,9 @@ impl Log {
     }
 
     /// The syncs needed, in order, to make all appended records durable.
-    pub(crate) fn plan_sync(&self) -> Vec<SyncStep> {
+    pub(crate) fn plan_sync(&self) -> SmallVec<[SyncStep; 1]> {
         let marks = self.durable.marks.lock();
-        let mut steps = marks.sealed.clone();
+        let mut steps = SmallVec::from(marks.sealed.as_slice());
         if marks.active_bytes < self.active.bytes() {
             steps.push(step(&self.active));
         }

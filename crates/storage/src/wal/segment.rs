@@ -20,7 +20,7 @@ use crate::error::Error;
 use crate::files::{FileKind, StoreFile, publish, temporary};
 use crate::mutants::{Mutant, seeded_bug};
 
-use super::format::{Origin, PADDING, RECORD_HEADER_BYTES, RecordHeader, SegmentHeader};
+use super::format::{Origin, RECORD_HEADER_BYTES, RecordHeader, SegmentHeader};
 
 /// Size of the arena in which records are built, to avoid an allocation per record. The memtable keeps slices of it.
 const ARENA_BYTES: usize = 1_024 * 1_024;
@@ -174,13 +174,13 @@ impl Segment {
         Ok(RecordPosition { sequence_first: header.sequence_first, begin })
     }
 
-    /// Writes `bytes` of padding after the last record, unless some is left. A partial write on a full disk is not an error.
-    pub(super) fn preallocate(&mut self, bytes: usize) -> Result<(), Error> {
+    /// Writes `padding` after the last record, unless some is left. A partial write on a full disk is not an error.
+    pub(super) fn preallocate(&mut self, padding: &[u8]) -> Result<(), Error> {
         if self.padded_end > self.end {
             return Ok(());
         }
-        self.padded_end = self.end + bytes as u64;
-        match self.file.write_all(self.end, &vec![PADDING; bytes]).map_err(Error::into_poison) {
+        self.padded_end = self.end + padding.len() as u64;
+        match self.file.write_all(self.end, padding).map_err(Error::into_poison) {
             Err(Error::Overloaded { .. }) => Ok(()),
             written => written,
         }
