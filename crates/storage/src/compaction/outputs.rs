@@ -1,15 +1,15 @@
-//! [`Outputs`]: writes folded keys into one or more new tables, and values into one new value file.
+//! [`Outputs`]: writes folded keys into one or more new tables, and values into new value files.
 //!
 //! Used by compaction (many tables of `table_bytes`), by flush (one table, however large) and by relocation.
 //!
 //! 1. The folded entries of each key are appended. When a table reaches its target size, the next key starts a new one.
 //! 2. [`OutputRules`] decide where a payload is stored. Small ones go into the table. Large ones stay in their file, unless they
-//!    exist only in memory or their file is being emptied: then they go to the new value file.
-//! 3. `finish` completes the value file, then the tables, makes the names durable, and opens the tables for reading.
+//!    exist only in memory or their file is being emptied: then they go to a new value file.
+//! 3. `finish` completes the value files, then the tables, makes the names durable, and opens the tables for reading.
 //!
 //! Invariants
 //! - All entries of a key go into one table, so that tables of a level never overlap.
-//! - The value file is synced before the first table that points into it is finished.
+//! - A value file is synced before the first table that points into it is finished.
 //! - Unfinished output files are removed. If that fails, the next open removes them as orphans.
 
 use std::collections::BTreeSet;
@@ -28,7 +28,11 @@ use crate::fold::Fold;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::options::{Compression, Options};
 use crate::sstable::{Table, TableContext, TableMeta, TableShape, TableWriter};
-use crate::value_log::{Effort, SortedWriter, ValueKind, ValueWriter};
+use crate::value_log::{Effort, SortedFiles, SortedWriter, Unpacked, ValueKind, ValueWriter};
+
+/// Maximum number of sorted value files, and so of dictionaries, per output. With more, a merge of short runs could produce only
+/// short runs again.
+const SORTED_FILES_MAX: usize = 4;
 
 /// Allocates file ids.
 #[derive(Debug)]
@@ -73,10 +77,8 @@ pub(crate) trait Values: Fetch {
     /// The kind of value file `file_id`.
     fn kind(&self, file_id: u64) -> ValueKind;
 
-    /// Fetches a value of `key` for a caller that asks in key order.
-    fn fetch_in_order(&self, _key: &[u8], pointer: &Pointer) -> Result<Bytes, Error> {
-        self.fetch(pointer)
-    }
+    /// Fetches a value of `key` for a caller that asks in key order. It has its compressed form if that is to be copied.
+    fn fetch_in_order(&self, key: &[u8], pointer: &Pointer) -> Result<Unpacked, Error>;
 }
 
 /// Controls the placement of values, and the size and compression of output tables.
@@ -98,21 +100,16 @@ pub(crate) struct Outputs<'a> {
     context: OutputContext<'a>,
     rules: OutputRules,
     writer: Option<TableWriter>,
-    /// The id and writer of the new value file.
-    values: Option<(u64, ValueOutput)>,
+    /// Unless files are emptied: an uncompressed file for the results of merging operands. They are recent and often overwritten,
+    /// so compression waits.
+    joined: Option<ValueWriter>,
+    sorted: SortedFiles,
     finished: Vec<TableWriter>,
     /// Value files with damage.
     damaged: BTreeSet<u64>,
     /// Files to remove unless the outputs are finished.
     created: Vec<(FileKind, u64)>,
     pub(crate) counts: Counts,
-}
-
-/// The new value file.
-enum ValueOutput {
-    /// An uncompressed file for the results of merging operands. They are recent and often overwritten, so compression waits.
-    Joined(ValueWriter),
-    Sorted(Box<SortedWriter>),
 }
 
 /// Output statistics.
@@ -122,7 +119,9 @@ pub(crate) struct Counts {
     pub(crate) unfolded_keys: u64,
     /// Bytes of finished tables.
     pub(crate) table_bytes: u64,
-    /// Bytes of the value file.
+    /// Values that were encoded for a sorted file, rather than copied in their compressed form.
+    pub(crate) encoded_values: u64,
+    /// Bytes of the value files.
     pub(crate) value_bytes: u64,
     /// Values that could not be moved, because they are damaged.
     pub(crate) damaged_values: u64,
@@ -133,6 +132,7 @@ impl Counts {
     pub(crate) fn add(&mut self, other: &Counts) {
         self.unfolded_keys += other.unfolded_keys;
         self.table_bytes += other.table_bytes;
+        self.encoded_values += other.encoded_values;
         self.value_bytes += other.value_bytes;
         self.damaged_values += other.damaged_values;
     }
@@ -155,7 +155,8 @@ impl<'a> Outputs<'a> {
             context,
             rules,
             writer: None,
-            values: None,
+            joined: None,
+            sorted: SortedFiles::new(SORTED_FILES_MAX),
             finished: Vec::new(),
             damaged: BTreeSet::new(),
             created: Vec::new(),
@@ -185,10 +186,10 @@ impl<'a> Outputs<'a> {
 
     /// Completes all files, durably, and opens the tables.
     pub(crate) fn finish(mut self) -> Result<Finished, Error> {
-        self.counts.value_bytes = match self.values.take() {
-            Some((_, ValueOutput::Joined(file))) => file.finish()?,
-            Some((_, ValueOutput::Sorted(file))) => file.finish()?,
-            None => 0,
+        self.counts.encoded_values = self.sorted.encoded_values();
+        self.counts.value_bytes = match self.joined.take() {
+            Some(file) => file.finish()?,
+            None => self.sorted.finish()?,
         };
         self.finished.extend(self.writer.take());
         let writers = std::mem::take(&mut self.finished);
@@ -241,11 +242,13 @@ impl<'a> Outputs<'a> {
     ) -> Result<Option<(Payload, u64)>, Error> {
         let separate = payload.len() >= self.context.options.value_separation_bytes;
         Ok(Some(match payload {
-            Payload::Inline(bytes) if separate => self.write_value(key, entry, bytes)?,
+            Payload::Inline(bytes) if separate => {
+                self.write_value(key, entry, &bytes.clone().into())?
+            }
             Payload::Inline(_) => (payload.clone(), 0),
             Payload::Logged { bytes, .. } if !separate => (Payload::Inline(bytes.clone()), 0),
             Payload::Logged { bytes, .. } if !self.rules.files_to_empty.is_empty() => {
-                self.write_value(key, entry, bytes)?
+                self.write_value(key, entry, &bytes.clone().into())?
             }
             Payload::Logged { bytes, offset, digest } => {
                 let file_id = self.rules.logged_in.expect("only a flush has logged payloads");
@@ -256,9 +259,9 @@ impl<'a> Outputs<'a> {
             }
             Payload::Stored(pointer) if self.rules.files_to_empty.contains(&pointer.file_id) => {
                 match self.context.values.fetch_in_order(key, pointer) {
-                    Ok(bytes) => self.write_value(key, entry, &bytes)?,
+                    Ok(value) => self.write_value(key, entry, &value)?,
                     Err(Error::Corrupt { .. }) if seeded_bug(Mutant::RelocationBlessesDamage) => {
-                        self.write_value(key, entry, &Bytes::from_static(b"anything"))?
+                        self.write_value(key, entry, &Bytes::from_static(b"anything").into())?
                     }
                     Err(Error::Corrupt { .. }) if self.is_repaired(key) => return Ok(None),
                     Err(Error::Corrupt { .. }) => {
@@ -284,30 +287,29 @@ impl<'a> Outputs<'a> {
         &mut self,
         key: &[u8],
         entry: &Entry,
-        bytes: &Bytes,
+        value: &Unpacked,
     ) -> Result<(Payload, u64), Error> {
-        if self.values.is_none() {
-            let file_id = self.context.file_ids.mint();
+        let OutputContext { tables, options, file_ids, .. } = self.context;
+        let mut create = || {
+            let file_id = file_ids.mint();
             self.created.push((FileKind::Values, file_id));
-            let OutputContext { tables, options, .. } = self.context;
-            let file = ValueWriter::create(tables.disk, file_id)?;
-            let output = if self.rules.files_to_empty.is_empty() {
-                ValueOutput::Joined(file)
-            } else {
-                let sorted =
-                    SortedWriter::new(file, tables.values.dictionaries(), options, Effort::Normal);
-                ValueOutput::Sorted(Box::new(sorted))
-            };
-            self.values = Some((file_id, output));
-        }
-        let (_, values) = self.values.as_mut().expect("it was created above");
-        let kind = match &entry.value {
-            Value::Merge(_) => OperationKind::Merge,
-            Value::Put(_) | Value::Delete => OperationKind::Put,
+            ValueWriter::create(tables.disk, file_id)
         };
-        let pointer = match values {
-            ValueOutput::Joined(file) => file.append(kind, key, bytes)?,
-            ValueOutput::Sorted(file) => file.append(bytes)?,
+        let pointer = if self.rules.files_to_empty.is_empty() {
+            let file = match &mut self.joined {
+                Some(file) => file,
+                None => self.joined.insert(create()?),
+            };
+            let kind = match &entry.value {
+                Value::Merge(_) => OperationKind::Merge,
+                Value::Put(_) | Value::Delete => OperationKind::Put,
+            };
+            file.append(kind, key, value.value())?
+        } else {
+            let dictionaries = tables.values.dictionaries();
+            self.sorted.append(value, || {
+                Ok(SortedWriter::new(create()?, dictionaries, options, Effort::Normal))
+            })?
         };
         Ok((Payload::Stored(pointer), u64::from(pointer.bytes)))
     }
@@ -322,7 +324,7 @@ impl<'a> Outputs<'a> {
             ValueKind::Segment
         } else if pointer.encoded_bytes > 0 {
             ValueKind::Sorted
-        } else if self.values.as_ref().is_some_and(|(own, _)| *own == pointer.file_id) {
+        } else if self.joined.as_ref().is_some_and(|own| own.file_id() == pointer.file_id) {
             ValueKind::Values
         } else {
             self.context.values.kind(pointer.file_id)

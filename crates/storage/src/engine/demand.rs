@@ -1,8 +1,11 @@
 //! [`DemandMeter`]: detects write activity without a clock.
 //!
-//! Sampled once per maintenance call.
+//! Sampled once per maintenance call. A leaky bucket of written bytes detects bursts, so that neither the start of one nor a short
+//! pause in it is taken for a quiet period (decision 0088).
 
 use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
 
 use super::progress::Work;
 use crate::compaction::Demand;
@@ -13,6 +16,15 @@ const CALM_CALLS: u64 = 4;
 /// The store counts as idle after this many maintenance calls without a write, and as lightly loaded after this many without a
 /// flush. That is about ten seconds on a node whose maintenance has nothing to do.
 const QUIET_CALLS: u64 = 200;
+
+/// The bytes that leak from the bucket per call. On a node that is 2.5 MiB/s, or nearly a default memtable in ten seconds.
+const LEAK_BYTES: u64 = 128 << 10;
+
+/// A burst is under way while the bucket holds more than this.
+const BURST_BYTES: u64 = 2 << 20;
+
+/// The capacity of the bucket. A burst therefore ends at most 48 calls after its last write, or 2.4 seconds on a node.
+const BUCKET_BYTES: u64 = 8 << 20;
 
 /// How eagerly values are rewritten in key order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +39,7 @@ pub(super) enum Rewriting {
     Everything,
 }
 
-/// Compares the visible sequence number between maintenance calls.
+/// Compares the visible sequence number and the written bytes between maintenance calls.
 #[derive(Default)]
 pub(super) struct DemandMeter {
     /// The visible sequence number at the last call.
@@ -36,6 +48,22 @@ pub(super) struct DemandMeter {
     calm_calls: AtomicU64,
     /// Calls since the last flush.
     unflushed_calls: AtomicU64,
+    bucket: Mutex<Bucket>,
+}
+
+#[derive(Default)]
+struct Bucket {
+    /// The highest count of written bytes that a call has reported.
+    written_bytes: u64,
+    level_bytes: u64,
+}
+
+impl Bucket {
+    fn observe(&mut self, written_bytes: u64) {
+        let added: u64 = written_bytes.saturating_sub(self.written_bytes);
+        self.written_bytes += added;
+        self.level_bytes = (self.level_bytes + added).saturating_sub(LEAK_BYTES).min(BUCKET_BYTES);
+    }
 }
 
 impl DemandMeter {
@@ -53,19 +81,25 @@ impl DemandMeter {
         if demand == Demand::Calm { Rewriting::Everything } else { self.by_flush_rate() }
     }
 
-    /// How eagerly to rewrite values, judged by the time since the last flush.
+    /// How eagerly to rewrite values, judged by the time since the last flush and by recent writes.
     pub(super) fn by_flush_rate(&self) -> Rewriting {
         let is_light = self.unflushed_calls.load(Ordering::Relaxed) >= QUIET_CALLS;
-        if is_light { Rewriting::Early } else { Rewriting::InBatches }
+        if is_light && !self.is_burst() { Rewriting::Early } else { Rewriting::InBatches }
     }
 
-    /// Records the visible `sequence`, and returns whether there were writes during the last few calls.
-    pub(super) fn observe(&self, sequence: u64) -> Demand {
+    /// Records the visible `sequence` and the total of `written_bytes`. Returns whether there were writes during the last few
+    /// calls, or a burst is under way.
+    pub(super) fn observe(&self, sequence: u64, written_bytes: u64) -> Demand {
+        self.bucket.lock().observe(written_bytes);
         if self.sequence_seen.swap(sequence, Ordering::Relaxed) != sequence {
             self.calm_calls.store(0, Ordering::Relaxed);
             return Demand::Busy;
         }
         let calls = self.calm_calls.fetch_add(1, Ordering::Relaxed);
-        if calls < CALM_CALLS { Demand::Busy } else { Demand::Calm }
+        if calls < CALM_CALLS || self.is_burst() { Demand::Busy } else { Demand::Calm }
+    }
+
+    fn is_burst(&self) -> bool {
+        self.bucket.lock().level_bytes > BURST_BYTES
     }
 }

@@ -21,7 +21,7 @@ use crate::error::{Error, Limit};
 use crate::files::FileKind;
 use crate::fold::Fold;
 use crate::sstable::Table;
-use crate::value_log::{Effort, SortedWriter, Unpacked, ValueWriter};
+use crate::value_log::{Effort, SortedFiles, SortedWriter, Unpacked, ValueWriter};
 
 use super::store::{Removal, Store};
 use super::{Budget, Engine};
@@ -44,8 +44,7 @@ const VALUE_FILES_MAX: usize = 8;
 pub struct Ingest {
     store: Arc<Store>,
     entries: Vec<(Box<[u8]>, Payload)>,
-    /// The value files being written, one for each compression dictionary.
-    values: Vec<SortedWriter>,
+    values: SortedFiles,
     /// The ids of the value files that no table refers to yet. They are removed if the ingestion is dropped.
     value_files: Vec<u64>,
     bytes: u64,
@@ -103,7 +102,7 @@ impl Ingest {
     /// # Errors
     /// [`Error::Disk`], [`Error::Poisoned`]. The ingestion must then be dropped.
     pub fn write_back(&mut self) -> Result<(), Error> {
-        self.store.health.settle(self.values.iter_mut().try_for_each(SortedWriter::sync_records))
+        self.store.health.settle(self.values.sync_records())
     }
 
     /// Whether the ingestion should be committed: its data is as large as a log segment, or it uses more than a quarter of a
@@ -134,28 +133,20 @@ impl Ingest {
         Ok(())
     }
 
-    /// Writes `operand` to a value file. If it is already compressed, it goes to the file with the same dictionary where
-    /// possible. Other values are compressed into the first file.
+    /// Writes `operand` to a value file.
     fn append(&mut self, operand: &Unpacked) -> Result<Pointer, Error> {
-        let found = self.values.iter().position(|file| file.suits(operand));
-        let index = found.unwrap_or(self.values.len() % VALUE_FILES_MAX);
-        if index == self.values.len() {
+        self.values.append(operand, || {
             let Store { disk, value_files, options, file_ids, .. } = &*self.store;
             let file_id = file_ids.mint();
             self.value_files.push(file_id);
             let file = ValueWriter::create(&**disk, file_id)?;
-            self.values.push(SortedWriter::new(
-                file,
-                value_files.dictionaries(),
-                options,
-                Effort::Fast,
-            ));
-        }
-        self.values.get_mut(index).expect("it was found or added").append_unpacked(operand)
+            Ok(SortedWriter::new(file, value_files.dictionaries(), options, Effort::Fast))
+        })
     }
 
     fn write_table(&mut self) -> Result<Option<Arc<Table>>, Error> {
-        self.values.drain(..).try_for_each(|file| file.finish().map(drop))?;
+        self.store.counters.encoded_values.add(self.values.encoded_values());
+        self.values.finish()?;
         let (store, version) = (&*self.store, self.store.tree.version());
         let reading = store.reading(&version);
         let rules = OutputRules {
@@ -184,7 +175,7 @@ impl Engine {
         Ingest {
             store: Arc::clone(&self.store),
             entries: Vec::new(),
-            values: Vec::new(),
+            values: SortedFiles::new(VALUE_FILES_MAX),
             value_files: Vec::new(),
             bytes: 0,
             memory_bytes: 0,

@@ -78,6 +78,8 @@ pub struct Statistics {
     pub salvages: u64,
     /// Bytes that relocation wrote, tables included.
     pub relocated_bytes: u64,
+    /// Values that were encoded for a sorted file. Those that were copied in their compressed form do not count.
+    pub encoded_values: u64,
     /// Times that a writer had to flush or compact before it could write.
     pub stalls: u64,
     /// Keys that flush and compaction kept unjoined, because the merge operator failed or a value is damaged.
@@ -190,6 +192,7 @@ pub(super) struct Counters {
     pub(super) relocations: Counter,
     pub(super) salvages: Counter,
     pub(super) relocated_bytes: Counter,
+    pub(super) encoded_values: Counter,
     pub(super) stalls: Counter,
     pub(super) merge_failures: Counter,
     pub(super) damaged_values: Counter,
@@ -229,6 +232,7 @@ impl Counters {
             relocations: self.relocations.value(),
             salvages: self.salvages.value(),
             relocated_bytes: self.relocated_bytes.value(),
+            encoded_values: self.encoded_values.value(),
             stalls: self.stalls.value(),
             merge_failures: self.merge_failures.value(),
             damaged_values: self.damaged_values.value(),
@@ -238,8 +242,9 @@ impl Counters {
         }
     }
 
-    /// Counts the merge failures and damaged values of a flush or compaction.
+    /// Counts the encoded values, merge failures and damaged values of a flush or compaction.
     pub(super) fn count_outputs(&self, counts: &Counts) {
+        self.encoded_values.add(counts.encoded_values);
         self.merge_failures.add(counts.unfolded_keys);
         self.damaged_values.add(counts.damaged_values);
     }

@@ -52,7 +52,7 @@ impl Encoding {
 pub(crate) enum Effort {
     /// No compression.
     Off = 0,
-    /// The faster level, used for bulk ingestion.
+    /// The faster level, used for bulk ingestion and for values that gain nothing from `Normal`.
     Fast = 1,
     /// On JSON, the output is 5% smaller than with `Fast`, and takes a third more time.
     Normal = 3,

@@ -13,7 +13,7 @@ use crate::entry::digest;
 
 /// The minimum size of a trained dictionary. Smaller ones are just concatenated samples, because the entropy tables that training
 /// adds would take much of their space.
-const TRAINED_BYTES_MIN: usize = 4 << 10;
+pub(super) const TRAINED_BYTES_MIN: usize = 4 << 10;
 
 /// The number of files (about 1 GiB of values) that may reuse a dictionary before a new one is trained, which takes 0.15 s.
 const FILES_PER_DICTIONARY: u32 = 32;

@@ -17,6 +17,7 @@ use crate::mutants::{Mutant, seeded_bug};
 use super::compress::{Encoding, decompress};
 use super::dictionary::{Dictionaries, Dictionary};
 use super::footer::Footer;
+use super::packed::{Compressed, Unpacked};
 
 /// The largest value that a non-blocking read decompresses. It takes about 0.1 ms.
 const MEMORY_VALUE_BYTES_MAX: u32 = 64 << 10;
@@ -116,6 +117,30 @@ impl ValueFile {
 
     /// Reads and verifies the value at `pointer`, with one read of exactly its bytes from `source`.
     pub(crate) fn read(&self, pointer: &Pointer, source: ReadSource) -> Result<Bytes, Error> {
+        self.decode(pointer, self.read_stored(pointer, source)?, source)
+    }
+
+    /// Reads and verifies a value of a sorted file, for a caller that continues in key order. If the value is compressed with the
+    /// dictionary, the result has that form too.
+    pub(crate) fn read_with_frame(&self, pointer: &Pointer) -> Result<Unpacked, Error> {
+        debug_assert!(pointer.encoded_bytes > 0, "the stored value begins with a tag");
+        let stored: Bytes = match self.read_stored(pointer, ReadSource::Memory) {
+            Err(Error::NotInMemory) => {
+                self.read_ahead(pointer);
+                self.read_stored(pointer, ReadSource::Disk)
+            }
+            result => result,
+        }?;
+        let value: Bytes = self.decode(pointer, stored.clone(), ReadSource::Disk)?;
+        let is_used: bool =
+            matches!(Encoding::split(&stored), Some((Encoding::ZstdWithDictionary, _)));
+        let dictionary = self.dictionary().filter(|_| is_used).cloned();
+        let compressed =
+            dictionary.map(|dictionary| Compressed { dictionary, stored, digest: pointer.digest });
+        Ok(Unpacked { value, compressed })
+    }
+
+    fn read_stored(&self, pointer: &Pointer, source: ReadSource) -> Result<Bytes, Error> {
         debug_assert!(pointer.file_id == self.file_id, "the pointer is into this file");
         let count = usize::try_from(pointer.stored_bytes())
             .map_err(|_| self.file.corrupt(pointer.offset, "value is too long"))?;
@@ -123,7 +148,7 @@ impl ValueFile {
         if end.is_none_or(|end| end > self.bytes) {
             return Err(self.file.corrupt(pointer.offset, "the file ends before the value"));
         }
-        self.decode(pointer, self.file.read(pointer.offset, count, source)?, source)
+        self.file.read(pointer.offset, count, source)
     }
 
     /// Decompresses the `stored` bytes of `pointer` if necessary, and verifies the value's digest.

@@ -26,6 +26,8 @@ mod staging;
 
 mod expiry;
 
+mod sorted_files;
+
 mod sorted;
 
 mod packed;
@@ -51,6 +53,7 @@ pub(crate) use file::{ValueFile, ValueKind};
 pub use packed::{Packer, Unpacked, Unpacker};
 pub(crate) use registry::ValueFiles;
 pub(crate) use sorted::SortedWriter;
+pub(crate) use sorted_files::SortedFiles;
 pub(crate) use staging::{SegmentReader, Staging};
 pub(crate) use verify::{RecordWalk, Section, are_well_formed};
 pub(crate) use writer::ValueWriter;

@@ -2,13 +2,14 @@
 //!
 //! 1. The first values are compressed without a dictionary, and sampled. Small files therefore store none.
 //! 2. The store's latest dictionary is adopted if it suits the samples. Otherwise sampling continues, and a new one is trained.
+//! 3. The faster Zstandard level is used if it compresses the samples about as well (decision 0088).
 //!
 //! Invariant: a pointer has the length and digest of the uncompressed value.
 
 use std::sync::Arc;
 
 use super::compress::{Effort, Encoder};
-use super::dictionary::{Dictionaries, Trained, train};
+use super::dictionary::{Dictionaries, TRAINED_BYTES_MIN, Trained, train};
 use super::footer::{DICTIONARY_KEY, FOOTER_KEY, Footer};
 use super::packed::Unpacked;
 use super::writer::ValueWriter;
@@ -34,6 +35,19 @@ const SAMPLE_BYTES_MAX: usize = 8 << 10;
 /// A dictionary is reused if, per input byte, new samples compress to at most this percentage of what its training samples did.
 const REUSE_PERCENT_MAX: usize = 130;
 
+/// Samples have little in common if, compressed as one block, they take at least this percentage of what they take one by one.
+/// Random base64 text takes about 94%.
+const UNRELATED_PERCENT_MIN: usize = 90;
+
+/// Such values get a dictionary of 1/16 of the usual size. Only its entropy tables help, and training takes an eighth of the time.
+const UNRELATED_FRACTION: usize = 16;
+
+/// The number of samples on which the two Zstandard levels are compared.
+const LEVEL_SAMPLES: usize = 32;
+
+/// The faster level is used if its output is at most this percentage of the slower level's.
+const FAST_PERCENT_MAX: usize = 101;
+
 /// Writes one sorted value file.
 pub(crate) struct SortedWriter {
     file: ValueWriter,
@@ -44,6 +58,9 @@ pub(crate) struct SortedWriter {
     /// The values sampled for choosing or training a dictionary. `None` once the file has one.
     samples: Option<Vec<Vec<u8>>>,
     sampled_bytes: usize,
+    /// The stored size of the samples, without a dictionary.
+    sampled_stored_bytes: usize,
+    encoded_values: u64,
     footer: Footer,
 }
 
@@ -67,11 +84,14 @@ impl SortedWriter {
             dictionary_bytes: usize::try_from(dictionary_bytes).unwrap_or(0),
             samples: Some(Vec::new()),
             sampled_bytes: 0,
+            sampled_stored_bytes: 0,
+            encoded_values: 0,
             footer: Footer::default(),
         }
     }
 
     pub(crate) fn append(&mut self, value: &[u8]) -> Result<Pointer, Error> {
+        self.encoded_values += 1;
         let stored = self.encoder.encode(value);
         let pointer = Pointer {
             file_id: self.file.file_id(),
@@ -81,7 +101,7 @@ impl SortedWriter {
             digest: digest(if seeded_bug(Mutant::RewriteChangesDigest) { stored } else { value }),
         };
         if pointer.encoded_bytes <= pointer.bytes {
-            self.sample(value)?;
+            self.sample(value, pointer.encoded_bytes as usize)?;
         }
         Ok(pointer)
     }
@@ -92,7 +112,7 @@ impl SortedWriter {
             || value.compressed.as_ref().is_none_or(|it| it.dictionary.digest == self.footer.digest)
     }
 
-    /// Appends a value from another store. It stays compressed as it is, unless the file has another dictionary.
+    /// Appends a value from another store or file. It stays compressed as it is, unless the file has another dictionary.
     pub(crate) fn append_unpacked(
         &mut self,
         Unpacked { value, compressed }: &Unpacked,
@@ -114,6 +134,11 @@ impl SortedWriter {
         })
     }
 
+    /// The number of values that were encoded, rather than copied in their compressed form.
+    pub(super) fn encoded_values(&self) -> u64 {
+        self.encoded_values
+    }
+
     /// See [`ValueWriter::sync_records`].
     pub(crate) fn sync_records(&mut self) -> Result<(), Error> {
         self.file.sync_records()
@@ -125,16 +150,17 @@ impl SortedWriter {
         self.file.finish()
     }
 
-    fn sample(&mut self, value: &[u8]) -> Result<(), Error> {
+    fn sample(&mut self, value: &[u8], stored_bytes: usize) -> Result<(), Error> {
         let Some(samples) = &mut self.samples else { return Ok(()) };
         let sample = value.get(..SAMPLE_BYTES_MAX).unwrap_or(value);
         samples.push(sample.to_vec());
         let before = self.sampled_bytes;
         self.sampled_bytes += sample.len();
+        self.sampled_stored_bytes += stored_bytes * sample.len() / value.len();
         if (before..self.sampled_bytes).contains(&self.dictionary_bytes)
             && let Some(offered) = self.dictionaries.offer()
         {
-            let mut encoder = Encoder::new(self.effort, &offered.bytes);
+            let mut encoder = cheapest_encoder(self.effort, &offered.bytes, samples);
             if per_mille(&mut encoder, samples) * 100 <= offered.per_mille * REUSE_PERCENT_MAX {
                 self.adopt(encoder, &offered.bytes)?;
                 if seeded_bug(Mutant::SharedDictionaryNotStored) {
@@ -144,8 +170,17 @@ impl SortedWriter {
             }
         }
         if self.sampled_bytes >= self.dictionary_bytes * TRAINING_FACTOR {
-            let bytes = train(samples, self.dictionary_bytes);
-            let mut encoder = Encoder::new(self.effort, &bytes);
+            let together: usize = Encoder::new(Effort::Fast, &[]).encode(&samples.concat()).len();
+            let is_unrelated: bool =
+                together * 100 >= self.sampled_stored_bytes * UNRELATED_PERCENT_MIN;
+            let small_bytes: usize = self.dictionary_bytes / UNRELATED_FRACTION;
+            let bytes = if is_unrelated && small_bytes >= TRAINED_BYTES_MIN {
+                let fewer = samples.iter().step_by(UNRELATED_FRACTION).cloned();
+                train(&Vec::from_iter(fewer), small_bytes)
+            } else {
+                train(samples, self.dictionary_bytes)
+            };
+            let mut encoder = cheapest_encoder(self.effort, &bytes, samples);
             let per_mille = per_mille(&mut encoder, samples);
             self.adopt(encoder, &bytes)?;
             self.dictionaries.publish(Trained { bytes, per_mille });
@@ -163,6 +198,19 @@ impl SortedWriter {
         self.samples = None;
         Ok(())
     }
+}
+
+/// An encoder with `effort`, or a faster one if that compresses the last `samples` about as well.
+fn cheapest_encoder(effort: Effort, dictionary: &[u8], samples: &[Vec<u8>]) -> Encoder {
+    let mut encoder = Encoder::new(effort, dictionary);
+    if effort != Effort::Normal {
+        return encoder;
+    }
+    let last: &[Vec<u8>] = samples.rchunks(LEVEL_SAMPLES).next().unwrap_or_default();
+    let mut fast = Encoder::new(Effort::Fast, dictionary);
+    let is_enough: bool =
+        per_mille(&mut fast, last) * 100 <= per_mille(&mut encoder, last) * FAST_PERCENT_MAX;
+    if is_enough { fast } else { encoder }
 }
 
 /// The stored size of `samples`, in thousandths of their size.

@@ -362,6 +362,118 @@ fn packed_values_reach_another_store_with_any_number_of_dictionaries() {
     assert_holds(&open_with(&copy.crash(Loss::Everything), options()).unwrap(), &rows);
 }
 
+/// Ingests 40 values from each of `senders` stores, in 40 ingestions. Each sender has its own dictionary, and only values that
+/// use it are taken. Returns the rows.
+fn ingest_short_runs(receiver: &Engine, senders: u64) -> Rows {
+    let mut values = Vec::new();
+    for sender in 0..senders {
+        let small = Options { table_bytes: 8_000, ..options() };
+        // After a short read, which a bare `MemDisk` makes on purpose, values would be sent uncompressed.
+        let engine = open_with(&MeteredDisk::new(MemDisk::default()), small).unwrap();
+        let mut rows = json(sender * 50..sender * 50 + 50);
+        rows.sort();
+        let text = |bytes| str::from_utf8(bytes).unwrap();
+        crate::harness::ingest(&engine, rows.iter().map(|(key, value)| (text(key), text(value))));
+        let mut unpacker = Unpacker::default();
+        let mut packer = Packer::new(&unpacker.request()).unwrap();
+        let page = engine.scan_packed(&rows[10].0..b"~", ALL, &|_| true, &mut packer).unwrap();
+        unpacker.accept(&packer.into_header(), [].iter()).unwrap();
+        values
+            .extend(page.entries.into_iter().map(|(key, it)| (key, unpacker.unpack(&it).unwrap())));
+    }
+    // These keys enclose all others, so that all runs end up in one table.
+    let bounds: Rows = vec![("0".into(), "first".into()), ("g".into(), "last".into())];
+    write(receiver, &bounds);
+    for run in values.chunks(values.len() / 40) {
+        let mut ingest = receiver.ingest();
+        run.iter().for_each(|(key, value)| ingest.add_unpacked(key, value).unwrap());
+        assert!(receiver.commit_ingest(receiver.prepare_ingest(ingest).unwrap()).unwrap());
+    }
+    assert_eq!(receiver.statistics().value_files, 40);
+    values.into_iter().map(|(key, value)| (key, value.value().clone())).chain(bounds).collect()
+}
+
+#[test]
+fn transferred_values_are_not_compressed_again_within_four_dictionaries() {
+    for (senders, files, encoded) in [(2, 2, 0), (4, 4, 0), (5, 4, 40)] {
+        let disk = MemDisk::default();
+        let engine = open_with(&disk, Options { tables_l0_trigger: 1, ..options() }).unwrap();
+        let rows = ingest_short_runs(&engine, senders);
+        settle(&engine);
+        let statistics = engine.statistics();
+        assert_eq!((statistics.value_files, statistics.encoded_values), (files, encoded));
+        let disk = disk.crash(Loss::Everything);
+        assert_eq!(verify_store(&disk, &mut |_| {}).unwrap().damages, []);
+        assert_holds(&open_with(&disk, options()).unwrap(), &rows);
+    }
+}
+
+#[test]
+fn a_damaged_frame_is_not_copied() {
+    let disk = MemDisk::default();
+    let engine = open_with(&disk, Options { tables_l0_trigger: 1, ..options() }).unwrap();
+    ingest_short_runs(&engine, 1);
+    let name = &disk.named(".vlog")[0];
+    disk.flip(name, offsets(&disk, name, "value")[0] + 100);
+    settle(&engine);
+    assert_eq!((engine.statistics().damaged_values, engine.statistics().value_files), (1, 2));
+    assert!(disk.names().contains(name));
+}
+
+#[test]
+fn garbage_collection_does_not_keep_the_dictionary_of_dropped_values() {
+    let disk = MemDisk::default();
+    let engine = open_with(&disk, Options { tables_l0_trigger: 1, ..options() }).unwrap();
+    ingest_short_runs(&engine, 1);
+    settle(&engine);
+    engine.drop_range(&b""[..]..b"c").unwrap();
+    settle(&engine);
+    assert_eq!(engine.statistics().encoded_values, scan(&engine).len() as u64 - 1, "one is inline");
+    assert!(offsets(&disk, &disk.named(".vlog")[0], "dictionary").is_empty());
+}
+
+#[test]
+fn a_burst_after_idleness_is_compressed_once_it_is_over_and_only_once() {
+    let large = Options {
+        memtable_bytes_max: 4 << 20,
+        compression_bottom: atoll_storage::Compression::None,
+        reserve_bytes: 0,
+        durability: Durability::Periodic,
+        ..Options::default()
+    };
+    let engine = open_with(&MemDisk::default(), large).unwrap();
+    let maintain = |calls: u32| (0..calls).for_each(|_| _ = engine.maintain(UNIT).unwrap());
+    maintain(250);
+    let row = |number: u32| (number.to_string().into(), vec![7; 50_000].into());
+    write(&engine, &Rows::from_iter((0..120).map(row)));
+    maintain(20);
+    assert_eq!((engine.statistics().flushes, engine.statistics().encoded_values), (1, 0));
+    maintain(250);
+    assert_eq!((engine.value_sizes().unsorted_bytes, engine.statistics().encoded_values), (0, 120));
+}
+
+#[test]
+fn values_with_little_in_common_get_a_small_dictionary() {
+    let engine = open_with(
+        &MeteredDisk::new(MemDisk::default()),
+        Options { table_bytes: 16 << 20, ..options() },
+    )
+    .unwrap();
+    let mut prng = Prng::stream(1, "text");
+    let mut ingest = engine.ingest();
+    for number in 0..1_100_u32 {
+        let mut value = vec![0; 1_000];
+        prng.fill(&mut value);
+        value.iter_mut().for_each(|byte| *byte = b'0' + *byte % 64);
+        ingest.add(&number.to_be_bytes(), &value.into()).unwrap();
+    }
+    assert!(engine.commit_ingest(engine.prepare_ingest(ingest).unwrap()).unwrap());
+    let mut packer = Packer::new(&Unpacker::default().request()).unwrap();
+    engine.scan_packed(b""..b"~", ALL, &|_| true, &mut packer).unwrap();
+    assert!((1..5_000).contains(&packer.into_header().len()));
+    assert!(engine.value_sizes().compression_ratio() < 0.82);
+}
+
 /// format: bulk piece 2
 #[test]
 fn a_packed_value_is_right_or_rejected() {

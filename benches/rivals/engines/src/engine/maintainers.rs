@@ -18,8 +18,8 @@ use crate::Outcome;
 /// How long an idle thread looks away. A sealed memtable waits half of that on average; writers go on meanwhile.
 const PARK: Duration = Duration::from_millis(2);
 
-/// Idle calls in a row after which there is nothing left: several per thread.
-const CALM_CALLS: u32 = 8;
+/// Idle calls in a row after which there is nothing left: after a burst, the engine postpones work for up to 48 calls.
+const CALM_CALLS: u32 = 56;
 
 /// Running maintenance threads.
 pub(super) struct Maintainers {
