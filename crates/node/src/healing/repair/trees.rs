@@ -2,7 +2,7 @@
 //!
 //! 1. Writes mark leaves (`replica::DirtyLeaves`). A task that wants a tree takes the marks of its partition and hashes those
 //!    leaves again, from keys and digests; values are not read.
-//! 2. One scan covers all keyspaces in a leaf. Each key is added to the tree of its placement group.
+//! 2. One scan covers all keyspaces in nearby leaves. Each key is added to the tree of its placement group.
 //! 3. A partition is rehashed if some of its keys move to another tree: their keyspace has changed its replicas, or was not known
 //!    when they were hashed. Other changes of keyspaces rehash nothing.
 //!
@@ -18,13 +18,17 @@ use atoll_protocol::merkle::{LEAVES, Leaf, LeafHasher, PlacementGroup, Tree};
 use atoll_protocol::token::{Partition, Token};
 use parking_lot::Mutex;
 
-use super::ranges::{runs_of, tokens_of};
+use super::ranges::tokens_of;
 use crate::cluster::state::View;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::replica::{Replica, ReplicaError, StoredKey};
 
 /// Key bytes per scan page: a few thousand keys, or a few milliseconds.
 const PAGE_BYTES: usize = 256 * 1_024;
+
+/// One scan covers two marked leaves if the leaves between them and their keys number at most this many together. Skipping those
+/// keys costs less than a new scan, which would decompress the same table blocks again.
+const GAP_MAX: u64 = 16;
 
 /// The trees of all partitions.
 pub(super) struct Trees {
@@ -157,7 +161,18 @@ impl PartitionTrees {
         }
     }
 
-    /// Hashes `leaves` of all trees again.
+    /// Splits the ascending `leaves` into the groups that one scan covers.
+    fn scans<'a>(&self, leaves: &'a [Leaf]) -> Vec<&'a [Leaf]> {
+        let are_near = |left: &Leaf, right: &Leaf| {
+            let gap = usize::from(left.0) + 1..usize::from(right.0);
+            let counts = self.counts.values().filter_map(|counts| counts.get(gap.clone()));
+            let keys: u64 = counts.flatten().copied().map(u64::from).sum();
+            gap.len() as u64 + keys <= GAP_MAX
+        };
+        leaves.chunk_by(are_near).collect()
+    }
+
+    /// Hashes the ascending `leaves` of all trees again.
     fn hash(
         &mut self,
         (view, replica): (&View, &Replica),
@@ -168,8 +183,9 @@ impl PartitionTrees {
             leaves.iter().for_each(|leaf| self.set(group, *leaf, 0, 0));
         }
         let partitions = replica.partitions();
-        for run in runs_of(leaves) {
-            let Some(range) = tokens_of(partitions, partition, run) else {
+        for marked in self.scans(leaves) {
+            let span = marked.first().zip(marked.last()).map(|(first, last)| *first..=*last);
+            let Some(range) = span.and_then(|span| tokens_of(partitions, partition, span)) else {
                 continue;
             };
             let mut leaf = OpenLeaf::default();
@@ -177,9 +193,13 @@ impl PartitionTrees {
             loop {
                 let (page, more) = replica.holdings(range, after.as_deref(), PAGE_BYTES)?;
                 for holding in &page {
-                    let Some(group) = self.group_of(view, &holding.key) else { continue };
                     let token = StoredKey::head(&holding.key).unwrap_or(Token(0));
-                    leaf.enter(Leaf::of(token, partitions), self);
+                    let found = Leaf::of(token, partitions);
+                    if leaf.leaf != Some(found) && marked.binary_search(&found).is_err() {
+                        continue;
+                    }
+                    let Some(group) = self.group_of(view, &holding.key) else { continue };
+                    leaf.enter(found, self);
                     let (hasher, count) = leaf.hashers.entry(group).or_default();
                     hasher.add(&holding.key, holding.digest);
                     *count = count.saturating_add(1);
@@ -256,6 +276,18 @@ mod tests {
         let mut batch = Batch::new();
         batch.put(key.as_bytes(), &Record::empty(Conflict::Siblings).encode());
         engine.write(batch).unwrap();
+    }
+
+    #[tokio::test]
+    async fn nearby_leaves_share_a_scan_unless_many_keys_lie_between_them() {
+        let folder = tempfile::TempDir::new().unwrap();
+        let (view, ..) = empty_replica(&folder);
+        let group = view.replica_sets_by_id(KeyspaceId(1)).unwrap();
+        let mut trees = PartitionTrees::default();
+        trees.set(group, Leaf(3), 1, 5);
+        trees.set(group, Leaf(10), 1, 100);
+        let leaves = [0, 1, 9, 11, 20, 255].map(Leaf);
+        assert_eq!(trees.scans(&leaves), [&leaves[..3], &leaves[3..5], &leaves[5..]]);
     }
 
     #[tokio::test]
