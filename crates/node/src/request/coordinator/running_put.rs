@@ -350,6 +350,10 @@ impl RunningPut {
     }
 
     fn acknowledged(&self, PutOutcome { acked, held }: PutOutcome) -> Acknowledged {
+        // A proposer needs only the count, and builds the context of each of its changes itself.
+        if self.operation.proposal.is_some() {
+            return Acknowledged { context: Bytes::new(), siblings: 1, acked, held };
+        }
         let record = &self.own_mint().record;
         let cells: usize = record.sibling_count();
         Acknowledged {

@@ -39,7 +39,7 @@ impl Coordinator {
         let Put { target, deadline, at_least: Some(session), .. } = put else {
             return Ok(());
         };
-        // The local record now includes whatever the get has found, so it need not be read again if that covers the session.
+        // After this get, the local record includes its result. If that covers the session, no second read is needed.
         if put.is_replacement(kind)
             && let Some(found) = Box::pin(self.read_before_replacing(put)).await?
             && found.has_seen(session)
