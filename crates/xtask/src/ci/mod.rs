@@ -24,7 +24,7 @@ mod tiers;
 pub(crate) enum Scope {
     /// Everything.
     Full,
-    /// Everything, and the slow checks: packages, deployments, the upgrade test, seeded bugs and Porcupine.
+    /// Everything, and the slow checks: packages, deployments, the upgrade test, seeded bugs, Porcupine and ARM.
     All,
     /// Everything but the tests: a minute between two edits.
     WithoutTests,
@@ -168,6 +168,7 @@ fn slow_stage(scope: Scope) -> Stage {
     let mut before = vec![Step::BuildSlowTier];
     if scope == Scope::All {
         before.extend([Step::Porcupine, Step::Simulator(&["mutants"])]);
+        before.push(Step::Script("tests/arm/run"));
     }
     // A seed has a wall-clock limit, which it could exceed at low priority.
     before.extend([
@@ -178,6 +179,7 @@ fn slow_stage(scope: Scope) -> Stage {
         Step::Simulator(&["run", "--with", "mixed", "--seeds", "200"]),
         Step::Simulator(&["run", "--with", "sick", "--seeds", "100"]),
         Step::Simulator(&["run", "--with", "feeds", "--seeds", "100"]),
+        Step::Simulator(&["run", "--with", "data_types", "--seeds", "100"]),
         // These have full links. Saturated disks take longer to simulate, and have a scenario.
         Step::Simulator(&["run", "--with", "overload", "--from", "1", "--seeds", "2"]),
     ]);

@@ -54,7 +54,7 @@ fn slow_checks_come_before_the_tests_and_only_if_asked_for() {
     let full = plan(Scope::Full);
     let mut all = plan(Scope::All);
     assert_eq!(all.last(), full.last());
-    assert_eq!(all.len(), full.len() + 8);
+    assert_eq!(all.len(), full.len() + 9);
     all.retain(|step| {
         !matches!(
             step.describe().as_str(),
@@ -66,6 +66,7 @@ fn slow_checks_come_before_the_tests_and_only_if_asked_for() {
                 | "cargo xtask upgrade-test"
                 | "tests/linearizability/run target/debug/atoll"
                 | "cargo xtask sim mutants"
+                | "tests/arm/run"
         )
     });
     assert_eq!(all, full);
@@ -95,6 +96,7 @@ fn every_step_says_what_it_runs() {
         "cargo xtask sim run --with mixed --seeds 200",
         "cargo xtask sim run --with sick --seeds 100",
         "cargo xtask sim run --with feeds --seeds 100",
+        "cargo xtask sim run --with data_types --seeds 100",
         "cargo xtask sim run --with overload --from 1 --seeds 2",
         "cargo xtask test --slow",
         "cargo xtask sim enumerate --images 30000",
