@@ -7,7 +7,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from math import nan
 from pathlib import Path
@@ -22,15 +22,24 @@ KEYS_REPLICATED = 10_000
 CORES = len(os.sched_getaffinity(0))
 START_SECONDS_MAX = 300
 COMMAND_SECONDS_MAX = 3600
-# Atoll starts to sort values 0.2 s after the last write.
+# Atoll starts to compact 0.2 s after the last write, or up to 2.4 s after a burst.
 SETTLE_SECONDS = 0.3
+BURST_SECONDS = 2.5
+# A turn in which the servers write more than this is a burst.
+BURST_BYTES = 32 << 20
 SETTLE_SECONDS_MAX = 3
 # Servers that use less than this share of a core have finished their background work.
 IDLE_CORES = 0.2
 # A turn that writes less than this leaves no background work.
 LOG_BYTES = 1 << 20
+# A thread that has run this long has set its name.
+NAMED_SECONDS = 0.001
 
 _stores: list[Callable[[], Sequence[int]]] = []
+# When the last burst of each store ended, until another store has waited for it.
+_bursts: dict[str, float] = {}
+# The last reading of each thread's background time, by process. Other threads have None.
+_threads: dict[int, dict[str, float | None]] = {}
 
 
 @dataclass(frozen=True)
@@ -41,6 +50,8 @@ class Sample:
     cpu: float
     p50: float = nan
     p99: float = nan
+    # The part of `cpu` that was spent during the run, and outside Atoll's background threads.
+    foreground: float = nan
 
 
 # Runs for about that many seconds.
@@ -139,13 +150,50 @@ def cpu_seconds(pids: Iterable[int]) -> float:
     return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
 
 
+def background_seconds(pids: Iterable[int]) -> float:
+    """The CPU time of Atoll's background threads. A thread that has ended keeps its last value."""
+    total = 0.0
+    for pid in pids:
+        threads = _threads.setdefault(pid, {})
+        for thread in os.listdir(f"/proc/{pid}/task"):
+            if threads.get(thread, 0) is None:
+                continue
+            task = f"/proc/{pid}/task/{thread}"
+            with suppress(FileNotFoundError, ProcessLookupError):
+                with open(f"{task}/schedstat", "rb", buffering=0) as file:
+                    seconds = int(file.read().split()[0]) / 1e9
+                if thread in threads or Path(task, "comm").read_text() == "background\n":
+                    threads[thread] = seconds
+                elif seconds > NAMED_SECONDS:
+                    threads[thread] = None
+        total += sum(filter(None, threads.values()))
+    return total
+
+
+def stay_idle(pids: Sequence[int], seconds: float) -> bool:
+    """Waits, and returns whether the processes were idle meanwhile."""
+    before = cpu_seconds(pids)
+    time.sleep(seconds)
+    return cpu_seconds(pids) - before < IDLE_CORES * seconds
+
+
 def settle(pids: Sequence[int]) -> None:
     """Waits for flushes and compactions, which would take CPU time from the next store's turn."""
     for _ in range(round(SETTLE_SECONDS_MAX / SETTLE_SECONDS)):
-        before = cpu_seconds(pids)
-        time.sleep(SETTLE_SECONDS)
-        if cpu_seconds(pids) - before < IDLE_CORES * SETTLE_SECONDS:
+        if stay_idle(pids, SETTLE_SECONDS):
             return
+
+
+def note_burst(name: str) -> None:
+    """Records that a store has just finished heavy writes."""
+    _bursts[name] = time.monotonic()
+
+
+def wait_for_others(name: str) -> None:
+    """Lets the other stores start and finish the work that follows their bursts."""
+    if ends := [_bursts.pop(other) for other in list(_bursts) if other != name]:
+        time.sleep(max(0, max(ends) + BURST_SECONDS - time.monotonic()))
+        settle([pid for pids in _stores for pid in pids()])
 
 
 def register(stack: ExitStack, pids: Callable[[], Sequence[int]]) -> None:
@@ -156,6 +204,7 @@ def register(stack: ExitStack, pids: Callable[[], Sequence[int]]) -> None:
 
 def turn(name: str, driver: Driver, seconds: float) -> Sample:
     """One run. It is repeated once if the other stores were busy meanwhile."""
+    wait_for_others(name)
     everyone = [pid for pids in _stores for pid in pids()]
     for _ in range(2):
         written = _written(everyone)
@@ -164,7 +213,10 @@ def turn(name: str, driver: Driver, seconds: float) -> Sample:
         sample = driver(seconds)
         spent = [cpu_seconds(pids) - earlier for pids, earlier in before]
         others = (sum(spent) - max(spent)) / (time.monotonic() - start)
-        if _written(everyone) - written > LOG_BYTES or others >= IDLE_CORES:
+        written = _written(everyone) - written
+        if written > BURST_BYTES:
+            note_burst(name)
+        if written > LOG_BYTES or others >= IDLE_CORES:
             settle(everyone)
         if others < IDLE_CORES:
             break
@@ -188,16 +240,24 @@ def fastest(name: str, shapes: Shapes, seconds: float) -> Driver:
     return shapes[best]
 
 
+def in_turn(names: Iterable[str], number: int) -> list[str]:
+    """The order of the stores in a round. Every second round has the reverse order."""
+    return list(names)[:: -1 if number % 2 else 1]
+
+
+def note_round(label: str, rounds: Rounds) -> None:
+    """Reports the last round."""
+    last = (f"{name} {of[-1].rate:.0f}/s {of[-1].cpu * 1e6:.1f} µs" for name, of in rounds.items())
+    note(f"  {label}: {', '.join(last)}")
+
+
 def alternate(label: str, drivers: Mapping[str, Driver], count: int, seconds: float) -> Rounds:
-    """Runs every driver once per round. Every second round has the reverse order."""
+    """Runs every driver once per round."""
     rounds: Rounds = {name: [] for name in drivers}
     for number in range(count):
-        for name in reversed(rounds) if number % 2 else rounds:
+        for name in in_turn(rounds, number):
             rounds[name].append(turn(name, drivers[name], seconds))
-        last = (
-            f"{name} {of[-1].rate:.0f}/s {of[-1].cpu * 1e6:.1f} µs" for name, of in rounds.items()
-        )
-        note(f"  {label}: {', '.join(last)}")
+        note_round(label, rounds)
     return rounds
 
 

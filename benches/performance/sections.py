@@ -6,10 +6,10 @@ import os
 import random
 import time
 from collections.abc import Callable, Iterator, Mapping
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
-from itertools import count
 from math import isnan, nan
 from pathlib import Path
 
@@ -27,9 +27,13 @@ from harness import (
     attempts,
     fastest,
     figure,
+    in_turn,
     note,
+    note_burst,
+    note_round,
     run,
     scratch,
+    wait_for_others,
 )
 from store_atoll import Atoll, Overloaded, Workload, one_datacenter
 from store_caches import RedisClient, durable_redis, memcached_gets, redis_gets
@@ -57,6 +61,9 @@ SUSTAINED_P99_MS = 50
 BISECTIONS = 4
 # So few that loadgen knows their contexts after a short warm-up.
 KEYS_LONE = 32
+DOCUMENTS = f"json:{VALUE_BYTES}"
+# How often the storage counters are read during the long run of puts.
+COUNTER_SECONDS = 5
 
 
 @dataclass
@@ -87,12 +94,24 @@ class Bench:
         """Compares the stores, each in its fastest shape."""
         if work.operation == "get":
             for cluster in ours.values():
-                cluster.wait_until_sorted()
+                cluster.wait_until_settled()
                 cluster.warm(work)
         stores = {self.rivals[name]: shapes for name, shapes in rivals.items()}
         stores |= {name: cluster.shapes(work) for name, cluster in ours.items()}
         drivers = {name: fastest(name, of, self.seconds / 3) for name, of in stores.items()}
         return self.alternate(_label(work), drivers)
+
+    def commands(
+        self, label: str, clients: dict[str, RedisClient], command: str, pipeline: int, share: float
+    ) -> Rounds:
+        """Runs all rounds of a Redis command."""
+        # A first run sizes the next. It also refills the cache, which writes invalidate.
+        first = 3 * KEYS_REPLICATED if command == "GET" else KEYS_REPLICATED // 4
+        drivers = {}
+        for name, client in clients.items():
+            send = partial(client.send, f"-t {command} -P {pipeline}")
+            drivers[name] = Counted(send, send(first).rate)
+        return self.alternate(label, drivers, share)
 
 
 def requests(bench: Bench) -> Iterator[Table]:
@@ -101,13 +120,18 @@ def requests(bench: Bench) -> Iterator[Table]:
     compared = rival_table("rivals")
 
     def measure(work: Workload, ours: dict[str, Atoll], rivals: dict[str, Shapes]) -> None:
+        meter = ours[ATOLL].meter_background() if work.operation == "put" else None
         rounds = bench.peak(work, ours, rivals)
-        add_rivals(compared, _label(work), rounds)
-        peak = typical(rounds[ATOLL])
         few = replace(work, keys=KEYS_LONE)
         drivers = {name: partial(of.send, few, "--closed 1") for name, of in ours.items()}
         lone = typical(bench.alternate(f"lone {_label(work)}", drivers, 1 / 3)[ATOLL])
-        sustained = _sustained(ours[ATOLL], work, peak.rate, 2 * bench.seconds)
+        sustained = _sustained(ours[ATOLL], work, typical(rounds[ATOLL]).rate, 2 * bench.seconds)
+        if meter:
+            background = meter()
+            rounds = _charged_rounds(rounds, background)
+            lone, sustained = _charged(lone, background), _charged(sustained, background)
+        add_rivals(compared, _label(work), rounds)
+        peak = typical(rounds[ATOLL])
         for load, sample in (("lone", lone), ("**sustained**", sustained), ("peak", peak)):
             planning.add(_label(work), load, rate(sample), latency(sample), cpu(sample))
 
@@ -138,8 +162,9 @@ def cassandra(bench: Bench) -> Iterator[Table]:
         theirs = Cassandra(stack, bench.jars)
         theirs.warm(bench.jvm_warmup)
         for work in (GET_QUORUM, PUT_QUORUM):
+            meter = ours[ATOLL].meter_background() if work.operation == "put" else None
             rounds = bench.peak(work, ours, {"cassandra": theirs.shapes(work.operation)})
-            add_rivals(table, _label(work), rounds)
+            add_rivals(table, _label(work), _charged_rounds(rounds, meter()) if meter else rounds)
     yield table
 
 
@@ -150,22 +175,14 @@ def redis(bench: Bench) -> Iterator[Table]:
     table = rival_table("redis")
     with ExitStack() as stack:
         ours = bench.clusters(stack, 3)
-        clients = {bench.rivals["redis"]: durable_redis(stack)}
-        for name, cluster in ours.items():
-            clients[name] = RedisClient(["-u", cluster.exports()["ATOLL_REDIS"]], cluster.pids())
-        for client in clients.values():
-            client.fill()
+        theirs = durable_redis(stack)
+        theirs.fill()
+        clients = {bench.rivals["redis"]: theirs} | _redis_clients(ours)
+        meter = ours[ATOLL].meter_background()
 
         def measure(pipeline: int, suffix: str, share: float) -> None:
             for command in ("GET", "SET"):
-                # A first run sizes the next. It also refills the cache, which writes invalidate.
-                first = 3 * KEYS_REPLICATED if command == "GET" else KEYS_REPLICATED // 4
-                drivers = {}
-                for name, client in clients.items():
-                    send = partial(client.send, f"-t {command} -P {pipeline}")
-                    drivers[name] = Counted(send, send(first).rate)
-                label = f"`{command}`{suffix}"
-                add_rivals(table, label, bench.alternate(label, drivers, share))
+                bench.commands(f"`{command}`{suffix}", clients, command, pipeline, share)
 
         measure(16, ", concurrent pipelines", 2 / 3)
         clients.pop(BASELINE, None)  # An older release may have no ordered pipelines.
@@ -173,30 +190,131 @@ def redis(bench: Bench) -> Iterator[Table]:
             order_pipelines(ours[name], clients[name])
         measure(16, ", ordered pipelines", 1 / 2)
         measure(1, ", no pipelines", 1 / 3)
+        background = meter()
+    for label, rounds in bench.results.items():
+        add_rivals(table, label, _charged_rounds(rounds, background) if "SET" in label else rounds)
     # The tool times only the first reply of a pipeline.
     yield table.without("p99")
 
 
-def load(bench: Bench) -> Iterator[Table]:
-    """`atoll load` of a fifth of the records, into a new keyspace in each round."""
-    rows = bench.records // 5
-    names = (f"loaded{n}" for n in count())
+def builds(bench: Bench) -> Iterator[Table]:
+    """Each kind of request on three nodes, only for the table that compares the builds."""
+    if len(bench.builds) == 1:
+        note("skipped: this section needs --baseline or --packaged")
+        return
+    share = 2 / 3
     with ExitStack() as stack:
-        file = scratch(stack) / "rows.jsonl"
-        with file.open("w") as out:
-            for n in range(rows):
-                value = base64.b64encode(random.randbytes(VALUE_BYTES * 3 // 4)).decode()
-                print(json.dumps({"key": f"key:{n:012}", "value": value}), file=out)
+        ours = _filled(bench.clusters(stack, 3), GET_QUORUM)
 
-        def once(cluster: Atoll, _seconds: float) -> Sample:
-            keyspace = next(names)
-            cluster.command("keyspace", "create", keyspace)
-            return cluster.timed(rows, "load", file, "--keyspace", keyspace)
+        def measure(work: Workload, in_flight: int, warmup: float = 0.15) -> None:
+            load = f"--closed {in_flight}"
+            drivers = {n: partial(of.send, work, load, warmup=warmup) for n, of in ours.items()}
+            bench.alternate(f"{_label(work)}, {in_flight} in flight", drivers, share)
 
-        drivers = {name: partial(once, of) for name, of in bench.clusters(stack, 3).items()}
-        sample = typical(bench.alternate("`atoll load`", drivers)[ATOLL])
-    label = f"`atoll load` of {rows:,} JSON lines"
-    yield Table("load", "work | records | CPU", [(label, rate(sample), cpu(sample))])
+        for cluster in ours.values():
+            cluster.wait_until_settled()
+            cluster.warm(GET_QUORUM)
+        # Light work comes first, so that it is not charged for what heavy writes have deferred.
+        for work in (replace(GET_QUORUM, level="ONE"), GET_QUORUM):
+            measure(work, IN_FLIGHT)
+        for work in (GET_QUORUM, PUT_QUORUM):
+            measure(replace(work, keys=KEYS_LONE), 1)
+        for in_flight in (IN_FLIGHT, 512):
+            measure(PUT_QUORUM, in_flight, warmup=2)
+        bench.commands("pipelined `SET`", _redis_clients(ours), "SET", 16, share)
+    yield from ()
+
+
+def load(bench: Bench) -> Iterator[Table]:
+    """A load, a restore and a higher replication factor, with new clusters in each round."""
+    rows = bench.records // 6
+    pending: list[tuple[str, dict[str, Future[Sample]]]] = []
+
+    def start() -> tuple[ExitStack, dict[str, Atoll], dict[str, Atoll]]:
+        running = stack.enter_context(ExitStack())
+        loaded, raised = bench.clusters(running, 3), bench.clusters(running, 3)
+        for cluster in raised.values():
+            cluster.command("keyspace", "create", "raised", "--rf", "eu=1")
+        return running, loaded, raised
+
+    def measure(label: str, clusters: dict[str, Atoll], *command: str | Path) -> None:
+        # The builds work one after the other, but wait for their deferred work together.
+        samples = {}
+        for name in order:
+            cluster = clusters[name]
+            wait_for_others(f"{name}: {label}")
+            samples[name] = pool.submit(cluster.settled, cluster.timed(rows, *command), rows)
+            note_burst(f"{name}: {label}")
+        pending.append((f"{label}, until settled", samples))
+
+    def collect() -> None:
+        for label, samples in pending:
+            rounds = bench.results.setdefault(label, {name: [] for name in samples})
+            for name, sample in samples.items():
+                rounds[name].append(sample.result())
+            note_round(label, rounds)
+        pending.clear()
+
+    with ThreadPoolExecutor(2 * len(bench.builds)) as pool, ExitStack() as stack:
+        folder = scratch(stack)
+        _write_rows(folder / "rows.jsonl", rows)
+        backup = (folder / "backups", "--key-file", folder / "key", "-k", "default")
+        upcoming = start()
+        for index in range(bench.rounds):
+            running, loaded, raised = upcoming
+            order = in_turn(bench.builds, index)
+            measure("`atoll load`", loaded, "load", folder / "rows.jsonl")
+            for name in order:
+                raised[name].fill(Workload("put", "ONE", rows, "raised", DOCUMENTS))
+            collect()
+            if index == 0:  # Every build can read a backup of the oldest one.
+                oldest = loaded.get(BASELINE, loaded[ATOLL])
+                oldest.command("backup", "keygen", folder / "key")
+                oldest.command("backup", "create", *backup)
+            list(pool.map(Atoll.wait_until_settled, raised.values()))
+            alter = ("keyspace", "alter", "raised", "--rf", "eu=3")
+            measure("replication factor from 1 to 3", raised, *alter)
+            measure("restore", loaded, "backup", "restore", *backup, "--as", "copy")
+            if index + 1 < bench.rounds:
+                upcoming = start()
+            collect()
+            running.close()
+    table = Table("load", f"with {rows:,} records | rate of the command | CPU")
+    for label, rounds in bench.results.items():
+        table.add(label, rate(typical(rounds[ATOLL])), cpu(typical(rounds[ATOLL])))
+    yield table
+
+
+def compaction(bench: Bench) -> Iterator[Table]:
+    """One long run of puts, during which every node must compact."""
+    puts = 2 * bench.records
+    work = replace(PUT_QUORUM, keys=bench.records // 3, value=DOCUMENTS)
+    options = f"--mix put=1 --level {work.level} --closed {IN_FLIGHT} --warmup 0s --ops {puts}"
+    with ExitStack() as stack, ThreadPoolExecutor() as pool:
+        cluster = Atoll(stack, bench.builds[ATOLL], one_datacenter(3))
+        before = during = cluster.storage()
+        running = pool.submit(cluster.loadgen, f"run {work.data()} {options} --force")
+        while not wait([running], COUNTER_SECONDS).done:
+            nodes = cluster.storage()
+            if not running.done():  # Work that an idle node does afterwards must not count.
+                during = nodes
+        sample = running.result()
+        counts = {
+            kind: min(
+                b[kind]["units"] - a[kind]["units"] for a, b in zip(before, during, strict=True)
+            )
+            for kind in ("flushes", "compactions", "relocations")
+        }
+        if not counts["compactions"]:
+            raise SystemExit(f"a node did not compact during {puts:,} puts: raise --records")
+        settled = cluster.settled(sample, puts)
+    table = Table("compaction", f"{puts:,} puts to {work.keys:,} keys | result")
+    table.add(f"rate over {puts / sample.rate:.0f} s", rate(sample))
+    table.add("p50, p99", latency(sample))
+    table.add("CPU during the run", cpu(sample))
+    table.add("**CPU until settled**", cpu(settled))
+    table.add(f"{', '.join(counts)} on each node, at least", ", ".join(map(str, counts.values())))
+    yield table
 
 
 def regions(bench: Bench) -> Iterator[Table]:
@@ -221,7 +339,7 @@ def regions(bench: Bench) -> Iterator[Table]:
 def large(bench: Bench) -> Iterator[Table]:
     """Three nodes with more data than their caches hold."""
     table = Table("large", f"with {bench.records:,} records | result | CPU")
-    work = Workload("get", "QUORUM", bench.records, value=f"json:{VALUE_BYTES}")
+    work = Workload("get", "QUORUM", bench.records, value=DOCUMENTS)
 
     def add(label: str, sample: Sample) -> None:
         tail = "" if isnan(sample.p99) else f", p99 {number(sample.p99)} ms"
@@ -233,8 +351,7 @@ def large(bench: Bench) -> Iterator[Table]:
         timed = partial(cluster.timed, bench.records)
         gets = partial(cluster.send, work, f"--closed {IN_FLIGHT}", bench.seconds, warmup=0)
         repository = (cluster.folder / "backups", "--key-file", cluster.folder / "key")
-        add("put at `QUORUM`, 512 in flight", cluster.fill(work))
-        cluster.wait_until_sorted()
+        add("put at `QUORUM`, 512 in flight", cluster.settled(cluster.fill(work), bench.records))
         add("`atoll export --fast`", timed("export", "--fast", "--file", cluster.folder / "rows"))
         (cluster.folder / "rows").unlink()
         cluster.command("backup", "keygen", cluster.folder / "key")
@@ -242,9 +359,12 @@ def large(bench: Bench) -> Iterator[Table]:
         add("get at `QUORUM`, files in the page cache", gets())
         _evict(cluster.home)
         add("get at `QUORUM`, after emptying the page cache", gets())
-        add("restore", timed("backup", "restore", *repository, "-k", "default", "--as", "copy"))
+        restore = timed("backup", "restore", *repository, "-k", "default", "--as", "copy")
+        add("restore", cluster.settled(restore, bench.records))
         peak = max(figure("VmHWM", Path(f"/proc/{p}/status").read_text()) for p in cluster.pids())
         table.add("peak memory of a node", f"{peak / 1024:.0f} MiB", "")
+        # A settled node would have no log to replay.
+        cluster.send(replace(work, operation="put"), "--closed 512", bench.seconds)
         cluster.dev("kill", "eu-1")
         start = time.monotonic()
         cluster.dev("start", "eu-1")
@@ -253,7 +373,8 @@ def large(bench: Bench) -> Iterator[Table]:
 
 
 SECTIONS: dict[str, Callable[[Bench], Iterator[Table]]] = {
-    section.__name__: section for section in (requests, redis, load, regions, large, cassandra)
+    section.__name__: section
+    for section in (requests, redis, builds, load, compaction, regions, large, cassandra)
 }
 
 
@@ -273,6 +394,31 @@ def _filled(clusters: dict[str, Atoll], work: Workload) -> dict[str, Atoll]:
     for cluster in clusters.values():
         cluster.fill(replace(work, level="ALL"))
     return clusters
+
+
+def _redis_clients(clusters: dict[str, Atoll]) -> dict[str, RedisClient]:
+    """A client of each cluster's serial database, in which all keys exist."""
+    clients = {}
+    for name, cluster in clusters.items():
+        clients[name] = RedisClient(["-u", cluster.exports()["ATOLL_REDIS"]], cluster.pids())
+        clients[name].fill()
+    return clients
+
+
+def _write_rows(file: Path, rows: int) -> None:
+    with file.open("w") as out:
+        for n in range(rows):
+            value = base64.b64encode(random.randbytes(VALUE_BYTES * 3 // 4)).decode()
+            print(json.dumps({"key": f"key:{n:012}", "value": value}), file=out)
+
+
+def _charged(sample: Sample, background: float) -> Sample:
+    """Replaces the background time that fell into a short run with the full amount per write."""
+    return replace(sample, cpu=sample.foreground + background)
+
+
+def _charged_rounds(rounds: Rounds, background: float) -> Rounds:
+    return rounds | {ATOLL: [_charged(sample, background) for sample in rounds[ATOLL]]}
 
 
 def _sustained(cluster: Atoll, work: Workload, peak: float, seconds: float) -> Sample:

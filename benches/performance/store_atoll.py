@@ -4,9 +4,10 @@ import json
 import re
 import shlex
 import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
 from itertools import pairwise
@@ -20,12 +21,14 @@ from harness import (
     Sample,
     Shapes,
     attempts,
+    background_seconds,
     cpu_seconds,
     note,
     register,
     run,
     scratch,
     server,
+    stay_idle,
 )
 
 # loadgen's exit code for a run that missed its rate or had errors. It still prints a report.
@@ -33,6 +36,10 @@ EXIT_MISSED = 8
 # An idle node leaves a memtable of 1 MiB alone.
 UNSORTED_BYTES_MAX = 2 << 20
 CPU_SAMPLE_SECONDS = 0.04
+# A node starts the last of its deferred work about ten seconds after the last write.
+DEFERRAL_SECONDS = 11
+# A status query costs about as much CPU time as an idle second, so only idle nodes are asked.
+IDLE_SECONDS = 0.5
 
 
 @dataclass(frozen=True)
@@ -70,6 +77,8 @@ class Atoll:
         self.home = self.folder / "cluster"
         self.profile = f"ATOLL_PROFILE={self.home / 'client.toml'}"
         self.runs = 0
+        # The nodes' CPU time when the last measured run ended.
+        self.cpu_after_run = 0.0
         file = self.folder / "topology.toml"
         file.write_text(topology)
         command = [str(build / "atoll"), "dev", "--topology", str(file), "--dir", str(self.home)]
@@ -100,27 +109,62 @@ class Atoll:
 
     def timed(self, records: int, *arguments: str | Path) -> Sample:
         """Measures a command that handles this many records."""
-        before = cpu_seconds(self.pids())
+        pids = self.pids()
+        before, background = cpu_seconds(pids), background_seconds(pids)
         start = time.monotonic()
         self.command(*arguments)
         rate = records / (time.monotonic() - start)
-        spent = cpu_seconds(self.pids()) - before
-        return Sample(rate, spent / records)
+        self.cpu_after_run = cpu_seconds(pids)
+        spent = self.cpu_after_run - before
+        foreground = spent - (background_seconds(pids) - background)
+        return Sample(rate, spent / records, foreground=foreground / records)
 
     def fill(self, work: Workload) -> Sample:
         """Writes every key once."""
         return self.loadgen(f"load {work.data()} --level {work.level} --closed 512")
 
-    def wait_until_sorted(self) -> None:
-        """Waits for the flush and the sorting that an idle node starts ten seconds after a load."""
-        for _ in attempts("sorted values"):
-            nodes = json.loads(self.command("status", "--storage", "-o", "json"))["nodes"]
-            if "unsorted_bytes" not in nodes[0]:  # An older release does neither.
+    def storage(self) -> Any:
+        """The state and the counters of each node's storage engine."""
+        return json.loads(self.command("status", "--storage", "-o", "json"))["nodes"]
+
+    def wait_until_settled(self) -> None:
+        """Waits until the nodes have flushed and sorted all values, and are idle."""
+        pids = self.pids()
+        earlier = None
+        for _ in attempts("the end of deferred work"):
+            background_seconds(pids)  # Threads must be read before they end.
+            if not stay_idle(pids, IDLE_SECONDS):
+                continue
+            nodes = self.storage()
+            # A node that waits for its disk looks idle, so the counters must stand still too.
+            work = [(node["flushes"], node["compactions"], node["relocations"]) for node in nodes]
+            if all(map(_is_sorted, nodes)) and work == earlier:
                 return
-            left = (node["unsorted_bytes"] + node["memtable_bytes"] for node in nodes)
-            if max(left) <= UNSORTED_BYTES_MAX:
-                return
-            time.sleep(0.5)
+            earlier = work
+
+    def settled(self, sample: Sample, records: int) -> Sample:
+        """Waits for the work that the last run has deferred, and adds it to that run's sample."""
+        self._wait_for_deferred_work()
+        deferred = cpu_seconds(self.pids()) - self.cpu_after_run
+        return replace(sample, cpu=sample.cpu + deferred / records)
+
+    def meter_background(self) -> Callable[[], float]:
+        """Starts a meter, which returns the background CPU time per write once all has settled."""
+
+        def writes() -> int:
+            # Every node logs every write, including those of a warm-up.
+            return min(int(node["entries"]) for node in self.storage())
+
+        def finish() -> float:
+            self._wait_for_deferred_work()
+            spent = (background_seconds(self.pids()) - before) / (writes() - written)
+            if not spent:
+                raise SystemExit("no background time was found: use a kernel with schedstat files")
+            note(f"  background work: {spent * 1e6:.1f} µs per write")
+            return spent
+
+        before, written = background_seconds(self.pids()), writes()
+        return finish
 
     def warm(self, work: Workload) -> None:
         """Four random gets per key bring 98% of them into the cache."""
@@ -149,17 +193,29 @@ class Atoll:
         command += f"--seed {self.runs} --deadline 10s -o json".split()
         pids = self.pids()
         readings = [(time.time(), cpu_seconds(pids))]
+        background = [(time.time(), background_seconds(pids))]
         with ThreadPoolExecutor() as pool:
             running = pool.submit(run, *command, allowed=(0, EXIT_MISSED))
             while not running.done():
                 wait([running], CPU_SAMPLE_SECONDS)
                 readings.append((time.time(), cpu_seconds(pids)))
+                background.append((time.time(), background_seconds(pids)))
         report = json.loads(running.result())
         series = _checked(report)
         start = datetime.fromisoformat(report["began"].replace("Z", "+00:00")).timestamp()
-        spent = _at(readings, start + report["seconds"]) - _at(readings, start)
+        end = start + report["seconds"]
+        self.cpu_after_run = _at(readings, end)
+        cpu, aside = (
+            (_at(of, end) - _at(of, start)) / series["ok"] for of in (readings, background)
+        )
         latency = series["latency_ms"]
-        return Sample(report["throughput"], spent / series["ok"], latency["p50"], latency["p99"])
+        return Sample(report["throughput"], cpu, latency["p50"], latency["p99"], cpu - aside)
+
+    def _wait_for_deferred_work(self) -> None:
+        for _ in range(DEFERRAL_SECONDS):
+            background_seconds(self.pids())  # Threads must be read before they end.
+            time.sleep(1)
+        self.wait_until_settled()
 
     def _send(
         self, work: Workload, load: str, threads: int, warmup: float, seconds: float
@@ -182,6 +238,13 @@ class Atoll:
             with suppress(SystemExit):
                 self.command("status", "--check")
                 break
+
+
+def _is_sorted(node: Any) -> bool:
+    if "unsorted_bytes" not in node:  # An older release neither sorts nor flushes when idle.
+        return True
+    left = node["unsorted_bytes"] + node["memtable_bytes"]
+    return left <= UNSORTED_BYTES_MAX and not node["memtables_sealed"]
 
 
 def _checked(report: Any) -> Any:

@@ -17,6 +17,7 @@ from harness import (
     Sample,
     Shapes,
     attempts,
+    background_seconds,
     figure,
     free_ports,
     metered,
@@ -51,10 +52,12 @@ class RedisClient:
         """One run. The tool fails at the first error reply."""
         options += f" -d {VALUE_BYTES} -r {self.keys} -n {requests} --csv"
         tool = f"{self.tools}-benchmark"
+        before = background_seconds(self.pids)
         output, spent = metered(self.pids, tool, *self.connection, *options.split())
+        foreground = spent - (background_seconds(self.pids) - before)
         row = next(csv.DictReader(output.splitlines()))
-        latencies = (float(row[f"{rank}_latency_ms"]) for rank in ("p50", "p99"))
-        return Sample(float(row["rps"]), spent / requests, *latencies)
+        p50, p99 = (float(row[f"{rank}_latency_ms"]) for rank in ("p50", "p99"))
+        return Sample(float(row["rps"]), spent / requests, p50, p99, foreground / requests)
 
 
 def durable_redis(stack: ExitStack) -> RedisClient:

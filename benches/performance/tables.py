@@ -14,6 +14,7 @@ from harness import Rounds, Sample
 ATOLL = "Atoll"
 PACKAGED = "packaged"
 BASELINE = "baseline"
+STORE_COLUMN = "other store"
 
 
 @dataclass
@@ -42,13 +43,29 @@ class Table:
         return "\n".join([*lines, "", caption])
 
     def write(self, page: Path, caption: str) -> None:
-        """Replaces the table of this name."""
-        place = rf"(?s)<!-- {self.name} -->.*?<!-- end -->"
-        new = f"<!-- {self.name} -->\n{self.markdown(caption)}\n<!-- end -->"
-        text, count = re.subn(place, lambda _: new, page.read_text())
-        if count != 1:
+        """Replaces the table of this name, except for the rows of stores that were not measured."""
+        text = page.read_text()
+        places = list(re.finditer(rf"(?s)<!-- {self.name} -->\n(.*?)<!-- end -->", text))
+        if len(places) != 1:
             raise SystemExit(f"{page} must have one <!-- {self.name} --> before an <!-- end -->")
-        page.write_text(text)
+        [old] = places
+        new = "\n\n".join([self.markdown(caption), *self._unmeasured(old[1])])
+        page.write_text(f"{text[: old.start(1)]}{new}\n{text[old.end(1) :]}")
+
+    def _unmeasured(self, old: str) -> Iterator[str]:
+        """The tables in `old` with their own captions, without the stores that this table has."""
+        if STORE_COLUMN not in self.header:
+            return
+        column = self.header.split(" | ").index(STORE_COLUMN)
+        measured = {row[column].split()[0] for row in self.rows}
+        for lines, caption in re.findall(r"(?m)((?:^\|.*\n)+)\n(.+)", old):
+            header, _, *rows = (line.strip("| ") for line in lines.splitlines())
+            kept = Table(self.name, header)
+            for cells in (row.split(" | ") for row in rows):
+                if cells[column].split()[0] not in measured:
+                    kept.add(*cells)
+            if kept.rows:
+                yield kept.markdown(caption)
 
 
 def typical(samples: Sequence[Sample]) -> Sample:
@@ -89,7 +106,7 @@ def ratio(ours: Sequence[Sample], theirs: Sequence[Sample], member: str = "rate"
 def rival_table(name: str) -> Table:
     """An empty table for `add_rivals`."""
     both = "p99: Atoll, other | CPU: Atoll, other"
-    return Table(name, f"request | other store | Atoll | other | ratio (range) | {both}")
+    return Table(name, f"request | {STORE_COLUMN} | Atoll | other | ratio (range) | {both}")
 
 
 def add_rivals(table: Table, label: str, rounds: Rounds) -> None:
@@ -105,10 +122,11 @@ def add_rivals(table: Table, label: str, rounds: Rounds) -> None:
 
 def build_table(results: dict[str, Rounds]) -> Table:
     """Compares the builds with each other and with the other stores."""
-    table = Table("builds", "work | ratio of | rate | median latency | CPU per request")
+    table = Table("builds", "work | ratio of | rate | median latency | CPU | foreground CPU")
+    members = ("rate", "p50", "cpu", "foreground")
     for label, rounds in results.items():
         for ours, theirs in _pairs(rounds):
-            ratios = (ratio(rounds[ours], rounds[theirs], of) for of in ("rate", "p50", "cpu"))
+            ratios = (ratio(rounds[ours], rounds[theirs], of) for of in members)
             table.add(label, f"{ours} ÷ {theirs}", *ratios)
     return table
 
