@@ -50,9 +50,19 @@ impl Coordinator {
             .inspect_err(|_| self.inner.counters.increment(Counter::RemoteRequestsShed))
     }
 
-    /// Whether a put at `level` depends on the queues to other datacenters.
+    /// Whether a put at `level` may depend on the queues to other datacenters. That includes a level that this datacenter
+    /// normally meets alone, while one of its replicas is down or the replication factor changes.
     pub(super) fn waits_for_other_dcs(&self, target: &Target, level: Level) -> bool {
-        needs_other_dcs(&target.view, &target.keyspace, level, self.inner.cluster.own_dc())
+        let (own, own_dc) = (self.inner.cluster.own(), self.inner.cluster.own_dc());
+        if level.is_local() || target.replicas.nodes.iter().all(|(_, dc)| *dc == own_dc) {
+            return false;
+        }
+        let is_down_here = |&(node, dc): &(NodeIndex, DcIndex)| {
+            dc == own_dc && node != own && self.inner.peers.liveness(node) == Liveness::Down
+        };
+        needs_other_dcs(&target.view, &target.keyspace, level, own_dc)
+            || target.replicas.next.is_some()
+            || target.replicas.nodes.iter().any(is_down_here)
     }
 
     /// Refuses a put whose level needs a live peer that `is_full`.

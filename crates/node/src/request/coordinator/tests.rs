@@ -210,6 +210,26 @@ async fn a_damaged_coordinator_requires_only_the_unpurged_writes_of_a_session() 
     deps.tasks.stop().await;
 }
 
+#[tokio::test]
+async fn a_put_waits_for_another_datacenter_while_a_local_replica_is_down() {
+    let text: &str = "cluster = 'demo'\npartitions = 256\n\
+        [[dc]]\nname = 'eu'\nreplication_factor = 2\n\
+        [[dc]]\nname = 'us'\nreplication_factor = 1\n\
+        [[node]]\nid = 'eu-1'\ndc = 'eu'\nrack = 'a'\n\
+        [[node]]\nid = 'eu-2'\ndc = 'eu'\nrack = 'b'\n\
+        [[node]]\nid = 'us-1'\ndc = 'us'\nrack = 'a'\n";
+    let folder = TempDir::new().unwrap();
+    let deps = deps::tests::first_of(&folder, text);
+    let coordinator = coordinator(&folder, &deps);
+    let (get, _) = requests(&deps, None);
+    let levels: [Level; 3] = [Level::LocalQuorum, Level::Quorum, Level::All];
+    let waits = |level: Level| coordinator.waits_for_other_dcs(&get.target, level);
+    assert_eq!(levels.map(waits), [false, true, true]);
+    deps.peers.adopt(NodeIndex(1), FakeLink::create());
+    assert_eq!(levels.map(waits), [false, false, true]);
+    deps.tasks.stop().await;
+}
+
 /// An environment that panics on use, to prove that an idle tracer never touches it.
 struct Untouched;
 
