@@ -15,6 +15,10 @@ use super::apply::Planned;
 use crate::store::replica::{Acknowledger, PeerAnswer, PeerOutcome, ReplicaError, Ticket};
 use crate::telemetry::SpanKind;
 
+/// The maximum number of writes in one notice. At up to 10 bytes each, the notice remains a small frame, which an outbox accepts
+/// even at its byte limit.
+const GROUP_WRITES_MAX: usize = 128;
+
 /// Where and how an acknowledgement is sent.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Route {
@@ -53,7 +57,7 @@ impl Acknowledger for PeerService {
                 if !self.send_ack(route, (&PeerNotice::Voted { operation, vote }).into(), record) {
                     self.send_ack(route, (&route.refusal(operation)).into(), Bytes::new());
                 }
-            } else if let Some(group) = groups.iter_mut().find(|group| group.route == route) {
+            } else if let Some(group) = groups.iter_mut().find(|group| group.accepts(route)) {
                 group.others.push(operation);
             } else {
                 groups.push(Group { route, first: operation, others: Vec::new() });
@@ -110,6 +114,12 @@ impl PeerService {
     }
 }
 
+impl Group {
+    fn accepts(&self, route: Route) -> bool {
+        self.route == route && self.others.len() + 1 < GROUP_WRITES_MAX
+    }
+}
+
 impl Route {
     fn of(&Ticket { coordinator, class, keyspace, .. }: &Ticket) -> Self {
         Self { coordinator, class, serial: keyspace.is_serial().then_some(keyspace) }
@@ -127,5 +137,28 @@ impl Route {
             Some(_) => PeerNotice::Voted { operation, vote: Vote::Abstained },
             None => PeerNotice::Applied { operation, outcome: ApplyOutcome::Refused },
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use atoll_protocol::ids::Epoch;
+    use atoll_protocol::wire::Envelope;
+
+    use super::*;
+
+    #[test]
+    fn a_full_group_is_a_small_frame() {
+        let route = Route { coordinator: NodeIndex(1), class: Class::Request, serial: None };
+        let mut group = Group { route, first: OperationId(u64::MAX), others: Vec::new() };
+        while group.accepts(route) {
+            group.others.push(group.first);
+        }
+        let notice: PeerNotice = route.success(group.first);
+        let mut ack = Extended::from(&notice);
+        ack.extensions.other_operations = Some(group.others.into());
+        let envelope = Envelope { request: 1, epoch: Epoch(1), budget: None };
+        let frame = ack.to_frame(Bytes::new(), envelope).unwrap();
+        assert!(frame.encoded_len() <= atoll_quic::SMALL_FRAME_BYTES);
     }
 }
