@@ -176,9 +176,7 @@ impl Extensions {
             other_operations,
         } = self;
         fields.put_flag(accepts_extensions.then_some(ACCEPTS_EXTENSIONS));
-        if let Some(trace) = trace {
-            fields.put(TRACE, &codec::encode(trace)?);
-        }
+        put_encoded(fields, TRACE, trace.as_ref())?;
         if let Some(code) = error_code {
             fields.put(ERROR_CODE, &(*code as u16).to_le_bytes());
         }
@@ -187,12 +185,8 @@ impl Extensions {
         }
         fields.put_flag(is_asynchronous.then_some(ASYNCHRONOUS));
         fields.put_flag(is_delta.then_some(DELTA));
-        if let Some(replicas) = replicas {
-            fields.put(REPLICAS, &codec::encode(replicas)?);
-        }
-        if let Some(wan) = wan {
-            fields.put(WAN, &codec::encode(wan)?);
-        }
+        put_encoded(fields, REPLICAS, replicas.as_ref())?;
+        put_encoded(fields, WAN, wan.as_ref())?;
         fields.put_flag(is_impaired.then_some(IMPAIRED));
         if let Some(version) = version_max {
             fields.put(VERSION_BOUND, &version.get().to_le_bytes());
@@ -207,20 +201,14 @@ impl Extensions {
             fields.put(SILENCE_DIGEST, &digest.get().to_le_bytes());
         }
         fields.put_flag(accepts_large_reply.then_some(ACCEPTS_LARGE_REPLY));
-        if let Some(known) = known_topology {
-            fields.put(KNOWN_TOPOLOGY, &codec::encode(known)?);
-        }
-        if let Some(expected) = expected_keyspace {
-            fields.put(EXPECTED_KEYSPACE, &codec::encode(expected)?);
-        }
+        put_encoded(fields, KNOWN_TOPOLOGY, known_topology.as_ref())?;
+        put_encoded(fields, EXPECTED_KEYSPACE, expected_keyspace.as_ref())?;
         if let Some(count) = shed {
             fields.put(SHED, &count.get().to_le_bytes());
         }
         fields.put_flag(is_renewal.then_some(RENEWAL));
         fields.put_flag(is_step.then_some(STEP));
-        if let Some(operations) = other_operations {
-            fields.put(OTHER_OPERATIONS, &codec::encode(operations)?);
-        }
+        put_encoded(fields, OTHER_OPERATIONS, other_operations.as_ref())?;
         Ok(())
     }
 
@@ -256,6 +244,18 @@ impl Extensions {
         }
         Ok(extensions)
     }
+}
+
+/// Writes a field with the encoding of `value`, if there is one.
+fn put_encoded<T: Serialize>(
+    fields: &mut Writer,
+    tag: u16,
+    value: Option<&T>,
+) -> Result<(), CodecError> {
+    if let Some(value) = value {
+        fields.put(tag, &codec::encode(value)?);
+    }
+    Ok(())
 }
 
 impl<M: Message> Extended<M> {
