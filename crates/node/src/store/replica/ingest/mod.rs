@@ -168,7 +168,7 @@ impl Inner {
             self.deletions.note(token, dead_from);
         }
         self.writes.wake();
-        self.watchers.wake(None);
+        self.watchers.wake_all();
         Ok(contents.records)
     }
 
