@@ -60,6 +60,15 @@ const UNIT_FRACTION_OF_FREE: u64 = 8;
 /// that of an undivided unit.
 const RELOCATION_PIECE_TABLES: u64 = 2;
 
+/// How much a unit may write.
+#[derive(Clone, Copy)]
+struct UnitLimits {
+    /// The limit of one piece.
+    budget: Budget,
+    /// The disk space for further pieces.
+    spare_bytes: u64,
+}
+
 /// Threads that wait for pieces.
 pub(super) struct Helpers {
     pub(super) count: usize,
@@ -245,6 +254,7 @@ impl Compactor {
         // A budget below the table size would produce many small tables.
         let budget = Budget { bytes: budget.bytes.max(store.options.table_bytes).min(room) };
         let spare_bytes: u64 = if situation.is_short() { 0 } else { room - budget.bytes };
+        let limits = UnitLimits { budget, spare_bytes };
         let (work, task, files_to_empty) = match &unit {
             Unit::Merge(inputs) => {
                 (Work::Compaction, Task::Merge(inputs.clone()), &emptying.files_to_empty)
@@ -271,17 +281,13 @@ impl Compactor {
                 if !situation.is_short() && stage.step(store, &version, files_to_empty, room) {
                     return Ok(Some(Work::Relocation));
                 }
-                (
-                    Work::Relocation,
-                    Task::Relocate(*table, Arc::clone(&stage.staging), frames),
-                    files_to_empty,
-                )
+                let task = Task::Relocate(*table, Arc::clone(&stage.staging), frames);
+                (Work::Relocation, task, files_to_empty)
             }
         };
-        let outcome =
-            self.divide(&version, &task, files_to_empty, budget, spare_bytes).and_then(|pieces| {
-                self.run_shared(SharedUnit::new(&version, task, pieces, files_to_empty, budget))
-            });
+        let outcome = self.divide(&version, &task, files_to_empty, limits).and_then(|pieces| {
+            self.run_shared(SharedUnit::new(&version, task, pieces, files_to_empty, budget))
+        });
         let outcome =
             store.health.settle(outcome).inspect_err(|error| self.replan(emptying, error))?;
         drop(version);
@@ -339,8 +345,7 @@ impl Compactor {
         version: &Version,
         task: &Task,
         files_to_empty: &BTreeSet<u64>,
-        budget: Budget,
-        spare_bytes: u64,
+        UnitLimits { budget, spare_bytes }: UnitLimits,
     ) -> Result<Vec<Piece>, Error> {
         let options = &self.store.options;
         let piece_bytes: u64 =
