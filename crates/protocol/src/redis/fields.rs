@@ -93,7 +93,7 @@ impl MergedFields {
             let (data, origins) = encode(value_type, &versions);
             ExpiredFields { value_type, expired_at, data, origins }
         });
-        let (data, origins) = encode(value_type, &shown);
+        let (data, origins) = encode_current(value_type, &shown);
         Self { data, origins, own: None, expires_at, expired: expired.collect() }
     }
 
@@ -108,7 +108,7 @@ impl MergedFields {
         let layers: Vec<Layer> = layers_of(cells, value_type);
         let mut versions: Vec<Version<'_>> = surviving(&layers, siblings);
         versions.retain(|version| version.layer.end > created);
-        let (data, origins) = encode(value_type, &versions);
+        let (data, origins) = encode_current(value_type, &versions);
         Self { data, origins, ..Self::default() }
     }
 
@@ -253,10 +253,15 @@ fn encode(value_type: ValueType, versions: &[Version<'_>]) -> (Bytes, FieldOrigi
             hidden.push((field, value, index_of(version.origin)));
         }
     }
-    let origins = FieldOrigins { writes: writes.into(), indices: indices.into(), hidden };
+    (data.into(), FieldOrigins { writes: writes.into(), indices: indices.into(), hidden })
+}
+
+/// Like [`encode`], for fields that later writes will change.
+fn encode_current(value_type: ValueType, versions: &[Version<'_>]) -> (Bytes, FieldOrigins) {
+    let (data, origins) = encode(value_type, versions);
     let is_dense: bool = UNSHARED_VALUES.contains(&versions.len())
-        && versions.len() <= known.len() * UNSHARED_VALUES_PER_ORIGIN;
-    (data.into(), if is_dense { unshared(&origins) } else { origins })
+        && versions.len() <= origins.writes.len() / ORIGIN_BYTES * UNSHARED_VALUES_PER_ORIGIN;
+    (data, if is_dense { unshared(&origins) } else { origins })
 }
 
 /// The same origins, with a separate entry for each value. Shared entries are numbered in the order of their fields, so one new

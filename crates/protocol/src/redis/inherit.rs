@@ -1,6 +1,6 @@
 //! What the next cell of a hash or set inherits from the merged siblings: the origins of unchanged fields, and expired fields.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -47,7 +47,7 @@ impl MergedFields {
             value_type,
             expired_at,
             data: self.data.clone(),
-            origins: self.origins.clone(),
+            origins: shared(&self.origins),
         });
         let mut carried = Vec::new();
         let mut room = LATEST_BYTES_MAX;
@@ -123,6 +123,22 @@ fn inherit(
     FieldOrigins { writes: writes.into(), indices: indices.into_flattened().into(), hidden }
 }
 
+/// The same origins, with each write listed once. Repeated writes would count towards the size limits of expired fields.
+fn shared(origins: &FieldOrigins) -> FieldOrigins {
+    let mut known: BTreeMap<Origin, u32> = BTreeMap::new();
+    let mut first_index = |index: u32| match origins.write(index) {
+        Some(origin) => *known.entry(origin).or_insert(index),
+        None => index,
+    };
+    let mut indices: Vec<[u8; INDEX_BYTES]> = (0..origins.indices.len() / INDEX_BYTES)
+        .map(|position| first_index(origins.index(position)).to_le_bytes())
+        .collect();
+    let mut hidden = origins.hidden.clone();
+    hidden.iter_mut().for_each(|(.., index)| *index = first_index(*index));
+    let writes: Vec<u8> = drop_unused(&origins.writes, &mut indices, &mut hidden);
+    FieldOrigins { writes: writes.into(), indices: indices.into_flattened().into(), hidden }
+}
+
 /// Returns the writes that are in use, and renumbers the indices.
 fn drop_unused(
     writes: &[u8],
@@ -156,4 +172,34 @@ fn drop_unused(
     }
     debug_assert!(kept.len() <= indices.len() + hidden.len(), "each write has a field");
     kept.into_flattened()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::collection::put_entry;
+    use super::*;
+
+    #[test]
+    fn expired_fields_list_each_write_once() {
+        let mut data: Vec<u8> = Vec::new();
+        for name in ["a", "b", "c"] {
+            put_entry(&mut data, ValueType::Hash, [name.as_bytes(); 2]);
+        }
+        let origins = FieldOrigins {
+            writes: [1_u8, 1, 2].map(|byte| [byte; ORIGIN_BYTES]).concat().into(),
+            indices: [0, 1, 2].map(u32::to_le_bytes).concat().into(),
+            hidden: Vec::new(),
+        };
+        let now = WallTime::from_micros(1);
+        let fields = MergedFields {
+            data: data.into(),
+            origins,
+            expires_at: Some(now),
+            ..MergedFields::default()
+        };
+        let carried = fields.expired_after(ValueType::Hash, &BTreeSet::new(), now).remove(0);
+        let of_fields = |of: &FieldOrigins| [0, 1, 2].map(|position| of.write(of.index(position)));
+        assert_eq!(of_fields(&carried.origins), of_fields(&fields.origins));
+        assert_eq!(carried.origins.writes.len(), 2 * ORIGIN_BYTES);
+    }
 }
