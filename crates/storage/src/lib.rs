@@ -45,11 +45,11 @@ mod run;
 
 mod manifest;
 
+mod memtable;
+
 mod sstable;
 
 mod cache;
-
-mod memtable;
 
 mod value_log;
 
