@@ -276,7 +276,7 @@ mod tests {
         let disk = FlatDisk::default();
         let tables = BTreeMap::from([table(2), table(3)]);
         Manifest::create(&disk, 1, State { tables, file_id_next: 4, ..State::default() }).unwrap();
-        let opened = open(Arc::new(disk), Options::default(), Arc::new(Unused));
+        let opened = open(Arc::new(disk), Options::default(), Arc::new(Unused), 1);
         let error = opened.err().expect("it does not open");
         assert!(matches!(error, Error::Corrupt { .. }), "{error}");
         assert!(error.to_string().contains("000001.manifest"), "{error}");
