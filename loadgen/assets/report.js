@@ -71,7 +71,7 @@ addEventListener("DOMContentLoaded", () => {
   const canvas = (w, h, ...children) => svg("svg", { viewBox: `0 0 ${w} ${h}`, role: "img" }, ...children);
   const line = (points, colour, dashed) => svg("path", {
     class: dashed ? "mark dashed" : "mark", stroke: colour,
-    // A run of one second has one point: a dash shows it.
+    // Draw a single point as a short dash, so that a run of one second is still visible.
     d: (points.length === 1 ? [[points[0][0] - 4, points[0][1]], [points[0][0] + 4, points[0][1]]] : points)
       .map(([x, y], i) => `${i ? "L" : "M"}${x.toFixed(2)} ${y.toFixed(2)}`).join(""),
   });

@@ -22,7 +22,7 @@ pub(crate) fn json(document: &impl Serialize) -> Result<(), Error> {
 
 /// Prints a message to stderr.
 pub(crate) fn print_message(text: &str) {
-    // If standard error is closed, this cannot be reported.
+    // Ignore a write error, because there is nowhere left to report it.
     let _ = writeln!(io::stderr().lock(), "{text}");
 }
 

@@ -19,7 +19,7 @@ use mimalloc::MiMalloc;
 
 use args::{Cli, Command, Error, ReplayArgs, RunArgs, TraceArgs, Verdict};
 
-/// With the allocator of glibc, allocation takes a tenth of a run's CPU time.
+/// Uses mimalloc, because with glibc's allocator, allocation takes a tenth of a run's CPU time.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 

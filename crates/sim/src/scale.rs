@@ -15,10 +15,10 @@ use parking_lot::Mutex;
 /// The traffic patterns that each seed runs.
 const COURSES: [&str; 2] = ["a day", "a rise within 30 minutes"];
 
-/// Atoll's policy, which must meet all guarantees.
+/// The report's label for Atoll's autoscaling policy, which must meet all guarantees.
 pub const OURS: &str = "these rules";
 
-/// The conventional policy, for comparison.
+/// The report's label for the conventional autoscaling policy, which is run for comparison.
 const RATIO: &str = "a ratio rule";
 
 /// The totals over all seeds for one traffic pattern and policy.

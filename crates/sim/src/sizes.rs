@@ -6,7 +6,7 @@ use atoll_sim::run::{Measurement, Report, run_large, run_scripted};
 
 use crate::args::{Error, LargeArgs, ScriptedArgs, Verdict, say};
 
-/// The violations that are printed for each invariant. One bug can show at every node.
+/// The maximum number of violations printed per invariant, since one bug can cause a violation at every node.
 const SHOWN_MAX: usize = 3;
 
 /// Runs each size, and compares it with the one before.

@@ -11,7 +11,7 @@ use crate::error::Error;
 use crate::plan::Check;
 use crate::workload::{keys, value};
 
-/// Bytes that the keys of a group share: all but the last three digits.
+/// The length of the prefix that the keys of a group share. It covers all but the last three digits of a key.
 const GROUP_BYTES: u8 = 13;
 
 /// The number of keys in a group.

@@ -31,7 +31,7 @@ pub(crate) enum Spacing {
     Poisson,
 }
 
-/// The due times of one process.
+/// Generates the scheduled start times of one process's requests.
 #[derive(Clone, Debug)]
 pub(crate) struct Arrivals {
     spacing: Spacing,

@@ -163,7 +163,7 @@ impl Workers {
     pub(super) async fn stop(&mut self) {
         for start in &mut self.starts {
             if let Start::Subprocess(stdin) = start {
-                // A write error means that the process has already exited.
+                // Ignore a write error, which means that the process has already exited.
                 let _ = send_to_agent(stdin, &"stop").await;
             }
         }

@@ -47,7 +47,7 @@ pub(crate) enum Pace {
     },
     /// Closed loop: a fixed number of callers, each of which waits for its reply.
     Closed {
-        /// Callers of all processes together.
+        /// The total number of concurrent callers across all processes.
         callers: u64,
     },
 }

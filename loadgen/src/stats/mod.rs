@@ -21,10 +21,10 @@ use crate::units;
 #[cfg(test)]
 mod tests;
 
-/// Resamples per run, which leaves 25 in each tail of a 95% confidence interval.
+/// The number of bootstrap resamples per run. With 1 000, each tail outside the 95% confidence interval has 25.
 const RESAMPLES: usize = 1_000;
 
-/// The fraction of the ratios in each tail.
+/// The fraction of the resampled results that is cut off at each end, which leaves a 95% confidence interval.
 const TAIL: f64 = 0.025;
 
 /// Minimum one-second intervals per run for a confidence interval. With fewer, the resamples barely differ from the run.
@@ -53,7 +53,7 @@ pub(crate) struct Difference {
     pub(crate) before: f64,
     /// The metric's value in the second run.
     pub(crate) after: f64,
-    /// `after / before - 1`.
+    /// The relative change between the runs: `after / before - 1`.
     pub(crate) change: f64,
     /// The 95% confidence interval of `change`; `None` if a run is too short.
     pub(crate) interval: Option<(f64, f64)>,

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use xxhash_rust::xxh3::xxh3_64;
 
-/// One in `SAMPLE` seeds runs twice.
+/// One in this many seeds is run twice, to check that runs are deterministic.
 const SAMPLE: u64 = 50;
 
 /// The minimum number of seeds that run twice, if the batch has that many.
@@ -30,7 +30,7 @@ pub enum Repeat {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Turn {
     pub(super) seed: u64,
-    /// For a second run: the process of the first one.
+    /// For a rerun, the worker process that did the first run. The rerun must use a different process.
     pub(super) avoid: Option<u64>,
 }
 
@@ -45,7 +45,7 @@ struct FirstRun {
 #[derive(Debug)]
 pub(super) struct Agenda {
     next: u64,
-    /// The first seed that is not run.
+    /// The exclusive end of the range of seeds.
     end: u64,
     repeat: Repeat,
     firsts: BTreeMap<u64, FirstRun>,
@@ -108,7 +108,7 @@ impl Agenda {
         self.firsts.get(&seed).map(|first| first.trace_hash)
     }
 
-    /// Schedules reruns until there are enough. Returns false if no work remains.
+    /// Schedules more reruns if fewer than `REPEATS_MIN` seeds were chosen for one. Returns whether it scheduled any.
     pub(super) fn top_up(&mut self) -> bool {
         if self.repeat == Repeat::Nothing || self.chosen.len() >= REPEATS_MIN {
             return false;
@@ -142,7 +142,7 @@ mod tests {
         assert_eq!(agenda.next(2), Some(Turn { seed: 7, avoid: Some(1) }));
         assert_eq!(agenda.next(2), None);
         agenda.on_first(8, 1, 98);
-        // Only process 1 is left: it takes its own seed, in a new process.
+        // When no other work is left, process 1 gets the rerun of its own seed, and is told to use a new process for it.
         assert_eq!(agenda.next(1), Some(Turn { seed: 8, avoid: Some(1) }));
         assert!(!agenda.top_up());
     }

@@ -17,11 +17,11 @@ use super::candidates;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Job {
-    /// The plan of a seed.
+    /// Runs the random plan that is generated from a seed.
     Seed {
         /// The seed.
         seed: u64,
-        /// The network tier.
+        /// The layer at which the network is simulated.
         tier: Tier,
     },
     /// An explicit plan.
@@ -41,7 +41,7 @@ impl Job {
 /// The result of a completed run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outcome {
-    /// Digest of every event.
+    /// A hash of all events, used to check that a rerun is identical.
     pub trace_hash: u64,
     /// Virtual time that passed.
     pub simulated: Duration,

@@ -53,7 +53,7 @@ pub struct Options {
     pub seeds: Option<u64>,
     /// No new seed starts after this time; `None` runs all seeds.
     pub time: Option<Duration>,
-    /// The network tier.
+    /// The layer at which the network is simulated.
     pub tier: Tier,
     /// The faults and features that every plan must include ([`Plan::draw_with`]).
     pub needs: &'static [&'static str],
@@ -102,9 +102,9 @@ pub enum Defect {
     RunFailure(RunFailure),
     /// Two runs of the seed had different traces.
     Unequal {
-        /// Digest of the first run.
+        /// The trace hash of the first run.
         first: u64,
-        /// The digest of the second run, in another process.
+        /// The trace hash of the second run, which used another process.
         second: u64,
     },
 }
@@ -155,7 +155,7 @@ pub fn batch<W: Worker + Send>(
     let mut state = Batch::new(options, workers.len());
     let elapsed = &elapsed;
     std::thread::scope(|scope| {
-        // Each worker has at most one job and one verdict in flight.
+        // One slot per worker is enough, because each has at most one job and one result in flight.
         let (results, inbox) = sync_channel(workers.len().max(1));
         let mut queues = Vec::new();
         for (index, worker) in workers.into_iter().enumerate() {
@@ -226,7 +226,7 @@ struct Batch {
     agenda: Agenda,
     summary: Summary,
     failures: Vec<Failure>,
-    /// Workers without a job, and the process that each had last.
+    /// The index of each idle worker, with the number of the process that ran its last job.
     idle: Vec<(usize, u64)>,
 }
 

@@ -39,7 +39,7 @@ pub const KNOWN_FAULTS: &[&str] = &[
     "wipe",
 ];
 
-/// Situations that a run may count.
+/// The names of the rare branches ("situations") that runs count for coverage.
 pub const KNOWN: &[&str] = &[
     "audit record checked",
     "clean stop",

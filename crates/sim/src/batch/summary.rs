@@ -10,7 +10,7 @@ use super::{Failure, KNOWN, KNOWN_FAULTS, Outcome, invariants_of_failure};
 pub struct Summary {
     /// The first seed.
     pub from: u64,
-    /// Worker processes.
+    /// The number of worker processes.
     pub workers: usize,
     /// The number of seeds run, excluding reruns.
     pub seeds: u64,
@@ -18,7 +18,7 @@ pub struct Summary {
     pub operations: BTreeMap<String, u64>,
     /// Faults that took effect, by kind.
     pub faults: BTreeMap<String, u64>,
-    /// Situations, and in how many seeds each was reached.
+    /// For each rare branch ("situation"), the number of seeds that reached it.
     pub situations: BTreeMap<String, u64>,
     /// Violations by invariant; a seed counts once for each.
     pub violations: BTreeMap<String, u64>,
@@ -32,7 +32,7 @@ pub struct Summary {
     pub took: Duration,
     /// Seeds that ran a second time.
     pub compared: u64,
-    /// Second runs whose trace hash was that of the first.
+    /// The number of reruns whose trace hash matched that of the first run.
     pub equal: u64,
     /// How often the enabled mutant's code was reached.
     pub mutant_reached: u64,
@@ -76,7 +76,7 @@ impl Summary {
         }
     }
 
-    /// Virtual seconds that one second of one core simulates.
+    /// The simulation speed, in virtual seconds per second that a worker was busy.
     pub fn speed(&self) -> f64 {
         let busy = self.busy.as_secs_f64();
         if busy > 0.0 { self.simulated.as_secs_f64() / busy } else { 0.0 }

@@ -26,7 +26,7 @@ pub trait Worker {
     /// The number of the process that carried out the last job; no two processes share one.
     fn process(&self) -> u64;
 
-    /// The next job gets a new process.
+    /// Ends the current worker process, so that the next job starts a new one.
     fn renew(&mut self);
 }
 
@@ -71,7 +71,7 @@ impl Process {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn()?;
         self.number = NUMBERS.fetch_add(1, Ordering::Relaxed);
-        // Each job has exactly one reply.
+        // A capacity of one is enough, because each job has exactly one reply.
         let (sender, answers) = sync_channel(1);
         if let Some(stdout) = child.stdout.take() {
             std::thread::spawn(move || forward(stdout, &sender));
@@ -86,7 +86,7 @@ impl Process {
         let Some(jobs) = live.jobs.as_mut() else {
             return Err(RecvTimeoutError::Disconnected);
         };
-        // A dead process is detected when the reply is read.
+        // Ignore write errors: if the process has died, reading the reply fails too.
         let _ = jobs.write_all(line.as_bytes()).and_then(|()| jobs.flush());
         let answer = live.answers.recv_timeout(limit)?;
         Ok(serde_json::from_str(&answer).map_err(|error| {
@@ -115,7 +115,7 @@ impl Worker for Process {
                 Err(RunFailure::Hung { limit: self.launch.limit, said })
             }
             Err(RecvTimeoutError::Disconnected) => {
-                // The process has closed its output, so it is about to exit.
+                // The process has closed its output and is about to exit. Wait for it, to get its own exit status.
                 drop(live.jobs.take());
                 let how = live.child.wait().map_or_else(|e| e.to_string(), |s| s.to_string());
                 let (_, said) = live.end();

@@ -152,7 +152,7 @@ fn evidence(
     for ((_, dot), nodes) in history.holders.iter().filter(|((key, _), _)| *key == id) {
         let since = history.held_since.get(&(id, *dot));
         for (node, at) in nodes {
-            // The loop above already lists the first observation.
+            // Skip the last observation if it is also the first, which the loop above has already listed.
             if since.and_then(|since| since.get(node)) != Some(at) {
                 lines.push((*at, format!("n{} still holds {}", node.0, letters.dot(*dot))));
             }

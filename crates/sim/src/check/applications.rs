@@ -23,7 +23,7 @@ const CATCH_UP: Duration = Duration::from_secs(1);
 /// timeout and a reconnection.
 const MARGIN: Range<Duration> = Duration::from_secs(1)..Duration::from_secs(6);
 
-/// Whether a request that ran `during` this part of the safety phase is allowed to fail.
+/// Whether a request is allowed to fail. `during` is the time in which it ran, measured from the start of the safety phase.
 pub(crate) fn may_fail(faults: &[Fault], during: &Range<Duration>) -> bool {
     faults.iter().any(|fault| {
         let at = Duration::from_millis(fault.at_ms);

@@ -31,8 +31,8 @@ const ROUND_TRIPS: u32 = 6;
 /// Additional time that a deadline must allow: the minimum wait for a silent replica, and disk I/O.
 const LOCAL_WORK: Duration = Duration::from_millis(300);
 
-/// A put is forwarded without a probe to a node that was heard from this recently. A node's last frames arrive up to half a round
-/// trip after it dies.
+/// How long after a node's death its peers may still forward puts to it. They do not probe a node that they have just heard from,
+/// and its last frames arrive up to half a round trip after it dies.
 const JUST_HEARD: Duration = Duration::from_millis(200);
 
 /// The run parameters that the checker needs.
@@ -46,7 +46,7 @@ pub struct RunParams {
     pub founders: Vec<(NodeIndex, DcIndex)>,
 }
 
-/// Requests that failed although their level could be met.
+/// Finds requests that failed although enough replicas were available for their consistency level.
 pub fn unavailable(history: &History, params: &RunParams) -> Vec<Violation> {
     let ops = history.ops.iter().enumerate().map(|(at, op)| (Some(OpId(at)), op));
     let all = ops.chain(history.failed_pages.iter().map(|page| (None, page)));
@@ -55,7 +55,7 @@ pub fn unavailable(history: &History, params: &RunParams) -> Vec<Violation> {
         let invariant = if is_wrongly_denied(history, params, op) {
             promise::DENIED
         } else {
-            // A scan page needs the replicas of every partition.
+            // A scan page (which has no `id`) needs the replicas of every partition, so add all initial nodes for it.
             let replicas: Vec<_> = key
                 .all_owners()
                 .chain(params.founders.iter().copied().filter(|_| id.is_none()))

@@ -19,7 +19,7 @@ pub const OMISSIONS: &str = "I54 a restore names what it leaves out";
 /// The values of one key with their expiry times.
 pub type Values = BTreeMap<Bytes, Option<WallTime>>;
 
-/// The history of one value, by the clock of the machine that also takes the backups.
+/// The history of one value. Its times come from the clock of the machine that writes the values and takes the backups.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Life {
     /// The value's expiry time, which is after the end of any run.

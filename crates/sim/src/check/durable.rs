@@ -90,7 +90,7 @@ fn state_of(view: &KeyView<'_>, write: &AckedWrite<'_>) -> WriteState {
         Some(dot) => {
             state_of_version(view, dot, |record| record.cells().any(|(live, _)| live == dot))
         }
-        // A value too short to be unique does not identify its write.
+        // Assume that the write was kept: its value is too short to be unique, so its dot cannot be determined.
         None if view.puts_of(value).len() > 1 => WriteState::Kept,
         None if last_dots(write.context).any(|dot| view.is_superseded(dot, END)) => {
             WriteState::Kept

@@ -1,4 +1,5 @@
-//! Whether a hash, set or string of an available Redis database is an observed-remove map (I35).
+//! Checks that a hash, set or string of an available Redis database behaves as an observed-remove map (I35): a removal deletes
+//! exactly the fields that it has seen.
 //!
 //! Each field is added once, and each operation returns the fields that it found. So the history says exactly what an acknowledged
 //! removal has seen. One with an unknown outcome may have seen anything. Refused operations are not in the history.
@@ -72,7 +73,7 @@ pub struct Operation {
     pub reach: Reach,
     /// The requested effect.
     pub effect: Effect,
-    /// The fields before its effect; `None` if its outcome is unknown.
+    /// The fields that the key had before the operation changed it; `None` if the outcome is unknown.
     pub found: Option<BTreeSet<u64>>,
 }
 
@@ -95,7 +96,7 @@ impl Operation {
     }
 }
 
-/// `None` if `history` keeps the invariant; otherwise the first wrong answer and the operations before it.
+/// Checks the operations on one key. On a violation, describes the first wrong reply and the operations before it.
 pub fn judge(history: &[Operation], disks: Disks) -> Option<String> {
     first_violation(history, disks).map(|(_, detail)| detail)
 }

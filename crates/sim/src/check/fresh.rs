@@ -24,7 +24,7 @@ use super::superseded::promise_of;
 use super::view::{AckedWrite, KeyView, Read, asked, winner};
 use crate::history::{Op, OpId, OpKind, Violation};
 
-/// The versions reported to a client, and the level at which they are stored from then on.
+/// Versions that a reply has shown to a client. From then on, enough replicas for the request's level must store them.
 struct Shown<'a> {
     id: OpId,
     asked: Asked,
@@ -118,7 +118,7 @@ fn fault(view: &KeyView<'_>, shown: &Shown<'_>, read: &Read<'_>) -> Option<(&'st
     Some((promise_of(write), format!("the read shows {}, which an acked write had seen", back.dot)))
 }
 
-/// The dot of an acknowledged put whose value `read` lacks without a cause.
+/// Returns the dot of the acknowledged put `write` if `read` should have returned its value, but did not.
 fn unseen_value(view: &KeyView<'_>, write: &AckedWrite<'_>, read: &Read<'_>) -> Option<Dot> {
     let is_put = matches!(write.op.kind, OpKind::Put { .. });
     let dot = view.dot_of(write.id).filter(|_| is_put)?;

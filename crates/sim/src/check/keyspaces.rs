@@ -25,7 +25,7 @@ pub struct Ledger {
 /// One attempt to create a keyspace.
 #[derive(Clone, Debug)]
 pub struct Creation {
-    /// The id that follows from the definition.
+    /// The keyspace's ID, which is derived from its definition.
     pub id: KeyspaceId,
     /// The outcome reported to the client.
     pub outcome: Created,
@@ -85,7 +85,7 @@ pub fn applied_though_refused(creations: &[Creation], lasting: &KeyspaceMap) -> 
     problems.collect()
 }
 
-/// Acknowledged values that are not among those that were `found`, by key.
+/// Describes each acknowledged value that is missing from `found`, which maps keys to the values read at the end.
 pub fn unreachable(deposits: &[Deposit], found: &BTreeMap<Bytes, Vec<Bytes>>) -> Vec<String> {
     let is_found =
         |one: &&Deposit| found.get(&one.key).is_some_and(|values| values.contains(&one.value));

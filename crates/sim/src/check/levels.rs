@@ -16,13 +16,13 @@ use std::collections::BTreeMap;
 use atoll_protocol::ids::DcIndex;
 use atoll_protocol::quorum::Level;
 
-/// How many replicas of each datacenter, by `DcIndex`.
+/// A number of replicas for each datacenter, indexed by `DcIndex`.
 pub(crate) type Count = Vec<u8>;
 
-/// A level, and the datacenter that `LOCAL` means.
+/// A consistency level, and the datacenter to which `LOCAL` levels refer.
 pub(crate) type Asked = (Level, DcIndex);
 
-/// Replicas that lost their data, by `DcIndex`.
+/// The number of replicas in each datacenter that lost their data.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Lost {
     pub(super) count: Count,
@@ -35,7 +35,7 @@ pub(super) struct Lost {
 pub(super) struct Quorums {
     replicas: Count,
     levels: Vec<(Asked, Vec<Count>)>,
-    /// Results of `sure_to_meet`, by the two positions in `levels` and the replicas that lost data.
+    /// Cached results of `sure_to_meet`. The key holds the two levels' indices in `levels`, and the lost replicas.
     meetings: BTreeMap<(usize, usize, Lost), bool>,
 }
 
@@ -117,7 +117,7 @@ pub(crate) fn satisfies(replicas: &[u8], (level, local): Asked, count: &[u8]) ->
     }
 }
 
-/// The minimal counts that satisfy `asked`.
+/// Lists the minimal quorums of the level `asked`, each as a number of replicas per datacenter.
 fn smallest_counts(replicas: &[u8], asked: Asked) -> Vec<Count> {
     let is_smallest = |count: &Count| {
         satisfies(replicas, asked, count)

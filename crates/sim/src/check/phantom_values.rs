@@ -18,7 +18,7 @@ use super::promise;
 use super::view::{KeyView, Read, winner};
 use crate::history::{OpId, OpKind, ReadCell, ValueId, Violation};
 
-/// Wrong answers of reads.
+/// Finds reads that returned a corrupt, unwritten or expired value, or a malformed reply.
 pub(super) fn wrong_answers(view: &KeyView<'_>) -> Vec<Violation> {
     let of_cell = |read: Read<'_>| {
         let wrong = |cell: &ReadCell| wrong_cell(view, &read, cell);
@@ -115,7 +115,7 @@ fn unwritten(
     })
 }
 
-/// The writes of `value` (`None`: deletes) with their start times.
+/// The puts of `value`, or the deletes if it is `None`, with their start times.
 fn writes_of(view: &KeyView<'_>, value: Option<ValueId>) -> Vec<(OpId, MonoTime)> {
     let is_of = |kind: &OpKind| match kind {
         OpKind::Put { value: own, .. } => Some(*own) == value,
@@ -130,7 +130,7 @@ fn refused(view: &KeyView<'_>, value: Option<ValueId>) -> Vec<OpId> {
     writes_of(view, value).into_iter().map(|(id, _)| id).filter(is_refused).collect()
 }
 
-/// Dots that name two contents, and values that have two dots.
+/// Finds dots that were used for two different contents, and values that were stored under two dots.
 pub(super) fn reused_dots(view: &KeyView<'_>) -> Vec<Violation> {
     let mut violations = Vec::new();
     for pair in view.seen.windows(2) {

@@ -30,7 +30,7 @@ pub(crate) const ITEM: &str = "I22/P3 items are answers";
 pub(crate) const FEED: &str = "I26/P3 a feed keeps its copy current";
 pub(crate) const SHORTENED: &str = "I29/P1 no value expires early";
 
-/// The names that the histories in `tests` violate. `batch::evidence` covers all invariants.
+/// The invariants for which `tests` has a violating history. `batch::evidence` ensures that the others can fail too.
 #[cfg(test)]
 pub(super) const ALL: [&str; 23] = [
     LOST,

@@ -1,5 +1,5 @@
-//! I41 to I43, I56: published messages arrive at most once and in order, cross once, and are lost only if the publisher's
-//! node, the subscriber's node or their connection fails.
+//! Checks published messages (I41 to I43, I56). They arrive at most once and in order, and are sent only once into each remote
+//! datacenter. They are lost only if the publisher's node, the subscriber's node or their connection fails.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -39,7 +39,7 @@ pub(crate) struct MessageLog {
 /// A message that a node has accepted.
 #[derive(Debug)]
 pub(crate) struct Published {
-    /// The node, and the number of its process.
+    /// The publishing node, and a number that distinguishes its processes across restarts.
     pub(crate) publisher: (NodeIndex, u64),
     pub(crate) channel: String,
     pub(crate) at: MonoTime,
@@ -47,7 +47,7 @@ pub(crate) struct Published {
     pub(crate) owed_to: Vec<usize>,
 }
 
-/// A subscriber, from its first attempt to subscribe.
+/// The log of one subscriber, which begins with its first attempt to subscribe.
 #[derive(Debug)]
 pub(crate) struct Subscription {
     pub(crate) node: NodeIndex,

@@ -22,7 +22,7 @@ pub(super) fn dishonest_counts(view: &KeyView<'_>) -> Vec<Violation> {
             wrong_count(view, write.op, write.acked).or_else(|| wrong_holders(view, &write))?;
         Some(view.violation(promise::ACK, &[write.id], detail))
     });
-    // A scan page does not report how many replicas answered.
+    // Skip the items of scans, because a scan page does not report how many replicas answered.
     let gets = view.reads().filter(|read| !view.history.items.contains(&read.id));
     let reads = gets.filter_map(|read| {
         let detail = wrong_count(view, read.op, read.answered)?;

@@ -11,7 +11,7 @@ use super::promise;
 use super::view::{KeyView, Read, asked};
 use crate::history::{Op, OpKind, ReadCell, Scan, Violation};
 
-/// Scans that lack the key although a put was acknowledged before them.
+/// Finds scans that did not return the key, although a put of it was acknowledged before they began.
 pub(super) fn missed_by_scans(view: &KeyView<'_>) -> Vec<Violation> {
     let blame = |scan: &Scan| {
         let mut before = view.acked_writes().filter(|write| write.end < scan.start);

@@ -44,7 +44,7 @@ pub struct Operation {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct State {
     value: Option<i64>,
-    /// `None` until a client has seen the version of the last write.
+    /// The version of the last write; `None` until a client has seen it.
     version: Option<Version>,
     /// The greatest version that was seen.
     latest: Option<Version>,
@@ -63,7 +63,7 @@ impl State {
         if self.value.is_some() { self.seen(version) } else { version.is_none().then_some(self) }
     }
 
-    /// The state after `operation`, if its result is possible here.
+    /// Applies `operation` to this state. Returns `None` if the result that the client got is impossible in this state.
     fn after(self, operation: &Operation) -> Option<Self> {
         let holds = match operation.change.condition {
             Precondition::Absent => self.value.is_none(),
@@ -103,7 +103,7 @@ impl State {
     }
 }
 
-/// `None` if `history` is linearizable; otherwise the operations up to the first one that no order explains.
+/// Checks that `history` is linearizable. If not, lists the operations up to the first one that no order can explain.
 pub fn judge(history: &[Operation]) -> Option<String> {
     assert!(history.len() <= OPERATIONS_MAX, "the workload moves on to other keys");
     let (mut visited, mut stack, mut farthest) =

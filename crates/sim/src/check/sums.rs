@@ -1,4 +1,4 @@
-//! Whether a counter with data types counts the right additions (I65 to I69).
+//! Checks that the sums returned for a counter include exactly the additions that they should (I65 to I69).
 //!
 //! Addition number `n` has the amount ±4ⁿ, so a sum shows how often it counts each one. The additions in a sum then behave like
 //! the fields of an observed-remove map, and `fields.rs` judges them.
@@ -13,7 +13,8 @@ pub(crate) const RESET: &str = "I67 a reset removes exactly what it saw";
 pub(crate) const WINDOW: &str = "I68 windows end";
 pub(crate) const MERGED: &str = "I69 replicas show one value, and tallies shrink";
 
-/// The most additions to one counter. Their sum is below 2⁵³, so it is also exact as the score of a sorted set.
+/// The maximum number of additions to one counter. It keeps their sum below 2⁵³, so the sum is exact even as the floating-point
+/// score of a sorted set.
 pub(crate) const ADDITIONS_MAX: u64 = 26;
 
 /// The amount of an addition. Every third one is negative, so that a later total is not always a larger one.
@@ -22,7 +23,7 @@ pub(crate) fn amount_of(number: u64) -> i64 {
     if number % 3 == 2 { -size } else { size }
 }
 
-/// The additions that make up `sum`; `None` if it counts one repeatedly, or subtracts one.
+/// Decodes `sum` into the numbers of the additions that it includes. Returns `None` if no set of distinct additions has this sum.
 pub(crate) fn additions_in(mut sum: i64) -> Option<BTreeSet<u64>> {
     let mut numbers = BTreeSet::new();
     for number in 0..ADDITIONS_MAX {

@@ -25,7 +25,7 @@ use crate::history::{OpId, OpKind, ValueId, Violation};
 struct Observation {
     /// A description of the source, for reports.
     whose: String,
-    /// The operation of a client; `None` for an owner.
+    /// The client operation that got the reply; `None` for an owner's final record.
     op: Option<OpId>,
     /// For a get, the upper bound of the serving node's wall clock. Only gets hide tombstones and expired values.
     reads_at: Option<WallTime>,
@@ -99,7 +99,7 @@ pub(super) fn dishonest_contexts(view: &KeyView<'_>) -> Vec<Violation> {
         .collect()
 }
 
-/// A covered dot that is neither visible nor superseded.
+/// Finds a write that the observed context covers, although it is missing from the observed cells and was not superseded.
 fn hidden(view: &KeyView<'_>, observation: &Observation) -> Option<Violation> {
     let is_missing = |dot: Dot| observation.context.covers(dot) && !observation.live.contains(&dot);
     let is_excused = |dot: Dot| {
@@ -121,7 +121,7 @@ fn hidden(view: &KeyView<'_>, observation: &Observation) -> Option<Violation> {
     Some(view.violation(promise::DISHONEST, &ops, detail))
 }
 
-/// A visible dot that a covered write had seen.
+/// Finds a version that is still visible, although the observed context covers a write that superseded it.
 fn visible_again(view: &KeyView<'_>, observation: &Observation) -> Option<Violation> {
     for &(id, op) in &view.ops {
         let (Some(seen), Some(own)) = (op.context(), view.dot_of(id)) else {

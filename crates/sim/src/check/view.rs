@@ -29,12 +29,12 @@ pub(super) struct KeyView<'a> {
     pub(super) key: &'a Key,
     /// The operations on this key in order of invocation.
     pub(super) ops: Vec<(OpId, &'a Op)>,
-    /// Every pair of dot and content that was seen, tombstones as `None`; sorted.
+    /// Every observed pair of dot and value, sorted. The value of a tombstone is `None`.
     pub(super) seen: Vec<(Dot, Option<ValueId>)>,
     /// The dot of each write, where known. `writers` is the inverse.
     dots: BTreeMap<OpId, Dot>,
     writers: BTreeMap<Dot, OpId>,
-    /// When the first write began that may have superseded each dot.
+    /// For each dot, the start time of the first write that may have superseded it.
     superseders: BTreeMap<Dot, MonoTime>,
     /// When each cell of the final records expires.
     expiries: BTreeMap<Dot, Option<WallTime>>,
@@ -111,7 +111,7 @@ impl<'a> KeyView<'a> {
         })
     }
 
-    /// Answered gets.
+    /// The gets that succeeded.
     pub(super) fn reads(&self) -> impl Iterator<Item = Read<'a>> + '_ {
         self.ops.iter().filter_map(|&(id, op)| as_read(id, op))
     }
@@ -183,8 +183,8 @@ impl<'a> KeyView<'a> {
         holders.peek().is_some() && holders.all(forgot)
     }
 
-    /// `lww`: whether `version` was overwritten before any replica was seen with it, and all stored later writes are permitted
-    /// losses.
+    /// Whether the loss of `version` in an `lww` keyspace is permitted because it was overwritten before any replica was seen
+    /// with it, and every node that stored a later write has lost its data.
     pub(super) fn was_beaten_and_lost(&self, version: (Timestamp, Dot)) -> bool {
         let is_held = |dot: Dot| self.history.holders.contains_key(&(self.id, dot));
         let later = |dot: Dot| {
@@ -212,7 +212,7 @@ impl<'a> KeyView<'a> {
         self.history.is_purged(self.id, (cell.map(|cell| cell.timestamp), dot), before)
     }
 
-    /// `lww`: whether `version` or a later write was purged before `before`.
+    /// Whether `version` or a later write was purged before the time `before`. Applies only to `lww` keyspaces.
     pub(super) fn is_beaten_by_purged(&self, version: (Timestamp, Dot), before: MonoTime) -> bool {
         self.history.is_purged(self.id, (Some(version.0), version.1), before)
     }
@@ -281,13 +281,13 @@ impl<'a> KeyView<'a> {
         })
     }
 
-    /// When the value under `dot` expires: `Some(None)` for never, `None` if no final record says so, or a touch may have changed it.
+    /// The expiry time of the value at `dot`, or `Some(None)` if it never expires. Returns `None` if the time is unknown, because
+    /// no final record has the value or a touch may have changed its TTL.
     pub(super) fn expiry(&self, dot: Dot) -> Option<Option<WallTime>> {
         self.expiries.get(&dot).copied().filter(|_| !self.history.touched.contains(&self.id))
     }
 
-    /// Whether a reader whose wall clock is at most `latest` must be shown the value under `dot`, unless it was
-    /// superseded: it cannot have expired.
+    /// Whether the value at `dot` has certainly not expired for a reader whose wall clock shows at most `latest`.
     pub(super) fn is_lasting(&self, dot: Dot, latest: WallTime) -> bool {
         match self.expiry(dot) {
             Some(expiry) => expiry.is_none_or(|at| at > latest),
@@ -372,7 +372,7 @@ pub(super) fn last_dots(context: &Context) -> impl Iterator<Item = Dot> + '_ {
     context.entries().map(|(incarnation, counter)| Dot { incarnation, counter })
 }
 
-/// `lww`: the winning write according to this context; `None` if it is empty.
+/// The timestamp and dot of the winning write in an `lww` context; `None` if the context is empty.
 pub(super) fn winner(context: &Context) -> Option<(Timestamp, Dot)> {
     last_dots(context).last().map(|dot| (context.timestamp(), dot))
 }

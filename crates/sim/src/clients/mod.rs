@@ -72,7 +72,7 @@ pub struct ClientDeps {
     pub env: Env,
     /// Writes the history.
     pub recorder: Recorder,
-    /// The world's clock, for the wall clocks of the nodes.
+    /// The executor, which provides the simulated time.
     pub exec: Exec,
     /// Opens connections to nodes.
     pub dial: Arc<dyn Dial>,

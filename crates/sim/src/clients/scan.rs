@@ -19,7 +19,7 @@ use super::{Client, Control, Draw};
 use crate::check::promise;
 use crate::history::{KeyId, Op, OpKind, Outcome, Scan};
 
-/// Items of a page of a scan: few, so that there are many pages.
+/// The maximum number of items in a scan page. It is small, so that a scan takes many pages.
 const SCAN_ITEMS_MAX: u32 = 2;
 
 /// The delay before a page request is retried.

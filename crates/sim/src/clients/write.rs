@@ -74,7 +74,7 @@ impl Client {
                             self.on_held(op, level, &acknowledged, quorum);
                         }
                         match acknowledged.acked {
-                            // Only fallbacks acknowledged, so no replica is guaranteed to have it.
+                            // Record an unknown outcome: only fallbacks acknowledged, so no replica need have the write.
                             0 => Outcome::NoAnswer,
                             acked => Outcome::Acked { context, acked },
                         }
@@ -89,7 +89,8 @@ impl Client {
         self.recorder.complete(op, outcome);
     }
 
-    /// Fallbacks count for durability but not for reads, so only the replicas' acknowledgements determine the read guarantees.
+    /// Checks the acknowledgement of a put that fallbacks helped to store, and lowers its recorded level to `ONE`. Fallbacks
+    /// count for durability but not for reads, so the requested level's read guarantees do not apply.
     fn on_held(
         &self,
         op: OpId,

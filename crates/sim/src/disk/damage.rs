@@ -18,7 +18,7 @@ const EARLIER_PLACE_PER_MILLE: u32 = 600;
 const ANY_FILE_PER_MILLE: u32 = 500;
 
 impl State {
-    /// Flips up to `bits` bits of synced sectors; returns where.
+    /// Flips up to `bits` bits in synced sectors, and describes the location of each.
     pub(super) fn rot(&mut self, bits: u32) -> Vec<String> {
         (0..bits).filter_map(|_| self.flip_one()).collect()
     }

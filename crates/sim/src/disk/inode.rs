@@ -22,7 +22,7 @@ pub(super) const SECTOR_BYTES: u64 = 512;
 
 const SECTOR: usize = 512;
 
-/// The unit of sharing, in bytes: eight sectors.
+/// The size of a page (eight sectors). A disk and its crash images share unchanged pages in memory.
 const PAGE: usize = 4_096;
 
 const _: () = assert!(PAGE.is_multiple_of(SECTOR) && SECTOR as u64 == SECTOR_BYTES);
@@ -160,7 +160,7 @@ impl Inode {
         self.dirty.is_empty() && self.doomed.is_empty() && self.unsynced_lengths.is_empty()
     }
 
-    /// The file after a crash: `lost` sectors (in order) are old, the others new.
+    /// Builds the file as a crash leaves it. The sectors in `lost`, which must be sorted, revert to their durable contents.
     pub(super) fn image(&self, lost: &[u64], length: Length) -> Inode {
         let mut image = Inode { pages: self.pages.clone(), len: self.len, ..Inode::default() };
         let lost_dirty = lost.iter().filter_map(|sector| Some((sector, self.dirty.get(sector)?)));
@@ -190,7 +190,7 @@ impl Inode {
         }
     }
 
-    /// The greatest legal length up to `end`, but at least the synced one.
+    /// The greatest length up to `end` that the file can have after a crash. It is never less than the synced length.
     fn reached(&self, end: u64) -> u64 {
         let below = self.unsynced_lengths.iter().filter(|span| span.low <= end);
         below.map(|span| span.high.min(end)).fold(self.synced_len, u64::max)
@@ -234,7 +234,7 @@ impl Inode {
         }
     }
 
-    /// Copies bytes into the pages; length and bookkeeping are the caller's.
+    /// Copies `bytes` into the pages. The caller must update the file's length and track the unsynced sectors.
     fn put(&mut self, offset: u64, bytes: &[u8]) {
         let mut rest = bytes;
         let mut at = offset;

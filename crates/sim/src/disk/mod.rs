@@ -129,7 +129,7 @@ impl SimDisk {
         }
     }
 
-    /// Lets `calls` more calls work, then halts.
+    /// Lets `calls` more calls through, and makes all later ones fail, as if the process had died.
     pub fn halt_after(&self, calls: u64) {
         self.state.lock().calls_left = Some(calls);
     }
@@ -164,12 +164,12 @@ impl SimDisk {
         self.state.lock().rot(bits)
     }
 
-    /// How often each fault took effect, since the disk was new, crashes included.
+    /// How often each fault took effect since the disk was created. A crash does not reset the counts.
     pub fn injected(&self) -> BTreeMap<&'static str, u64> {
         self.state.lock().ledger.injected.clone()
     }
 
-    /// Calls answered since the disk was new, crashes included.
+    /// The number of calls since the disk was created. A crash does not reset it.
     pub fn calls(&self) -> u64 {
         self.state.lock().ledger.calls
     }
@@ -217,7 +217,7 @@ impl std::fmt::Debug for SimDisk {
     }
 }
 
-/// Held until dropped, or until the disk crashes.
+/// A file lock, which is held until it is dropped or the disk crashes.
 struct SimLock {
     disk: SimDisk,
     path: String,

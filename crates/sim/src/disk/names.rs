@@ -19,7 +19,7 @@ pub(super) type FileNumber = u64;
 
 pub(super) type NameMap = BTreeMap<Arc<str>, FileNumber>;
 
-/// A change of one or two names.
+/// A directory operation: the creation, removal or renaming of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum NameChange {
     /// A new file.
@@ -88,7 +88,7 @@ impl Names {
         names
     }
 
-    /// Names that are all durable.
+    /// Creates a name table in which all of `names` are already durable.
     pub(super) fn synced(names: NameMap) -> Self {
         Self { cached: names.clone(), durable: names, pending: Vec::new() }
     }

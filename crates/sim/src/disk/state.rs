@@ -30,14 +30,14 @@ const PLACES_MAX: usize = 64;
 /// Randomly injected I/O faults.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskFaults {
-    /// Reads that fail, in 1 000.
+    /// The share of reads that fail, per 1 000.
     pub read_per_mille: u32,
-    /// Writes and changes of lengths and names that fail, in 1 000; a failed write may have written a part.
+    /// The share of writes, resizes and name changes that fail, per 1 000. A failed write may have been partly applied.
     pub write_per_mille: u32,
-    /// File syncs that fail, in 1 000. Pages are then clean but may not be durable. Half of the failures report a full disk, as
-    /// can happen with delayed allocation.
+    /// The share of file syncs that fail, per 1 000. Pages are then marked clean, but may not be durable. Half of the failures
+    /// report a full disk, as can happen with delayed allocation.
     pub sync_per_mille: u32,
-    /// Directory syncs that fail, in 1 000.
+    /// The share of directory syncs that fail, per 1 000.
     pub sync_dir_per_mille: u32,
     /// Whether there is room for writes, extensions and new files.
     pub space: Space,
@@ -65,7 +65,7 @@ pub(super) enum Life {
     Crashed,
 }
 
-/// The caller.
+/// Whether the current disk calls come from the simulated process, or from the simulator inspecting the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Watch {
     /// The process that uses the disk.
@@ -109,7 +109,7 @@ impl<'a> Call<'a> {
 
 pub(super) struct State {
     pub(super) volume: Volume,
-    /// Handles per file.
+    /// The number of open handles of each file.
     pub(super) open: BTreeMap<FileNumber, u32>,
     pub(super) locks: BTreeSet<String>,
     pub(super) capacity_bytes: u64,
@@ -257,7 +257,7 @@ impl State {
         self.volume.files.get(&file).map_or(0, |inode| inode.len())
     }
 
-    /// Fails at random.
+    /// Returns an injected I/O error with a probability of `per_mille` in 1 000, and counts it under the name `fault`.
     pub(super) fn may_fail(&mut self, per_mille: u32, fault: &'static str) -> io::Result<()> {
         if per_mille > 0 && self.prng.per_mille(per_mille) {
             self.ledger.count(fault);
@@ -331,7 +331,7 @@ impl State {
 }
 
 impl Life {
-    /// `Halted`, unless already `Crashed`.
+    /// The state after the process has died: `Halted`, unless the disk has already crashed.
     fn max_dead(self) -> Self {
         if self == Self::Crashed { Self::Crashed } else { Self::Halted }
     }

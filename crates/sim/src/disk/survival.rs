@@ -14,7 +14,8 @@ use atoll_prng::Prng;
 use super::names::FileNumber;
 use super::unsynced::{Item, Unsynced};
 
-/// The weight of each kind: nothing, everything, one only, all but one, each with a random probability.
+/// The relative frequencies of five kinds of crash, by which unsynced items survive: none, all, only one, all but one, or each
+/// with a random probability.
 const WEIGHTS: [u32; 5] = [3, 2, 2, 2, 6];
 
 /// The probability that a file with an unsynced length ends at an intermediate length.
@@ -68,7 +69,7 @@ impl Survival {
         Self { kept, cuts }
     }
 
-    /// Draws a legal survival, with the bias described in the module documentation.
+    /// Randomly chooses a valid set of items that survive a crash. Extreme cases, such as none or all, are favoured.
     pub(crate) fn draw(unsynced: &Unsynced, prng: &mut Prng) -> Self {
         let items = unsynced.len();
         let survival = match prng.weighted(&WEIGHTS) {

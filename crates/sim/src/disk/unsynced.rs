@@ -21,13 +21,13 @@ pub(crate) enum Item {
 /// The unsynced items of a volume at a point in time.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Unsynced {
-    /// By file, sectors in order before the length; then the changes of names, oldest first.
+    /// The items, grouped by file, with its sectors in order and then its length. Name changes follow, oldest first.
     pub(super) items: Vec<Item>,
     /// A description of each item.
     pub(super) words: Vec<String>,
     /// Pairs of items of which the second survives only with the first.
     pub(super) dependencies: Vec<(usize, usize)>,
-    /// Lengths at which a file may end.
+    /// The lengths that each file may have after a crash.
     pub(super) lengths: BTreeMap<FileNumber, Lengths>,
 }
 

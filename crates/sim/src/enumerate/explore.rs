@@ -131,7 +131,8 @@ impl<'a> Explorer<'a> {
         }
     }
 
-    /// Crashes the recovery of `image`, which finds `found` batches, at each of its calls.
+    /// Simulates a second crash at each disk call of the recovery of `image`, and checks the results. `found` is the number of
+    /// batches that an uninterrupted recovery finds.
     fn explore_recovery(
         &mut self,
         image: &Volume,
@@ -141,10 +142,10 @@ impl<'a> Explorer<'a> {
     ) {
         let case = origin.case;
         let Ok(mut points) = record_recovery(case.workload, image, promise, self.wrap) else {
-            return; // judged already
+            return; // The caller has already checked this recovery.
         };
         if let Some(last) = points.last_mut() {
-            last.promise.durable = found; // served from now on
+            last.promise.durable = found; // Recovered batches must now be durable.
         }
         for point in &points {
             let unsynced = point.volume.unsynced();

@@ -12,10 +12,10 @@ use atoll_prng::Prng;
 
 use crate::disk::{Survival, Unsynced};
 
-/// How thoroughly a crash point is tried.
+/// Limits on the number of disk images that are built for one crash point.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Depth {
-    /// Up to this many items all subsets are tried.
+    /// If there are at most this many unsynced items, every subset of them is tried.
     pub(super) items_exhaustive_max: usize,
     /// The number of images to sample if there are more items than `items_exhaustive_max`.
     pub(super) samples: usize,
@@ -23,13 +23,13 @@ pub(super) struct Depth {
     pub(super) cuts: usize,
 }
 
-/// Crashes of the workload: at most 2^12 = 4 096 subsets.
+/// The limits for a crash during the workload. Twelve unsynced items give at most 4 096 subsets.
 pub(super) const FIRST: Depth = Depth { items_exhaustive_max: 12, samples: 256, cuts: 8 };
 
-/// Crashes of a recovery: there are about twenty crash points in each, so fewer images of each.
+/// The limits for a second crash during recovery. They are lower, because each recovery has about twenty crash points.
 pub(super) const SECOND: Depth = Depth { items_exhaustive_max: 4, samples: 16, cuts: 2 };
 
-/// Calls `each` with the survivals to try.
+/// Calls `each` once per crash image to test, with the set of unsynced items that survive in that image.
 pub(super) fn for_each_survival(
     unsynced: &Unsynced,
     depth: Depth,

@@ -36,7 +36,7 @@ pub(super) struct Expectation<'a> {
 }
 
 impl Expectation<'_> {
-    /// Two expectations with equal hashes accept the same stores.
+    /// A hash of the store contents that this expectation accepts, used to avoid checking an image twice.
     pub(super) fn hash(&self) -> u64 {
         self.model.hash(self.at_least, self.at_most)
     }

@@ -44,7 +44,7 @@ use workload::Wrap;
 /// What to enumerate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Stop after the workload that reaches this many images of its crash points (those of recoveries come on top).
+    /// Stop after the workload that brings the number of crash images to this. Images of crashes during recovery do not count.
     pub images: u64,
     /// The seed for sampling.
     pub seed: u64,

@@ -26,11 +26,11 @@ const UNITS_MAX: usize = 64;
 /// A workload's progress, in batches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Promise {
-    /// Batches that may be present.
+    /// The number of batches whose write has begun. A crash image may contain at most these.
     pub(super) invoked: usize,
-    /// Batches that must survive a process crash.
+    /// The number of batches that must survive a process crash.
     pub(super) acknowledged: usize,
-    /// Batches that must survive a power loss.
+    /// The number of batches that must survive a power loss.
     pub(super) durable: usize,
 }
 
@@ -138,7 +138,7 @@ impl<'a> Run<'a> {
         Engine::open(disk, self.workload.options(), Arc::new(Concat))
     }
 
-    /// Value files, and relocations since the engine was opened.
+    /// Returns the number of value files, and the number of relocations since the engine was opened.
     fn values(&self) -> (u64, u64) {
         let statistics = self.engine.as_ref().map(Engine::statistics);
         statistics.map_or((0, 0), |statistics| (statistics.value_files, statistics.relocations))

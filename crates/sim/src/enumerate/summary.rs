@@ -9,7 +9,7 @@ const VIOLATIONS_PER_WORKLOAD_MAX: usize = 2;
 /// The statistics of an enumeration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
-    /// Workloads run.
+    /// The number of workloads that were run.
     pub workloads: u64,
     /// The workload to resume at; `None` if all were run.
     pub next_workload: Option<u64>,
@@ -17,7 +17,7 @@ pub struct Summary {
     pub operations: u64,
     /// Workloads whose store had value files before or after the last step.
     pub with_values: u64,
-    /// Workloads whose last step relocated values: crash points lie within the relocation.
+    /// The number of workloads whose last step relocated values, and so tested crashes during a relocation.
     pub with_relocation: u64,
     /// The number of crash points.
     pub crash_points: u64,

@@ -74,7 +74,7 @@ fn broken(ignored: Ignored) -> Summary {
     enumerate_on(&options, &move |disk| Arc::new(Broken { disk, ignored }))
 }
 
-/// The call that reports success and does nothing.
+/// The kind of call that a deliberately broken disk skips, while still reporting success.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Ignored {
     SyncData,

@@ -18,7 +18,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::disk::SimDisk;
 
-/// Longest list of steps. Of 26 known crash bugs, 24 need at most three operations (OSDI 2018).
+/// The maximum number of steps in a workload. Of 26 known crash bugs, 24 need at most three operations (OSDI 2018).
 const STEPS_MAX: u32 = 4;
 
 const ALPHABET: [Step; 10] = [
@@ -57,19 +57,19 @@ pub(super) enum Step {
     Merge,
     /// Deletes the first key.
     Delete,
-    /// A batch: puts the second key, merges into the first.
+    /// Writes one batch that puts the second key and merges into the first.
     Pair,
-    /// One unit of flush or compaction.
+    /// Runs one unit of flush or compaction work.
     Maintain,
-    /// All units of flush and compaction that are due.
+    /// Runs all flush and compaction work that is due.
     Settle,
-    /// Closes, drops and opens.
+    /// Closes the engine cleanly, and opens it again.
     Reopen,
-    /// Drops without closing, and opens: the process was killed.
+    /// Drops the engine without closing it, as if the process were killed, and opens it again.
     Restart,
     /// Syncs the log.
     Sync,
-    /// Ingests operands of both keys.
+    /// Bulk-ingests a merge operand for each of the two keys.
     Ingest,
 }
 
@@ -78,14 +78,14 @@ pub(super) enum Step {
 pub(super) enum Store {
     /// An empty directory.
     Fresh,
-    /// Tables in two levels and a log.
+    /// A store that already has tables in two levels, and writes in its log.
     Seeded,
 }
 
 /// How soon a memtable is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Memtable {
-    /// Every write seals the previous write's memtable.
+    /// The memtable is full after one write, so every write starts a new one.
     Tiny,
     /// No workload fills the memtable.
     Roomy,
@@ -94,7 +94,7 @@ enum Memtable {
 /// Which values are stored in value files instead of tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Separation {
-    /// The values of pairs, and sufficiently long merged values. Tables hold both values and pointers.
+    /// Only long values are separated: those of `Step::Pair`, and long merge results. Tables hold both values and pointers.
     Long,
     /// All values and operands are separated, so the tables are tiny and hold only pointers.
     All,
@@ -132,7 +132,7 @@ impl Workload {
         })
     }
 
-    /// The steps that lead to a seeded store.
+    /// The workload that fills an empty store to produce the initial state `Store::Seeded`.
     pub(super) fn seeding(&self) -> Self {
         let steps = vec![
             Step::Put,
@@ -254,12 +254,12 @@ impl Model {
         Self { states: self.states.iter().take(batches + 1).cloned().collect() }
     }
 
-    /// Batches so far.
+    /// The number of batches that have been applied to the model.
     pub(super) fn batches(&self) -> usize {
         self.states.len() - 1
     }
 
-    /// The batch that `step` writes next, which is applied here; `None` if the step writes nothing.
+    /// Applies `step` to the model, and returns the batch to write to the engine; `None` if the step writes no batch.
     pub(super) fn write(&mut self, step: Step) -> Option<Batch> {
         let last = self.last();
         let (mut content, mut sequence) = ((*last.content).clone(), last.sequence);
@@ -291,7 +291,7 @@ impl Model {
         Some(batch)
     }
 
-    /// The operands of the next ingestion, which is applied here and counts as a batch.
+    /// Applies an ingestion to the model, where it counts as one batch. Returns the merge operands for the engine to ingest.
     pub(super) fn ingest(&mut self) -> Content {
         let last = self.last();
         let (mut content, sequence) =
@@ -318,7 +318,7 @@ impl Model {
         &self.states.get(batches).unwrap_or_else(|| self.last()).content
     }
 
-    /// Two expectations with equal hashes accept the same stores.
+    /// A hash that identifies the range of states from batch `at_least` to batch `at_most`.
     pub(super) fn hash(&self, at_least: usize, at_most: usize) -> u64 {
         let low = self.states.get(at_least).map_or(0, |state| state.hash);
         let high = self.states.get(at_most).map_or(0, |state| state.hash);
@@ -367,7 +367,7 @@ fn padded(begin: String, mark: u64, length: usize) -> Vec<u8> {
     let mut value = begin.into_bytes();
     let mut word = mark;
     while value.len() < length {
-        // The second half of every other value compresses.
+        // If `mark` is even, repeat one word throughout the second half, so that the value is partly compressible.
         if value.len() < length / 2 || mark % 2 == 1 {
             word = word.wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(17) ^ mark;
         }

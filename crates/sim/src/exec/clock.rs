@@ -22,9 +22,9 @@ pub struct ClockSetting {
 /// What stops while a machine is suspended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Suspension {
-    /// System sleep.
+    /// Only timers stop, as when the system sleeps.
     Timers,
-    /// A frozen virtual machine. Its wall clock stays behind afterwards.
+    /// Timers and clocks stop, as in a frozen virtual machine. The wall clock stays behind afterwards.
     TimersAndClocks,
 }
 
@@ -70,7 +70,7 @@ impl Clock {
         }
     }
 
-    /// When the clocks stopped, if they stand still.
+    /// The simulated time at which the clocks were frozen; `None` if they are running.
     pub(super) fn frozen_at(&self) -> Option<u64> {
         self.suspension.filter(|(of, _)| *of == Suspension::TimersAndClocks).map(|(_, since)| since)
     }

@@ -16,7 +16,7 @@ const JOB_NANOS: (u64, u64) = (20_000, 400_000);
 /// The parallelism reported to a process. Execution is sequential, but the node creates several queues, as on a large machine.
 const PARALLELISM: usize = 4;
 
-/// The task of a node that writes and syncs the log.
+/// The name of the node's task that writes and syncs the log.
 const COMMITTER: &str = "replica-commit";
 
 pub(super) struct SimEnv {

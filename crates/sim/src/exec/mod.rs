@@ -42,7 +42,7 @@ pub use trace::{Notes, Trace};
 
 use process::{Action, Event, Process, Task, Woken};
 
-/// Virtual time of one poll.
+/// The virtual time that each poll of a task takes.
 const POLL_COST_NANOS: u64 = 2_000;
 
 /// The executor. Cheap to clone.
@@ -110,7 +110,7 @@ impl Exec {
         }
     }
 
-    /// Divides the virtual time of a poll among `cores`. Hundreds of nodes would saturate the single core of a small world.
+    /// Divides the virtual time of each poll by `cores`, to model that many CPUs. Hundreds of nodes would saturate a single one.
     pub(crate) fn set_cores(&self, cores: u16) {
         self.shared.state.lock().poll_nanos = POLL_COST_NANOS.div_ceil(cores.into());
     }
@@ -223,7 +223,7 @@ impl Exec {
         })
     }
 
-    /// Names and numbers of the tasks of a process that have not ended.
+    /// Counts the unfinished tasks of a process, by task name.
     pub fn tasks_of(&self, process: ProcessId) -> BTreeMap<&'static str, usize> {
         let state = self.shared.state.lock();
         let mut names = BTreeMap::new();
@@ -350,7 +350,7 @@ impl State {
             return Work::Act { owner: None, action: event.action };
         };
         if !self.is_alive(owner) {
-            // The caller drops the action after releasing the lock.
+            // The owner is dead, so only drop the action. Leave that to the caller, which first releases the lock.
             return Work::Act { owner: None, action: Box::new(move || drop(event.action)) };
         }
         match self.processes.get_mut(owner.process.0) {

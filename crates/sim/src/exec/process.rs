@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use super::clock::Clock;
 
-/// A process: a node's or a client's.
+/// Identifies the simulated process of a node or a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ProcessId(pub usize);
 

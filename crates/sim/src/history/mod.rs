@@ -29,7 +29,7 @@ pub struct KeyId(pub usize);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OpId(pub usize);
 
-/// The write that made a value: the value's first eight bytes, or its length where it is shorter than that.
+/// Identifies a value, and so the write that made it. It is the value's first eight bytes, or the length of a shorter value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ValueId(pub u64);
 
@@ -48,7 +48,7 @@ pub struct Key {
     pub owners: Vec<(NodeIndex, DcIndex)>,
     /// Its previous owners.
     pub earlier_owners: Vec<(NodeIndex, DcIndex)>,
-    /// Replicas per datacenter, by `DcIndex`, by the latest topology.
+    /// The key's number of replicas in each datacenter in the latest topology, indexed by `DcIndex`.
     pub counts: Vec<u8>,
     /// Previous values of `counts`, if it has changed.
     pub earlier_counts: Vec<Vec<u8>>,
@@ -120,7 +120,7 @@ pub enum OpKind {
 pub enum Outcome {
     /// Not known yet.
     Pending,
-    /// The write reached its level.
+    /// The write was acknowledged at its consistency level.
     Acked {
         /// The returned context, which covers the write.
         context: Context,
@@ -129,11 +129,11 @@ pub enum Outcome {
     },
     /// The result of a read.
     Got {
-        /// Covers everything that was read.
+        /// The returned context, which covers every version that was read.
         context: Context,
         /// The visible values.
         cells: Vec<ReadCell>,
-        /// Replicas that answered by the coordinator's count.
+        /// The number of replicas that answered, as reported by the coordinator.
         answered: u16,
         /// The lower and upper bounds of the serving node's wall clock.
         wall: (WallTime, WallTime),
@@ -248,7 +248,7 @@ pub struct History {
     pub ops: Vec<Op>,
     /// Scans that have ended.
     pub scans: Vec<Scan>,
-    /// Pages of scans that have failed, each as a get of some key of the keyspace.
+    /// Failed requests for scan pages. Each is recorded as a get of an arbitrary key of the scanned keyspace.
     pub failed_pages: Vec<Op>,
     /// The state of each feed consumer's copy at the end of a pass, recorded as a get that spans the pass.
     pub feed_copies: BTreeMap<KeyId, Vec<Op>>,
@@ -258,9 +258,9 @@ pub struct History {
     pub outages: Vec<Outage>,
     /// The operations that are recorded as gets, but are really items returned by a scan or a change feed.
     pub items: BTreeSet<OpId>,
-    /// Keys that a client has tried to touch: replicas may have different expiries of one value.
+    /// Keys whose TTL a client has tried to extend. Their replicas may have different expiry times for the same value.
     pub touched: BTreeSet<KeyId>,
-    /// The gets that are touches.
+    /// The operations that are recorded as gets, but also extend the key's TTL (touches).
     pub touches: BTreeSet<OpId>,
     /// Every cell that was ever seen.
     pub cells: BTreeMap<(KeyId, Dot), Sighting>,
@@ -286,7 +286,7 @@ pub struct History {
     pub findings: Vec<Violation>,
 }
 
-/// A time in which a node or a link may have failed a request.
+/// A period during which a node or a link may have caused requests to fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Outage {
     /// The affected component.

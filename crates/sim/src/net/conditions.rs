@@ -13,7 +13,8 @@ use crate::exec::ProcessId;
 /// Latency between two processes of one datacenter, in nanoseconds: from the same rack to a busy network.
 const LOCAL_NANOS: (u64, u64) = (50_000, 500_000);
 
-/// The share of duplicates that may arrive very late, and their maximum delay, which exceeds any put and the purge delay.
+/// The share of duplicated frames that may arrive very late, and their maximum delay. That delay is longer than any put's
+/// deadline, and than the delay before tombstones are purged.
 const LATE_PER_MILLE: u32 = 250;
 const LATE_NANOS: u64 = 12_000_000_000;
 
@@ -171,7 +172,7 @@ impl Conditions {
         let arrivals = (0..copies).map(|copy| {
             let again = match copy {
                 0 => 0,
-                // Simulates the delay of a socket that is not being read.
+                // Some duplicates arrive very late, as if they had waited in a socket that was not being read.
                 _ if prng.per_mille(LATE_PER_MILLE) => prng.below(LATE_NANOS),
                 _ => prng.below(spread * 4),
             };

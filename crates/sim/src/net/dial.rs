@@ -22,7 +22,7 @@ pub struct NodeTransport {
 }
 
 impl Net {
-    /// Access for a process that also accepts connections.
+    /// Starts listening for connections to the process `owner`, and returns its transport.
     pub fn listen(&self, owner: Owner, identity: Identity) -> NodeTransport {
         let listener = Listener {
             owner,
@@ -54,7 +54,7 @@ impl Net {
             let back = net.clone();
             net.travel((to, owner.process), move || {
                 back.enqueue(to, theirs);
-                // The dialler may have given up; then the link is dropped, and closes.
+                // Ignore a failed send: if the dialler has given up, the link is dropped, which closes it.
                 let _ = answer.send(ours);
             });
         });
@@ -80,7 +80,7 @@ impl Net {
         if !self.shared.exec.is_alive(owner) || !self.shared.exec.is_alive(their_owner) {
             return None;
         }
-        // Clients take a completed handshake as a sign of life, which a paused process cannot give.
+        // Do not connect a client to a paused process, because the client would take the handshake as a sign of life.
         if protocol == Protocol::Client && self.shared.exec.is_paused(to) {
             return None;
         }

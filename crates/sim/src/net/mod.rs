@@ -220,7 +220,7 @@ impl Net {
         }
     }
 
-    /// Checks a pair every [`KEEP_ALIVE`] until it is closed.
+    /// Checks link `id` for an idle timeout every [`KEEP_ALIVE`], until it is closed.
     fn watch(&self, id: u64) {
         let net = self.clone();
         self.shared.exec.after(KEEP_ALIVE, None, move || {

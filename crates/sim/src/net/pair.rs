@@ -23,7 +23,7 @@ const DATAGRAMS_MAX: usize = atoll_quic::DATAGRAM_BUFFER_BYTES / atoll_quic::DAT
 /// Names one end of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct EndId {
-    /// The pair of ends.
+    /// The link's number.
     pub(super) pair: u64,
     /// The side of the pair; 0 is the dialer.
     pub(super) side: usize,
@@ -53,7 +53,7 @@ pub(super) struct End {
     /// The process is dead or has dropped the link, so this end is never polled again.
     is_gone: bool,
     heard: MonoTime,
-    /// Frames sent from here that have not arrived.
+    /// The number of frames sent from this end that are still in flight.
     pub(super) flying: usize,
     /// Wakes the task that waits for outbox space.
     pub(super) slot_waker: Option<Waker>,
@@ -159,7 +159,7 @@ impl Pair {
         wakers
     }
 
-    /// A frame arrives at a side. Returns the wakers of the tasks that wait for it.
+    /// Delivers `frame` to the end at `side`. Returns the wakers of its readers, and of a sender that waits for outbox space.
     pub(super) fn arrive(&mut self, side: usize, frame: Frame, now: MonoTime) -> Vec<Waker> {
         let (here, there) = self.ends_from(side);
         there.flying = there.flying.saturating_sub(1);
@@ -172,7 +172,7 @@ impl Pair {
         wakers
     }
 
-    /// A datagram arrives at a side. Returns the waker of the task that waits for it.
+    /// Delivers `datagram` to the end at `side`, dropping the oldest one if its queue is full. Returns the reader's waker.
     pub(super) fn arrive_datagram(
         &mut self,
         side: usize,
@@ -258,7 +258,8 @@ impl Pair {
         Some(std::mem::take(&mut here.wakers))
     }
 
-    /// Notes whether a side hears the other one; closes it after too long a silence. Returns the wakers of the tasks that wait.
+    /// Resets the idle timer of `side` if keep-alives arrive, or closes that side after a silence longer than `patience`. Returns
+    /// the wakers of the tasks to notify of the close.
     pub(super) fn hear(
         &mut self,
         side: usize,

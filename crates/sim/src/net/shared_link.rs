@@ -14,7 +14,7 @@ use super::Net;
 use super::pair::EndId;
 use crate::exec::ProcessId;
 
-/// The length of the queue.
+/// The capacity of a link's queue, as the longest time that a packet may wait in it.
 pub(crate) const QUEUE: Duration = Duration::from_millis(100);
 
 /// The payload of a full packet at an MTU of 1,500 bytes.
@@ -29,14 +29,14 @@ type Direction = (usize, usize);
 pub(super) struct SharedLinks {
     /// Bytes per second; `None` is unlimited.
     rate: Option<u64>,
-    /// The processes below this number are nodes. Clients have their own connectivity.
+    /// Processes with a lower number are nodes, and use the shared links. Client traffic bypasses them.
     nodes: usize,
     links: BTreeMap<Direction, SharedLink>,
 }
 
 #[derive(Default)]
 struct SharedLink {
-    /// The streams with unsent frames, in turn order. The first one is sending a packet.
+    /// The streams with unsent frames, in round-robin order. The first one is currently sending a packet.
     streams: VecDeque<Stream>,
     /// When the queued datagrams will have left.
     busy_until: MonoTime,
@@ -47,7 +47,7 @@ struct Stream {
     channel: Option<Channel>,
     frames: VecDeque<Frame>,
     unsent: usize,
-    /// The bytes of the first frame that are sent.
+    /// How many bytes of the first frame have already been sent.
     sent: usize,
 }
 

@@ -36,7 +36,7 @@ pub use wan::WanLinks;
 pub struct Plan {
     /// The seed of everything that is not written here: schedule of tasks, latencies, values.
     pub seed: u64,
-    /// The network tier.
+    /// The layer at which the network is simulated.
     pub tier: Tier,
     /// The cluster.
     pub shape: Shape,
@@ -54,7 +54,7 @@ pub struct Plan {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Tier {
-    /// Frames are carried by the simulator.
+    /// The simulator delivers whole frames, without QUIC.
     Messages,
     /// Real quinn and rustls over simulated UDP.
     Quic,
@@ -68,7 +68,7 @@ pub struct Shape {
     pub dcs: Vec<DcShape>,
     /// The round-trip time between any two datacenters.
     pub rtt_ms: u64,
-    /// Partitions, a power of two.
+    /// The number of partitions, which must be a power of two.
     pub partitions: u32,
 }
 
@@ -76,9 +76,9 @@ pub struct Shape {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DcShape {
-    /// Nodes. Drawn plans have 1 to 5.
+    /// The number of nodes. Random plans have 1 to 5.
     pub nodes: u16,
-    /// Racks, 1 to `nodes`.
+    /// The number of racks, from 1 to `nodes`.
     pub racks: u16,
     /// Replicas of each key here, 1 to 3 and at most `nodes`.
     pub replication_factor: u8,
@@ -90,22 +90,22 @@ pub struct DcShape {
 pub struct Knobs {
     /// Sync interval under `periodic` durability; `None` is `fsync`.
     pub periodic_ms: Option<u64>,
-    /// `Options::memtable_bytes_max`.
+    /// The storage engine's memtable size limit (`Options::memtable_bytes_max`).
     pub memtable_bytes: u64,
-    /// `Options::wal_segment_bytes_max`.
+    /// The size limit of a write-ahead log segment (`Options::wal_segment_bytes_max`).
     pub segment_bytes: u64,
-    /// `Options::block_bytes`.
+    /// The target size of an SSTable block (`Options::block_bytes`).
     pub block_bytes: u64,
-    /// `Options::table_bytes`.
+    /// The target size of an SSTable (`Options::table_bytes`).
     pub table_bytes: u64,
-    /// `Options::level_bytes_base`.
+    /// The base size of the LSM tree's levels (`Options::level_bytes_base`).
     pub level_bytes: u64,
-    /// `Options::tables_l0_trigger`.
+    /// The number of level 0 tables that triggers a compaction (`Options::tables_l0_trigger`).
     pub l0_trigger: u64,
-    /// `Options::value_separation_bytes`.
+    /// The size threshold for storing a value in a value file (`Options::value_separation_bytes`).
     #[serde(default = "parts::separation_bytes")]
     pub separation_bytes: u64,
-    /// `Options::cache_bytes`.
+    /// The size of the storage engine's cache (`Options::cache_bytes`).
     #[serde(default = "parts::cache_bytes")]
     pub cache_bytes: u64,
     /// The enabled background repair mechanisms.
@@ -126,7 +126,7 @@ pub struct Knobs {
     /// The rate and load of the links between datacenters; `None` is unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wan: Option<WanLinks>,
-    /// A load beyond the capacity, instead of faults.
+    /// If set, the run overloads the cluster with requests instead of injecting faults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub overload: Option<Overload>,
     /// Whether applications use the SDK, and must not notice the faults (I39, I40). It needs serial and Redis clients, three
@@ -168,9 +168,9 @@ pub struct Workload {
     /// The share of sloppy writes, per 1 000.
     #[serde(default)]
     pub sloppy_per_mille: u32,
-    /// Keys of the `default` keyspace (siblings).
+    /// The number of keys in the `default` keyspace, which keeps concurrent writes as siblings.
     pub keys: u32,
-    /// Keys of a keyspace with `lww`.
+    /// The number of keys in a last-write-wins keyspace.
     pub lww_keys: u32,
     /// The share of operations, per 1 000, that are redirected to the first key.
     pub hot_per_mille: u32,
@@ -184,15 +184,15 @@ pub struct Workload {
     pub oversize_per_mille: u32,
     /// The share of puts, per 1 000, that have a TTL.
     pub ttl_per_mille: u32,
-    /// Keyspaces that are created during the safety phase.
+    /// The number of keyspaces that each administrator creates during the safety phase.
     pub keyspaces: u32,
-    /// Changes of the topology that each of two administrators makes during the safety phase.
+    /// The number of topology changes that each of two administrators makes during the safety phase.
     #[serde(default)]
     pub topology_changes: u32,
-    /// Nodes that join at once during the safety phase, if the topology changes.
+    /// The number of nodes that join at once during the safety phase. Applies only if the plan has topology changes.
     #[serde(default = "parts::newcomers")]
     pub newcomers: u32,
-    /// Changes of replication factors that an administrator makes during the safety phase.
+    /// The number of replication factor changes that an administrator makes during the safety phase.
     #[serde(default)]
     pub factor_changes: u32,
     /// The number of servers that the autoscaler adds to each rack of the last datacenter in the safety phase, and later removes.
@@ -229,23 +229,25 @@ pub enum Incident {
 pub struct DataFeatures {
     /// The number of scans, which an additional client runs.
     pub scans: u32,
-    /// Groups that the keys of the `lww` keyspace lie in; 0 if it has no grouping.
+    /// The number of key groups in the `lww` keyspace; 0 disables grouping.
     pub groups: u32,
-    /// The share of gets, per 1 000, that are touches.
+    /// The share of gets, per 1 000, that also extend the key's TTL (touches).
     pub touch_per_mille: u32,
     /// How often a keyspace is altered, dropped or restored.
     pub keyspace_changes: u32,
-    /// Backups that are attempted while a keyspace is written.
+    /// The number of backups that are attempted while a keyspace is being written.
     pub backups: u32,
-    /// Clients of a serial keyspace.
+    /// The number of clients that use a serial keyspace.
     pub serial_clients: u32,
     /// The number of Redis clients. They are a subset of the serial clients, or use an available database if there are none.
     pub redis_clients: u32,
-    /// Clients of a keyspace with data types. They need the current release on all nodes, and no other Redis database.
+    /// The number of clients that use counters in a keyspace with data types. They need the current release on all nodes, and no
+    /// other Redis database.
     pub counter_clients: u32,
-    /// The messages that each node publishes in one burst; 0 without publish and subscribe.
+    /// The number of messages that each node publishes in one burst; 0 disables the publish and subscribe workload.
     pub publish_burst: u32,
-    /// Consumers of change feeds. With any, the run also has replication barriers, and backups follow a feed.
+    /// The number of change feed consumers. If it is not 0, the run also tests `atoll repair sync`, and its backups follow a
+    /// feed.
     pub feeds: u32,
     /// The maximum number of other gets that a client sends in one packet with each checked get.
     pub pipelined_gets: u32,
@@ -255,15 +257,15 @@ pub struct DataFeatures {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Mix {
-    /// Get.
+    /// The weight of a plain get.
     pub get: u32,
-    /// Get, then put with its context, as the SDK's `set` does.
+    /// The weight of a get followed by a put with its context, as the SDK's `set` does.
     pub modify: u32,
-    /// Put with the context of the client's last answer for this key.
+    /// The weight of a put with the context of the client's last reply for the key.
     pub follow: u32,
-    /// Put without context.
+    /// The weight of a put without a context.
     pub blind: u32,
-    /// Get, then delete with its context.
+    /// The weight of a get followed by a delete with its context.
     pub delete: u32,
 }
 
@@ -295,7 +297,7 @@ pub enum FaultKind {
     KillAtDiskCall {
         /// The node.
         node: u16,
-        /// Calls that still succeed.
+        /// The number of disk calls that are let through before the power fails.
         calls: u32,
     },
     /// A clean stop.
@@ -356,7 +358,7 @@ pub enum FaultKind {
         loss_per_mille: u32,
         /// The frame duplication rate, per 1 000.
         duplicate_per_mille: u32,
-        /// Longest extra delay: reorders whatever may be reordered.
+        /// The maximum random delay added to each frame, which also reorders frames.
         jitter_ms: u64,
         /// Bytes per second that get through; 0 is unlimited.
         bytes_per_second: u64,
@@ -379,7 +381,7 @@ pub enum FaultKind {
     DiskStall {
         /// The node.
         node: u16,
-        /// Longest extra time.
+        /// The maximum delay added to each call, in milliseconds.
         stall_ms: u64,
     },
     /// No call to the disk returns until the fault ends.

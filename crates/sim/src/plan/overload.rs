@@ -4,7 +4,7 @@ use std::fmt::{self, Display, Formatter};
 
 use serde::{Deserialize, Serialize};
 
-/// The puts that a node with one stripe commits with one sync.
+/// The number of puts that one log sync commits on a node with a single write queue (stripe).
 const PUTS_PER_SYNC: u64 = 256;
 
 /// The size of a value that crosses a limited link.
@@ -14,12 +14,13 @@ const LINK_VALUE_BYTES: usize = 1_000;
 /// packet headers.
 const LINK_PUT_BYTES: u64 = 1_200;
 
-/// Puts to the first datacenter, in an open loop. The overload lasts for the safety phase, or until the join has ended.
+/// An open-loop load of puts to the first datacenter that exceeds the cluster's capacity. It lasts for the safety phase, or until
+/// the joining node has finished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Overload {
-    /// What sets the capacity.
+    /// The resource that limits the cluster's throughput.
     pub bottleneck: Bottleneck,
     /// The offered load, as a multiple of the capacity.
     pub multiple: u64,
@@ -32,12 +33,12 @@ pub struct Overload {
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 #[non_exhaustive]
 pub enum Bottleneck {
-    /// Every node's log.
+    /// Slow log syncs on every node limit the throughput.
     Disk {
         /// The duration of a sync.
         sync_ms: u64,
     },
-    /// The link between two datacenters.
+    /// The bandwidth between two datacenters limits the throughput.
     Link {
         /// The rate of each direction.
         bytes_per_second: u64,

@@ -11,7 +11,7 @@ pub struct WanLinks {
     pub bytes_per_second: u64,
     /// The first datacenter's write load, as a percentage of `bytes_per_second`. The values are incompressible.
     pub load_percent: u64,
-    /// When the links run at a sixth of their rate.
+    /// The period during which the links run at a sixth of their rate, in milliseconds.
     pub slow_ms: std::ops::Range<u64>,
 }
 

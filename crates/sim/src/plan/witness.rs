@@ -6,7 +6,8 @@
 
 use super::{FaultKind, Plan};
 
-/// How long a witness must stay reachable after a rollback: long enough for startup and data directory verification.
+/// How long a peer must stay reachable after a disk rollback to detect it. This covers the node's startup and the verification of
+/// its data directory.
 const RETURN_MS: u64 = 4_000;
 
 /// The maximum downtime of a node after a fault that has no duration.

@@ -33,7 +33,7 @@ const PKCS8_HEAD: [u8; 16] = [
 /// First byte of every serial number: positive and not zero, so that all are encoded in eight bytes.
 const SERIAL_FIRST: u8 = 0x40;
 
-/// Years of validity.
+/// The years in which every certificate's validity begins and ends.
 const YEARS: (i32, i32) = (1_970, 2_200);
 
 /// The time at which new certificates are verified. It is within their validity period.
@@ -102,7 +102,7 @@ impl Authority {
     }
 }
 
-/// The key of `subject`: its PKCS #8 form, and ready to sign.
+/// Derives the key of `subject` from `seed`. Returns its PKCS #8 encoding, and a key pair for signing.
 fn make_key(seed: u64, subject: &str) -> Result<(Vec<u8>, KeyPair), AuthorityError> {
     let mut secret = [0; 32];
     Prng::stream(seed, &format!("certificate/{subject}/key")).fill(&mut secret);

@@ -15,7 +15,7 @@ use atoll_node::runtime::env::{BoxFuture, Env};
 use atoll_protocol::time::MonoTime;
 use quinn::{AsyncTimer, AsyncUdpSocket, Runtime};
 
-/// An environment as quinn sees it.
+/// Implements quinn's runtime with the clock and timers of a simulated process.
 pub(super) struct EnvRuntime {
     env: Env,
     base: Instant,

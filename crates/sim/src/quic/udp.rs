@@ -34,7 +34,8 @@ const PAYLOAD_BYTES_MAX: usize = 1_472;
 /// The size of a socket's receive buffer: the Linux default (`net.core.rmem_max`).
 const BUFFER_BYTES_MAX: usize = 212_992;
 
-/// How often a socket with datagrams claims to have none, of 1 000 polls.
+/// The share of polls, per 1 000, in which a socket with queued datagrams returns none and asks to be polled again. This makes
+/// quinn yield, since its time budget never runs out in virtual time.
 const PAUSE_PER_MILLE: u32 = 200;
 
 /// The datagram transport, implemented by the simulated network.
@@ -53,11 +54,11 @@ pub trait Wire: Send + Sync + 'static {
 /// Datagram counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct UdpCounts {
-    /// Handed to the wire.
+    /// The number of datagrams passed to the simulated network.
     pub sent: u64,
-    /// Taken out of a receive buffer.
+    /// The number of datagrams read from receive buffers.
     pub received: u64,
-    /// Dropped at a full receive buffer.
+    /// The number of datagrams dropped because a receive buffer was full.
     pub overflowed: u64,
     /// Datagrams that arrived at an unbound address.
     pub unheard: u64,
@@ -120,7 +121,7 @@ pub struct SimUdp {
 }
 
 impl UdpNet {
-    /// A network on `wire`; batch sizes follow from `seed`.
+    /// Creates a network that sends datagrams through `wire`. `seed` determines how many datagrams each receive call returns.
     pub fn new(wire: Arc<dyn Wire>, seed: u64) -> Self {
         let board = Board {
             wire,
@@ -340,7 +341,7 @@ impl AsyncUdpSocket for SimUdp {
 impl Drop for SimUdp {
     fn drop(&mut self) {
         let mut ports = self.board.ports.lock();
-        // A restarted process may have bound the address by now.
+        // Release the address only if this socket still has it, because a restarted process may have bound it by now.
         let is_ours =
             ports.bound.get(&self.port.address).is_some_and(|port| Arc::ptr_eq(port, &self.port));
         let ours = if is_ours { ports.bound.remove(&self.port.address) } else { None };

@@ -20,7 +20,7 @@ const INVARIANT: &str = "I44 an acknowledged change is in the audit log";
 /// The check is skipped after a disk fault whose name contains one of these strings.
 const EXCUSES: [&str; 4] = ["error", "disk full", "bit flip", "misdirected"];
 
-/// The changes of keyspaces and passwords on one link.
+/// Tracks the keyspace and password changes requested on one link, so that their audit records can be checked.
 #[derive(Default)]
 pub(super) struct Commands {
     /// The keyspace or client name that each pending request changes, by request ID.

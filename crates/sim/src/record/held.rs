@@ -20,7 +20,7 @@ impl Recorder {
         drop(before);
     }
 
-    /// `fallback` was asked to keep the record of a key for `owner`.
+    /// Records that `fallback` was asked to store a key's record on behalf of `owner`, for the check of its acknowledgement.
     pub(super) fn on_hold_asked(
         &self,
         (fallback, operation): (NodeIndex, OperationId),
@@ -41,7 +41,7 @@ impl Recorder {
         let (Some((owner, key)), Some((store, disk))) = (asked, store) else { return };
         self.reach("record kept by a fallback");
         let kept = disk.observe(|| store.keeps(owner, &key));
-        // The fallback may already have delivered the record to its owner.
+        // A missing record is no violation if its owner has the key, because the fallback may already have delivered it.
         let handed_over = || {
             let of_owner = self.state().engines.get(&owner).cloned();
             of_owner.is_some_and(|(engine, disk)| {

@@ -38,7 +38,7 @@ impl State {
     fn held_by(&self, node: NodeIndex, key: KeyId) -> Vec<Dot> {
         let owns = |key: &Key| key.owners.iter().any(|(owner, _)| *owner == node);
         if !self.history.keys.get(key.0).is_some_and(owns) {
-            // A former owner may have dropped the key.
+            // Expect nothing of a former owner, because it may have dropped the key.
             return Vec::new();
         }
         let forgot = self.history.forgettings.iter().filter(|forgot| forgot.node == node);

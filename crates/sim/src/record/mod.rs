@@ -84,7 +84,8 @@ impl Recorder {
         id
     }
 
-    /// A value that no client has written to this key, of this length if that is possible.
+    /// Returns the ID and length of a value that no client has written to `key`. It is longer than `length` if that is needed to
+    /// make it unique.
     pub fn fresh_value(&self, key: KeyId, length: usize) -> (ValueId, usize) {
         let mut state = self.state.lock();
         if length < NUMBER_BYTES && state.short_values.insert((key, length)) {
@@ -157,7 +158,7 @@ impl Recorder {
             (known, topologies.get(&Epoch(epoch.0 - 1)).copied())
         };
         let is_one = known == seen && before.is_none_or(|(digest, _)| digest == seen.1);
-        // If all nodes have lost their data, they found the cluster again and reuse epochs.
+        // A mismatch is permitted if all nodes have lost their data, because they then create a new cluster and reuse epochs.
         if !is_one && !self.have_all_forgotten(topology) {
             let detail = format!("epoch {epoch}: {seen:x?}, {known:x?} after {before:x?}");
             self.find("I9 one history of epochs", detail);
@@ -239,7 +240,7 @@ impl Recorder {
         readings.map(|(_, _, wall)| *wall).chain([last]).fold((first, first), widen)
     }
 
-    /// Records the situations that the running engines have reached.
+    /// Updates the coverage counters from the statistics of the running storage engines.
     pub fn note_engines(&self) {
         let state = &mut *self.state.lock();
         let all: Vec<_> = state.engines.values().map(|(engine, _)| engine.statistics()).collect();

@@ -61,7 +61,7 @@ impl Recorder {
         let (key, ops) = {
             let state = self.state();
             let Some(key) = state.history.keys.get(id.0).cloned() else { return };
-            // Writes may legitimately be missing after data loss or a purge.
+            // Skip the check after data loss or a purge, because writes may then legitimately be missing.
             if key.all_owners().any(|(node, _)| state.history.has_forgotten(node))
                 || state.history.purges.contains_key(&id)
             {

@@ -18,7 +18,7 @@ impl Recorder {
     /// Called before `leader` sends a purge request to an owner.
     pub(super) fn on_purge_request(&self, leader: NodeIndex, request: &PurgeRequest) {
         match request {
-            // A request without partitions only checks whether the topology has changed.
+            // Ignore a request without partitions, which only checks whether the topology has changed.
             PurgeRequest::Cut { partitions } if partitions.is_empty() => {}
             PurgeRequest::Cut { partitions } => {
                 let cut = (leader, self.exec.now(), partitions.clone());
@@ -31,7 +31,7 @@ impl Recorder {
             }
             PurgeRequest::Adopt { frontiers, keyspaces, .. } => {
                 self.reach("owners agree on a purge frontier");
-                // Another node may be settling the same partition, and its cut includes later hints.
+                // Skip the check if another node began the latest purge round, because `at_cut` may then include later hints.
                 if self.state().purges.cut.as_ref().is_none_or(|(sender, ..)| *sender != leader) {
                     return;
                 }
@@ -64,7 +64,7 @@ impl Recorder {
         }
     }
 
-    /// `leader` is about to tell an owner to purge `key`.
+    /// Records that `leader` is about to tell an owner to purge `key`, and checks that all owners have seen the purged versions.
     fn on_sweep(&self, key: KeyId, leader: NodeIndex, frontier: &PurgeFrontier) {
         let owners = match self.state().history.keys.get(key.0) {
             Some(key) => key.owners.clone(),
@@ -87,7 +87,7 @@ impl Recorder {
         self.reach("deletion purged");
         for (node, record) in &held {
             let was_ordered = self.state().purges.ordered.contains(&(*node, key));
-            // The owner may have purged part of the record in an earlier sweep that this leader missed.
+            // Ignore what earlier purges covered: the owner may have removed it in a round that this leader missed.
             let left = if was_ordered { self.not_purged_before(key, whole) } else { whole.clone() };
             let has_seen = record.as_ref().map_or(was_ordered, |record| has_seen(record, &left));
             // A node that lost data is exempt, because it is repaired before the next purge round.
@@ -146,7 +146,7 @@ impl Recorder {
         state.history.purges.entry(key).or_default().extend(purges);
     }
 
-    /// Hints of running nodes for owners of keys in some partitions.
+    /// The hints that running nodes hold for the owners of keys in the keyspaces and partitions that `is_meant` selects.
     fn hints_in(&self, is_meant: impl Fn(KeyspaceId, u32) -> bool) -> BTreeSet<Waiting> {
         let keys: Vec<_> = {
             let state = self.state();

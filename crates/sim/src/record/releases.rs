@@ -26,7 +26,7 @@ impl Recorder {
             return;
         }
         let founders = std::mem::take(&mut self.state().reversible);
-        // If all founders have lost their data, they found a new cluster.
+        // It is no violation if all founders have lost their data, because they then create a new cluster.
         if founders.iter().any(|founder| !self.state().history.has_forgotten(*founder)) {
             self.find(
                 REVERSIBLE,
@@ -73,7 +73,7 @@ impl Recorder {
     /// Checks a frame that a node of `release` sends.
     pub(super) fn send_as(&self, release: Release, frame: &mut Frame) {
         if Kind::from_byte(frame.kind) == Some(Kind::Reply) {
-            // Of the simulated clients, only the SDK accepts extensions.
+            // Of the simulated clients, only the SDK accepts extensions, so replies to the others must not contain any.
             if frame.request < SDK_REQUEST_IDS && required_by(frame) > Release::Third {
                 self.report_undecodable("a released client", frame);
             }

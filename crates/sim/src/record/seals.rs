@@ -1,4 +1,5 @@
-//! I14: a new owner that reports completion has every write that the old owners had acknowledged when they were sealed.
+//! I14: a new owner that reports completion has every write that the old owners had acknowledged when they were *sealed*, that
+//! is, told to stop serving the partition under the old topology.
 //!
 //! The check looks at one old and one new owner. It therefore holds while other owners are down or have lost their disks.
 
@@ -22,9 +23,9 @@ type Joint = (NodeIndex, Epoch, KeyId);
 /// already checked against it.
 #[derive(Default)]
 pub(super) struct Seals {
-    /// The cells that an old owner had acknowledged when it was first asked for a seal.
+    /// The cells that each old owner had acknowledged when it was first told to stop serving under the old topology.
     held: BTreeMap<Joint, Vec<Dot>>,
-    /// A new owner reports completion repeatedly. Only the first report is checked.
+    /// The completion reports that were already checked. A new owner repeats its report, and only the first is checked.
     checked: BTreeSet<Joint>,
 }
 
@@ -38,7 +39,8 @@ enum Change {
 }
 
 impl Recorder {
-    /// `node` has received a request about moves.
+    /// If `request` seals `node` (stops it from serving data under the old topology), records the writes that it has
+    /// acknowledged.
     pub(super) fn on_move_request(&self, node: NodeIndex, request: &MoveRequest) {
         let sealed = match request {
             MoveRequest::Seal(partitions) => joint(partitions, Change::Partition),
@@ -58,7 +60,7 @@ impl Recorder {
         }
     }
 
-    /// `node` is about to answer a request about moves.
+    /// Checks the data of every move that `node` reports as complete in `reply`, before the reply is sent.
     pub(super) fn on_move_reply(&self, node: NodeIndex, reply: &MoveReply) {
         let complete = match reply {
             MoveReply::Progress(progress) => joint(&progress.complete, Change::Partition),

@@ -37,7 +37,7 @@ pub struct State {
     pub topologies: BTreeMap<Epoch, (u64, u64)>,
     /// The epochs that each node was seen to have.
     pub epochs_had: BTreeSet<(Epoch, NodeIndex)>,
-    /// By node, the epoch with which it was last acknowledged as added or removed.
+    /// For each node, the epoch of the last acknowledged change that added or removed it.
     pub nodes_acked: BTreeMap<Name, Epoch>,
     /// Keyspaces whose creation was acknowledged, as defined on the acknowledging node at that time.
     pub keyspaces_acked: Vec<Arc<Keyspace>>,
@@ -73,9 +73,9 @@ pub struct State {
     pub(super) purges: Purges,
     pub(super) keys: BTreeMap<(KeyspaceId, Bytes), KeyId>,
     pub(super) ids: BTreeMap<KeyId, (KeyspaceId, StoredKey, u32)>,
-    /// The key that an operation of a coordinator writes.
+    /// Maps a coordinator and its operation ID to the key that the operation writes.
     pub(super) applies: BTreeMap<(NodeIndex, OperationId), KeyId>,
-    /// Which key and cell each (partition, dot) was bound to.
+    /// The key and cell digest first seen for each partition and dot, used to detect the reuse of a dot.
     pub(super) bound: BTreeMap<(u32, Dot), (KeyId, u64)>,
     pub(super) short_values: BTreeSet<(KeyId, usize)>,
     pub(super) next_value: u64,
@@ -104,12 +104,12 @@ pub(super) struct Watched {
     pub(super) open: BTreeSet<(KeyId, Dot, NodeIndex, MonoTime, DcIndex)>,
 }
 
-/// Sweeps that were sent, and hints that were pending when a purge round began.
+/// The purge requests that were sent, and the hints that were pending when the last purge round began.
 #[derive(Default)]
 pub(super) struct Purges {
     /// Keys that an owner was told to purge.
     pub(super) ordered: BTreeSet<(NodeIndex, KeyId)>,
-    /// The hints for owners that were pending at the last `PurgeRequest::Cut`.
+    /// The hints for owners that were pending when the last purge round began with a `PurgeRequest::Cut`.
     pub(super) at_cut: BTreeSet<Waiting>,
     /// The sender, time and partitions of the last `PurgeRequest::Cut`, which is sent to many nodes at the same instant.
     pub(super) cut: Option<(NodeIndex, MonoTime, Vec<Partition>)>,
@@ -119,7 +119,7 @@ pub(super) struct Purges {
 pub(super) type Waiting = (NodeIndex, NodeIndex, KeyId, WallTime);
 
 impl State {
-    /// Records the situations covered according to an engine's statistics.
+    /// Updates the coverage counters from a storage engine's statistics.
     pub(super) fn reach_by(&mut self, statistics: &Statistics) {
         let reached = [
             ("values in files of their own", statistics.value_files),
@@ -232,6 +232,6 @@ fn digest_of(cell: &Cell) -> u64 {
         CellBody::Tombstone => (2, &[]),
         CellBody::Typed(_) => (3, cell.body.value().map_or(&[], |data| data)),
     };
-    // Excludes the expiry, which a touch can change.
+    // Leave the expiry time out of the digest, because a touch can change it without a new dot.
     xxh3_64_with_seed(bytes, kind ^ cell.timestamp.0.rotate_left(8))
 }

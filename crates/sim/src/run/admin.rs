@@ -25,7 +25,7 @@ pub(super) const ATTEMPTS: usize = 6;
 pub(super) struct Admin {
     pub(super) env: Env,
     pub(super) prng: Prng,
-    /// Requests so far.
+    /// The number of requests sent so far.
     pub(super) requests: u64,
     /// Whether the clients' topology is complete apart from the cluster version. It omits autoscaling state and keyspace changes,
     /// and renumbers the nodes after many retirements.

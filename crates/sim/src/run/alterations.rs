@@ -33,7 +33,7 @@ use crate::world::World;
 
 const INVARIANT: &str = "I31 a changed keyspace stays so";
 
-/// The limits that the keyspace gets in turn.
+/// The two record size limits, in bytes, between which the keyspace alternates.
 const LIMITS: [u32; 2] = [1_000, 2_000];
 
 /// How long the dropped keyspace can be restored: longer than any clock jump.
@@ -91,7 +91,7 @@ struct Alterer {
     is_dropped: Possible<bool>,
     passwords: Rotation,
     deposits: Vec<Deposit>,
-    /// By key: which running nodes stored a value of the first keyspace when its put was acknowledged.
+    /// For each key of the keyspace `kept`, whether each running node stored it when its put was acknowledged.
     holdings: BTreeMap<Bytes, BTreeMap<NodeIndex, bool>>,
 }
 
@@ -306,7 +306,7 @@ impl Alterer {
 
     async fn check_kept(&mut self) {
         let name = self.kept.name.clone();
-        // Gossip brings the last change to all nodes.
+        // Wait for gossip to bring the last change to all nodes.
         self.admin.env.sleep(10 * RETRY_DELAY).await;
         for _ in 0..self.nodes {
             let Some((found, is_dropped)) = self.look(&name).await else { continue };

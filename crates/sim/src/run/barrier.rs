@@ -31,7 +31,7 @@ const INVARIANT: &str = "I45 after a sync, the targets have the source's writes"
 /// The pause between two polls: a few round trips between datacenters.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
-/// The last progress of each administrator who is still running, by source.
+/// The latest progress of each administrator who is still running syncs, keyed by source datacenter.
 #[derive(Clone, Default)]
 pub(super) struct Barrier(Arc<Mutex<BTreeMap<DcIndex, SyncProgress>>>);
 
@@ -168,7 +168,7 @@ impl Operator {
         let records: Vec<_> = owners.iter().map(|node| self.recorder.read(*node, id)).collect();
         writes.iter().find_map(|write| {
             self.recorder.reach("write checked after a sync");
-            // A replica that is currently unreadable may have the write.
+            // Count only readable replicas as lacking the write, because an unreadable one may have it.
             let lacking: usize = records
                 .iter()
                 .flatten()

@@ -23,7 +23,8 @@ use crate::world::World;
 pub(super) const KEYSPACE: &str = "counters";
 const DATABASE: u16 = 0;
 
-/// A creation cannot be repeated after a timeout, and its vote may have to wait for other topology changes.
+/// The deadline for creating the keyspace. It is long because the request cannot be repeated after a timeout, and may have to
+/// wait for other topology changes.
 const CREATION_DEADLINE: Duration = Duration::from_secs(30);
 
 /// A request that returns a number. A missing key or field is 0.
@@ -94,7 +95,7 @@ pub(super) fn stored(keyspace: KeyspaceId, key: &str) -> StoredKey {
     StoredKey::new(keyspace, key.as_bytes())
 }
 
-/// A backdated request ID that is valid for `left` from `now`, so that a short run reaches its deadline.
+/// Creates a request ID that expires `left` after `now`. It is backdated, so that it can expire within a short run.
 pub(super) fn request_id(now: WallTime, left: Duration, number: u64) -> RequestId {
     let age: u64 = u64::try_from(RequestId::LIFETIME.saturating_sub(left).as_micros()).unwrap_or(0);
     RequestId::from_parts(WallTime::from_micros(now.as_micros().saturating_sub(age)), number.into())
@@ -108,9 +109,10 @@ pub(super) fn creation() -> Request {
     Request::Call(Call::new(&create))
 }
 
-/// Creates the keyspace and its Redis database, and waits until all nodes know them. `None` after a finding.
+/// Creates the keyspace and its Redis database, and waits until all nodes know them. On failure, records a violation and returns
+/// `None`.
 pub(super) fn create(world: &mut World) -> Option<KeyspaceId> {
-    // A new cluster reaches its version with its first topology change.
+    // Wait for a cluster version that supports data types. A new cluster reaches it with its first topology change.
     world.run_until(world.exec.now().after(PATIENCE), |world| {
         world.has_one_topology()
             && world.topologies().iter().all(|of| of.cluster_version() >= ClusterVersion::V5)

@@ -104,7 +104,7 @@ fn addition(dc: &Name, seat: usize, number: u32) -> Edit {
     Edit::Add { node, dc: dc.clone(), rack: dc.clone(), address, capacity: 0 }
 }
 
-/// Adds nodes that run, and asks each for a key.
+/// Starts an administrator that adds nodes to the topology, starts them, and checks that each answers a get.
 fn bring_newcomers(world: &World, control: &Control, changes: &Changes) {
     let Some((mut admin, owner)) = Admin::new(world) else { return };
     let newcomers = world.prepare_newcomers(world.plan().workload.newcomers);
@@ -115,7 +115,7 @@ fn bring_newcomers(world: &World, control: &Control, changes: &Changes) {
     // With autoscaling, join an existing rack. In a separate rack, the autoscaler could never remove the last server it added.
     let rack = if world.plan().workload.elastic == 0 { dc.as_str() } else { "r0" };
     let rack = Name::new(rack).expect("it is a name");
-    // In most runs the new nodes receive data.
+    // In about a quarter of the runs, give the new nodes no capacity, so that they receive no data.
     let capacity =
         if world.plan().seed.is_multiple_of(4) && world.plan().workload.incident.is_none() {
             0

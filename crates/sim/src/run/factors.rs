@@ -115,7 +115,7 @@ pub(super) fn check_factors(world: &mut World) {
     }
 }
 
-/// Nodes store only what they own.
+/// Checks that nodes have dropped the keys that they no longer own.
 pub(super) fn check_dropped(world: &mut World, keys: &[KeyId]) {
     let stray = |world: &World| {
         let nodes = world.members().into_iter().map(|(node, _)| node);

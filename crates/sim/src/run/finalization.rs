@@ -12,7 +12,8 @@ use crate::plan::Plan;
 use crate::record::Recorder;
 use crate::world::World;
 
-/// Whether no older release can come back: an operator does not finalize and roll back at the same time.
+/// Whether the operator may finalize the upgrade while faults are active. That requires that no older release can come back,
+/// either through a rollback or on a lost machine that returns.
 pub(super) fn may_finalize_under_faults(plan: &Plan) -> bool {
     plan.workload.lost_machines == 0
         && plan.knobs.old_nodes.iter().all(|old| old.rollback_ms.is_none())

@@ -25,7 +25,7 @@ use crate::world::{Newcomer, World};
 /// Longest time until the operator reacts to a loss, in milliseconds.
 const REACTION_MS_MAX: u64 = 4_000;
 
-/// Nodes that join a lone founder.
+/// The names of the two nodes that join a single-node cluster.
 const JOINERS: [&str; 2] = ["second", "third"];
 
 /// The interval between gets at a founder with an empty disk.

@@ -39,7 +39,8 @@ type Order = Box<dyn Fn() + Send + Sync>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Return {
     Never,
-    /// Only if the voter set was not forced: returning voters could otherwise still decide changes.
+    /// The machine returns while its partitions move. This is skipped if the voters were replaced by force, because the returning
+    /// voters could still decide changes.
     WhileMoving,
     AfterRemoval,
 }
@@ -274,7 +275,7 @@ fn add_again(world: &mut World, lost: &[Lost]) {
         let detail = "the name of a removed node cannot be added again".to_owned();
         return world.recorder.find("I13 changes of the topology end", detail);
     };
-    // A node that joins gets the whole topology from a member. Clients are told only a part of it.
+    // Take the topology from a member, as a joining node does, because the administrator's reply has only a part of it.
     let whole = |world: &World| {
         world.topologies().into_iter().find(|topology| topology.epoch() >= added.epoch())
     };

@@ -23,7 +23,7 @@ const ATTEMPTS: u32 = 4;
 
 /// Starts the administrator if the plan has old nodes. Its requests are spread over `span`.
 pub(super) fn try_new_features(world: &World, span: Duration) {
-    // An incident needs a cluster without other administrators.
+    // Also skip plans with an incident, which needs a cluster without other administrators.
     if world.plan().knobs.old_nodes.is_empty() || world.plan().workload.incident.is_some() {
         return;
     }

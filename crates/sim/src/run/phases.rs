@@ -78,7 +78,7 @@ pub(super) fn execute(world: &mut World) {
     world.recorder.state().history.outages.clear();
     let resting = world.tasks();
     let done = &safety(world, &keys);
-    // The checks that follow need scans and topology changes.
+    // Upgrade nodes of the first release, which lacks the scans and topology changes that the following checks need.
     world.upgrade_older_than(Release::Second);
     if !end_incident(world, &done.incident) {
         return;
@@ -223,7 +223,7 @@ pub(super) fn stop_clients(world: &mut World, control: &Control) {
     let deadline = Duration::from_millis(world.plan().workload.deadline_ms);
     control.stop();
     world.heal();
-    // Every client operation is bounded by the client's own timeouts.
+    // Clients time out by themselves, so an operation that outlasts this generous limit is stuck.
     let over = world.exec.now().after(deadline * 4 + Duration::from_secs(10));
     if !world.run_until(over, |_| control.is_over()) {
         world.recorder.find("I13 liveness", "a client's operation did not end".to_owned());
@@ -310,7 +310,7 @@ fn liveness(
         counters.check(world);
     }
     check_feeds(world, feeds);
-    // Disk jobs that began during a stall still wait out their delay after healing.
+    // Also wait for the longest disk stall, because jobs that began during a stall keep their delay after healing.
     let stalled = healed.after(world.longest_stall()).after(SETTLE);
     let settled = world.exec.now().after(SETTLE).max(stalled);
     world.run_until(settled, |_| false);

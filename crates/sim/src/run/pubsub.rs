@@ -21,7 +21,7 @@ use crate::world::{PUBSUB_DATABASE, SHARED_CHANNEL, World};
 /// The channel of the subscribers that start after healing.
 const LATE_CHANNEL: &str = "late";
 
-/// The time for a subscription and a burst: many round trips.
+/// The time allowed for subscribing, and for delivering a burst of messages. It covers many round trips.
 const ROUND: Duration = Duration::from_secs(4);
 
 /// The time until lost message batches time out, which takes 10 s on a relay of an older release. Nodes are not idle before then.

@@ -22,7 +22,7 @@ use crate::world::World;
 /// The invariant's name in reports.
 pub(super) const RECOVERABLE: &str = "I33 documented commands restore health";
 
-/// Conditions that no healthy cluster has.
+/// The codes of the status conditions that a healthy cluster must not report.
 const UNHEALTHY: [&str; 2] = ["replicas-differ", "data-lost"];
 
 /// The operator's current step; `None` when finished.
@@ -32,7 +32,7 @@ pub(super) type Doing = Arc<Mutex<Option<String>>>;
 pub(super) struct Operator {
     pub(super) admin: Admin,
     pub(super) recorder: Recorder,
-    /// Requests go to the first `seats` nodes.
+    /// The number of nodes, counted from the first, to which the operator sends requests.
     seats: usize,
     doing: Doing,
 }

@@ -142,7 +142,7 @@ fn moved_in_two_cycles(world: &mut World) -> u64 {
     let before = world.repaired();
     let end = world.exec.now().after(REPAIR_CYCLE * 2);
     world.run_until(end, |_| false);
-    // A restart resets the node's counter. That is reported separately.
+    // Saturate, because a restart resets the node's counter. Such a restart is reported separately.
     world.repaired().saturating_sub(before)
 }
 
@@ -154,7 +154,7 @@ pub(super) fn check_repair(world: &mut World) {
     if moved > 0 && world.purged() > purged_before {
         moved = moved_in_two_cycles(world);
     }
-    // `heal_without_reads` does not know serial and Redis keys, so they get their time to heal here.
+    // Allow more cycles if there are serial or Redis keys, because `heal_without_reads` did not wait for those to converge.
     let end = world.exec.now().after(HEALING);
     let data = world.plan().workload.data;
     while moved > 0 && data.serial_clients + data.redis_clients > 0 && world.exec.now() < end {

@@ -32,9 +32,9 @@ pub(super) fn check_scans(world: &mut World, keys: &[KeyId]) {
             let detail = format!("a scan of `{name}` at ALL did not end");
             return world.recorder.find("I13 liveness", detail);
         };
-        // The keyspace's definition may have been lost with wiped disks.
+        // Skip an unknown keyspace, because its definition may have been lost with wiped disks.
         let Some(found) = found else { continue };
-        // Deletes that were in flight may have arrived during the scan.
+        // Read the stored keys again, because deletes that were in flight may have arrived during the scan.
         let (still_lasting, any_later) = held(world, keys, name);
         let each: Keys = found.iter().cloned().collect();
         if let Some(missing) = lasting.intersection(&still_lasting).find(|key| !each.contains(*key))
@@ -74,11 +74,11 @@ fn held(world: &World, keys: &[KeyId], keyspace: &str) -> (Keys, Keys) {
                     continue;
                 }
             };
-            // At time zero no value has expired.
+            // Evaluate the record at time zero, so that expired values count too.
             if !record.distinct_values(WallTime::default()).is_empty() {
                 any.insert(key.key.clone());
             }
-            // A former owner may still have values that were since deleted and purged.
+            // Merge only the current owners' records: a former owner may still have values that were since deleted and purged.
             if key.owners.iter().any(|(owner, _)| *owner == node) {
                 joined.join(&record);
             }
@@ -102,7 +102,7 @@ fn scan(world: &mut World, keyspace: &str) -> Option<Scanned> {
     let result_slot = found.clone();
     let work = async move { *result_slot.lock() = Some(client.scan(&keyspace).await) };
     world.exec.spawn(owner, "scanner", Box::pin(work));
-    // Each partition may need its own page, and each page request may first go to nodes that have left.
+    // Allow extra time: each partition may need its own page, and each page request may first go to nodes that have left.
     let end = world.exec.now().after(4 * PATIENCE);
     let done = found.clone();
     world.run_until(end, move |_| done.lock().is_some());

@@ -36,7 +36,7 @@ pub(super) fn new_client(world: &World, deadline: Duration) -> Option<(Client, O
     };
     let mut client = Client::new(number, deps, deadline);
     if world.plan().tier == Tier::Quic {
-        // A handshake between datacenters can take more than a second.
+        // Raise the connect timeout, because a handshake between datacenters can take more than the default of one second.
         client.connect_patience = CONNECT_DEADLINE;
     }
     Some((client, owner))

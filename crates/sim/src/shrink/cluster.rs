@@ -4,7 +4,7 @@ use crate::plan::{Fault, OldNode, Plan};
 
 use super::attempts::Attempts;
 
-/// A safety phase shorter than this holds no operation.
+/// The shortest safety phase that shrinking tries. A shorter one would leave no time for an operation.
 const SAFETY_MS_MIN: u64 = 100;
 
 /// Shortens the safety phase. Faults that would start after it are removed; the others keep their times.

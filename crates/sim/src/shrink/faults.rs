@@ -4,7 +4,7 @@ use crate::plan::{Fault, FaultKind, Plan};
 
 use super::attempts::{Attempts, narrow};
 
-/// Ends of links: `from` and `to`.
+/// Selects the senders (`from`) or the receivers (`to`) of a network fault.
 #[derive(Clone, Copy, Debug)]
 enum End {
     From,
@@ -44,7 +44,7 @@ pub(super) fn hasten(search: &mut impl Attempts) {
     }
 }
 
-/// Makes each fault shorter, gentler, and its groups smaller.
+/// Tries to make each fault shorter and milder, and to apply it to fewer nodes.
 pub(super) fn weaken(search: &mut impl Attempts) {
     for index in 0..search.best().faults.len() {
         search.lower("a shorter fault", 0, &|plan| length(plan, index), &|plan, ms| {

@@ -4,7 +4,7 @@ use crate::plan::{Knobs, Plan};
 
 use super::attempts::{Attempts, narrow};
 
-/// Fewer clients, operations and keys.
+/// Tries to reduce the numbers of clients, operations and keys.
 pub(super) fn reduce_work(search: &mut impl Attempts) {
     search.lower("fewer clients", 1, &|plan| u64::from(plan.workload.clients), &|plan, count| {
         plan.workload.clients = narrow(count);

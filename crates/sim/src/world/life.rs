@@ -102,7 +102,7 @@ impl World {
         }
         member.disk = member.disk.crash(loss);
         if loss == Loss::PowerLost && self.plan.knobs.periodic_ms.is_some() {
-            // `periodic` durability permits the loss of unsynced writes.
+            // Record possible data loss, because `periodic` durability permits a power loss to discard unsynced writes.
             let (node, at) = (member.own.0, self.exec.now());
             let how = LossKind::Unnoticed;
             self.recorder.state().history.forgettings.push(Forgetting { node, at, how });
@@ -156,7 +156,7 @@ impl World {
     pub(super) fn on_stopped(&mut self, number: usize, result: Result<(), String>) {
         let Some(member) = self.nodes.get(number) else { return };
         if member.stop == Stop::No {
-            return; // It was killed meanwhile.
+            return; // The node was killed while it was stopping.
         }
         self.recorder.reach(if result.is_ok() { "clean stop" } else { "stop that failed" });
         self.kill(number, Loss::ProcessKilled);
@@ -217,7 +217,7 @@ impl World {
         for (kind, count) in old.injected() {
             *self.injected.entry(kind.to_owned()).or_default() += count;
         }
-        // A damaged disk may already have lost data silently.
+        // Treat the loss as undetectable if the old disk was damaged, because it may already have lost data silently.
         let how = match member.health {
             DiskHealth::Sound => how,
             DiskHealth::Damaged => LossKind::Unnoticed,
@@ -236,7 +236,7 @@ impl World {
         member.failed_starts = 0;
         member.age = DiskAge::Latest;
         if member.is_damaged() {
-            // After a start on a damaged disk, any earlier data may be silently missing.
+            // Record undetectable data loss, because any earlier data may be silently missing from a damaged disk.
             let node = member.own.0;
             let how = LossKind::Unnoticed;
             self.recorder.state().history.forgettings.push(Forgetting { node, at, how });

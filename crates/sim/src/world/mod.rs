@@ -124,7 +124,7 @@ pub struct World {
     founding: Arc<Topology>,
     /// The interval between evaluations of a `run_until` condition, which may inspect every link.
     condition_interval: Duration,
-    /// The nodes whose disks may halt by themselves.
+    /// The nodes that were given a `KillAtDiskCall` fault, and whose disks must therefore be checked for having halted.
     halting: BTreeSet<usize>,
     plan: Plan,
     carrier: Carrier,
@@ -137,9 +137,9 @@ pub struct World {
     observations: Observations,
     channels: Channels,
     clones: Vec<ClonedNode>,
-    /// The last epoch in which partitions became joint.
+    /// The last epoch in which partitions entered the joint phase of a move. Each newer one triggers an extra fault.
     struck: Epoch,
-    /// The number of bulk transfers at which the next fault begins.
+    /// An extra fault is injected during a move once this many bulk transfers have been sent.
     strike_at_transfers: u64,
 }
 
@@ -298,7 +298,7 @@ impl World {
         self.carrier.dialler((&self.net, &self.topology), (owner, env), identity)
     }
 
-    /// The same for a client with its own name, which nodes account for separately.
+    /// Like `dialler`, for a client called `name`. Nodes account for each client name separately.
     pub(crate) fn dialler_as(&self, name: &str, owner: Owner, env: &Env) -> Option<Arc<dyn Dial>> {
         let role = Role::Admin { name: Name::new(name).ok()? };
         let identity = Identity { cluster: self.topology.cluster().clone(), role };
@@ -336,7 +336,7 @@ impl World {
         self.nodes.iter().map(|member| self.exec.tasks_of(member.process)).collect()
     }
 
-    /// Records that the anti-entropy of all running nodes has fetched and sent, since each started.
+    /// The number of records that the running nodes have fetched and sent for anti-entropy, since each started.
     pub fn repaired(&self) -> u64 {
         let moved = |node: &Node| {
             let counters = node.counters();
@@ -345,7 +345,7 @@ impl World {
         self.nodes.iter().filter_map(|member| Some(moved(&member.life.as_ref()?.1))).sum()
     }
 
-    /// Keys that all running nodes have purged, since each started.
+    /// The number of keys that the running nodes have purged, since each started.
     pub fn purged(&self) -> u64 {
         let lives = self.nodes.iter().filter_map(|member| member.life.as_ref());
         lives.map(|(_, node)| node.counters().get(Counter::KeysPurged)).sum()

@@ -59,7 +59,8 @@ impl World {
         move || commands.lock().push_back(Command::Join(process))
     }
 
-    /// Delays everything between `newcomer` and the founders until the healing, so that its copying spans changes of the topology.
+    /// Delays all traffic between `newcomer` and the initial nodes until faults are healed, so that the topology changes while it
+    /// is still copying data.
     pub fn put_behind_slow_link(&self, newcomer: &Newcomer) {
         let founders: Vec<ProcessId> = self.nodes.iter().map(|member| member.process).collect();
         let effect = Effect::Degrade {

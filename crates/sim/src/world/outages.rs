@@ -19,7 +19,7 @@ const BACKLOG: Duration = Duration::from_secs(30);
 const SAMPLE_DELAY_MAX: Duration = Duration::from_millis(10);
 
 impl World {
-    /// Records a fault that begins now.
+    /// Records the node or link outages caused by a fault that begins now.
     pub(super) fn note_fault(&self, Fault { kind, for_ms, .. }: &Fault) {
         let index = |node: &u16| self.nodes.get(usize::from(*node)).map(|member| member.own.0);
         let (affected, afterwards): (Vec<Affected>, Duration) = match kind {
@@ -52,7 +52,7 @@ impl World {
             .for_each(|of| self.note_outage(of, Duration::from_millis(*for_ms) + afterwards));
     }
 
-    /// Records the nodes that do not serve now, and may not until `next`.
+    /// Records an outage for each node that is not serving now. It is assumed to last for `next`, the time until the next sample.
     pub(super) fn sample_outages(&self, next: Duration) {
         let is_serving = |member: &Member| {
             let serves = member.life.as_ref().is_some_and(|(_, node)| {

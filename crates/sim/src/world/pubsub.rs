@@ -22,7 +22,7 @@ use crate::history::Affected;
 use crate::plan::FaultKind;
 use crate::record::Recorder;
 
-/// The database of the channels. The Redis workload has number 0.
+/// The number of the Redis database used for publish and subscribe. Database 0 belongs to the Redis workload.
 pub(crate) const PUBSUB_DATABASE: u16 = 1;
 
 /// The channel that has a subscriber at every node. Each datacenter also has a channel of its name, with subscribers only there.
@@ -54,7 +54,7 @@ struct OpenSubscriber {
     is_acknowledged: bool,
 }
 
-/// A client of one process.
+/// A publisher or subscriber that runs inside a node's process.
 #[derive(Clone)]
 struct Client {
     owner: Owner,

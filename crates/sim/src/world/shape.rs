@@ -83,7 +83,7 @@ pub(super) fn client_identity(topology: &Topology) -> Option<Identity> {
     Some(Identity { cluster: topology.cluster().clone(), role: Role::Admin { name } })
 }
 
-/// Padded, so that names sort like numbers.
+/// The name of node number `node`. The number is padded, so that names sort in numeric order.
 fn node_name(shape: &Shape, node: usize) -> String {
     let digits = if shape.nodes() > 100 { 4 } else { 2 };
     format!("n{node:0digits$}")

@@ -157,8 +157,10 @@ fn open_meta(disk: &SimDisk, name: &str) -> Result<Meta, MetaError> {
     Meta::open_on(move || disk.backend(&name))
 }
 
-/// Limits small enough for some runs to reach. Plans without anti-entropy or with limited WAN links have none. Neither has a single
-/// datacenter whose purges skip dead nodes: a hint must outlive the purge to resurrect a key.
+/// The size and age limits of hints, which are small enough for some runs to reach.
+///
+/// Hints are unlimited in plans without anti-entropy or with rate-limited WAN links. They are also unlimited in a single large
+/// datacenter, where purges skip dead nodes: a bug there can resurrect a key only if a hint outlives the purge.
 fn hint_limits(Plan { knobs, shape, .. }: &Plan) -> HandoffLimits {
     let skips_dead_nodes: bool =
         knobs.purge_after_ms.is_some() && shape.dcs.len() == 1 && shape.nodes() > 7;

@@ -11,7 +11,7 @@ use super::{Command, World};
 use crate::plan::FaultKind;
 
 /// The interval between checks for partitions that have entered the joint phase of a move. It equals the minimum time that a
-/// partition stays joint before its old owners are sealed.
+/// partition stays joint before its old owners are told to stop serving it under the old topology.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl World {
@@ -20,7 +20,8 @@ impl World {
         self.later(CHECK_INTERVAL, Command::CheckMoves);
     }
 
-    /// Begins a fault if partitions have become joint since the last check.
+    /// Repeats one of the plan's faults if a move has entered its joint phase, or enough bulk transfers were sent, since the last
+    /// check.
     pub(super) fn strike_moves(&mut self) {
         self.watch_moves();
         let topologies = self.topologies();

@@ -140,12 +140,12 @@ impl World {
         let now = self.exec.now();
         for member in &self.nodes {
             let node = member.own.0;
-            // A newcomer is in the topology before its machine starts, and is down until then.
+            // Count a new node as having been down until now, because it is in the topology before its machine starts.
             let is_newcomer = node.0 >= self.plan().shape.nodes();
             if is_newcomer && !observed.lives.contains_key(&node) {
                 observed.disturbed.insert(node, now);
             }
-            // A node may have restarted between two samples.
+            // If the node has restarted since the last sample, forget the pauses of its previous process.
             let life = member.life.as_ref().map(|(owner, _)| owner.life);
             if observed.lives.insert(node, life) != Some(life) {
                 observed.ran.remove(&node);
@@ -177,7 +177,7 @@ impl World {
         let (now, has_faults) = (self.exec.now(), self.net.has_faults());
         let last = self.nodes.iter().map(|member| usize::from(member.own.0.0)).max();
         for member in &self.nodes {
-            // A node refuses connections from nodes that are not in its topology yet.
+            // A path also counts as impaired if the peer is not in this node's topology yet, and is therefore refused.
             let known =
                 member.life.as_ref().map_or(usize::MAX, |(_, node)| node.topology().nodes().len());
             if !has_faults && last < Some(known) {

@@ -28,7 +28,7 @@ pub(crate) struct Scenario {
 
 /// The same plan, run once for each seed.
 pub(crate) struct Runs {
-    /// In order of the seeds.
+    /// Each seed with its report, in the order of the seeds.
     pub(crate) reports: Vec<(u64, Report)>,
 }
 
@@ -108,13 +108,13 @@ impl Scenario {
         self
     }
 
-    /// Keyspaces that an administrator creates meanwhile, two seconds apart at most.
+    /// Makes administrators create `count` keyspaces during the run, at most two seconds apart.
     pub(crate) fn new_keyspaces(mut self, count: u32) -> Self {
         self.plan.workload.keyspaces = count;
         self
     }
 
-    /// Values and memtables of a few kilobytes: tables are written and compacted all the time, values separated and moved.
+    /// Uses values and memtables of a few kilobytes, so that the engine constantly flushes, compacts and relocates values.
     pub(crate) fn busy_storage(mut self) -> Self {
         let knobs = &mut self.plan.knobs;
         knobs.memtable_bytes = 8 << 10;
@@ -140,7 +140,7 @@ impl Scenario {
         self
     }
 
-    /// Many keys, of which many are deleted, and purged half a second later.
+    /// Uses 25 keys and a workload with many deletes, whose tombstones may be purged after half a second.
     pub(crate) fn deletes_and_purges(mut self) -> Self {
         self.plan.knobs.purge_after_ms = Some(500);
         self.plan.workload.keys = 25;
@@ -181,7 +181,7 @@ impl Scenario {
         self
     }
 
-    /// A node joins after 15 of 30 seconds, when the voters have long taken their first decision.
+    /// Makes a node join halfway through a run of 30 seconds, long after the cluster has committed its first topology change.
     pub(crate) fn a_node_joins_late(mut self) -> Self {
         (self.plan.workload.topology_changes, self.plan.workload.think_ms) = (1, 1_400);
         self.with(Incident::Regrouping).lasting(30_000)

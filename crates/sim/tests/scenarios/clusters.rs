@@ -121,7 +121,7 @@ fn drawn_plans_separate_values_and_relocate_them() {
     assert!(5 * relocated > SEEDS_OF_VALUES, "relocated in {relocated} of {SEEDS_OF_VALUES}");
 }
 
-/// One plan moves nine tenths of all replicas, while clients write.
+/// Adding 27 nodes in one topology change moves nine tenths of all replicas, while clients write.
 #[test]
 #[ignore = "slow"]
 fn three_nodes_become_thirty_at_once() {
@@ -182,7 +182,8 @@ fn a_bad_day_keeps_every_promise_and_repeats_itself() {
     assert_ne!(report.trace_hash, run(&stormy(3), Trace::Hash).trace_hash);
 }
 
-/// A handshake takes two round trips, and one more whenever datagrams overtake each other: over a second here.
+/// A client must be able to connect even if the handshake takes over a second. A handshake needs two round trips (330 ms each
+/// here), and one more whenever datagrams are reordered.
 #[test]
 #[ignore = "slow"]
 fn a_client_far_away_gets_an_answer() {

@@ -6,7 +6,8 @@ use atoll_sim::run::Drill;
 use crate::builder::Scenario;
 use crate::trouble::{cut, kill, power_loss};
 
-/// The default for `ATOLL_RESTARTS`: enough for two moves, and for three times as many writers as a counter keeps.
+/// The number of node restarts, unless `ATOLL_RESTARTS` is set. Each makes the node a new writer of the counter. This is enough
+/// for two moves, and for three times as many writers as a counter keeps totals for.
 const RESTARTS: u32 = 30;
 
 fn three_regions() -> Scenario {

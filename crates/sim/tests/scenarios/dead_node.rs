@@ -17,7 +17,7 @@ fn two_thirds_of_the_partitions_are_purged_with_one_of_48_nodes_down() {
     cluster(48, 64).drill(Drill::PurgeBesideDeadNode);
 }
 
-/// With the mutant `purge-skips-fallback`, the value returns.
+/// With the mutant `purge-skips-fallback`, this test fails because the deleted value reappears.
 #[test]
 #[ignore = "slow"]
 fn a_returning_fallback_resurrects_nothing() {

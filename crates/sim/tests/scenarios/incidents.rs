@@ -29,7 +29,7 @@ fn forwarded_puts_go_around_a_replica_that_has_just_died() {
         .nothing_was_lost();
 }
 
-/// The node must not mistake its peers' directories, which are still in their first start, for emptied ones.
+/// The peers have never restarted. A node that lost its metadata must not conclude from this that their disks were emptied.
 #[test]
 #[ignore = "slow"]
 fn a_node_that_lost_its_metadata_does_not_make_the_others_refill() {

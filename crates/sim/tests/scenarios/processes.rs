@@ -197,7 +197,8 @@ fn nodes_that_join_beside_a_stalled_disk_answer_scans() {
     }
 }
 
-/// Node 3 cannot store the next topology, because its disk is full. It can still read, and asks the former owners of partitions.
+/// A scenario in which node 3 cannot store the next topology, because its disk is full. It still coordinates reads, and sends
+/// them to the former owners of partitions that have moved.
 fn node_3_misses_a_move() -> Scenario {
     Scenario::nodes(4)
         .scans_while_nodes_join()
@@ -214,7 +215,8 @@ fn a_scan_at_a_node_that_missed_a_move_leaves_no_key_out() {
     node_3_misses_a_move().run().all_had(&["disk full", "keyspace scanned under faults"]);
 }
 
-/// The SDK retries `NotServing` at another node, whereas `Unavailable` ends a scan in a single datacenter.
+/// A node with an outdated topology must refuse scan pages with `NotServing`, which the SDK retries at another node.
+/// `Unavailable` would end the scan in a cluster with one datacenter.
 #[test]
 #[ignore = "slow"]
 fn a_node_that_missed_a_move_redirects_scans() {
@@ -236,7 +238,7 @@ fn a_node_that_missed_a_move_redirects_scans() {
     );
 }
 
-/// Node 3 learns of the new owners while a scan waits there, and needs time to connect to them.
+/// Node 3 learns of the new owners while a scan waits there. It must not reply `Unavailable` while it is connecting to them.
 #[test]
 #[ignore = "slow"]
 fn a_node_that_missed_a_move_redirects_scans_or_dials_the_new_owners() {

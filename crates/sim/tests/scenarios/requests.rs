@@ -18,7 +18,7 @@ fn crashes_during_writes() -> Scenario {
     crashing.adjusted(|plan| plan.workload.deadline_ms = 5_000).seeds(1..=12)
 }
 
-/// Eight clients that hardly pause.
+/// Changes `scenario` to eight clients that use `keys` keys, and pause at most 50 ms between requests.
 fn busy(scenario: Scenario, keys: u32) -> Scenario {
     scenario.adjusted(|plan| {
         plan.workload.clients = 8;

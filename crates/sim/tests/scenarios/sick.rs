@@ -72,7 +72,8 @@ fn a_wrong_clock_expires_nothing() {
     }
 }
 
-/// I51: the first node whose clock steps is outvoted, and must notice when the other clocks follow.
+/// I51: the clocks are corrected one after another. The first node uses its peers' time while they are the majority, and must
+/// notice when their clocks are corrected too.
 #[test]
 #[ignore = "slow"]
 fn corrected_clocks_lose_no_new_value() {
@@ -92,7 +93,7 @@ fn a_resumed_machine_loses_no_new_value() {
     }
 }
 
-/// A restarted node that cannot hear one peer does not vote at first.
+/// A restarted node that cannot hear one peer does not vote on serial writes at first. Applications must not notice.
 #[test]
 #[ignore = "slow"]
 fn a_starting_node_declines_forwarded_serial_writes() {

@@ -112,7 +112,8 @@ fn large_records_travel_as_deltas_and_fall_back_to_whole_records() {
         .everything_succeeded();
 }
 
-/// The first deltas are rejected, so the limit includes the recovery. Anti-entropy is off, because it sends whole records.
+/// The drill's limit on bytes per edit includes the cost of recovering from the first deltas, which are rejected. Anti-entropy is
+/// off, because it sends whole records.
 /// With the mutant `senders-share-delta-base`, this test violates I70.
 #[test]
 #[ignore = "slow"]

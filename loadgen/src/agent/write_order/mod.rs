@@ -17,7 +17,8 @@ pub(super) struct WriteOrder {
     /// The key and sequence number of each write in flight.
     in_flight: BTreeSet<(u64, u64)>,
     failed: BTreeSet<u64>,
-    /// Failures below this sequence number may have been forgotten.
+    /// Failed writes with a lower sequence number may have been evicted from `failed`, so all such writes count as possibly
+    /// failed.
     remembered_from: u64,
 }
 

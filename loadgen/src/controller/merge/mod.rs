@@ -1,4 +1,4 @@
-//! Adds the intervals of all processes, second by second. Pure.
+//! Sums the per-second measurements of all processes. This module does no I/O.
 
 use std::collections::BTreeMap;
 

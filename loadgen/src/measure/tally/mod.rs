@@ -62,7 +62,7 @@ pub(crate) struct Facts {
 /// The statistics of all series over a period.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Sample {
-    /// Keyed by the text form of [`Series`].
+    /// The statistics of each series, keyed by the text form of [`Series`], such as `get/LOCAL_ONE/eu`.
     pub(crate) series: BTreeMap<String, Tally>,
     /// The scheduling error: the delay from a request's scheduled time to its first poll.
     pub(crate) scheduling: Histo,
@@ -72,7 +72,7 @@ pub(crate) struct Sample {
     /// Requests that started after being queued at the in-flight limit.
     #[serde(default)]
     pub(crate) waited: u64,
-    /// Scheduled requests.
+    /// The number of requests that were scheduled, including those that were dropped.
     pub(crate) arrivals: u64,
     /// Requests whose start delay exceeded the tolerance.
     pub(crate) late: u64,

@@ -18,7 +18,7 @@ use crate::workload::mix::Op;
 #[cfg(test)]
 pub(super) mod tests;
 
-/// Converts the maximum column, which is only informational, from nanoseconds to milliseconds.
+/// Nanoseconds per millisecond. The log shows each interval's maximum in milliseconds, in a purely informational column.
 const MAX_UNIT: f64 = 1e6;
 
 /// The log of all intervals of `op`.

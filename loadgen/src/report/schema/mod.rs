@@ -115,7 +115,7 @@ pub(crate) struct Cluster {
     pub(crate) repaired: u64,
     /// Replicas that missed a put.
     pub(crate) missed: u64,
-    /// Round trips between datacenters at the end, as nodes see them.
+    /// The round-trip times between datacenters, as reported by the nodes at the end of the run.
     pub(crate) links: Vec<LinkTime>,
 }
 
@@ -124,9 +124,9 @@ pub(crate) struct Cluster {
 pub(crate) struct LinkTime {
     pub(crate) from: String,
     pub(crate) to: String,
-    /// Median over pairs of nodes, in milliseconds.
+    /// The median round-trip time over all connected pairs of nodes, in milliseconds.
     pub(crate) milliseconds: f64,
-    /// Pairs of nodes that are connected.
+    /// The number of connected pairs of nodes.
     pub(crate) pairs: usize,
 }
 

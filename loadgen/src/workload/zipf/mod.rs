@@ -14,7 +14,8 @@ use crate::units;
 #[cfg(test)]
 mod tests;
 
-/// Below this magnitude the closed forms suffer from cancellation, while the Taylor series are exact to the last bit.
+/// Below this magnitude, `expm1_over` and `log1p_over` use their Taylor series, which are then exact to the last bit, while the
+/// closed forms lose precision.
 const SMALL: f64 = 1e-8;
 
 /// A Zipf sampler for one `n` and one exponent.
@@ -28,7 +29,7 @@ pub(super) struct Zipf {
 }
 
 impl Zipf {
-    /// Ranks from 1 to `ranks`, with an exponent above zero.
+    /// Creates a sampler for the ranks from 1 to `ranks`. `exponent` must be greater than zero.
     pub(super) fn new(ranks: u64, exponent: f64) -> Self {
         assert!(ranks > 0 && exponent > 0.0 && exponent.is_finite());
         let mut law = Self {

@@ -45,7 +45,7 @@ proptest! {
         seed in any::<u64>(),
     ) {
         let (statistic, freedom) = chi_square(ranks, exponent, seed);
-        // Six standard deviations above the mean: a correct sampler is refused once in some 10^7 cases.
+        // The limit is over six standard deviations above the statistic's mean, so a correct sampler fails about once in 10^7.
         let limit = freedom + 6.0 * (2.0 * freedom).sqrt() + 12.0;
         prop_assert!(statistic < limit, "chi square {statistic} with {freedom} degrees of freedom");
     }

@@ -8,7 +8,7 @@
 #[cfg(test)]
 mod tests;
 
-/// Mutants that count as found only if a simulated cluster reports this invariant.
+/// Pairs of a seeded bug (mutant) and an invariant. The bug counts as found only if a run violates that invariant.
 const WITNESSES: &[(&str, &str)] = &[
     ("ack-before-fsync", "I1/P1 a restart keeps what was durable"),
     ("table-not-synced", "I1/P1 a sound disk is refused"),

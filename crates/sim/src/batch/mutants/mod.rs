@@ -29,7 +29,7 @@ pub struct Hunt {
     pub seeds: u64,
     /// The time limit.
     pub time: Option<Duration>,
-    /// The network tier.
+    /// The layer at which the network is simulated.
     pub tier: Tier,
 }
 
@@ -110,7 +110,7 @@ pub struct Row {
     pub candidate: Candidate,
     /// The number of seeds needed to find the mutant, and the violated invariant; `None` if it was not found.
     pub found: Option<(u64, String)>,
-    /// Seeds that were run.
+    /// The number of seeds that were run.
     pub seeds: u64,
     /// How often the mutant's code was reached.
     pub reached: u64,

@@ -5,7 +5,7 @@ use crate::batch::candidates::Finder;
 use crate::batch::{Job, Outcome, Verdict, ViolationText, Worker};
 use crate::plan::{Plan, Tier};
 
-/// Fails on every seed from `bad` on.
+/// A fake worker that fails on every seed from `bad` upwards.
 struct Armed {
     bad: u64,
 }

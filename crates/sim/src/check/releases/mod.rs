@@ -42,7 +42,7 @@ const REPAIR_COMMANDS: Variants = [3, 3, 4, 4];
 const EDITS: Variants = [0, 20, 21, 21];
 const INTERNAL_EDITS: Variants = [0, 0, 11, 13];
 
-/// The methods of [`Release::Sixth`].
+/// The names of the remote calls that [`Release::Sixth`] supports.
 const SIXTH_METHODS: &[&str] = &[
     "audit.read",
     "client.limit",
@@ -94,20 +94,21 @@ const NINTH_METHODS: &[&str] = &["keyspace.sizes", "node.sizes"];
 /// The bit of an extension's tag that forbids a receiver to skip it.
 const CRITICAL: u16 = 1 << 15;
 
-/// The critical extensions of [`Release::Sixth`].
+/// The tags of the critical extensions (those that a receiver must not skip) that [`Release::Sixth`] supports.
 const EXPECTED_EPOCH: u16 = 4 | CRITICAL;
 const DELTA: u16 = 6 | CRITICAL;
 
-/// The extension that replaces the silence report in gossip. An older release would skip it, and conclude that no node is silent.
+/// The tag of the gossip extension that replaces the list of silent peers. An older release would skip it, and conclude that no
+/// node is silent.
 const SILENCE_DIGEST: u16 = 17;
 
-/// The last critical section of a topology document in [`Release::Sixth`].
+/// The highest tag of a critical (not skippable) topology section that [`Release::Sixth`] supports.
 const POLICY_SECTION: u16 = 12 | CRITICAL;
 
-/// The section that [`Release::Seventh`] added. It starts with the cluster version.
+/// The tag of the topology section that [`Release::Seventh`] added. The section starts with the cluster version.
 const FINALIZATION_SECTION: u16 = 13 | CRITICAL;
 
-/// The first and last of the sections that [`Release::Eighth`] added.
+/// The first and last tags of the topology sections that [`Release::Eighth`] added.
 const TABLES_SECTION: u16 = 14 | CRITICAL;
 const SHARES_SECTION: u16 = 16 | CRITICAL;
 
@@ -130,7 +131,8 @@ pub(crate) fn required_by(frame: &Frame) -> Release {
     required.unwrap_or(Release::Current)
 }
 
-/// Whether `frame` needs a release after [`Release::Fourth`], which skips unknown optional extensions.
+/// Whether `frame` needs a release after [`Release::Fourth`]. Optional extensions do not count, because that release skips those
+/// that it does not know.
 pub(crate) fn needs_wan(frame: &Frame) -> bool {
     match Kind::from_byte(frame.kind) {
         Some(Kind::PeerNotice) => wire::from_frame::<PeerNotice>(frame).is_err(),

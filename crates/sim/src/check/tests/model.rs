@@ -28,7 +28,7 @@ const LEVELS: [(Level, usize); 3] = [(Level::One, 1), (Level::Quorum, 2), (Level
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Flaw {
     None,
-    /// Gets answer without writing back.
+    /// Gets reply without performing read repair.
     NoWriteBack,
     /// Puts replicate only their new cell.
     ShipsNewCellOnly,

@@ -291,7 +291,7 @@ fn sighting(timestamp: Timestamp, value: Option<ValueId>, first: MonoTime) -> Si
     Sighting { timestamp, digest: 0, value, first }
 }
 
-/// `a1` or `a1@50`; `A1` is of an incarnation that derives from `a`.
+/// Parses a dot such as `a1`, or `a1@50` with a timestamp. A capital, as in `A1`, means an incarnation derived from `a`.
 fn dot(text: &str) -> (Dot, Option<Timestamp>) {
     let (name, timestamp) = text.split_once('@').unwrap_or((text, ""));
     let letter = name.as_bytes()[0];
@@ -301,7 +301,7 @@ fn dot(text: &str) -> (Dot, Option<Timestamp>) {
     (dot, timestamp.parse().ok().map(Timestamp))
 }
 
-/// `v1` is a value; `x` a tombstone, or garbage where a value is expected.
+/// Parses a value such as `v1`. Returns `None` for `x`, which means a tombstone, or corrupt bytes where a value is expected.
 fn value_id(text: &str) -> Option<ValueId> {
     text.strip_prefix('v').map(|number| ValueId(number.parse().unwrap()))
 }

@@ -47,7 +47,7 @@ impl Peer {
         }
     }
 
-    /// Starts a dial, unless there is a connection, a dial or a backoff.
+    /// Starts connecting in the background, unless the client is already connected, connecting, or backing off after a failure.
     pub(super) fn connect(self: &Arc<Self>) {
         if !matches!(self.condition(), Condition::Idle | Condition::Away)
             || std::mem::replace(&mut self.state.lock().is_dialling, true)
@@ -57,7 +57,7 @@ impl Peer {
         self.env.spawn("sdk-dial", Box::pin(self.clone().run_dial()));
     }
 
-    /// The connection, after a dial if necessary.
+    /// Returns a usable connection to the node, connecting first if necessary.
     pub(super) async fn connection(self: &Arc<Self>) -> Option<Arc<Connection>> {
         self.connect();
         if self.state.lock().is_dialling {

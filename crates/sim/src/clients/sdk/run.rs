@@ -72,7 +72,7 @@ impl<'a> Run<'a> {
         Some((Reply::Failed(last), Bytes::new()))
     }
 
-    /// The connection to `node`, after a dial and a probe if they are needed.
+    /// Returns a connection to `node`. If necessary, it first connects and probes the node.
     async fn connect(&mut self, node: NodeIndex) -> Option<Arc<Connection>> {
         let Sdk { env, peers, .. } = self.view.sdk;
         let dialled: MonoTime = self.deadline.min(env.mono().after(ATTEMPT_TIMEOUT));

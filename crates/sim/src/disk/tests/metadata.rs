@@ -57,7 +57,7 @@ fn a_committed_transaction_is_there_after_every_power_loss() {
             acknowledged += 1;
         }
         let image = disk.crash(Loss::PowerLost);
-        // Redb recovers by writing: it may be interrupted there as well.
+        // Interrupt recovery too, because redb writes to the file while it recovers.
         image.halt_after(prng.between(1, 40));
         let _interrupted = open(&image);
         let image = image.crash(Loss::PowerLost);

@@ -6,28 +6,28 @@ use super::workload::small;
 use super::{PURGE_AFTER_MS, Share};
 use crate::plan::{Healers, Incident, Knobs, Plan};
 
-/// A client scans while the others write.
+/// The `--with` name for plans in which a client scans while the others write.
 pub const SCANS: &str = "scans";
 
-/// Values expire, and clients extend their TTLs.
+/// The `--with` name for plans in which values expire, and clients extend their TTLs.
 pub const TOUCHES: &str = "touches";
 
-/// A keyspace is altered, dropped and restored, another one is erased, and a third one may be recreated.
+/// The `--with` name for plans that alter, drop and restore one keyspace, erase another, and may recreate a third.
 pub const ALTERATIONS: &str = "alterations";
 
-/// A keyspace is backed up and restored, and the repository is pruned.
+/// The `--with` name for plans that back up and restore a keyspace, and prune the repository.
 pub const BACKUPS: &str = "backups";
 
-/// Consumers follow change feeds. Drawn only on request.
+/// The `--with` name for plans in which consumers follow change feeds. They are generated only on request.
 pub const FEEDS: &str = "feeds";
 
-/// Clients add to counters, beside the ordinary workload. Drawn only on request.
+/// The `--with` name for plans in which additional clients add to counters. They are generated only on request.
 pub const DATA_TYPES: &str = "data_types";
 
-/// The clients of counters: enough for a reset beside two concurrent additions.
+/// The number of clients that use counters: enough for a reset to race with two concurrent additions.
 const COUNTER_CLIENTS: u32 = 3;
 
-/// There are many keys, each used a few times, and some share a leaf of a Merkle tree.
+/// The `--with` name for plans with many rarely used keys, some of which share a leaf of a Merkle tree.
 pub const COLD_KEYS: &str = "cold_keys";
 
 /// The share of runs with each of these features.
@@ -82,7 +82,7 @@ impl Plan {
         let has_database: bool = data.redis_clients + data.publish_burst > 0;
         if share == Share::All && !has_database && self.knobs.old_nodes.is_empty() {
             data.counter_clients = COUNTER_CLIENTS;
-            // A tally is folded only after three purge delays, which must fit in the run.
+            // Halve the purge delay: a counter's per-writer totals are merged only after three delays, which must fit in the run.
             self.knobs.purge_after_ms =
                 self.knobs.purge_after_ms.map(|ms| (ms / 2).max(PURGE_AFTER_MS.0));
         }

@@ -9,16 +9,16 @@ use super::{
 };
 use crate::plan::{FaultKind, Healers, Incident, Plan};
 
-/// A machine is lost, and there is no spare.
+/// The `--with` name for plans in which a machine is lost, and there is no spare.
 pub const LOST_NODE: &str = "lost_node";
 
-/// A whole datacenter is lost.
+/// The `--with` name for plans in which a whole datacenter is lost.
 pub const LOST_DC: &str = "lost_dc";
 
-/// Replication factors change during a move, after a purge.
+/// The `--with` name for plans in which replication factors change while data moves, after tombstones were purged.
 pub const REGROUPING: &str = "regrouping";
 
-/// The only founder of a cluster that has grown gets an empty disk.
+/// The `--with` name for plans in which a cluster grows from one node, and that node then gets an empty disk.
 pub const EMPTIED_FOUNDER: &str = "emptied_founder";
 
 /// Each incident, with its probability per 1 000 runs whose cluster shape allows it.

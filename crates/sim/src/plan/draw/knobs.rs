@@ -4,7 +4,7 @@ use atoll_prng::Prng;
 
 use crate::plan::{Audit, Knobs};
 
-/// Longest sync interval: longer ones differ only in how much a crash may lose.
+/// The maximum sync interval with `periodic` durability. Longer ones would differ only in how much a crash may lose.
 const PERIODIC_MS_MAX: u64 = 200;
 
 /// The maximum clock skew: ten minutes.
@@ -16,7 +16,7 @@ const DRIFT_PPM_MAX: u64 = 1_000;
 /// The size range of a tiny disk: large enough for a node to start, but a few hundred operations may fill it.
 const TINY_DISK_BYTES: (u64, u64) = (4 << 20, 16 << 20);
 
-/// A cache of only a few blocks and values, to force constant eviction.
+/// The size range of a tiny cache. It holds only a few blocks and values, which forces constant eviction.
 const CACHE_BYTES: (u64, u64) = (1 << 10, 16 << 10);
 
 pub(super) fn draw(prng: &mut Prng, nodes: u16) -> Knobs {

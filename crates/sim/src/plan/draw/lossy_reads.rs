@@ -2,7 +2,7 @@
 
 use crate::plan::{Fault, FaultKind, Mix, Plan};
 
-/// Many quorum reads, over links that lose a fifth of their frames.
+/// The `--with` name for plans that send many quorum reads over links that lose a fifth of their frames.
 pub const LOSSY_READS: &str = "lossy_reads";
 
 impl Plan {

@@ -4,7 +4,7 @@ use atoll_prng::Prng;
 
 use crate::plan::{DataFeatures, Fault, FaultKind, Healers, OldNode, Plan, Release};
 
-/// Nodes run different releases, and are upgraded at restarts.
+/// The `--with` name for plans in which nodes run different releases, and are upgraded when they restart.
 pub const MIXED: &str = "mixed";
 
 /// Share of the founders that start with an older release. At least one always does.
@@ -55,7 +55,7 @@ impl Plan {
     fn draw_rollbacks(&mut self) {
         let losses = self.faults.iter().filter(|fault| fault.kind.loses_data());
         let emptied: Vec<u16> = losses.flat_map(|fault| fault.kind.nodes()).collect();
-        // If all nodes lose their data, they form a new cluster, which finalizes itself and cannot be rolled back.
+        // Add no rollbacks if all nodes lose their data: they then form a new cluster, which finalizes its version by itself.
         if (0..self.shape.nodes()).all(|node| emptied.contains(&node)) {
             return;
         }
@@ -90,7 +90,7 @@ impl Plan {
             + workload.factor_changes
             + workload.elastic
             + workload.lost_machines;
-        // The first release does not detect a replaced or cloned data directory.
+        // A replaced or cloned data directory requires the second release, because the first does not detect it.
         let replaces_disks =
             self.has_clone() || self.faults.iter().any(|fault| fault.kind.loses_data());
         if changes > 0

@@ -74,7 +74,7 @@ const CLONED_JITTER_MS_MAX: u64 = 300;
 /// The share of runs with topology changes, among those without data loss.
 const CHANGES_PER_MILLE: u32 = 500;
 
-/// The share of those plans, per 1 000, that also change replication factors.
+/// Among the plans with topology changes, the share per 1 000 that also change replication factors.
 const FACTOR_CHANGES_PER_MILLE: u32 = 400;
 
 /// The share of runs with autoscaling, among those without data loss.
@@ -84,25 +84,26 @@ const ELASTIC_PER_MILLE: u32 = 250;
 const LOST_PER_MILLE: u32 = 250;
 const TWO_LOST_PER_MILLE: u32 = 300;
 
-/// The autoscaler adds and removes servers.
+/// The `--with` name for plans in which the autoscaler adds and removes servers.
 pub const ELASTIC: &str = "elastic";
 
-/// Nodes join and leave.
+/// The `--with` name for plans in which nodes join and leave.
 pub const MOVES: &str = "moves";
 
-/// Machines are permanently lost and replaced.
+/// The `--with` name for plans in which machines are permanently lost and replaced.
 pub const LOST_MACHINES: &str = "lost_machines";
 
-/// Three datacenters of three nodes: a quorum needs another datacenter, and survives the loss of one.
+/// The `--with` name for three datacenters of three nodes each. A quorum then spans datacenters, and survives the loss of one.
 pub const THREE_REGIONS: &str = "three_regions";
 
-/// One datacenter of nine nodes: partitions have four fallbacks, and purges continue beside a dead node.
+/// The `--with` name for one datacenter of nine nodes. At that size, each partition has four fallbacks, and purges continue while
+/// a node is dead.
 const LARGE_DC: &str = "large_dc";
 
-/// Deletions are purged.
+/// The `--with` name for plans in which tombstones are purged.
 pub const PURGES: &str = "purges";
 
-/// Anti-entropy is paused, so replicas must converge through hints.
+/// The `--with` name for plans in which anti-entropy is paused, so that replicas must converge through hints.
 pub const HINTS_ALONE: &str = "hints_alone";
 
 /// Whether a feature is drawn with its usual probability or forced.
@@ -113,7 +114,8 @@ enum Share {
 }
 
 impl Share {
-    /// Whether this plan has the feature, given its `usual` probability per mille. Always draws, to keep later draws stable.
+    /// Decides whether the plan has a feature whose `usual` probability is given per 1 000. It consumes a random number even if
+    /// the feature is forced, so that later choices do not change.
     fn draws(self, prng: &mut Prng, usual: u32) -> bool {
         let is_usual = prng.per_mille(usual);
         self == Self::All || is_usual
@@ -198,7 +200,7 @@ impl Plan {
             plan.faults.retain(|fault| fault.kind.spares_nodes());
             plan.knobs.healers = Healers::Hints;
             plan.knobs.disk_bytes = Knobs::plain(0).disk_bytes;
-            // Short deadlines create hints early, some while an earlier hint is being delivered.
+            // Shorten the deadline, so that hints are created early, some while an earlier hint is still being delivered.
             plan.workload.deadline_ms = plan.workload.deadline_ms.min(HINTS_ALONE_DEADLINE_MS);
         }
         plan.draw_purges(share(PURGES));
@@ -284,7 +286,7 @@ impl Plan {
         self.faults.sort_by_key(|fault| fault.at_ms);
     }
 
-    /// Draws topology changes only without data loss: they need a majority of the voters to remember their votes.
+    /// May add topology changes. Plans with data loss get none, because a majority of the voters must remember their votes.
     fn draw_changes(&mut self, share: Share) {
         let mut prng = Prng::stream(self.seed, "plan/epochs");
         if share == Share::All {

@@ -6,10 +6,11 @@ use crate::plan::{
     Bottleneck, DataFeatures, DcShape, Healers, Knobs, Overload, Plan, Shape, Workload,
 };
 
-/// Clients offer a multiple of the capacity.
+/// The `--with` name for plans in which clients send several times as many requests as the cluster can handle.
 pub const OVERLOAD: &str = "overload";
 
-/// One seed in this many has slow disks. Their capacity is higher than that of the links, so they take longer to simulate.
+/// In one of this many seeds, the bottleneck is the disks instead of a link. Such runs have a higher throughput, so they take
+/// longer to simulate.
 const DISK_CYCLE: u64 = 4;
 
 /// The share of plans in which a node joins.

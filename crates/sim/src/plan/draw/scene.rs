@@ -55,7 +55,7 @@ impl<'a> Scene<'a> {
         }
     }
 
-    /// Any node.
+    /// Picks a random node.
     pub(super) fn node(&self, prng: &mut Prng) -> u16 {
         u16::try_from(prng.below(u64::from(self.nodes()))).unwrap_or(0)
     }
@@ -75,7 +75,7 @@ impl<'a> Scene<'a> {
         (0..self.nodes()).filter(|&other| other != node).collect()
     }
 
-    /// Any two nodes; `None` where there is only one.
+    /// Picks two different nodes at random; `None` if the cluster has only one.
     pub(super) fn pair(&self, prng: &mut Prng) -> Option<(u16, u16)> {
         let one = self.node(prng);
         let other = prng.pick(&self.others(one)).copied()?;
@@ -103,7 +103,7 @@ impl<'a> Scene<'a> {
     }
 }
 
-/// A number of `low..=high`; smaller ones are likelier, by orders of magnitude.
+/// Draws a number in `low..=high`, with a strong bias towards small values.
 pub(super) fn skewed(prng: &mut Prng, low: u64, high: u64) -> u64 {
     let most = prng.between(low, high);
     let most = prng.between(low, most);

@@ -4,13 +4,14 @@ use atoll_prng::Prng;
 
 use crate::plan::{DataFeatures, Fault, FaultKind, Healers, Plan};
 
-/// Conditional writes, counters and leases.
+/// The `--with` name for plans with conditional writes, counters and leases in a serial keyspace.
 pub const SERIAL: &str = "serial";
 
-/// Hashes and sets in an available database; with [`SERIAL`], commands and scripts on the serial keys.
+/// The `--with` name for plans with hashes and sets in an available Redis database. Combined with [`SERIAL`], it runs Redis
+/// commands and scripts on the serial keys instead.
 pub const REDIS: &str = "redis";
 
-/// A publisher and subscribers at every node.
+/// The `--with` name for plans with a publisher and subscribers at every node.
 pub const PUBSUB: &str = "pubsub";
 
 /// The maximum number of ordinary operations in a plan whose main workload is serial or Redis.
@@ -41,7 +42,8 @@ impl Plan {
         self.workload.data.publish_burst = u32::try_from(burst).unwrap_or(2);
     }
 
-    /// Keeps the faults that a majority survives, and little of the ordinary workload. Returns the number of new clients.
+    /// Prepares the plan for serial or Redis clients, and returns how many to add. It minimizes the ordinary workload, and limits
+    /// data loss to a minority of the replicas.
     fn replace_workload(&mut self) -> u32 {
         let has_spare = self.shape.replicas().into_iter().map(u32::from).sum::<u32>() >= 3;
         let mut victim = None;

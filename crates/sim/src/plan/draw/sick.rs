@@ -5,7 +5,7 @@ use atoll_prng::Prng;
 use super::knobs::either_sign;
 use crate::plan::{DataFeatures, DcShape, Fault, FaultKind, Knobs, Plan, Workload};
 
-/// Applications use the SDK while one node is sick.
+/// The `--with` name for plans in which applications use the SDK while one node at a time is faulty.
 pub const SICK: &str = "sick";
 
 /// The time between two faults, in which the nodes reconnect and stop avoiding each other.

@@ -5,10 +5,10 @@ use atoll_prng::Prng;
 use super::Share;
 use crate::plan::{Fault, FaultKind, Incident, Knobs, Plan, Tier};
 
-/// The cluster has 256 to 4,096 partitions.
+/// The `--with` name for plans whose cluster has 256 to 4,096 partitions.
 pub const MANY_PARTITIONS: &str = "many_partitions";
 
-/// Hundreds of nodes are added and removed, if the plan changes the topology.
+/// The `--with` name for plans that add and remove hundreds of nodes. It applies only to plans with topology changes.
 pub const RETIRED_NODES: &str = "retired_nodes";
 
 /// The probability of each of these two features, among the plans that allow it.

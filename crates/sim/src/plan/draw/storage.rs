@@ -34,7 +34,7 @@ pub(super) fn restore(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     Vec::from_iter(scene.fault(at_ms, prng.between(200, 8_000), kind))
 }
 
-/// Some calls fail, or every one of them.
+/// Makes 1%, 10% or all of one kind of disk call fail on one node, for up to four seconds.
 pub(super) fn disk_errors(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     let Some(node) = scene.ailing(prng) else {
         return Vec::new();

@@ -5,7 +5,7 @@ use atoll_prng::Prng;
 use super::Share;
 use crate::plan::{DataFeatures, Plan, WanLinks};
 
-/// Links between datacenters are limited and loaded.
+/// The `--with` name for plans whose links between datacenters have a limited rate and a background load.
 pub const WAN: &str = "wan";
 
 /// The share of eligible plans, per 1 000, with rate-limited links between datacenters.

@@ -80,7 +80,7 @@ pub(super) fn small(prng: &mut Prng, low: u64, high: u64) -> u32 {
 
 /// Chooses a think time that spreads the operations over all or part of the safety phase, or sends them without pause.
 fn think_ms(prng: &mut Prng, safety_ms: u64, clients: u32, operations: u32) -> u64 {
-    // The mean think time is half the maximum.
+    // This maximum pause spreads the operations over the whole phase. It is doubled because the mean pause is half the maximum.
     let filling = 2 * safety_ms * u64::from(clients) / u64::from(operations.max(1));
     match prng.weighted(&[5, 3, 1]) {
         0 => filling,

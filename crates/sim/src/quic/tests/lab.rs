@@ -172,7 +172,7 @@ impl Lab {
         assert!(deaths.is_empty(), "{deaths:?}");
     }
 
-    /// Connects `dialer` to `listener`: both ends.
+    /// Connects `dialer` to `listener`, and returns both ends of the link.
     pub(super) fn connect(&self, dialer: &Host, listener: &Host) -> (Arc<dyn Link>, Arc<dyn Link>) {
         let accepting = Arc::clone(&listener.transport);
         let accepted = Arc::new(Mutex::new(None));

@@ -31,7 +31,7 @@ use super::machine::STORE_TIMEOUT;
 use super::writer::Writer;
 use crate::check::backups::{INVARIANT, OMISSIONS};
 
-/// How many times the follower is started under faults.
+/// How many times the follower (the process that backs up the change feed) is started under faults.
 const ROUNDS: u32 = 4;
 
 /// The number of writes under faults.
@@ -40,7 +40,7 @@ const WRITES: u32 = 40;
 /// The maximum number of restorable time ranges that are tested at the end.
 const WINDOWS_MAX: usize = 3;
 
-/// The usual length of an outage of the follower. It exceeds the simulated `purge_after`.
+/// How long the process that backs up the change feed usually stays down. It exceeds the simulated `purge_after`.
 const OUTAGE: Duration = Duration::from_secs(6);
 
 /// The keyspace's `keep_deletions` setting. It is longer than any outage of the follower.

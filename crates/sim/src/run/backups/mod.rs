@@ -53,10 +53,10 @@ const RETRY_FOR: Duration = Duration::from_secs(3);
 /// The longest wait for the purge of a deletion.
 const PURGE_WAIT: Duration = Duration::from_secs(30);
 
-/// Kills come within this many milliseconds of a command's start.
+/// The maximum time, in milliseconds, from the start of a backup command until it is killed, if it is chosen to be.
 const KILL_WITHIN_MS: u64 = 1_000;
 
-/// Writes for each backup, on average.
+/// The average number of application writes per backup.
 const WRITES_PER_BACKUP: u32 = 8;
 
 /// The operator, if the run has one.

@@ -73,7 +73,7 @@ pub(super) fn return_with_deleted_value(world: &mut World) -> Option<()> {
     switch_off(world, coordinator);
     switch_on(world, coordinator);
     command(world, leader, write(key.clone(), PutBody::Tombstone, Level::All, QuorumKind::Strict))?;
-    // Leave time for a premature purge.
+    // Wait while the fallback is still down, so that a bug that purges too early has time to show.
     purges(world, 1);
     switch_on(world, fallback);
     require(world, LIVENESS, "the deletion is never purged", |world| purges(world, 1))?;

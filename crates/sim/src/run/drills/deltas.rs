@@ -37,7 +37,7 @@ const DELIVERY_TIME: Duration = Duration::from_secs(1);
 /// The limit for the traffic of all links together, including acknowledgements and packet headers.
 const BYTES_PER_EDIT_MAX: u64 = 3_000;
 
-/// Only links with a rate count their bytes. This one, 100 Mbit/s, is far above the load.
+/// The bandwidth between datacenters, 100 Mbit/s. It is far above the load, and is set because only limited links count bytes.
 const LINK_BYTES_PER_SECOND: u64 = 12_500_000;
 
 pub(super) fn edit_one_hash(world: &mut World) -> Option<()> {

@@ -28,7 +28,7 @@ pub enum Drill {
     ReinstalledFounder,
     /// The only founder of a grown cluster is emptied while it is isolated, and founds a second cluster.
     SecondCluster,
-    /// One of three nodes is emptied, and starts with `40105c18`, and later with `297eb6ba`, in a finalized cluster.
+    /// In a finalized cluster of three nodes, one gets an empty disk and starts with release `40105c18`, then with `297eb6ba`.
     OldRelease,
     /// One of three nodes returns without a feature that the topology has started to need.
     UnreadableTopology,
@@ -36,12 +36,12 @@ pub enum Drill {
     FirstDatacenterLost,
     /// Three nodes get more servers, which connect late or never start.
     SlowNewcomers,
-    /// Three nodes get twelve more at once.
+    /// Twelve nodes join a cluster of three at once.
     ManyNewcomers,
     /// One of five nodes is cut off from the voters and asked for a keyspace with four replicas, while the cluster grows.
     KeyspaceWithoutVoters,
-    /// Like `KeyspaceWithoutVoters`, with five replicas, in a cluster of `297eb6ba` whose upgrade is finalized just after the
-    /// cut.
+    /// Like `KeyspaceWithoutVoters`, but with five replicas. The cluster is upgraded from release `297eb6ba`, and the upgrade is
+    /// finalized just after the node is cut off.
     KeyspaceDuringFinalization,
     /// A cluster of any shape is rolled back to copies of its disks, while a consumer holds cursors.
     ClusterRollback,
@@ -61,13 +61,17 @@ pub enum Drill {
     ContendedHash,
     /// Three datacenters of one node add, reset and set TTLs on both sides of a partition. `purge_after` must be one second.
     PartitionedCounters,
-    /// The same cluster gets one addition repeatedly: during a partition, after a delete, and after its deadline.
+    /// A client repeats one counter addition during a network partition, after a delete, and after its request ID has expired.
+    /// Needs the same cluster as `PartitionedCounters`.
     RetriedAddition,
-    /// In the same cluster, one node folds tallies while another resets their counters.
+    /// One node merges the old per-writer totals of counters, while another resets those counters. Needs the same cluster as
+    /// `PartitionedCounters`.
     ResetBesideFold,
-    /// In the same cluster, a slow get or a partition overlaps the settling of a counter.
+    /// A slow get or a network partition occurs while a node establishes that all owners have a counter's earlier writes. Needs
+    /// the same cluster as `PartitionedCounters`.
     InterruptedSettling,
-    /// In the same cluster, a counter moves, and its replicas restart as often as the plan has operations.
+    /// A counter moves between owners, and its replicas restart once per operation in the plan. Needs the same cluster as
+    /// `PartitionedCounters`.
     CounterChurn,
     /// A cluster with an old node is asked for a keyspace with data types.
     EarlyDataTypes,

@@ -25,7 +25,7 @@ pub(super) fn change_before_sweep(world: &mut World) -> Option<()> {
     keys.iter().try_for_each(|key| command(world, FOUNDER, expiring_put(key)))?;
     let stored =
         |world: &World| keys.iter().filter_map(|key| world.recorder.any_holder(key)).count();
-    // The values expire, and every owner takes its deletion marks.
+    // Wait for the values to expire, and for every owner to notice that before the purge leaders change.
     pause(world);
     require(world, PURGED, "they were purged before the change", |world| stored(world) == KEYS)?;
     grow(world, "fourth", "dc0")?;

@@ -101,7 +101,8 @@ fn isolate(world: &World) {
     }
 }
 
-/// Adds `node`, which must not change the owners at the `used` factor until the network has healed and moves are resumed.
+/// Adds `node` while moves are paused, and checks that the owners at the replication factor `used` do not change. Then heals the
+/// network, resumes moves and waits for them.
 fn heal_and_grow(world: &mut World, node: &str, used: Option<u8>) -> Option<()> {
     let (before, newcomer) = (newest(world), world.prepare_newcomer(node));
     command(world, FOUNDER, Request::EditTopology(vec![Edit::Pause]))?;
@@ -116,7 +117,7 @@ fn heal_and_grow(world: &mut World, node: &str, used: Option<u8>) -> Option<()> 
     settle(world)
 }
 
-/// Requires that the owners at `factor` are still those of `before`.
+/// Checks that the owners at replication factor `factor` are the same as in the topology `before`.
 fn require_owners_of(world: &mut World, before: &Topology, factor: u8) -> Option<()> {
     let owners = |topology: &Topology| Placement::compute(topology, [(DC, factor)]);
     let detail = format!("factor {factor} has other owners than in epoch {}", before.epoch());

@@ -12,7 +12,7 @@ use super::consumer::{Consumer, PAUSE};
 use crate::check::levels::fewest;
 use crate::check::promise;
 
-/// The failed pages after which a consumer gives up its datacenter, which may have been removed.
+/// The number of failed page requests after which a consumer stops using its datacenter, which may have been removed.
 const FAILURES_MAX: u32 = 12;
 
 /// Keys with each of their values and its expiry.
@@ -117,7 +117,7 @@ impl Consumer {
                 return found;
             }
             request.cursor = cursor;
-            // Keeps the cursor from expiring.
+            // Keep reading the feed during the scan, so that the feed's cursor does not expire.
             self.read_page().await;
         }
     }

@@ -73,7 +73,7 @@ impl Consumer {
         Some((consumer, owner))
     }
 
-    /// Reads erratically for `span`, and then steadily until the cluster is at rest.
+    /// Reads the feed with random pauses, page sizes and nodes for `span`, and then steadily until `is_at_rest` is set.
     pub(super) async fn follow(&mut self, span: Duration, is_at_rest: &AtomicBool) {
         let env = self.admin.env.clone();
         let end = env.mono().after(span);
@@ -87,7 +87,7 @@ impl Consumer {
                 self.change_node();
             }
             let stored = (self.request.start.clone(), self.pass_began);
-            // The consumer crashes after it has applied a page, but before it has stored the cursor.
+            // Sometimes rewind the cursor, as if the consumer had crashed after applying a page but before storing its cursor.
             if self.read_page().await.is_some()
                 && stored.0 != FeedStart::Beginning
                 && self.admin.prng.per_mille(50)
@@ -156,7 +156,7 @@ impl Consumer {
                 }
                 self.restart(self.level);
             }
-            // The coordinator's datacenter no longer has replicas.
+            // The coordinator's datacenter no longer has replicas, so start over at a level that does not need any there.
             (_, Failure::Invalid(Invalid::Level { .. })) => self.restart(Level::Quorum),
             (Some(_), _) | (_, Failure::Internal { .. }) => {
                 self.recorder.find(promise::FEED, failure.to_string())

@@ -90,7 +90,8 @@ fn keyspace() -> Name {
     Name::new(DEFAULT_KEYSPACE_NAME).expect("it is a name")
 }
 
-/// Reads a page, and returns the request for the next one. The cursor may expire only by its age.
+/// Reads a page, and returns the request for the next one. Starts over if the cursor is too old, but reports a violation if it is
+/// refused as rolled back.
 fn advance(world: &mut World, mut feed: ReadFeed) -> Option<ReadFeed> {
     loop {
         match send(world, Request::Call(Call::new(&feed)))? {

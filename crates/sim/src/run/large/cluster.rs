@@ -24,7 +24,7 @@ const STEADY: Duration = Duration::from_secs(3);
 const RECOVERY: Duration = Duration::from_secs(6);
 const SCALE_OUT: Duration = Duration::from_secs(10);
 
-/// A node outside the rack that fails.
+/// The node whose CPU time is measured. It is not in the rack that fails.
 const PROFILED: ProcessId = ProcessId(1);
 
 /// Runs a plan of [`Plan::large`], and passes lines of progress to `progress`.

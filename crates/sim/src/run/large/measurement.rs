@@ -10,14 +10,14 @@ use crate::record::Volume;
 /// The permitted growth of a node's traffic when the cluster doubles: linear, with a margin of 15%.
 const DOUBLING_MAX: f64 = 2.3;
 
-/// A kind of message is listed if it has one in this many messages or bytes of its phase.
+/// The report lists a kind of message only if it accounts for one in this many of a phase's messages or bytes.
 const LISTED_ONE_IN: u64 = 200;
 
 /// The measured traffic of a run's real nodes.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Measurement {
-    /// The real nodes at the start.
+    /// The number of real (not scripted) nodes at the start.
     pub(super) nodes: usize,
     pub(super) phases: Vec<Phase>,
 }

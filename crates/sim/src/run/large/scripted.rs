@@ -27,7 +27,7 @@ const MESSAGE_RATE_MAX: f64 = 2.0;
 /// Runs one node in the topology of [`Plan::large`], without its workload and faults.
 pub fn run_scripted(plan: &Plan, progress: &mut dyn FnMut(&str)) -> (Report, Measurement) {
     let mut plan = plan.clone();
-    // Scripted peers have no data to compare or purge.
+    // Disable anti-entropy and purges, because scripted peers have no data.
     (plan.knobs.healers, plan.knobs.purge_after_ms) = (Healers::Hints, None);
     let mut observer = Observer::new(1, process(REAL), progress);
     let report = run_with(&plan, Trace::Hash, |world| {

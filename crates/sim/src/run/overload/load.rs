@@ -90,7 +90,7 @@ impl Load {
                     let mut value = vec![0; value_bytes];
                     prng.fill(&mut value);
                     if let Some((link, put)) = prng.pick(&links).zip(this.next_put(name, value)) {
-                        // A put that cannot be sent stays unknown.
+                        // Ignore a failed send: the put's outcome then stays recorded as unknown.
                         _ = link.send(put);
                     }
                 }

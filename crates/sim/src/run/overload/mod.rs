@@ -24,13 +24,13 @@ use throughput::Periods;
 /// How long the normal load is measured, before and after the overload.
 const NORMAL: Duration = Duration::from_secs(1);
 
-/// The start of an overload, in which requests may time out.
+/// The length of the initial part of an overload, during which requests are allowed to time out.
 const ONSET: Duration = Duration::from_secs(2);
 
 /// The time after an overload until the latency must be normal.
 const RECOVERY: Duration = Duration::from_secs(5);
 
-/// The rate of the light client.
+/// The puts per second of the light client, whose rate stays constant during the overload.
 const LIGHT_PER_SECOND: u64 = 15;
 
 pub(super) fn execute(world: &mut World, overload: Overload) {
@@ -41,7 +41,7 @@ pub(super) fn execute(world: &mut World, overload: Overload) {
 
 fn run_phases(world: &mut World, overload: Overload) -> Option<()> {
     let Overload { bottleneck, multiple, has_join } = overload;
-    // The first machine after the founders is in the first datacenter.
+    // Create this machine before any client, so that the simulated network places it in the first datacenter.
     let newcomer = world.prepare_newcomer("newcomer");
     match bottleneck {
         Bottleneck::Disk { sync_ms } => world.exec.set_commit_time(Duration::from_millis(sync_ms)),

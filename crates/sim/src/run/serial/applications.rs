@@ -175,7 +175,7 @@ impl Application {
         }
     }
 
-    /// Reads one of the latest values, or tries to take a lock again.
+    /// Checks that a recently written value has not expired, by reading it or by trying to take its lock again.
     async fn check_live(&self, pick: u64, gateway: Option<NodeIndex>) {
         let age = usize::try_from(pick % 8).unwrap_or(0);
         let Some((name, key)) = self.live.lock().iter().rev().nth(age).cloned() else { return };

@@ -77,7 +77,8 @@ impl SerialClient {
         Sdk::new(self.admin.env.clone(), &self.admin.dial, self.dc, cluster, members)
     }
 
-    /// Sleeps until shortly after `beat`; false if that was more than `interval` ago.
+    /// Sleeps until a random time shortly after `beat`, when all clients send. Returns false at once if the client is more than
+    /// `interval` late.
     pub(super) async fn await_beat(&mut self, beat: MonoTime, interval: Duration) -> bool {
         let due = beat.after(Duration::from_micros(1 << self.admin.prng.below(17)));
         if due.after(interval) < self.admin.env.mono() {

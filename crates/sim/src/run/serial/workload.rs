@@ -21,27 +21,27 @@ use crate::check::serial::{OPERATIONS_MAX, Operation, Told};
 use crate::plan::Plan;
 use crate::run::epochs::RETRY_DELAY;
 
-/// Beats in a run.
+/// The number of beats in a run. A beat is a time at which all clients send a request.
 const BEATS: u32 = 30;
 
 /// Clients stop using a key after this many writes with an unknown outcome, because each multiplies the checker's work.
 const UNKNOWN_MAX: usize = 5;
 
-/// Values are padded up to this, so that memtables are flushed.
+/// The maximum size to which values are padded. The padding fills memtables, so that they are flushed.
 const VALUE_BYTES_MAX: usize = 300;
 
 /// How a client sends its changes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Protocol {
     Native,
-    /// As Redis or memcached steps where those exist.
+    /// Uses the equivalent Redis or memcached operation, if there is one.
     Redis,
 }
 
 pub(in crate::run) struct Workload {
     span: Duration,
     keys: usize,
-    /// Beats after which the clients turn to the next key.
+    /// The number of beats (rounds of simultaneous requests) after which the clients move on to the next key.
     beats_per_key: usize,
     deletes_per_mille: u32,
     /// The maximum padded size of a value. It is 1 in runs with Redis clients, whose counters cannot be padded.

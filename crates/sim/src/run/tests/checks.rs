@@ -85,7 +85,7 @@ fn a_backlog_that_does_not_drain_is_reported() {
     let mut world = started(&plan);
     wan::check_drains(&mut world, &wan::Load::default());
     assert_clean(&world);
-    // The link stays connected, but carries next to nothing.
+    // Limit the link to one byte per second, so that it stays connected but delivers almost nothing.
     world.net.share_wan(2);
     world.net.set_wan_rate(Some(1));
     write(&mut world, PUT);

@@ -1,4 +1,7 @@
-//! A write must not begin an era if it may have missed a late write. A later reset could then remove additions that it never saw.
+//! Tests when a write to a counter may begin a new *era*, which closes the existing *tallies* (per-writer running totals).
+//!
+//! After a purge round, the writer must first fetch the *late writes*: those that read the counter before the round ended. If it
+//! missed one, a later reset could remove additions that it never saw.
 //!
 //! Each counter here has one writer, so it gets a second tally exactly when an era begins.
 
@@ -14,16 +17,18 @@ use crate::net::{Effect, FaultId, Impairment};
 use crate::run::drills::steps::{happens, require};
 use crate::world::World;
 
-/// The time from an agreement until just before the writer fetches late writes, with a `purge_after` of one second.
+/// The time from the owners' agreement on a purge frontier until just before the writer fetches the writes that were then in
+/// flight. It fetches them after `purge_after`, which is one second here.
 const BEFORE_FETCH: Duration = Duration::from_millis(950);
 
 /// The longest delay of a get's requests. It leaves time for two round trips before the deadline, which is `purge_after`.
 const READ_DELAY_MAX: Duration = Duration::from_millis(850);
 
-/// How long frames are delayed: until the get has sent its requests.
+/// How long the network fault that delays frames stays active: just long enough for the get to send its requests.
 const SENDING_TIME: Duration = Duration::from_millis(10);
 
-/// The number of slow gets. Their delays are random, so only some outlast the fetch.
+/// How often the test is repeated with a delayed get. The delays are random, so only some gets are still running when the writer
+/// has fetched the other owners' writes.
 const SLOW_GETS: u32 = 6;
 
 pub(in crate::run::drills) fn write_while_settling(world: &mut World) -> Option<()> {
@@ -43,19 +48,20 @@ pub(in crate::run::drills) fn write_while_settling(world: &mut World) -> Option<
     let early: bool = begins_era(&mut regions, key, Level::LocalQuorum)?;
     require(regions.world, RESET, "an era begins without a fetch from all owners", |_| !early)?;
     regions.reconnect()?;
-    // A call that was lost in the partition takes ten seconds to time out.
+    // Wait longer than usual, because a call that was lost in the partition takes ten seconds to time out.
     regions.wait(4 * SETTLING);
     let has_begun: bool = begins_era(&mut regions, key, Level::All)?;
     require(regions.world, MERGED, "no era begins after a partition", |_| has_begun)
 }
 
-/// Creates a counter, and returns shortly before its writer can have a settled time for it.
+/// Creates a counter, and returns shortly before its writer can establish a *settled time*: a timestamp up to which all owners
+/// are known to have every write.
 fn begin_settling(regions: &mut Regions<'_>, key: &str) -> Option<()> {
     let agreements = |world: &World| -> Option<u64> {
         world.recorder.state().situations.get("owners agree on a purge frontier").copied()
     };
     let before: Option<u64> = agreements(regions.world);
-    // The second addition finds a tally, and asks for a settled time.
+    // Add twice: the second addition finds the total of the first, which makes the node start a purge round.
     for _ in 0..2 {
         regions.write(regions.nearest, key, Level::LocalQuorum, "incrby 1")?;
     }

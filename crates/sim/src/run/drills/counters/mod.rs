@@ -1,4 +1,7 @@
 //! I65 to I69: concurrent writes with data types, whose results are known exactly.
+//!
+//! A counter stores a *tally* (running total) for each writer. After a purge round, a write may begin a new *era*, in which
+//! writers start new tallies. Tallies that are three eras old are *folded*: merged into one sum.
 
 mod eras;
 mod regions;
@@ -22,25 +25,26 @@ use crate::world::World;
 pub(super) use eras::write_while_settling;
 use regions::{LEFT, NODES, RIGHT, Regions};
 
-/// The time for a purge round and its sweep, with a `purge_after` of one second.
+/// The time allowed for the owners to agree on a purge frontier and remove dead records, with a `purge_after` of one second.
 const SETTLING: Duration = Duration::from_secs(4);
 
 /// How long the retried request is valid: through a partition, its healing and two purge rounds.
 const REQUEST_VALID: Duration = Duration::from_secs(25);
 
-/// How long a disk hangs: beyond the deadline of one addition, which is `purge_after`, but not of two.
+/// How long a disk hangs. An addition's deadline is `purge_after` (one second), so the first times out and the second succeeds.
 const DISK_HANG: Duration = Duration::from_millis(1_300);
 
-/// The most eras before a reset. A tally is folded in its third.
+/// The age of the oldest counter when it is reset, in eras (periods between purge rounds). Per-writer totals are merged after
+/// three eras, so resets are tested both before and after that.
 const ERAS: i64 = 5;
 
-/// The tallies that a counter may keep: those of three writers in three eras.
+/// The maximum number of tallies (per-writer totals) that a counter may keep. Each of three writers may have three unmerged ones.
 const TALLIES_MAX: usize = 9;
 
-/// The size that the tallies of a counter must stay below: 1 KiB.
+/// The size limit for all tallies (per-writer totals) of one counter.
 const TALLY_BYTES_MAX: usize = 1_024;
 
-/// How many additions, with a pause before each, may be needed to fold the surplus tallies.
+/// The maximum number of further additions until a counter must have shrunk to `TALLIES_MAX` tallies, and the pause before each.
 const FOLDING_ADDITIONS_MAX: u32 = 60;
 const ADDITION_PAUSE: Duration = Duration::from_secs(1);
 
@@ -50,7 +54,8 @@ const RESTARTS_PER_MOVE: usize = 5;
 const KEY: &str = "views";
 const GET: Query = Query::Get(None);
 
-/// The invariant; the commands before a partition, on its left side, later on its right side, and after it; the last one's result.
+/// The test cases, each with an invariant, four steps of Redis commands, and the expected result of the last step. The steps run
+/// before a network partition, on its left side, later on its right side, and after it has healed.
 const RACES: [(&str, [&str; 4], i64); 12] = [
     (COUNTED, ["exists", "incrby 5", "incrby 5", "get"], 10),
     (COUNTED, ["incrby 10", "decrby 3", "incrby 1", "get"], 8),
@@ -82,7 +87,7 @@ pub(super) fn write_on_both_sides(world: &mut World) -> Option<()> {
         regions.write(RIGHT, &race.join("|"), Level::LocalQuorum, right)?;
     }
     regions.reconnect()?;
-    // Purges must not change the results.
+    // Check twice, at once and after purges have had time to run, because they must not change the results.
     for delay in [Duration::ZERO, 2 * SETTLING] {
         regions.wait(delay);
         for (invariant, race @ [.., after], expected) in RACES {
@@ -127,7 +132,8 @@ pub(super) fn retry_everywhere(world: &mut World) -> Option<()> {
     regions.check(ONCE, KEY, &GET, 0)
 }
 
-/// Counters of every age get an addition that begins a new era, and a concurrent write from a node without a settled time.
+/// Races the merging of old per-writer totals with other writes, on counters of different ages. During a network partition, one
+/// node's addition triggers the merge, while a freshly restarted node adds to, deletes or overwrites the counter.
 pub(super) fn reset_beside_folds(world: &mut World) -> Option<()> {
     let mut regions = Regions::new(world)?;
     let keys = |age: i64| ["added", "deleted", "replaced"].map(|fate| format!("{fate}-{age}"));
@@ -163,7 +169,8 @@ pub(super) fn reset_beside_folds(world: &mut World) -> Option<()> {
     add_on_older_disk(&mut regions, &oldest)
 }
 
-/// A node restarts in a partition, on a snapshot from before the counter existed. Its write lacks the folded sum, but is no reset.
+/// Restarts an isolated node on a disk snapshot from before the counter existed, and adds through it. That write lacks the sum of
+/// the earlier additions, but must not be treated as a reset.
 fn add_on_older_disk(regions: &mut Regions<'_>, key: &str) -> Option<()> {
     let before: i64 = regions.run(RIGHT, key, Level::All, &GET)?;
     regions.partition();
@@ -175,7 +182,8 @@ fn add_on_older_disk(regions: &mut Regions<'_>, key: &str) -> Option<()> {
     regions.check(COUNTED, key, &GET, before + 4)
 }
 
-/// Every replica adds once after each restart. The first node then keeps adding until the surplus tallies are folded.
+/// Checks that a counter stays small across restarts and moves. Every replica adds once after each restart. The first node then
+/// keeps adding until the old per-writer totals have been merged.
 pub(super) fn restart_and_move(world: &mut World) -> Option<()> {
     let rounds: usize = (world.plan().workload.operations as usize).div_ceil(NODES.len());
     let mut owners: [Name; 2] = [world.topology.nodes().first()?.name.clone(), name("spare")];
@@ -235,7 +243,8 @@ fn add_locally(regions: &mut Regions<'_>) -> Option<()> {
     )
 }
 
-/// An addition times out after it was minted. The next one reads the counter without it, so it must not extend the same tally.
+/// Checks that an addition which times out on a hanging disk is still counted. The next addition reads the counter without it,
+/// and so must not continue the same per-writer total.
 fn add_on_hanging_disk(regions: &mut Regions<'_>) -> Option<()> {
     let (node, key) = (regions.nearest, "unread");
     regions.write(node, key, Level::All, "incrby 10")?;
@@ -247,7 +256,7 @@ fn add_on_hanging_disk(regions: &mut Regions<'_>) -> Option<()> {
     regions.check(COUNTED, key, &GET, 111)
 }
 
-/// Adds 1 through `node`, checks the sum and the size of the tallies, and returns their number.
+/// Adds 1 through `node`, and checks the counter's sum and size. Returns its number of tallies (per-writer totals).
 fn add_and_count_tallies(regions: &mut Regions<'_>, node: usize, sum: &mut i64) -> Option<usize> {
     let found: i64 = regions.run(node, KEY, Level::All, &Query::Edit(EditAction::Add(1), None))?;
     *sum += 1;

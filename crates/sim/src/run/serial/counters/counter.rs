@@ -26,13 +26,13 @@ const VALID_MS: (u64, u64) = (200, 6_000);
 /// What a counter is stored in, and what happens to it besides additions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Usage {
-    /// A string that gets a long TTL and is never reset, so that no operation explains a missing addition.
+    /// A string that gets a long TTL and is never reset, so its sum must include every addition.
     Total,
-    /// A string that is deleted and set.
+    /// A string that is sometimes reset, by deleting it or setting it to 0.
     Stock,
-    /// A field of a hash that is removed and set.
+    /// A hash field that is sometimes reset, by removing it or setting it to 0.
     Cart,
-    /// A member of a sorted set that is removed and set.
+    /// The score of a sorted set member, which is sometimes reset by removing it or setting it to 0.
     Score,
     /// A string that gets a short TTL with its first addition.
     Limiter,
@@ -52,7 +52,8 @@ impl Usage {
         format!("{self:?}")
     }
 
-    /// A transaction that returns the sum, and then runs `commands`. So the history shows what a reset saw.
+    /// Builds a transaction that reads the counter and then runs `commands`. The read tells the checker which additions a reset
+    /// saw.
     fn read_and(self, commands: &str) -> Query {
         let read: &str = match self {
             Self::Cart => "hget n",
@@ -103,7 +104,7 @@ impl Usage {
 
 impl Counter {
     pub(super) fn new(usage: Usage, resets_per_mille: u32) -> Self {
-        // Any addition to a limiter may expire.
+        // Begin a rate limiter's history with a synthetic expiry, so that the checker allows any of its additions to vanish.
         let effect = Effect::Expire(WINDOW_MS);
         let expiry = Operation { begin: 0, end: 0, reach: Reach::Quorum, effect, found: None };
         let history = Vec::from_iter((usage == Usage::Limiter).then_some(expiry));
@@ -186,7 +187,7 @@ impl Counter {
             }
             return;
         };
-        // Each request ID has its own tally until that is folded.
+        // Record for coverage whether tallies (partial sums) were merged. Until then, each request ID has its own.
         let ids: usize = self.requests.iter().filter(|(number, _)| is_acked(*number)).count();
         if (usage, disks) == (Usage::Total, Disks::Intact) && record.tally_count() < ids {
             recorder.reach("counter with fewer tallies than request IDs");

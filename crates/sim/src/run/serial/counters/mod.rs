@@ -1,7 +1,7 @@
 //! Clients of a keyspace with data types, which run beside the ordinary workload (I65 to I69).
 //!
-//! They use the same counter on each beat, so that their writes are concurrent, and return to it after it may have been settled,
-//! purged or moved.
+//! They all use the same counter at the same times (*beats*), so that their writes are concurrent. They return to it later, when
+//! it may have been through a purge round or a move.
 
 mod counter;
 #[cfg(test)]
@@ -31,13 +31,14 @@ use crate::run::visitor::PATIENCE;
 use crate::world::World;
 use counter::{Counter, Usage};
 
-/// The number of beats in a run: eight for each of four counters.
+/// The number of beats (times at which all clients send a request) in a run: eight for each of four counters.
 const BEATS: u32 = 32;
 
 /// The share of operations at `LOCAL_QUORUM`. The others use `QUORUM`.
 const LOCAL_PER_MILLE: u32 = 700;
 
-/// The shares of resets that a run chooses from. With few, tallies live until they are folded. With many, keys are purged.
+/// The shares of operations, per 1 000, that reset a counter; each run picks one. With few resets, counters live long enough for
+/// their per-writer totals to be merged. With many, keys are purged.
 const RESETS_PER_MILLE: [u32; 3] = [80, 200, 600];
 
 pub(in crate::run) struct Counters {
@@ -92,7 +93,8 @@ impl Counters {
         }
     }
 
-    /// Whether all nodes have lost their disks, and with them the keyspace's definition or its setting, which spread separately.
+    /// Whether the keyspace or its `data_types` setting is gone because all initial nodes lost their disks. The two are
+    /// replicated separately, so either may be missing.
     fn is_gone(&self, world: &mut World) -> bool {
         if !self
             .founders
@@ -108,7 +110,7 @@ impl Counters {
 
     fn converged_record(&self, world: &mut World, usage: Usage) -> Option<Record> {
         let shape = &world.plan().shape;
-        // Machines that are given up without a spare can take their replicas with them.
+        // Expect fewer copies if machines were lost without a replacement, because their replicas may be gone.
         let given_up: u8 = match world.plan().workload.incident {
             Some(Incident::LostNode) => 1,
             Some(Incident::LostDc) => shape.replicas().pop().unwrap_or(0),
@@ -141,7 +143,7 @@ impl Counters {
     async fn read_all(self: Arc<Self>, mut client: SerialClient) {
         for counter in &self.all {
             let query: Query = counter.lock().usage.read();
-            // No incident removes the first node.
+            // Read through the first node, because no incident removes it.
             client.node = 0;
             while !run(&mut client, counter, Reach::All, Effect::Read, &query).await {
                 client.admin.env.sleep(RETRY_DELAY).await;
