@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::{Envelope, ErrorCode, Feature, Features, Message};
 use crate::codec::{self, CodecError};
 use crate::frame::Frame;
-use crate::ids::{DcIndex, Epoch, NodeIndex};
+use crate::ids::{DcIndex, Epoch, NodeIndex, OperationId};
 use crate::keyspace::ExpectedKeyspace;
 use crate::limits::{META_BYTES_MAX, PAYLOAD_BYTES_MAX};
 use crate::tagged::{self, CRITICAL, Reader, Writer};
@@ -40,6 +40,7 @@ const EXPECTED_KEYSPACE: u16 = 31;
 const SHED: u16 = 32;
 const RENEWAL: u16 = 33;
 const STEP: u16 = 34;
+const OTHER_OPERATIONS: u16 = 35;
 const SILENCE_DIGEST: u16 = 17;
 
 /// The extensions of one message.
@@ -85,6 +86,8 @@ pub struct Extensions {
     pub is_renewal: bool,
     /// On a client's request: it is the read or the write of an operation that has both, and is admitted as a whole.
     pub is_step: bool,
+    /// On an acknowledgement or a vote: more operations with the same outcome. Only for nodes with [`Feature::GroupedAcks`].
+    pub other_operations: Option<Box<[OperationId]>>,
 }
 
 /// What a node announces about its traffic to other datacenters.
@@ -135,7 +138,13 @@ impl Extensions {
             shed: None,
             is_renewal: false,
             is_step: false,
+            other_operations: None,
         }
+    }
+
+    /// All operations that an acknowledgement or a vote for `first` answers.
+    pub fn operations(&self, first: OperationId) -> impl Iterator<Item = OperationId> + '_ {
+        std::iter::once(first).chain(self.other_operations.iter().flatten().copied())
     }
 
     /// Whether ignoring these extensions would change the meaning of the message.
@@ -164,11 +173,10 @@ impl Extensions {
             shed,
             is_renewal,
             is_step,
+            other_operations,
         } = self;
         fields.put_flag(accepts_extensions.then_some(ACCEPTS_EXTENSIONS));
-        if let Some(trace) = trace {
-            fields.put(TRACE, &codec::encode(trace)?);
-        }
+        put_encoded(fields, TRACE, trace.as_ref())?;
         if let Some(code) = error_code {
             fields.put(ERROR_CODE, &(*code as u16).to_le_bytes());
         }
@@ -177,12 +185,8 @@ impl Extensions {
         }
         fields.put_flag(is_asynchronous.then_some(ASYNCHRONOUS));
         fields.put_flag(is_delta.then_some(DELTA));
-        if let Some(replicas) = replicas {
-            fields.put(REPLICAS, &codec::encode(replicas)?);
-        }
-        if let Some(wan) = wan {
-            fields.put(WAN, &codec::encode(wan)?);
-        }
+        put_encoded(fields, REPLICAS, replicas.as_ref())?;
+        put_encoded(fields, WAN, wan.as_ref())?;
         fields.put_flag(is_impaired.then_some(IMPAIRED));
         if let Some(version) = version_max {
             fields.put(VERSION_BOUND, &version.get().to_le_bytes());
@@ -197,17 +201,14 @@ impl Extensions {
             fields.put(SILENCE_DIGEST, &digest.get().to_le_bytes());
         }
         fields.put_flag(accepts_large_reply.then_some(ACCEPTS_LARGE_REPLY));
-        if let Some(known) = known_topology {
-            fields.put(KNOWN_TOPOLOGY, &codec::encode(known)?);
-        }
-        if let Some(expected) = expected_keyspace {
-            fields.put(EXPECTED_KEYSPACE, &codec::encode(expected)?);
-        }
+        put_encoded(fields, KNOWN_TOPOLOGY, known_topology.as_ref())?;
+        put_encoded(fields, EXPECTED_KEYSPACE, expected_keyspace.as_ref())?;
         if let Some(count) = shed {
             fields.put(SHED, &count.get().to_le_bytes());
         }
         fields.put_flag(is_renewal.then_some(RENEWAL));
         fields.put_flag(is_step.then_some(STEP));
+        put_encoded(fields, OTHER_OPERATIONS, other_operations.as_ref())?;
         Ok(())
     }
 
@@ -234,6 +235,7 @@ impl Extensions {
                 SHED => extensions.shed = NonZeroU32::new(codec::decode(value)?),
                 RENEWAL => extensions.is_renewal = true,
                 STEP => extensions.is_step = true,
+                OTHER_OPERATIONS => extensions.other_operations = Some(codec::decode(value)?),
                 SILENCE_DIGEST => {
                     extensions.silence_digest = NonZeroU64::new(codec::decode(value)?)
                 }
@@ -242,6 +244,18 @@ impl Extensions {
         }
         Ok(extensions)
     }
+}
+
+/// Writes a field with the encoding of `value`, if there is one.
+fn put_encoded<T: Serialize>(
+    fields: &mut Writer,
+    tag: u16,
+    value: Option<&T>,
+) -> Result<(), CodecError> {
+    if let Some(value) = value {
+        fields.put(tag, &codec::encode(value)?);
+    }
+    Ok(())
 }
 
 impl<M: Message> Extended<M> {

@@ -9,7 +9,7 @@ use atoll_protocol::wire::Failure;
 
 use super::failure::overloaded;
 use super::slots::OperationSlot;
-use super::{Coordinator, Target, quorum_spec};
+use super::{Coordinator, Target, needs_other_dcs, quorum_spec};
 use crate::cluster::state::PerReplica;
 use crate::telemetry::counters::Counter;
 
@@ -39,7 +39,7 @@ impl Coordinator {
         deadline: MonoTime,
     ) -> Result<(), Failure> {
         self.has_room(target, level, local)?;
-        if level.is_local() {
+        if !self.waits_for_other_dcs(target, level) {
             return Ok(());
         }
         let is_late = |node: NodeIndex| {
@@ -48,6 +48,21 @@ impl Coordinator {
         };
         self.check_reachable(target, level, local, is_late)
             .inspect_err(|_| self.inner.counters.increment(Counter::RemoteRequestsShed))
+    }
+
+    /// Whether a put at `level` may depend on the queues to other datacenters. That includes a level that this datacenter
+    /// normally meets alone, while one of its replicas is down or the replication factor changes.
+    pub(super) fn waits_for_other_dcs(&self, target: &Target, level: Level) -> bool {
+        let (own, own_dc) = (self.inner.cluster.own(), self.inner.cluster.own_dc());
+        if level.is_local() || target.replicas.nodes.iter().all(|(_, dc)| *dc == own_dc) {
+            return false;
+        }
+        let is_down_here = |&(node, dc): &(NodeIndex, DcIndex)| {
+            dc == own_dc && node != own && self.inner.peers.liveness(node) == Liveness::Down
+        };
+        needs_other_dcs(&target.view, &target.keyspace, level, own_dc)
+            || target.replicas.next.is_some()
+            || target.replicas.nodes.iter().any(is_down_here)
     }
 
     /// Refuses a put whose level needs a live peer that `is_full`.
@@ -60,11 +75,11 @@ impl Coordinator {
     ) -> Result<(), Failure> {
         let (cluster, peers) = (&self.inner.cluster, &self.inner.peers);
         let (own, own_dc) = (cluster.own(), cluster.own_dc());
-        let nodes: PerReplica<_> = target.replicas.complete().collect();
         let is_full = |node: NodeIndex| node != own && is_full(node);
-        if !nodes.iter().any(|(node, _)| is_full(*node)) {
+        if !target.replicas.nodes.iter().any(|(node, _)| is_full(*node)) {
             return Ok(());
         }
+        let nodes: PerReplica<_> = target.replicas.complete().collect();
         let is_down = |node: NodeIndex| node != own && peers.liveness(node) == Liveness::Down;
         // A remote replica with a full outbox is still reachable if another replica of its datacenter can relay the put to it.
         let has_relay = |dc: DcIndex| {

@@ -102,7 +102,10 @@ const DELTA: u16 = 6 | CRITICAL;
 /// node is silent.
 const SILENCE_DIGEST: u16 = 17;
 
-/// The highest tag of a critical (not skippable) topology section that [`Release::Sixth`] supports.
+/// The extension of a grouped acknowledgement. A release that skipped it would miss acknowledgements.
+const OTHER_OPERATIONS: u16 = 35;
+
+/// The last critical section of a topology document in [`Release::Sixth`].
 const POLICY_SECTION: u16 = 12 | CRITICAL;
 
 /// The tag of the topology section that [`Release::Seventh`] added. The section starts with the cluster version.
@@ -224,6 +227,7 @@ fn of_frame<M: DeserializeOwned>(
             // The payload is a delta, so it must not be checked as if it were a record.
             DELTA => payload = &[],
             SILENCE_DIGEST => oldest = Release::Eighth,
+            OTHER_OPERATIONS => oldest = Release::Current,
             0..CRITICAL | EXPECTED_EPOCH => {}
             _ => return None,
         }
