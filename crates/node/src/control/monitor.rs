@@ -46,7 +46,8 @@ pub(crate) async fn monitor_health(deps: Deps) {
     }
 }
 
-/// Whether this node is isolated. It probes its silent peers if it may be.
+/// Returns whether this node is cut off from its peers. If it has not recently heard from any node in its own datacenter, it also
+/// probes the silent peers.
 fn check_isolation(Deps { cluster, peers, .. }: &Deps, now: MonoTime) -> bool {
     let view = cluster.view();
     let others = || view.topology.holders().filter(|node| *node != cluster.own());

@@ -74,13 +74,13 @@ pub(crate) fn folder_with_damaged(key: &StoredKey) -> TempDir {
         .find(|path| path.extension().is_some_and(|suffix| suffix == "sst"))
         .expect("closing flushes");
     let mut bytes: Vec<u8> = std::fs::read(&table).unwrap();
-    // A table begins with its data.
+    // Flip a bit near the start of the SSTable, where its data blocks are.
     bytes[20] ^= 8;
     std::fs::write(&table, bytes).unwrap();
     folder
 }
 
-/// A folder of `folder` as a disk.
+/// Returns a `Disk` rooted at the subdirectory `name` of `folder`.
 pub(crate) fn disk_of(folder: &TempDir, name: &str) -> Arc<dyn Disk> {
     let path = folder.path().join(name);
     std::fs::create_dir_all(&path).unwrap();

@@ -5,12 +5,13 @@
 macro_rules! mutants_with_background { ($($others:tt)*) => { atoll_seeded_bug::mutants! {
     $($others)*
 
-    /// A node does not watch its disk (`control/monitor`).
+    /// A node does not detect that its disk has stalled (`control/monitor`).
     /// Circumstance: a hung disk.
     StalledDiskUnnoticed = "stalled-disk-unnoticed", "Atoll 2026-12", "P11", Tests("scenarios", "sick::a_hung"),
         "one hung disk blocks its share of the keys";
 
-    /// A node uses its machine's clock until it next compares it (`healing/data_dir/clock`).
+    /// After its machine's clock jumps, a node uses the wrong time until its next comparison with peers
+    /// (`healing/data_dir/clock`).
     /// Circumstance: a clock step under load.
     ClockStepFollowed = "clock-step-followed", "Atoll 2026-12", "P1", Tests("scenarios", "sick::a_wrong_clock"),
         "reads delete serial keys that have not expired";
@@ -30,7 +31,8 @@ macro_rules! mutants_with_background { ($($others:tt)*) => { atoll_seeded_bug::m
     LagIgnoresDroppedHints = "lag-ignores-dropped-hints", "Atoll 2026-12", "P7", Tests("scenarios", "wan::"),
         "the reported lag is too low after hints were dropped";
 
-    /// A new owner runs its final repair before the old owner is sealed (`control/rebalance/take_over`).
+    /// A new owner runs its final repair before the old owner rejects writes that bypass the new one
+    /// (`control/rebalance/take_over`).
     /// Circumstance: a put from a coordinator that is unaware of the move, acknowledged after that repair.
     CopiedBeforeSeal = "copied-before-seal", "moves scylladb#6126", "P1", Cluster,
         "the final repair of a move starts while the old owner still accepts writes";
@@ -45,12 +47,13 @@ macro_rules! mutants_with_background { ($($others:tt)*) => { atoll_seeded_bug::m
     EmptySource = "empty-source", "moves ambry#3223", "P1", Tests("atoll_node", "control::rebalance::"),
         "a new owner counts towards quorums after copying from a wiped node";
 
-    /// An old owner drops a partition at its seal (`control/rebalance/seal`).
+    /// An old owner drops a partition as soon as it starts rejecting outdated requests, before the move completes
+    /// (`control/rebalance/seal`).
     /// Circumstance: a write that the new owner has not copied yet.
     DropBeforeSettled = "drop-before-settled", "moves scylladb#5045", "P1", Cluster,
         "an old owner drops its data before the new one has all of it";
 
-    /// An old owner drops nothing (`control/rebalance/release`).
+    /// An old owner never deletes the data of partitions that it has handed over (`control/rebalance/release`).
     /// Circumstance: a partition with records moves.
     LeaverKeepsData = "leaver-keeps-data", "moves scylladb#12220", "P9", Cluster,
         "a node keeps partitions that others own";
@@ -60,12 +63,13 @@ macro_rules! mutants_with_background { ($($others:tt)*) => { atoll_seeded_bug::m
     JointNeverTakenBack = "joint-never-taken-back", "moves scylladb#4488", "P1 for changes of the topology", Tests("atoll_node", "control::rebalance::"),
         "requests keep depending on a dead new owner";
 
-    /// A move waits for an owner at a replication factor that no keyspace has (`control/rebalance/mover`).
+    /// A move waits for a node that is an owner only for a replication factor that no keyspace uses (`control/rebalance/mover`).
     /// Circumstance: a node is added and never starts, and then another one is added. The simulator found it in Atoll itself.
     UnusedOwnerAwaited = "unused-owner-awaited", "Atoll 2026-12", "P9", Tests("atoll_node", "control::rebalance::"),
         "a node that never started cannot be removed, and no data moves";
 
-    /// A partition becomes joint as soon as the mover reaches its new owners (`control/rebalance/readiness`).
+    /// New owners are included in quorums as soon as the move's coordinator reaches them, even if other nodes do not
+    /// (`control/rebalance/readiness`).
     /// Circumstance: two new owners that are not yet connected to a coordinator.
     JointBeforeReached = "joint-before-reached", "Atoll 2026-12", "P9", Tests("scenarios", "scaling::servers_that_start"),
         "requests lack a quorum while added servers start";
@@ -110,7 +114,8 @@ macro_rules! mutants_with_background { ($($others:tt)*) => { atoll_seeded_bug::m
     OldPlanCounts = "old-plan-counts", "Atoll 2026-12", "P1", Tests("atoll_node", "a_change_that_was_planned_in_an_earlier_epoch"),
         "a server joins after its request was cancelled, and its machine is terminated";
 
-    /// A node acknowledges a change of a keyspace without a vote if its own topology has it (`control/topology`).
+    /// A node acknowledges a keyspace change without a vote if its own, outdated topology already has that setting
+    /// (`control/topology`).
     /// Circumstance: a setting is changed, and changed back at a node that has missed the first change.
     StaleNodeSkipsChange = "stale-node-skips-change", "Atoll 2026-12", "P10", Tests("atoll_node", "control::topology::"),
         "a node with a stale topology acknowledges a keyspace change without applying it";
@@ -125,7 +130,7 @@ macro_rules! mutants_with_background { ($($others:tt)*) => { atoll_seeded_bug::m
     RemovedNodeVotes = "removed-node-votes", "Atoll 2026-12", "P1 for changes of the topology", Tests("atoll_node", "control::topology::decide::"),
         "removed nodes acknowledge a change that the cluster never gets";
 
-    /// A voter answers and stores nothing (`control/topology`).
+    /// A voter replies to a topology proposal without storing its vote (`control/topology`).
     /// Circumstance: a voter restarts between two proposals for one epoch.
     VoteNotStored = "vote-not-stored", "Lamport, Paxos Made Simple", "P1", Cluster,
         "a voter loses its promises and accepted proposals when it restarts";
@@ -150,27 +155,29 @@ macro_rules! mutants_with_background { ($($others:tt)*) => { atoll_seeded_bug::m
     NewLeaderSkipsCount = "new-leader-skips-count", "Atoll 2026-12", "P6", Tests("scenarios", "purges::a_new_leader"),
         "tombstones are not purged after their partition gets another leader";
 
-    /// A node takes a settled time without fetching the writes that were in flight during its round (`healing/purge/round`).
+    /// A node allows counters to be compacted without first fetching the writes that were in flight during its purge round
+    /// (`healing/purge/round`).
     /// Circumstance: an addition or a reset reads its key before the round, is minted after it, and is then delayed.
     SettledWithoutLateWrites = "settled-without-late-writes", "Atoll design", "P1", Tests("scenarios", "data_types::an_era"),
         "a tally is folded before its last change has arrived";
 
-    /// A write applies a settled time to a record that was read earlier (`request/coordinator/serial/available`).
+    /// A write looks up how far a counter may be compacted only after reading the record, which may be outdated by then
+    /// (`request/coordinator/serial/available`).
     /// Circumstance: a late write is fetched while the get of another write waits for a replica.
     SettledReadAfterGet = "settled-read-after-get", "Atoll design", "P1", Tests("atoll_node", "a_settled_time_never_applies"),
         "a tally is folded from an outdated record";
 
-    /// A round continues without a fallback of its partition (`healing/purge/round`).
+    /// A purge round continues although a fallback node of its partition is down and may have hints (`healing/purge/round`).
     /// Circumstance: a fallback is down with an `lww` value of a retired incarnation, which is deleted meanwhile.
     PurgeSkipsFallback = "purge-skips-fallback", "B5 CASSANDRA-4905", "P6", Tests("scenarios", "dead_node::a_returning_fallback"),
         "a fallback that returns resurrects a value that was deleted and purged";
 
-    /// A round does not ask whether a node keeps hints (`healing/purge`).
+    /// A purge round does not wait for the nodes to deliver their hints (`healing/purge`).
     /// Circumstance: hints that wait while every node is up.
     HintsForgottenInPurge = "hints-forgotten-in-purge", "B5 CASSANDRA-4905", "P6", Cluster,
         "deletions are purged while a hint for an owner waits";
 
-    /// A round asks only the nodes with data for their hints (`healing/purge/round`).
+    /// A purge round waits only for the hints on nodes that hold data (`healing/purge/round`).
     /// Circumstance: a node is drained before it has delivered its hints.
     DrainedHintsForgotten = "drained-hints-forgotten", "Atoll 2026-12", "P6", Tests("atoll_node", "a_drained_node_is_asked"),
         "deletions are purged while a drained node has a hint for an owner";
@@ -197,17 +204,20 @@ macro_rules! mutants_with_background { ($($others:tt)*) => { atoll_seeded_bug::m
     HeldBeforeWritten = "held-before-written", "D2 riak_kv sloppy", "P1", Tests("scenarios", "requests::a_fallback"),
         "a fallback acknowledges before the record that it keeps is durable";
 
-    /// A comparison counts although a keyspace changed its placement group during it (`healing/repair/scope`).
+    /// A Merkle tree comparison is accepted although a keyspace moved to another placement group during it
+    /// (`healing/repair/scope`).
     /// Circumstance: a replication factor changes during a move, after a purge.
     ChangedScopeCounts = "changed-scope-counts", "Atoll 2026-12", "P7", Tests("atoll_node", "a_stamp_is_invalid_once"),
         "a replica adopts a purge frontier without the records that it covers";
 
-    /// A caller that is missing from the local topology is refused without being consulted (`control/topology/strangers`).
+    /// A node refuses a peer that is missing from its topology, without fetching that peer's newer topology
+    /// (`control/topology/handshake`).
     /// Circumstance: the disk of a founder is emptied after the cluster has grown.
     StrangerNeverHeard = "stranger-never-heard", "Atoll 2026-12", "P3", Cluster,
         "an emptied founder starts a cluster of its own";
 
-    /// A lone founder with a new data directory does not wait for calls (`healing/data_dir/founding`).
+    /// A sole founder with a new data directory serves at once, without waiting for an existing cluster to contact it
+    /// (`healing/data_dir/founding`).
     /// Circumstance: the disk of the only founder is emptied after the cluster has grown.
     FounderServesAtOnce = "founder-serves-at-once", "Atoll 2026-12", "P3", Cluster,
         "a wiped initial node serves as the whole cluster until a peer contacts it";
@@ -217,7 +227,7 @@ macro_rules! mutants_with_background { ($($others:tt)*) => { atoll_seeded_bug::m
     PeerFeaturesAssumed = "peer-features-assumed", "upgrades Atoll design", "P11", Cluster,
         "a node sends an older peer a message that it cannot decode";
 
-    /// The features of the cluster ignore the peers (`healing/data_dir/features`).
+    /// A node assumes that the whole cluster supports all of its own features (`healing/data_dir/features`).
     /// Circumstance: a request that uses a new feature in a cluster with an older release.
     ClusterFeaturesAssumed = "cluster-features-assumed", "upgrades Atoll design", "P11", Cluster,
         "a feature is used before all nodes are upgraded";
@@ -227,7 +237,7 @@ macro_rules! mutants_with_background { ($($others:tt)*) => { atoll_seeded_bug::m
     AbsentNodeCountsAsOld = "absent-node-counts-as-old", "Atoll 2026-12", "P2", Tests("atoll_node", "neither_a_node_that_never_started"),
         "features are switched off, and a replaced Redis value returns";
 
-    /// Other nodes are not asked what an unmet node understands (`healing/data_dir/features`).
+    /// A node does not ask its peers for the features of a node that it has never connected to (`healing/data_dir/features`).
     /// Circumstance: a node is added or emptied while a founder is down.
     UnmetNodeCountsAsOld = "unmet-node-counts-as-old", "Atoll 2026-12", "P11", Tests("scenarios", "incidents::a_node_that_joins"),
         "a node refuses scans and touches because it has never connected to one of the initial nodes";
@@ -237,7 +247,7 @@ macro_rules! mutants_with_background { ($($others:tt)*) => { atoll_seeded_bug::m
     RunningNodeLost = "running-node-lost", "scylladb#15833 removenode", "P1", Cluster,
         "a node that answers is declared lost";
 
-    /// No node takes the later steps of a removal (`control/changes/finish`).
+    /// No node automatically completes a removal once the data has moved (`control/changes/finish`).
     /// Circumstance: the operator's command is interrupted.
     RemovalNeedsOperator = "removal-needs-operator", "Atoll 2026-12", "P9", Cluster,
         "an interrupted removal stays half done";
@@ -272,7 +282,7 @@ macro_rules! mutants_with_background { ($($others:tt)*) => { atoll_seeded_bug::m
     RetentionIgnored = "retention-ignored", "feeds Atoll design", "P3", Tests("atoll_node", "a_wait_for_feeds"),
         "a valid cursor misses a deletion";
 
-    /// A sync compares with one replica of the source instead of a majority (`healing/repair/sync`).
+    /// `atoll repair sync` compares with one replica in the source datacenter instead of a majority (`healing/repair/sync`).
     /// Circumstance: the target reaches only a replica that has missed writes.
     SyncAsksOneSource = "sync-asks-one-source", "feeds Atoll design", "P1", Tests("scenarios", "barrier::a_minority_of_the_source"),
         "an evacuation loses acknowledged writes";
@@ -287,12 +297,13 @@ macro_rules! mutants_with_background { ($($others:tt)*) => { atoll_seeded_bug::m
     TableDroppedUnconfirmed = "table-dropped-unconfirmed", "Atoll design", "P1", Tests("scenarios", "tables::"),
         "owners change, and no data moves";
 
-    /// A step is proposed again after its move was reassigned (`control/rebalance/voters`).
-    /// Circumstance: it loses the vote against the addition of nodes.
+    /// A step of a partition move is proposed again after the move was reassigned to another owner (`control/rebalance/voters`).
+    /// Circumstance: the step's first proposal loses the vote to a change that adds nodes.
     StaleStepProposed = "stale-step-proposed", "Atoll 2026-12", "P9", Tests("atoll_node", "control::rebalance::tests::a_step_is_dropped"),
         "requests need a new owner that has not started";
 
-    /// The first decision finalizes every cluster (`control/topology/founding`).
+    /// The first topology decision finalizes the cluster version even in a cluster that has run an older release
+    /// (`control/topology/founding`).
     /// Circumstance: a cluster is upgraded at epoch 1.
     FirstDecisionFinalizes = "first-decision-finalizes", "Atoll design", "P11", Tests("scenarios", "upgrades::a_rolled_back"),
         "an upgrade cannot be rolled back";

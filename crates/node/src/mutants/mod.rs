@@ -5,7 +5,8 @@ mod background;
 pub(crate) use atoll_seeded_bug::seeded_bug;
 
 background::mutants_with_background! {
-    /// An isolated node starts requests until its connections time out (`request/coordinator`).
+    /// An isolated node keeps coordinating requests until its connections time out, instead of rejecting them
+    /// (`request/coordinator`).
     /// Circumstance: an isolated node that clients still reach.
     IsolatedNodeCoordinates = "isolated-node-coordinates", "Atoll 2026-12", "P11", Tests("scenarios", "sick::an_isolated"),
         "writes have an unknown outcome for four seconds";
@@ -30,12 +31,12 @@ background::mutants_with_background! {
     LagIgnoresHints = "lag-ignores-hints", "Atoll 2026-12", "P7", Tests("scenarios", "wan::"),
         "the reported lag is too low during a catch-up";
 
-    /// A delta is applied to any record of its key (`request/delta`).
-    /// Circumstance: a receiver with another version.
+    /// A delta is applied without checking that the receiver has the record that it was computed from (`request/delta`).
+    /// Circumstance: the receiver has a different version of the record.
     DeltaBaseUnchecked = "delta-base-unchecked", "Atoll 2026-12", "P2", Tests("atoll_node", "request::delta::"),
         "a replica stores a value that was never written";
 
-    /// A relay keeps one base per key, whichever coordinator sent it (`request/delta`).
+    /// A relay caches one base record for deltas per key, instead of one per key and coordinator (`request/delta`).
     /// Circumstance: three datacenters edit one large record concurrently.
     SendersShareDeltaBase = "senders-share-delta-base", "Atoll 2026-12", "P7", Tests("scenarios", "wan::concurrent_edits"),
         "each edit of a contended hash sends the whole hash";
@@ -50,7 +51,8 @@ background::mutants_with_background! {
     FrameSaysNewestEpoch = "frame-says-newest-epoch", "moves riak_kv#1754", "P3", Tests("atoll_node", "cluster::net::"),
         "an old owner serves a request that bypasses the new owner after the handover";
 
-    /// A request fails when replicas refuse its plan, and is not planned anew (`request/coordinator`).
+    /// A request that replicas reject for its outdated topology fails, instead of being retried with the new owners
+    /// (`request/coordinator`).
     /// Circumstance: one replica is down, and the owners of the key change.
     OldPlanKept = "old-plan-kept", "moves beside a node that is down", "P9", Tests("atoll_node", "request::coordinator::"),
         "a request fails although the present owners could meet its level";
@@ -80,7 +82,7 @@ background::mutants_with_background! {
     ScanFailsBeforeDial = "scan-fails-before-dial", "Atoll 2026-12", "P11", Tests("atoll_node", "request::coordinator::replan"),
         "a scan fails although its replicas are up";
 
-    /// A replica lists a partition that it has handed over (`request/service/peer/range`).
+    /// A replica answers a scan of a partition that it has handed over, instead of rejecting it (`request/service/peer/range`).
     /// Circumstance: a scan at a node that has missed a move, after a write to the new owners.
     GivenAwayIsEmpty = "given-away-is-empty", "Riak riak#305", "P3", Tests("scenarios", "a_scan_at_a_node_that_missed_a_move"),
         "a scan misses keys of a partition that has moved";
@@ -144,7 +146,8 @@ background::mutants_with_background! {
     ExpiredPutApplied = "expired-put-applied", "D11 Aerospike retransmission", "P11", Cluster,
         "a put that was answered Overloaded at its deadline is applied afterwards";
 
-    /// The coordinator counts itself when it has minted, not when its record is durable (`request/coordinator/running_put`).
+    /// The coordinator counts its own acknowledgement once it has assigned the dot, before its record is durable
+    /// (`request/coordinator/running_put`).
     /// Circumstance: the coordinator crashes between the answer and its own fsync, and loses what was not synced.
     CoordinatorAcksAtMint = "coordinator-acks-at-mint", "H3 RocksDB PR 10560", "P1", Cluster,
         "the coordinator's own write counts before it is durable";
@@ -189,7 +192,7 @@ background::mutants_with_background! {
     CleanMarkerEarly = "clean-marker-early", "H14 etcd 3.5", "P2 (a dot is minted once)", Tests("atoll_node", "a_clean_marker_from_before_the_last_write"),
         "a crash during shutdown looks like a clean stop, so dot counters are reused";
 
-    /// Keyspaces are published and not stored (`cluster/state`).
+    /// New keyspace definitions take effect, but are not written to disk (`cluster/state`).
     /// Circumstance: every node restarts after a keyspace was created.
     KeyspaceNotStored = "keyspace-not-stored", "C4 CASSANDRA-16815", "P1", Cluster,
         "a new keyspace lives in memory only: when all nodes restart it is gone, with its data";
@@ -204,23 +207,24 @@ background::mutants_with_background! {
     OperationIdsRestart = "operation-ids-restart", "Atoll 2026-11", "P1", Cluster,
         "an acknowledgement from before a coordinator's restart counts for a new operation";
 
-    /// A record that was shipped and then refused by the engine is forgotten (`store/replica/stripe`).
+    /// A coordinator forgets a record that it has sent to other replicas but failed to store locally (`store/replica/stripe`).
     /// Circumstance: a full disk, and another put of the key through the same node. The simulator found it in Atoll itself.
     RefusedMintForgotten = "refused-mint-forgotten", "Atoll 2026-11", "P2", Tests("atoll_node", "a_refused_put_does_not_block_cuts"),
         "a context covers a write that its coordinator replicated but never stored";
 
-    /// A shipped record whose write failed is tried again only after a full disk (`store/replica/refusal.rs`).
+    /// A record that was sent to other replicas but not stored locally is retried only if the cause was a full disk
+    /// (`store/replica/refusal.rs`).
     /// Circumstance: a read fails in a compaction that a write waits for. The simulator found it in Atoll itself.
     FailedMintNotRetried = "failed-mint-not-retried", "Atoll 2026-12", "P9", Tests("scenarios", "a_write_that_failed_with_a_compaction"),
         "a partition is never handed over, and deletions are never purged";
 
-    /// A put is minted while an earlier write of its key is synced, and does not see that one (`store/replica`).
+    /// A put is minted while an earlier write of its key is still being synced, and does not see that write (`store/replica`).
     /// Circumstance: two puts of one key at one coordinator within a sync.
     MintedBesideOwnWrite = "minted-beside-own-write", "pipelined commits", "P1", Cluster,
         "a put replaces a concurrent one that the same node has acknowledged";
 
-    /// Records of other coordinators do not mark their leaves (`store/replica/stripe`).
-    /// Circumstance: a tree that was hashed before the record came.
+    /// Records replicated from other coordinators do not mark their Merkle leaves for rehashing (`store/replica/stripe`).
+    /// Circumstance: the tree was hashed before the record arrived.
     LeafMarkLost = "leaf-mark-lost", "E1 riak_kv PR#473", "P7", Cluster,
         "a Merkle leaf is not rehashed after a replicated write, so differing replicas look equal";
 
@@ -234,7 +238,7 @@ background::mutants_with_background! {
     UnheardNodeAwaitsProbe = "unheard-node-awaits-probe", "Atoll 2026-12", "P3", Tests("atoll_node", "cluster::membership::tests::a_failed_rack"),
         "some nodes of a failed rack are marked down late";
 
-    /// Repeated connection attempts may take every slot (`cluster/membership/dial_pacer`).
+    /// Retries of failed connections may use all the slots for concurrent connection attempts (`cluster/membership/dial_pacer`).
     /// Circumstance: a node joins a large cluster while a rack is down.
     RetriesTakeAllDialSlots = "retries-take-all-dial-slots", "Atoll 2026-12", "P3", Tests("atoll_node", "cluster::membership::dial_pacer::"),
         "dead peers delay the connections to live ones";
@@ -289,12 +293,14 @@ background::mutants_with_background! {
     ScanWaitsForSilent = "scan-waits-for-silent", "Atoll 2026-12", "P11", Tests("scenarios", "incidents::no_quorum_request"),
         "a scan reaches its deadline although enough replicas would answer";
 
-    /// A node that has heard from no other one says which keyspaces exist (`request/service/client/removed`).
+    /// A node reports a keyspace as unknown although it may not have received all keyspaces from its peers yet
+    /// (`request/service/client/removed`).
     /// Circumstance: a request to an emptied node that reaches no other one.
     UnheardKeyspaceDenied = "unheard-keyspace-denied", "Atoll 2026-12", "P11", Cluster,
         "an emptied node answers that a keyspace does not exist, which no client retries";
 
-    /// A put is forwarded without a sign of life from the replica (`request/service/put/forward`).
+    /// A put is forwarded to a replica that has not been heard from recently, without probing it first
+    /// (`request/service/put/forward`).
     /// Circumstance: a replica dies, and is not marked down yet.
     ForwardedToSilent = "forwarded-to-silent", "Atoll 2026-12", "P11", Tests("scenarios", "incidents::forwarded_puts"),
         "a forwarded put waits for a dead replica although another one could coordinate it";
@@ -304,8 +310,9 @@ background::mutants_with_background! {
     VoteBeforeSync = "vote-before-sync", "serial Atoll design", "P1", Tests("atoll_node", "store::replica::"),
         "a replica forgets its vote";
 
-    /// A forwarded change is sent to the next replica when its connection breaks (`request/coordinator/serial`).
-    /// Circumstance: a proposer that dies after its accept.
+    /// A forwarded change of a serial key is sent again to the next replica when the connection breaks
+    /// (`request/coordinator/serial`).
+    /// Circumstance: the first replica dies after its Paxos accept round.
     AddRepeatedByForwarder = "add-repeated-by-forwarder", "serial Atoll design", "P11", Tests("scenarios", "requests::a_forwarded_serial_write"),
         "an increment is applied twice";
 
@@ -319,7 +326,7 @@ background::mutants_with_background! {
     IngestIgnoresFrontier = "ingest-ignores-frontier", "bulk transfer", "P6", Tests("atoll_node", "store::replica::"),
         "a purged key returns";
 
-    /// An ingestion marks no leaf as written or as due for a purge (`store/replica/ingest`).
+    /// Ingesting a bulk transfer does not mark the Merkle leaves for rehashing or for a tombstone purge (`store/replica/ingest`).
     /// Circumstance: any bulk transfer.
     IngestLeavesNoMarks = "ingest-leaves-no-marks", "bulk transfer", "P7", Tests("atoll_node", "store::replica::"),
         "Merkle trees miss ingested records, and their tombstones are not purged";
@@ -334,7 +341,7 @@ background::mutants_with_background! {
     KeyIndexUsedEarly = "key-index-used-early", "key index", "P3", Tests("atoll_node", "store::replica::"),
         "a scan misses keys";
 
-    /// A new connection does not start an interest update (`request/service/pubsub`).
+    /// A node does not announce its pub/sub subscriptions again when a peer reconnects (`request/service/pubsub`).
     /// Circumstance: a publisher's node restarts.
     PubSubInterestNotResent = "pubsub-interest-not-resent", "pubsub Atoll design", "P7", Cluster,
         "subscribers get no messages from a restarted node";
@@ -349,12 +356,13 @@ background::mutants_with_background! {
     PubSubNotResent = "pubsub-not-resent", "pubsub Atoll 2026-12", "P11", Cluster,
         "a subscriber at a healthy node misses messages";
 
-    /// A backfill takes its timestamp from the clock (`replica::mint`).
+    /// A backfill (a write that restores a value from a backup) gets the current time as its timestamp (`replica::mint`).
     /// Circumstance: a key is written while its deleted value is being restored.
     BackfillUsesClock = "backfill-uses-clock", "backups Atoll design", "P1", Tests("atoll_node", "a_backfill"),
         "a restored value hides a newer write";
 
-    /// A node ignores the keyspace that a write was prepared for (`request/service/params`).
+    /// A node does not check that the keyspace with the requested name is the one that the client expects
+    /// (`request/service/params`).
     /// Circumstance: a keyspace is dropped and created again while a client stays connected.
     ExpectedKeyspaceIgnored = "expected-keyspace-ignored", "Atoll 2026-12", "P6", Cluster,
         "an acknowledged delete removes nothing from a recreated keyspace";
@@ -364,17 +372,20 @@ background::mutants_with_background! {
     AuditNotSynced = "audit-not-synced", "audit Atoll design", "P10", Cluster,
         "an acknowledged change is missing from the audit log";
 
-    /// A page of a feed counts without a quorum (`request/coordinator/feed`).
+    /// A change feed returns a page although fewer than a quorum of replicas have listed their changes
+    /// (`request/coordinator/feed`).
     /// Circumstance: a consumer reaches only a minority of the replicas.
     PassWithoutQuorum = "pass-without-quorum", "feeds Atoll design", "P3", Cluster,
         "a completed feed pass omits writes that a majority stores";
 
-    /// A listed key is read by an ordinary get, and its listers advance (`request/coordinator/feed`).
+    /// A change feed advances past a write that a replica has listed, without checking that the returned record includes it
+    /// (`request/coordinator/feed`).
     /// Circumstance: a write that has reached one replica.
     ListerNotAsked = "lister-not-asked", "feeds Atoll design", "P3", Tests("atoll_node", "a_lister_that"),
         "a feed position advances past an undelivered write";
 
-    /// A serial record with a promise is delivered (`request/coordinator/feed`).
+    /// A change feed delivers a serial record that has a pending Paxos promise, and so may be undecided
+    /// (`request/coordinator/feed`).
     /// Circumstance: a cell that was copied to a majority without their votes.
     UndecidedDelivered = "undecided-delivered", "feeds Atoll design", "P3", Tests("atoll_node", "a_serial_cell_under"),
         "a feed delivers a value that is never decided";
@@ -394,7 +405,8 @@ background::mutants_with_background! {
     BatchMixesKeys = "batch-mixes-keys", "Atoll design", "P3", Cluster,
         "a get returns the value of another key";
 
-    /// A batch waits for its replicas until the deadline (`request/coordinator/batch`).
+    /// A batched read waits for its replicas until the deadline, instead of starting speculative reads
+    /// (`request/coordinator/batch`).
     /// Circumstance: a silent replica.
     BatchNeverOverdue = "batch-never-overdue", "Atoll design", "P3", Tests("atoll_node", "overdue_gets_speculate"),
         "gets time out although their level can be met";
@@ -404,27 +416,27 @@ background::mutants_with_background! {
     BatchCountsReplaced = "batch-counts-replaced", "Atoll design", "P3", Tests("atoll_node", "a_replaced_directory_confirms"),
         "a later get returns older data";
 
-    /// A batch returns a serial record that is not settled (`request/coordinator/batch`).
-    /// Circumstance: replicas agree on a cell behind a promise.
+    /// A batched read returns a serial record whose value may be undecided (`request/coordinator/batch`).
+    /// Circumstance: the replicas have the same record, but it has a pending Paxos promise.
     BatchIgnoresPromise = "batch-ignores-promise", "Atoll design", "P3", Tests("atoll_node", "an_unsettled_serial_record"),
         "a get returns a value that is never decided";
 
-    /// A merge operand leaves the cached round of its key (`store/replica/stripe/versions`).
-    /// Circumstance: an accept of an old term follows a prepare.
+    /// Writing a merge operand does not invalidate the key's cached Paxos round (`store/replica/stripe/versions`).
+    /// Circumstance: an accept request from an older term arrives after a prepare request.
     CachedRoundHidesPromise = "cached-round-hides-promise", "Atoll design", "P3", Tests("atoll_node", "a_cached_round_hides"),
         "a replica breaks its promise";
 
-    /// An ingestion leaves the cached rounds (`store/replica/stripe/write`).
-    /// Circumstance: a bulk transfer contains a later term.
+    /// Ingesting a bulk transfer does not invalidate the cached Paxos rounds (`store/replica/stripe/write`).
+    /// Circumstance: the transfer contains a serial record from a later term.
     CachedRoundSurvivesIngest = "cached-round-survives-ingest", "Atoll design", "P3", Tests("atoll_node", "a_cached_round_hides"),
         "a replica votes in a superseded term";
 
-    /// A merge operand leaves the cached version vector of its key (`store/replica/stripe/versions`).
+    /// Writing a merge operand does not invalidate the key's cached version vector (`store/replica/stripe/versions`).
     /// Circumstance: a concurrent write arrives between two overwrites of a key.
     CachedVersionHidesSibling = "cached-version-hides-sibling", "Atoll design", "P1", Tests("atoll_node", "a_cached_version_hides"),
         "a put replaces a sibling that its client has not read";
 
-    /// Finalization does not check the members (`request/service/admin/upgrade`).
+    /// An upgrade is finalized without checking that every member runs the new release (`request/service/admin/upgrade`).
     /// Circumstance: a node was rolled back.
     FinalizedWithOldMember = "finalized-with-old-member", "Atoll design", "P11", Tests("scenarios", "upgrades::a_rolled_back"),
         "a member cannot read the topology";

@@ -10,13 +10,13 @@ use crate::runtime::env::Sizing;
 #[derive(Debug)]
 pub(crate) struct Sharded<T>(Box<[Shard<T>]>);
 
-/// Aligned so that no two share a cache line.
+/// One instance with its lock, aligned so that no two shards share a cache line.
 #[derive(Debug, Default)]
 #[repr(align(64))]
 struct Shard<T>(Mutex<T>);
 
 impl<T: Default> Default for Sharded<T> {
-    /// The shards of the smallest node.
+    /// Creates the minimum number of shards, as for a node with one request thread.
     fn default() -> Self {
         Self::new(Sizing::new(1, None))
     }

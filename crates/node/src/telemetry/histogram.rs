@@ -17,7 +17,7 @@ const BOUNDS: [u64; 18] = [
 /// A cumulative histogram of durations.
 #[derive(Debug)]
 pub struct DurationHistogram {
-    /// The length is a power of two.
+    /// Copies of the counters, over which threads are spread to reduce contention. Their number is a power of two.
     stripes: Box<[Stripe]>,
 }
 

@@ -41,7 +41,7 @@ pub struct Protocols {
 pub struct GatewayMeter {
     protocol: &'static str,
     listener: ListenerStatus,
-    /// By operation and result. Static labels bound the number of series.
+    /// Request latencies by operation and result. The labels are static strings, which bounds the number of series.
     durations: RwLock<BTreeMap<(&'static str, &'static str), DurationHistogram>>,
     connections: AtomicU64,
     evictions: AtomicU64,

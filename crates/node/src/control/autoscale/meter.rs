@@ -38,7 +38,7 @@ const COPIED_MIN: u64 = 16 << 20;
 /// The minimum requests per second for a meaningful estimate of their CPU time and latency.
 const REQUESTS_MIN: u64 = 20;
 
-/// Measures one node.
+/// Measures the load of this node for autoscaling.
 pub(super) struct LoadMeter {
     deps: Deps,
     durations: Arc<RequestDurations>,
@@ -115,7 +115,7 @@ impl LoadMeter {
             copied: counters.get(Counter::RepairBytes),
             shed_by_clients: counters.get(Counter::ShedByClients),
         };
-        // Ignore the requests that clients shed unless this node is overloaded: the cause is then their own machine or link.
+        // If this node is not overloaded, ignore the requests that clients shed, because the cause is their own machine or link.
         if bottleneck_in(&self.deps.conditions.list()).is_none() {
             state.before.shed_by_clients = now.shed_by_clients;
         }

@@ -67,7 +67,7 @@ pub struct ScalingParts {
     pub data_dir: Option<PathBuf>,
 }
 
-/// Scaling at one node. Cheap to clone.
+/// The autoscaling state of one node. Cheap to clone.
 #[derive(Clone)]
 pub struct Scaling {
     inner: Arc<Inner>,
@@ -123,7 +123,7 @@ impl Scaling {
         self.inner.cap.as_ref().is_none_or(|cap| cap.admits_overwrite(at))
     }
 
-    /// Answers another node.
+    /// Answers a peer's request for this node's load or scaling status.
     pub async fn answer(&self, request: ScaleRequest) -> ScaleReply {
         match request {
             ScaleRequest::Signals => ScaleReply::Signals(self.signals().await),

@@ -49,7 +49,7 @@ pub trait Provider: Send + Sync + 'static {
 /// The input of a provider: the desired state of a datacenter's servers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Orders {
-    /// [`PROVIDER_VERSION`].
+    /// The version of this input format, which is always [`PROVIDER_VERSION`].
     pub version: u32,
     /// The cluster.
     pub cluster: Name,
@@ -68,7 +68,7 @@ pub struct Order {
     pub rack: Option<Name>,
     /// Whether the server should run or be terminated.
     pub wanted: WantedMachine,
-    /// Its node, once it has joined.
+    /// The name of the server's node, once it has joined the cluster.
     pub node: Option<Name>,
 }
 
@@ -94,7 +94,7 @@ pub struct ProviderAnswer {
 pub struct Machine {
     /// The ID of the request that it was started for.
     pub request: u64,
-    /// Its node, as its certificate names it.
+    /// The name of the server's node, as given in its certificate.
     pub node: Name,
     /// Where the other nodes reach it, `host:port`.
     pub address: String,

@@ -34,7 +34,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// An offset added to the monotonic clock, so that it can represent events from before this process started.
 const CLOCK_OFFSET: Duration = Duration::from_hours(48);
 
-/// Watches one datacenter.
+/// The worker that polls the load of this datacenter's nodes and makes the scaling decisions.
 pub(super) struct Watcher {
     scaling: Scaling,
     /// The load history, and the `haste` (speed-up factor) that sets its window lengths. It is reset when that setting changes.
@@ -74,7 +74,7 @@ impl Watcher {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// Asks the nodes that refuse requests what limits them.
+    /// Asks each node that has refused requests which resource is its bottleneck.
     async fn bottlenecks(
         &self,
         reported: &BTreeMap<NodeIndex, Signals>,
@@ -98,7 +98,8 @@ impl Watcher {
         });
         let mut found: BTreeMap<NodeIndex, Resource> =
             join_all(asked).await.into_iter().flatten().collect();
-        // One node's refusals can hold all disks just at their capacity, so also count the nodes that only queue for the disk.
+        // If one node refuses requests because of its disk, also count the nodes that merely have a disk queue. The refusals may
+        // be all that keeps their disks from being overloaded too.
         if found.values().any(|resource| *resource == Resource::Disk) {
             for node in self.with_disk_queue(reported.keys().copied().collect()).await {
                 found.entry(node).or_insert(Resource::Disk);
@@ -125,7 +126,7 @@ impl Watcher {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// The state of the datacenter.
+    /// Builds the input of a scaling decision: the datacenter's servers, their load, and whether one is down.
     async fn group(
         &self,
         view: &View,

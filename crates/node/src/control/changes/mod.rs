@@ -24,7 +24,7 @@ use crate::deps::Deps;
 use crate::healing::data_dir::Directory;
 use crate::healing::handoff::Handoff;
 
-/// Operator commands at one node. Cheap to clone.
+/// Executes the operator's topology commands on one node. Cheap to clone.
 #[derive(Clone)]
 pub struct Changes {
     deps: Deps,
@@ -53,7 +53,8 @@ impl Changes {
         self.execute_at(change, None, deadline).await
     }
 
-    /// [`execute`](Self::execute), if the topology is at the `expected` epoch when the voters decide.
+    /// Like [`execute`](Self::execute), but fails if an `expected` epoch is given and the topology is at another one when the
+    /// voters decide.
     pub(crate) async fn execute_at(
         &self,
         change: &Change,
@@ -144,7 +145,7 @@ impl Changes {
         }
     }
 
-    /// Rejects handing over the data of a datacenter in which no node runs: that would never end.
+    /// Rejects the graceful removal of a datacenter in which no node is running, because its data could never be handed over.
     fn check_dc_runs(&self, change: &Change, view: &View, plan: &Plan) -> Result<(), Rejection> {
         let Change::RemoveDc { dc, removal: Removal::Leaving } = change else { return Ok(()) };
         let has_data = |node: &NodeIndex| {

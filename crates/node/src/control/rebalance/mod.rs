@@ -104,7 +104,7 @@ impl Moves {
         moves
     }
 
-    /// Answers another node.
+    /// Answers a peer's request to report copy progress, or to start rejecting outdated requests for data that is moving.
     pub async fn answer(&self, request: MoveRequest) -> MoveReply {
         match request {
             MoveRequest::Progress => MoveReply::Progress(self.progress().await),

@@ -49,7 +49,7 @@ struct Observations {
     readiness: Readiness,
 }
 
-/// Chooses the next steps.
+/// Chooses the next step of each moving partition.
 #[derive(Default)]
 pub(super) struct StepPlanner {
     /// When this node first saw each joint partition.
@@ -134,7 +134,7 @@ fn epoch_interval(topology: &Topology) -> Duration {
 }
 
 impl Observations {
-    /// The next steps, and the pause after them.
+    /// Returns the topology edits that advance the moves, and how long to wait before polling again.
     fn plan(
         &mut self,
         deps: &Deps,

@@ -20,7 +20,8 @@ use crate::cluster::size::is_large;
 use crate::cluster::state::View;
 use crate::mutants::{Mutant, seeded_bug};
 
-/// Longest wait for all nodes to hear a new owner: several connection attempts. One broken link must not stop a scale-out.
+/// The longest wait for all nodes to connect to a new owner, which allows several connection attempts. The wait is limited so
+/// that one broken link cannot stop a scale-out.
 const CONNECT_MAX: Duration = Duration::from_secs(30);
 
 /// In a large cluster, the minimum wait for all nodes to connect to a new owner. Connection attempts are paced there, and a node
@@ -59,7 +60,7 @@ impl Readiness {
         self.now = now;
     }
 
-    /// Whether partitions of the live `newcomer` may become joint.
+    /// Whether the wait for all nodes to connect to the new owner `newcomer` is over, so that it may be included in quorums.
     pub(super) fn is_reached(
         &mut self,
         newcomer: NodeIndex,

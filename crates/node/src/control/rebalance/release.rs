@@ -68,7 +68,8 @@ impl Releaser {
             false => self.moves.owned(view).await,
         };
         if self.seen.is_none() {
-            // Earlier releases left these purge frontiers behind when they dropped records key by key.
+            // At the first poll, delete the purge frontiers of data that this node does not own. Earlier releases left them
+            // behind when they dropped records key by key.
             let mut foreign = replica.frontiers().in_partitions(|_| true);
             foreign.retain(|(keyspace, partition)| {
                 owned.get(keyspace).is_none_or(|owned| !owned.contains(partition))
@@ -212,10 +213,10 @@ impl Moves {
     }
 }
 
-/// Waits for the writes to `partitions` that are queued: a slow disk would store them after the drop.
+/// Waits for the queued writes to `partitions`, so that a slow disk cannot store them after the partitions are dropped.
 async fn wait_for_writes(replica: &Replica, partitions: &[Partition]) {
     for &partition in partitions {
-        // Ignore errors: a full disk needs the drop most.
+        // Ignore errors, because the partitions must be dropped even on a full disk, to free space.
         let _ = replica.minted_durably(partition).await;
     }
 }

@@ -23,7 +23,8 @@ pub(super) struct EmptyMove {
     pub(super) sources: Vec<(NodeIndex, u8)>,
 }
 
-/// The answers of an old owner.
+/// An old owner's confirmation: the partitions for which it now rejects outdated requests, and the placement tables (datacenter
+/// and replication factor) that its keyspaces use.
 pub(super) struct Confirmation {
     pub(super) sealed: BTreeSet<Partition>,
     pub(super) used: BTreeSet<TableId>,

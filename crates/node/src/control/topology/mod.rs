@@ -64,7 +64,7 @@ const ADDED_AGAIN: &str = "this node was added to the cluster again. The cluster
 const RENUMBERED: &str = "the topology file lists other nodes than the cluster was founded with. The cluster's topology is now stored \
                           in the data directory: start the node again";
 
-/// The epochs of one node. Cheap to clone.
+/// One node's state for proposing, voting on and fetching new topology versions (epochs). Cheap to clone.
 #[derive(Clone)]
 pub struct Epochs {
     inner: Arc<Inner>,
@@ -86,7 +86,7 @@ struct Inner {
     unapplied: AtomicU64,
     /// The topology's era, which changes when voters are replaced by force, and when this node first saw that era.
     era: Mutex<(u64, MonoTime)>,
-    /// The hello of each peer's last admitted link.
+    /// The handshake message that each peer sent on its most recently accepted link.
     hellos: Mutex<BTreeMap<NodeIndex, Hello>>,
     /// When each incompatible peer was last refused.
     refused: Mutex<BTreeMap<(ConditionKind, Name), MonoTime>>,

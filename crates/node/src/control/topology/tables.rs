@@ -29,7 +29,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// opened the table can still create its keyspace.
 const UNUSED_MIN: Duration = Duration::from_secs(60);
 
-/// The worker by which the first live voter keeps the agreed tables equal to those in use.
+/// The worker that opens the placement tables that keyspaces use, and drops the others. It acts only on the first live voter.
 pub(super) struct TableKeeper {
     epochs: Epochs,
     /// The open tables that no keyspace uses, and since when.

@@ -23,7 +23,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const CHECK_PAUSE: Duration = Duration::from_millis(5);
 
 impl Directory {
-    /// Compares clocks periodically and after each step. It does not wait for a refill or for the disk. Never returns.
+    /// Compares this node's clock with those of its peers, periodically and whenever the machine's clock jumps. It does not wait
+    /// for a refill or for the disk. Never returns.
     pub(super) async fn watch_clock(self) {
         let deps = &self.inner.deps;
         let period = self.introduction_period();

@@ -52,7 +52,8 @@ impl Directory {
         let mut introduced_at = env.mono();
         loop {
             self.forget_claims();
-            // The duplicate process may have exited. Peers report that only in reply to a handshake message.
+            // If another process was running as this node, repeat the handshake. Only the peers' replies show whether it has
+            // exited.
             if self.has_rival() && env.mono().since(introduced_at) >= RIVAL_ASKED_EVERY {
                 self.introduce_again().await;
                 introduced_at = env.mono();

@@ -102,7 +102,8 @@ impl Directory {
         let deps = &self.inner.deps;
         let mut hold = self.inner.hold.lock();
         let topology = &deps.cluster.view().topology;
-        // After the wait, one of several founders may just have missed the later epochs. A sole founder cannot have.
+        // Once the initial wait has ended, only a sole founder still counts as new. One of several founders may simply have
+        // missed the later epochs, but no epoch can have been decided without a sole founder.
         let is_new: bool = matches!(*hold, Hold::Founding(_) | Hold::Contacted)
             && topology.epoch() == Epoch(1)
             && (hold.is_active(deps.env.mono()) || topology.nodes().len() == 1);

@@ -20,7 +20,7 @@ use crate::deps::Deps;
 use crate::runtime::per_node::PerNode;
 use crate::store::meta::{KnownNode, MetaError, OwnDirectory};
 
-/// The other nodes, by index.
+/// The known data directory and features of each peer, by node index.
 pub(super) struct Others {
     cluster: Arc<Cluster>,
     nodes: PerNode<Mutex<Other>>,
@@ -209,8 +209,8 @@ impl Others {
         let boot = presented.progress.boot;
         let is_of_last = other.lock().judged == Some(boot);
         if from.link.is_closed() || (deps.peers.has_judged_later(from) && !is_of_last) {
-            // This process is dead, even if its connection still looks open. Recording it after its successor would make the
-            // successor's directory look outdated.
+            // The peer process that sent this is dead, even if its connection still looks open. Do not record its state, because
+            // that would make the directory of the process that replaced it look outdated.
             return Verdict::Rival;
         }
         let (name, before) = {
@@ -226,7 +226,7 @@ impl Others {
         let (verdict, remembered) = Remembered::judge(before.directory, memory, &presented);
         let mut known = KnownNode { directory: Some(remembered), features: theirs.features };
         if before.directory.is_some_and(|before| before.is_of_process_of(&remembered)) {
-            // Same process as before: `flush` persists its progress periodically.
+            // The peer has not restarted, so keep the stored entry. `flush` persists its progress periodically.
             known.directory = before.directory;
         }
         if let Some(name) = name

@@ -94,7 +94,7 @@ pub struct Directory {
 
 struct Inner {
     deps: Deps,
-    /// Catches up with other replicas.
+    /// Used to copy data from other replicas during a refill.
     repair: Repair,
     /// This process's boot ID.
     boot: u64,
@@ -147,7 +147,7 @@ impl Worker for Watcher {
         }
         let now = (deps.replica.standing(), directory.inner.own.lock().directory.generation);
         if self.announced != Some(now) {
-            // Refilling peers need to know which nodes have complete data.
+            // Announce the new serving state, because peers that are refilling need to know which nodes have complete data.
             directory.introduce_again().await;
             self.announced = Some(now);
         }
@@ -287,13 +287,13 @@ impl Directory {
     fn apply_verdicts(&self) {
         let deps = &self.inner.deps;
         self.forget_claims();
-        // Locked until the serving state is set, so that a concurrent hold is not overwritten.
+        // Keep the lock until the serving state is set, so that this cannot override a concurrent decision to suspend serving.
         let mut hold = self.inner.hold.lock();
         let now = deps.replica.standing();
         let stored = self.inner.own.lock().directory.standing;
         let opinions = self.opinions();
         let next = match deps.cluster.is_removed() && self.is_unused() {
-            // The directory must stay unused, so that the node can join when it is added again.
+            // A removed node must not start serving from an unused directory, so that it can still join if it is added again.
             true => ServingState::Unconfirmed,
             false => standing(now, stored, &opinions),
         };
@@ -387,7 +387,7 @@ impl Directory {
                 tracing::info!(%incarnation, "confirmed by all nodes: going on as before the stop");
                 deps.replica.resume_incarnation(incarnation, minted);
             }
-            // Harmless: the node keeps the new incarnation.
+            // This failure is harmless, because the node simply keeps its new incarnation.
             Err(error) => tracing::warn!(%error, "the last incarnation does not go on"),
         }
     }

@@ -58,7 +58,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// The longest sleep while the target is connected and has no hints. A hint or a change of its links ends it.
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Delivers to one target.
+/// The worker that delivers this node's hints to one target node.
 pub(super) struct Deliverer {
     handoff: Handoff,
     target: NodeIndex,
@@ -160,7 +160,7 @@ impl Deliverer {
         }
     }
 
-    /// Tells repair, here and on other nodes, whether the backlog of an outage remains.
+    /// Announces whether hints from the target's outage remain, so that anti-entropy here and on other nodes can wait for them.
     fn announce(&self, state: OutageBacklog) {
         let inner = &self.handoff.inner;
         let oldest = self.handoff.waits_since(self.target);

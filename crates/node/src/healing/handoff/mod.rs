@@ -177,7 +177,7 @@ impl Handoff {
         self.miss_at(target, key, self.stamp());
     }
 
-    /// [`miss`](Self::miss) for the write made at time `since`.
+    /// Like [`miss`](Self::miss), for a write that was made at time `since`.
     pub(crate) fn miss_at(&self, target: NodeIndex, key: &StoredKey, since: WallTime) {
         if !self.enqueue(target, Hint { since, key: key.clone() }, Bytes::new(), None) {
             self.inner.counters.increment(Counter::HintsOverflowed);
@@ -223,7 +223,8 @@ impl Handoff {
         durable.await
     }
 
-    /// Whether this node must leave the hints of its own requests for `key` to an owner, because purges may skip it.
+    /// Whether this node must have an owner of `key` store the hints for its requests. That is the case if a tombstone purge
+    /// might not wait for hints on this node.
     pub(crate) fn delegates_hints(&self, key: &StoredKey) -> bool {
         let (cluster, view) = (&self.inner.cluster, self.inner.cluster.view());
         self.is_unrecorded()
@@ -324,12 +325,12 @@ impl Handoff {
         self.inner.store.found().waiting.values().map(|waiting| waiting.hints).sum()
     }
 
-    /// Hints that wait, for all targets.
+    /// The number of undelivered hints for all targets.
     pub fn waiting(&self) -> u64 {
         self.inner.backlogs.all().map(|(_, backlog)| backlog.waiting().hints).sum()
     }
 
-    /// The hints for `target`.
+    /// The number of undelivered hints for `target`.
     pub(crate) fn waiting_for(&self, target: NodeIndex) -> u64 {
         self.inner.backlogs.of(target).waiting().hints
     }

@@ -20,7 +20,7 @@ use crate::store::replica::{ReadSource, ReplicaError, StoredKey};
 /// How long a target that a relay could not reach is left out of deliveries shared with other replicas, so as not to delay them.
 const EXCLUSION: Duration = Duration::from_secs(5);
 
-/// The result of a page, best first.
+/// The result of delivering one page of hints. The variants are ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Delivery {
     /// Some hints were completed.
@@ -50,7 +50,7 @@ struct Group {
 }
 
 impl Handoff {
-    /// Reads the records of `claims`. Each `attempt` uses the next relay. Blocks on disk.
+    /// Reads the records for the reserved hints in `claims`. Each retry (`attempt`) selects the next relay. Blocks on disk.
     pub(super) fn read_page(&self, target: NodeIndex, claims: Vec<Claim>, attempt: usize) -> Page {
         let mut page = Page::default();
         let mut bytes = 0;
@@ -125,7 +125,7 @@ impl Handoff {
         let key = &claim.hint.key;
         let owners = self.owners(key);
         if !owners.contains(&target) {
-            // The next pass hands the hint to the current owners.
+            // The target no longer owns the key. Keep the hint, so that the next pass forwards it to the current owners.
             return Err(HintEnd::Kept);
         }
         let is_owner = owners.contains(&self.inner.cluster.own());

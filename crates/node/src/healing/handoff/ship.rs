@@ -31,7 +31,7 @@ const DETOUR_BYTES_PER_SECOND_MIN: u64 = 8 * 1_024;
 /// The maximum number of records in one message. The receiver needs a millisecond or two of CPU time for this many.
 const DELIVERED_AT_ONCE: usize = 64;
 
-/// The longest pause that a receiver is granted between two messages.
+/// The upper limit on the pause that a receiver may request between two messages.
 const REST_MAX: Duration = Duration::from_secs(4);
 
 /// A digest that matches any record. A node that no longer owns a key offers it to ask the relay to forward the relay's own

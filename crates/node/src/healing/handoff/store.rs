@@ -122,7 +122,7 @@ impl HintStore {
             cache_bytes: CACHE_BYTES.min(options.cache_bytes),
             reserve_bytes: 0,
             durability: Durability::Fsync,
-            // Leave the last free disk space to records.
+            // Require twice as much free disk space as the main store, so that hints are refused before records are.
             free_bytes_min: options.free_bytes_min * 2,
             ..options.clone()
         };

@@ -54,7 +54,7 @@ enum Holder {
     This,
     /// Another node, which was asked for the record earlier and still has time to deliver it.
     Other,
-    /// None for now: there are too many leases.
+    /// No node should deliver the record for now, because too many requested records are still outstanding.
     None,
 }
 
@@ -96,7 +96,7 @@ impl Handoff {
         Ok(self.accept(from, request, payload).await?.0)
     }
 
-    /// [`answer`](Self::answer), with the records of the request that this node has now.
+    /// Like [`answer`](Self::answer), but also returns those of the request's records that this node now has, for relaying.
     pub(super) async fn accept(
         &self,
         from: NodeIndex,

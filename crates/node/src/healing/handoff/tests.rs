@@ -252,7 +252,7 @@ async fn a_damaged_store_is_emptied() {
     lab.close().await;
 }
 
-/// A record of one value, as `dot` 1 of an incarnation that is not ours.
+/// An encoded record with one value, which is the first write of another node's incarnation.
 fn record(value: &str) -> Bytes {
     let mut record = Record::empty(Conflict::Siblings);
     let body = CellBody::Value(Bytes::copy_from_slice(value.as_bytes()));

@@ -25,7 +25,7 @@ use crate::runtime::workers::{Ending, Next, Report, Worker};
 use crate::store::replica::StoredKey;
 use crate::telemetry::counters::Counter;
 
-/// Changes in one batch.
+/// The maximum number of changes to the hint store in one batch.
 const CHANGES_AT_ONCE: usize = 4_096;
 
 /// The batch size, in record bytes, that triggers a write.
@@ -224,7 +224,7 @@ impl Handoff {
                     self.write(std::mem::take(&mut draft));
 
                     self.drop_stored(target);
-                    // The receiver may be gone.
+                    // Ignore the error: the caller may have stopped waiting.
                     let _ = done.send(());
                 }
                 change => self.plan(&mut draft, &mut in_flight, change),
@@ -341,7 +341,8 @@ impl Handoff {
         true
     }
 
-    /// Ends a hint, or moves it to the time of a write that was `missed` during its delivery.
+    /// Removes a hint in the pending batch. If the target `missed` another write during the delivery, the hint is kept instead,
+    /// with the time of that write.
     fn plan_end(
         &self,
         draft: &mut Draft,
@@ -424,7 +425,7 @@ impl Handoff {
             .into_iter()
             .for_each(|(target, since)| self.inner.backlogs.of(target).remove_unwritten(since));
         for waiter in waiters {
-            // The receiver may be gone.
+            // Ignore the error: the caller may have stopped waiting.
             let _ = waiter.send(());
         }
     }

@@ -27,7 +27,7 @@ use crate::store::replica::{ReplicaError, StoredKey};
 #[derive(Default)]
 pub(super) struct Purgeable {
     pub(super) keys: Vec<Bytes>,
-    /// Keys with data types that show no value, but need a deletion before their cells can be purged.
+    /// Keys with Redis data types that no longer have a visible value, but must be deleted before their cells can be purged.
     pub(super) undeleted: Vec<StoredKey>,
     /// Whether any of the keys has siblings with Redis data types, or may get one from a Redis command in flight.
     pub(super) has_typed: bool,

@@ -61,7 +61,7 @@ pub(super) struct Agreed {
     pub(super) frontier: PurgeFrontier,
     /// The keyspaces for which the owners have stored the frontier.
     pub(super) keyspaces: Arc<BTreeSet<KeyspaceId>>,
-    /// When the sweep may begin.
+    /// The earliest time at which the tombstones under this frontier may be deleted.
     pub(super) due: MonoTime,
 }
 
@@ -120,7 +120,7 @@ impl Ledger {
         self.states.retain(|tree, _| is_led(*tree));
     }
 
-    /// The trees with something to count, agree on or sweep.
+    /// The trees with purge work left: tombstones to count, a frontier to agree on, or tombstones to delete.
     pub(super) fn unfinished(&self) -> Vec<MerkleTreeId> {
         let unfinished = self.states.iter().filter(|(_, state)| {
             !state.pending.is_empty() || !state.dead.is_empty() || state.agreed.is_some()
@@ -159,7 +159,7 @@ impl Ledger {
         }
     }
 
-    /// Whether `tree` waits for its owners to agree.
+    /// Whether `tree` needs a purge round, in which its owners agree on a purge frontier.
     pub(super) fn wants_round(&self, tree: &MerkleTreeId) -> bool {
         let tree_state = self.states.get(tree);
         tree_state.is_some_and(|tree_state| {

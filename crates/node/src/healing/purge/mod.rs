@@ -86,7 +86,7 @@ pub struct PurgePacing {
     pub after: Duration,
 }
 
-/// Purging at one node. Cheap to clone.
+/// The tombstone purging state of one node. Cheap to clone.
 #[derive(Clone)]
 pub struct Purge {
     inner: Arc<Inner>,
@@ -172,7 +172,8 @@ impl Purge {
         Next::Rest(self.deps().env.jitter(pause))
     }
 
-    /// The families of `view`. Leaders are computed again only if replicas or retention have changed.
+    /// Groups the keyspaces of `view` into families, which have the same replicas and `keep_deletions`. The result is cached
+    /// until either of these changes.
     async fn families(&self, view: &Arc<View>) -> Families {
         let last = self.inner.families.lock().take();
         let before: Option<Families> = last.as_ref().map(|(_, families)| families.clone());
@@ -269,7 +270,8 @@ impl Worker for Purge {
 }
 
 impl Family {
-    /// The families of `view`, with the partitions that `own` leads. Leaders are assigned round-robin among the owners.
+    /// Groups the keyspaces of `view` by replicas and `keep_deletions`, and finds the partitions whose purge `own` leads. Leaders
+    /// are assigned round-robin among the owners.
     fn all(view: &View, own: NodeIndex) -> Vec<Self> {
         let family = |((group, keep_deletions), keyspaces)| {
             let keyspaces: Arc<BTreeSet<KeyspaceId>> = Arc::new(keyspaces);

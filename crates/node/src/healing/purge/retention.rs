@@ -24,7 +24,8 @@ use crate::store::meta::PurgeWait;
 pub(super) struct Retention {
     /// The `purge_after` setting that each peer last reported in a purge round.
     announced: BTreeMap<NodeIndex, Duration>,
-    /// The nonzero `keep_deletions` that the ledgers reflect; `None` before the first step.
+    /// Each keyspace's nonzero `keep_deletions` as of the worker's last step, for detecting changes; `None` before the first
+    /// step.
     settings: Option<BTreeMap<KeyspaceId, Duration>>,
     /// Whether the metadata may contain stored purge delays.
     has_stored: bool,
@@ -67,7 +68,8 @@ impl Purge {
         announced.fold(self.inner.pacing.after, Duration::max)
     }
 
-    /// Loads the stored waits in the first step, and later adapts the ledgers to changes of `keep_deletions`.
+    /// On the first call, loads the stored purge delays. Later, if a keyspace's `keep_deletions` has changed, schedules a recount
+    /// of the tombstones and discards the purge state that no longer applies.
     pub(super) async fn follow_settings(&self, view: &View, families: &[Family]) {
         let all = view
             .keyspaces

@@ -183,7 +183,8 @@ impl Purge {
         Some((cut.id, round.left))
     }
 
-    /// Steps 1 to 4 and 6 of a round.
+    /// Prepares a purge frontier: collects the owners' last minted counters, waits for hints, repairs with every owner `passes`
+    /// times, and checks that no owner has a newer topology.
     async fn cut_and_repair(&self, round: &mut Round<'_>, passes: usize) {
         self.check_preconditions(round);
         self.cut_all(round).await;

@@ -41,10 +41,10 @@ impl Purge {
             return Err("too many partitions at once".to_owned());
         }
         let (env, replica) = (&self.deps().env, &self.deps().replica);
-        // A replica that does not serve reads may still hold purged records, and may lack live ones.
+        // Refuse if this replica does not serve reads, because it may still hold purged records, and may lack live ones.
         replica.check_standing(ReadSource::Disk).map_err(|error| error.to_string())?;
         let id = env.random_u64();
-        // Start tracking minted timestamps before reading the clock.
+        // Start tracking the timestamps of new writes before reading the clock, so that `check_cut` sees every later write.
         replica.frontiers().begin_cut(id, partitions);
         let bounds = env.wall_bounds().ok_or("it has not compared its clock with a peer yet")?;
         let (wall, incarnation) = (*bounds.start(), replica.incarnation());

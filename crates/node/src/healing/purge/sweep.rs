@@ -100,7 +100,7 @@ impl Purge {
             match self.sweep_keys(&owners, &frontier, &found.keys).await {
                 Ok(()) => {}
                 Err((node, SweepError::Refused(reason))) => {
-                    // The agreement is no longer valid.
+                    // An owner has refused the frontier, so discard it. A new round must agree on another one.
                     self.ledger(family).set_agreed(tree, None);
                     return self.note_obstacle(view, family, tree, node, reason);
                 }
@@ -112,7 +112,7 @@ impl Purge {
         self.ledger(family).note_swept(tree, &leaves);
     }
 
-    /// A key whose deletion fails is still counted as dead, so the next sweep finds it again.
+    /// Writes a deletion for each of the expired `keys`. Failures are only logged, because the next sweep finds those keys again.
     async fn delete_keys(&self, keys: &[StoredKey]) {
         let Some(sweeper) = self.inner.key_sweeper.get() else { return };
         for keys in keys.chunks(DELETIONS_MAX) {

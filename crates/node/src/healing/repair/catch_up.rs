@@ -80,7 +80,7 @@ impl Initiator {
         let mut equal = compared.equal;
         for partition in compared.differing {
             if self.local.replica.is_refusing() {
-                break; // The caller retries. Meanwhile, anti-entropy brings deletions.
+                break; // The disk is full. The caller retries later; until then, anti-entropy still delivers deletions.
             }
             self.counters.increment(Counter::PartitionsDiffered);
             let pace = self.step(peer);

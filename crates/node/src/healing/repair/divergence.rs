@@ -41,7 +41,7 @@ const SAMPLE_KEYS: usize = 16;
 pub(super) enum Convergence {
     /// Both sides have seen the same writes.
     Reached,
-    /// One side refused a live value.
+    /// One replica refused a live value of the other, because it considers that value purged.
     Refused,
 }
 
@@ -54,7 +54,7 @@ pub(super) struct Divergences {
 
 #[derive(Default)]
 struct Divergence {
-    /// The writes that were refused in each of the last `repairs`.
+    /// The writes that were refused as purged in several consecutive repairs. `repairs` counts those repairs.
     refused: BTreeSet<(Bytes, Dot)>,
     repairs: u32,
     is_to_restore: bool,

@@ -148,7 +148,7 @@ fn page(
                 holdings.push(holding);
             }
             if bytes >= bytes_max {
-                // If no keys follow, the next page is simply empty.
+                // Report that more keys follow without checking. If none do, the next page is simply empty.
                 return Ok((holdings, true));
             }
             if !more {

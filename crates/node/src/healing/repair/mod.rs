@@ -100,10 +100,10 @@ pub(crate) use space::is_deletion;
 pub(crate) use sync::Syncs;
 pub(crate) use traffic::{scope_of_keys, scope_of_reply, scope_of_request};
 
-/// Partitions that one node repairs at once on its own initiative.
+/// The maximum number of concurrent partition repairs that one node initiates.
 const EXCHANGES_MAX: usize = 2;
 
-/// Concurrent bulk transfers from one peer to an idle node.
+/// The number of bulk transfers that an idle node runs concurrently from one peer.
 const STREAMS_PER_PEER: usize = 3;
 
 /// The maximum sleep of a worker, so that it also notices changes that send no notification.

@@ -40,7 +40,7 @@ pub(super) fn transfer(ours: &[Holding], theirs: &[Holding]) -> Result<TransferP
             Difference::Ours(key) => transfer.send.push((key.clone(), None)),
             Difference::Both(held) => {
                 transfer.fetch.push(held.key.clone());
-                // Skipped later if the joined record equals the peer's.
+                // Keep the peer's digest, so that the record is not sent back if it equals the peer's after the merge.
                 transfer.send.push((held.key.clone(), Some(held.digest)));
             }
         }

@@ -23,7 +23,8 @@ pub(super) struct PendingComparisons {
 struct PeerComparisons {
     trees: Mutex<BTreeSet<MerkleTreeId>>,
     gaps: Mutex<BTreeMap<MerkleTreeId, Gap>>,
-    /// The value of `View::regroupings` when `gaps` was last updated for it.
+    /// The last seen value of `View::regroupings`. It changes when a keyspace moves to another placement group, and `gaps` must
+    /// then be updated.
     regroupings: AtomicU64,
     added: Notify,
     /// Until when hints for the peer are being delivered, in nanoseconds of `MonoTime`.
@@ -63,7 +64,8 @@ impl PendingComparisons {
         self.peers[peer].gaps.lock().iter().map(|(tree, gap)| (*tree, gap.since)).collect()
     }
 
-    /// Returns whether `count` differs from that of the last call.
+    /// Records `count`, the current value of `View::regroupings`. Returns whether it has changed, which means that a keyspace has
+    /// moved to another placement group.
     pub(super) fn note_regroupings(&self, peer: NodeIndex, count: u64) -> bool {
         self.peers[peer].regroupings.swap(count, Ordering::Relaxed) != count
     }

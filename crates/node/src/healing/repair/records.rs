@@ -91,7 +91,7 @@ impl LocalReplica {
         let mut joins = Vec::with_capacity(records.len());
         let (topology, mut places) = (self.cluster.view().topology.clone(), BTreeSet::new());
         for (key, record) in records.into_iter().filter(|(_, record)| !record.is_empty()) {
-            // The peer may not know yet that the keyspace was erased.
+            // Skip the records of erased keyspaces. The peer may not know of the erasure yet.
             if StoredKey::keyspace_in(&key).is_some_and(|id| topology.is_erased(id)) {
                 continue;
             }

@@ -170,7 +170,7 @@ impl LocalReplica {
         Incarnation(self.stamp_offset().wrapping_add(self.frontiers.drop_clock()))
     }
 
-    /// Whether the trees of `partition` cover what they covered at `stamp`.
+    /// Whether no records of `partition` were lost, dropped or moved to another tree since `stamp` was taken.
     pub(super) fn is_valid(&self, stamp: Stamp, partition: Partition) -> bool {
         self.frontiers.is_intact_since(partition, stamp.0.wrapping_sub(self.stamp_offset()))
     }

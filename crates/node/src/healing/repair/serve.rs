@@ -217,7 +217,7 @@ impl Responder {
             let partition = partitions.partition_of(StoredKey::head(key)?);
             Some(MerkleTreeId { sets: sets_of(&view, key)?, partition })
         };
-        // Usually all keys belong to one tree.
+        // Deduplicate the keys' trees (usually there is only one) before scheduling comparisons with the other local replicas.
         let trees: BTreeSet<MerkleTreeId> = keys.iter().filter_map(tree_of).collect();
         trees.into_iter().for_each(|tree| self.schedule.pass_on(from, tree));
         Ok(RepairReply::Stored { purged: joined.purged })

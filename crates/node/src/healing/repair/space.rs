@@ -43,7 +43,8 @@ pub(super) struct Intake {
 /// This node's root of a tree, and the peer's.
 pub(super) type Roots = (u64, u64);
 
-/// The last partial repair of each tree with one peer: when it ended, and its inputs unless it failed.
+/// For each tree, the last repair with one peer that a full disk restricted: when it ended and, unless it failed, what both sides
+/// accepted and their Merkle roots.
 #[derive(Default)]
 pub(super) struct PartialRepairs(BTreeMap<MerkleTreeId, (MonoTime, Option<(Intake, Roots)>)>);
 

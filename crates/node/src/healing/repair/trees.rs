@@ -26,8 +26,8 @@ use crate::store::replica::{Replica, ReplicaError, StoredKey};
 /// Key bytes per scan page: a few thousand keys, or a few milliseconds.
 const PAGE_BYTES: usize = 256 * 1_024;
 
-/// One scan covers two marked leaves if the leaves between them and their keys number at most this many together. Skipping those
-/// keys costs less than a new scan, which would decompress the same table blocks again.
+/// The largest gap between two dirty leaves that a single scan spans, counted as the leaves in between plus their keys. Skipping
+/// those keys costs less than a new scan, which would decompress the same table blocks again.
 const GAP_MAX: u64 = 16;
 
 /// The trees of all partitions.

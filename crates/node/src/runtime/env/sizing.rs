@@ -8,10 +8,12 @@
 /// The number of stripes that any memory limit allows, and the minimum number of shards.
 const BASE_COUNT: usize = 16;
 
-/// The memory limit needed per stripe, beyond `BASE_COUNT` stripes. A full queue of 10 KiB records and a batch take a tenth of it.
+/// Above `BASE_COUNT` stripes, a node gets at most one stripe per this many bytes of its memory limit. A stripe's full queue of
+/// 10 KiB records and one batch take a tenth of that.
 const MEMORY_PER_STRIPE: u64 = 256 << 20;
 
-/// The memory limit needed per compaction helper. Its buffers take up to an eighth of it, in the largest passes over cold data.
+/// A node gets at most one additional compaction worker per this many bytes of its memory limit. The worker's buffers take up to
+/// an eighth of that, in the largest passes over cold data.
 const MEMORY_PER_HELPER: u64 = 512 << 20;
 
 /// Compaction may use half of the cores, because sorting and compressing a value costs about as much as writing it.
@@ -20,20 +22,23 @@ const CORES_PER_COMPACTOR: usize = 2;
 /// Compression for one datacenter may use a quarter of the cores. It runs on the request threads.
 const CORES_PER_WAN_COMPRESSOR: usize = 4;
 
-/// Some background jobs take seconds, and must not block the others on a small machine.
+/// The minimum number of low-priority threads. Some background jobs take seconds, and must not block the others on a small
+/// machine.
 const BACKGROUND_THREADS_MIN: usize = 8;
 
-/// Each socket has one receiving task, and receiving is a tenth of the work for small packets.
+/// The number of request threads per UDP socket. Each socket has one receiving task, and receiving is a tenth of the work for
+/// small packets.
 const THREADS_PER_SOCKET: usize = 4;
 
-/// With two peers, handling the frames of each takes a sixth of the node's CPU time.
+/// The number of request threads per task that handles a peer's frames. With two peers, handling the frames of each takes a sixth
+/// of the node's CPU time.
 const THREADS_PER_READER: usize = 4;
 
-/// Recording a duration is so brief that a few threads can share the counters.
+/// The number of request threads that share one copy of a histogram's counters. Recording is so brief that a few can share one.
 const THREADS_PER_HISTOGRAM_STRIPE: usize = 4;
 const HISTOGRAM_STRIPES_MIN: usize = 4;
 
-/// The resources of a node.
+/// A node's thread count and memory limit, from which the numbers of its queues, locks and workers are derived.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sizing {
     threads: usize,
@@ -106,7 +111,8 @@ impl Sizing {
 mod tests {
     use super::Sizing;
 
-    /// Stripes, shards, compaction helpers, background threads and WAN compressors.
+    /// Returns the numbers of stripes, shards, compaction helpers, background threads and WAN compressors for a machine of this
+    /// size.
     fn counts(cores: usize, memory_mib: u64) -> [usize; 5] {
         let of = Sizing::new(cores - 1, Some(memory_mib << 20));
         [

@@ -28,9 +28,9 @@ pub(crate) enum PeerClocks {
 }
 
 pub(super) struct ClusterTime {
-    /// The cluster's time, or [`OWN_CLOCK`].
+    /// The cluster's time as an offset from the monotonic clock, or [`OWN_CLOCK`] if none is set.
     anchor: AtomicI64,
-    /// The machine's clock as it was last compared with the peers.
+    /// The offset of the machine's wall clock from the monotonic clock when it was last compared with the peers.
     checked: AtomicI64,
     peers: Mutex<PeerClocks>,
     check_requested: Notify,
@@ -69,7 +69,7 @@ impl Env {
         self.shared.time.anchor.store(base.unwrap_or(OWN_CLOCK), Ordering::Relaxed);
     }
 
-    /// Publishes the result of a comparison, after its time was set with [`go_by`](Self::go_by).
+    /// Publishes the result of comparing clocks with the peers. First set the cluster's time with [`go_by`](Self::go_by).
     pub(crate) fn set_clock_comparison(&self, checked: i64, peers: PeerClocks) {
         *self.shared.time.peers.lock() = peers;
         self.shared.time.checked.store(checked, Ordering::Release);

@@ -62,7 +62,7 @@ impl LogQueue {
         let shared = Arc::new(Shared::default());
         let queue = Self { shared: shared.clone() };
         let writer = move || shared.write_to(out);
-        // Without a thread the queue fills up, and lines are dropped.
+        // Ignore a failure to start the thread. The queue then fills up, and further lines are dropped.
         let _ = std::thread::Builder::new().name("log".to_owned()).spawn(writer);
         queue
     }
@@ -105,7 +105,7 @@ impl Shared {
                 );
             }
             if outcome.is_err() {
-                // The failed write may have left an unterminated line.
+                // Start with a newline, because the failed write may have left an unterminated line.
                 lines.insert(0, b'\n');
             }
             outcome = out.write_all(&lines);

@@ -59,7 +59,8 @@ pub enum WorkClass {
 }
 
 impl WorkClass {
-    /// The class's percentage of the time at `pressure`, which is `None` if too few requests are timed.
+    /// The percentage of the time that this class may use at the throttling level `pressure`. That level is `None` if there are
+    /// too few latency samples.
     fn share(self, pressure: Option<usize>) -> u32 {
         let shares: [u32; PRESSURE_MAX + 1] = match self {
             Self::Transfer if !seeded_bug(Mutant::ReliefStarves) => [80, 70, 60, 50, 40],
@@ -93,12 +94,12 @@ struct State {
     latency: Latency,
     samples: u64,
     latency_sum: Duration,
-    /// When each class is within its share again.
+    /// For each class of work, when it will have paused long enough to be within its share of the time.
     resumes_at: BTreeMap<WorkClass, MonoTime>,
 }
 
 impl Pacer {
-    /// Counts a get or put of a client. Under load it rarely writes, so CPUs do not contend.
+    /// Counts a client's get or put. Under load the bucket is mostly full and the atomic is only read, so CPUs do not contend.
     pub fn note_request(&self, now: MonoTime) {
         let content = self.bucket(now);
         if content < BUCKET_MAX {
@@ -157,7 +158,8 @@ impl Pacer {
         let mut state = self.state.lock();
         let resumes_at = state.resumes_at.entry(class).or_default();
         let period = worked * 100 / share;
-        // Idle time earns no credit, except for the delay of a timer that fired late.
+        // After an idle period, count the pause from now, so that unused time cannot be saved up. A gap as short as a late timer
+        // does not count as idle.
         let was_idle = now.since(*resumes_at) > worked + 2 * PAUSE_MIN;
         let next = if was_idle { now.after(period - worked) } else { resumes_at.after(period) };
         *resumes_at = next.min(now.after(class.pause_max()));

@@ -5,7 +5,7 @@ use std::time::Duration;
 /// Bytes per second that background work may read or write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RateLimit {
-    /// 0 is no limit.
+    /// The maximum rate in bytes per second; 0 means unlimited.
     pub bytes_per_second_max: u64,
 }
 

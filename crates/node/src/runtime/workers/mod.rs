@@ -43,24 +43,24 @@ pub trait Worker: Send + 'static {
 /// When a worker's next step runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// The next step, at once.
+    /// Run the next step immediately.
     Step,
-    /// After this pause, which a wakeup does not interrupt.
+    /// Run the next step after this pause, which a wakeup does not interrupt.
     Rest(Duration),
-    /// The worker is idle: after this timeout, or earlier if it is woken.
+    /// The worker is idle. Run the next step after this timeout, or earlier if the worker is woken.
     Wait(Duration),
-    /// No more steps.
+    /// Stop the worker.
     End,
 }
 
 /// How a worker ends when the node stops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
-    /// Immediately, cancelling the current step.
+    /// The worker stops immediately, and its current step is cancelled.
     AtOnce,
-    /// After the current step.
+    /// The worker stops after its current step.
     AfterStep,
-    /// Stops once it is idle.
+    /// The worker continues until it is idle, and then stops.
     WhenIdle,
 }
 

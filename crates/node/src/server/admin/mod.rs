@@ -104,7 +104,7 @@ impl AdminSocket {
                                 () = slot.evicted() => {}
                             }
                         });
-                        // In a burst, a connection gets to read its request before the next one can evict it.
+                        // Yield, so that in a burst this connection can read its request before the next one evicts it.
                         tokio::task::yield_now().await;
                     }
                     Err(error) => {

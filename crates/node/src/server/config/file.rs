@@ -54,7 +54,7 @@ struct Printed {
     node: RawConfig,
     telemetry: TelemetrySection,
     gateway: Option<RawGateway>,
-    /// Omitted at its defaults, because earlier releases refuse it.
+    /// The network section. It is omitted if it has only default values, because earlier releases reject it.
     network: Option<NetworkConfig>,
 }
 

@@ -18,7 +18,7 @@ const HINT_BYTES_DEFAULT: u64 = 1 << 30;
 /// The valid values of `hint_bytes_max`: from 1 MiB, which holds several thousand hints, to 1 TiB.
 const HINT_BYTES: RangeInclusive<u64> = (1 << 20)..=(1 << 40);
 
-/// One day. After a longer outage so many keys differ that anti-entropy is cheaper than hints.
+/// The default of `hint_age_max`: one day. After a longer outage so many keys differ that anti-entropy is cheaper than hints.
 const HINT_AGE_DEFAULT: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The valid values of `hint_age_max`: from one minute to thirty days.

@@ -58,11 +58,11 @@ const SCRUB_BYTES_PER_SECOND_DEFAULT: u64 = 8 * MIB;
 /// The default cache size is at most the memory limit divided by this number.
 const CACHE_FRACTION: u64 = 4;
 
-/// A default memtable takes at most this fraction of the memory limit. Five of them and the cache make 41 %; the rest is for
-/// requests, filters, compaction and the page cache.
+/// The default memtable size is at most the memory limit divided by this number. Five memtables and the cache then take 41% of
+/// the limit; the rest is for requests, filters, compaction and the page cache.
 const MEMTABLE_FRACTION: u64 = 32;
 
-/// Memtables in memory at most: the active one and four sealed ones.
+/// The maximum number of memtables in memory: the active one, and four immutable ones that wait to be flushed.
 const MEMTABLES: u64 = 5;
 
 /// Memory that a busy node needs besides cache and memtables: the program, requests in flight, filters and compaction.

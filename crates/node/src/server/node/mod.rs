@@ -305,7 +305,7 @@ impl Node {
         socket.serve(env.clone(), tasks, self.service.clone());
     }
 
-    /// Drains, closes, flushes, and writes the clean marker.
+    /// Stops the node: drains requests, closes connections, flushes storage, and writes the clean-shutdown marker.
     ///
     /// # Errors
     /// A storage or metadata error. The next start then uses a new incarnation.

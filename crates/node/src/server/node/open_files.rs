@@ -5,7 +5,8 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// The recommended minimum. With 16 MiB tables and 64 MiB value files, it covers about 100 GiB of data plus connections.
+/// The lowest recommended limit on open files. With 16 MiB tables and 64 MiB value files, it covers about 100 GiB of data plus
+/// connections.
 const OPEN_FILES_MIN: u64 = 4_096;
 
 /// The soft limit that macOS always accepts. It may report an unlimited hard limit and still refuse that.

@@ -36,7 +36,7 @@ pub(super) fn begin(
     boot: u64,
     mode: SyncMode,
 ) -> Result<StartState, StartError> {
-    // A clean stop leaves no log, so a torn log tail may hold writes made after that stop.
+    // A clean stop leaves no log, so a torn log tail may hold writes made after that stop. The stop then does not count as clean.
     let is_whole = engine.statistics().torn_bytes == 0;
     let sequence = engine.sequence();
     let (directory, opening) = identify(env, engine, meta)?;

@@ -10,13 +10,13 @@ use atoll_protocol::identity::Role;
 use serde::Serialize;
 use serde_json::Value;
 
-/// The longest parameter or error: enough for a topology change of 30 nodes.
+/// The maximum length of a recorded parameter or error message. It is enough for a topology change of 30 nodes.
 const TEXT_BYTES_MAX: usize = 4_096;
 
 /// Parameters whose names end in one of these are never recorded.
 const SECRETS: [&str; 5] = ["hash", "password", "secret", "token", "key"];
 
-/// The first of these parameters is the object of an action.
+/// If an action has no explicit object (the thing that it acts on), the first of these parameters that it has becomes its object.
 const OBJECTS: [&str; 5] = ["name", "keyspace", "client", "node", "dc"];
 
 /// The sender of a request.
@@ -50,7 +50,7 @@ pub enum Outcome {
 }
 
 impl Caller {
-    /// `role` is `None` if the caller is not authenticated.
+    /// Creates a caller. `role` is `None` if the caller is not authenticated.
     pub fn new(protocol: &'static str, role: Option<Role>, address: Option<SocketAddr>) -> Self {
         let canonical =
             |address: SocketAddr| SocketAddr::new(address.ip().to_canonical(), address.port());
@@ -82,7 +82,7 @@ impl Action {
         Self { details: BTreeMap::new(), ..self }
     }
 
-    /// Adds the members of a structure, without secrets and empty lists.
+    /// Adds each field of `params` as a parameter, except for secrets and empty lists.
     pub(crate) fn with_all(mut self, params: &impl Serialize) -> Self {
         let mut params: Value = serde_json::to_value(params).unwrap_or_default();
         sanitize(&mut params);

@@ -17,10 +17,10 @@ const FOLDER: &str = "audit";
 /// A segment is closed at this size: about 2,000 actions.
 pub(super) const SEGMENT_BYTES: u64 = 1 << 20;
 
-/// A shorter segment counts as this long, which bounds the number of files.
+/// Each file counts as at least this many bytes towards its stream's size limit, which bounds the number of files.
 const SEGMENT_BYTES_MIN: u64 = 16 << 10;
 
-/// A sequence of segments.
+/// A category of audit records. Each has its own numbered files (segments) and its own size limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stream {
     Admin,
@@ -28,7 +28,7 @@ pub(super) enum Stream {
     Denied,
 }
 
-/// Appends to the streams.
+/// Appends audit records to the current file of each stream.
 #[derive(Default)]
 pub(super) struct Writer {
     open: BTreeMap<Stream, Segment>,
@@ -100,7 +100,7 @@ impl Writer {
             _ => Segment::create(disk, stream)?,
         };
         if let Err(error) = segment.write(disk, lines) {
-            // If this fails too, readers skip the torn and repeated lines.
+            // Undo the partial write. If that fails too, readers skip the torn and repeated lines.
             let _ = match segment.length {
                 0 => disk.remove(&segment.path),
                 length => segment.file.set_len(length),

@@ -46,7 +46,7 @@ const FLUSH_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a stalled disk may delay the start of an action.
 const START_WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// The most different refusals in one interval. Further ones are counted by action and protocol.
+/// The maximum number of distinct refusals recorded per flush interval. Further ones are counted only by action and protocol.
 const REFUSALS_MAX: usize = 64;
 
 /// The most unwritten bytes of one stream: about 8,000 actions.

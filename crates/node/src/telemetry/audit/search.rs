@@ -20,9 +20,9 @@ pub(super) struct Search {
     query: GetAudit,
     bytes_max: usize,
     bytes: usize,
-    /// The newest matches by position, with their lengths.
+    /// The newest matching records and their lengths in bytes, keyed by time and ID.
     found: BTreeMap<(String, String), (AuditRecord, usize)>,
-    /// The newest match that did not fit.
+    /// The time and ID of the newest match that did not fit in the page. Older records are skipped.
     cutoff: Option<(String, String)>,
     /// The IDs of finished actions, if the query is for unfinished ones.
     finished: BTreeSet<String>,
@@ -73,7 +73,8 @@ impl Search {
         }
     }
 
-    /// Returns the number of damaged lines. An incomplete last line is from a write that was never acknowledged.
+    /// Searches `lines` from last to first, and returns the number of damaged ones. An incomplete last line is ignored, because
+    /// its write was never acknowledged.
     pub(super) fn visit(&mut self, lines: &[u8]) -> usize {
         let mut damaged: usize = 0;
         for line in String::from_utf8_lossy(lines).rsplit('\n').skip(1) {

@@ -29,7 +29,7 @@ type SeriesId = (&'static str, Vec<(&'static str, String)>);
 
 /// The SDK's instruments for the metrics of one node.
 pub(crate) struct Instruments {
-    /// Dropping it would shut the reader down.
+    /// The provider is kept only because dropping it would shut the reader down.
     _provider: SdkMeterProvider,
     meter: Meter,
     reader: SharedReader,
@@ -148,7 +148,8 @@ fn growth(before: &Durations, now: &Durations) -> Vec<(u64, f64)> {
     growth
 }
 
-/// The node's buckets, without minimum and maximum, which it does not measure.
+/// Configures an SDK histogram to use the node's bucket bounds. Minimum and maximum are omitted, because the node does not
+/// measure them.
 fn buckets(instrument: &Instrument) -> Option<Stream> {
     let aggregation = Aggregation::ExplicitBucketHistogram {
         boundaries: Durations::bounds().collect(),

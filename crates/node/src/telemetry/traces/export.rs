@@ -19,7 +19,7 @@ use crate::runtime::tasks::Tasks;
 use crate::telemetry::Collector;
 use crate::telemetry::otlp::{self, exporters};
 
-/// Spans in one request: some 250 KiB.
+/// The maximum number of spans in one export request, which then has about 250 KiB.
 const BATCH_SPANS: usize = 1_024;
 
 /// The longest wait for a batch to fill.

@@ -10,7 +10,7 @@ use opentelemetry_sdk::trace::{SpanData, SpanEvents, SpanLinks};
 use super::{Span, SpanKind, Value};
 use crate::telemetry::otlp::resource::scope;
 
-/// The same moment on both clocks.
+/// Simultaneous readings of the monotonic clock and the wall clock, for converting between them.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Moment {
     pub(super) mono: MonoTime,

@@ -69,7 +69,7 @@ pub struct Tracer {
 struct Inner {
     env: Env,
     settings: TraceSettings,
-    /// `None` if nothing is exported.
+    /// The queue of finished spans for the exporter; `None` if spans are not exported.
     spans: Option<mpsc::Sender<Span>>,
     dropped: Arc<AtomicU64>,
     syncs: Arc<SyncMeter>,

@@ -9,7 +9,7 @@ use atoll_protocol::trace::{SpanId, TraceContext, TraceId};
 pub struct Arrival {
     /// When its frame was read.
     pub at: MonoTime,
-    /// `None` if it is not sampled.
+    /// The request's trace context; `None` if the request is not sampled.
     pub trace: Option<TraceContext>,
 }
 
@@ -17,7 +17,7 @@ pub struct Arrival {
 #[derive(Clone, Copy, Debug)]
 pub struct OpenSpan {
     pub(super) within: TraceContext,
-    /// `None` if this node exports nothing.
+    /// The span ID; `None` if this node does not export spans.
     pub(super) id: Option<SpanId>,
     pub(super) began: MonoTime,
 }

@@ -68,12 +68,12 @@ impl Server {
         self.admitted() / model.requests_max
     }
 
-    /// The resource of `limit`, if the requests exceed it.
+    /// The resource other than the CPU that limits this server, if the request rate exceeds what it allows.
     pub(super) fn bottleneck(&self) -> Option<Resource> {
         self.limit.filter(|(_, rate)| self.asked > *rate).map(|(resource, _)| resource)
     }
 
-    /// The requests per second within `limit`.
+    /// The requests per second routed to this server, capped at the rate that its limiting resource allows.
     fn admitted(&self) -> f64 {
         self.limit.map_or(self.asked, |(_, rate)| self.asked.min(rate))
     }

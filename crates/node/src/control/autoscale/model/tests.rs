@@ -10,7 +10,7 @@ use super::run::run;
 use super::world::World;
 use super::{Faults, Outcome, Policy, Scenario, ServerModel, Traffic, simulate};
 
-/// A tenth of the traffic that needs the maximum number of servers.
+/// The off-peak traffic in requests per second. Ten times this rate needs the maximum number of servers.
 const LOW: f64 = 60_000.0;
 
 fn outcome(traffic: Traffic, policy: Policy, faults: Faults) -> Outcome {

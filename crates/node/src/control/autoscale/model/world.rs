@@ -17,7 +17,7 @@ use atoll_protocol::topology::{
 use super::servers::{Server, Stage, whole};
 use super::{Faults, Scenario};
 
-/// Replicas of each record.
+/// The replication factor of the modelled datacenter.
 pub(super) const REPLICAS: u8 = 3;
 
 /// The minimum number of partitions. It is small enough to simulate a thousand days, and still gives each of thirty servers about
@@ -174,7 +174,7 @@ impl<'a> World<'a> {
         self.change(&edits)
     }
 
-    /// The datacenter as scaling sees it.
+    /// Builds the input of a scaling decision: the datacenter's servers and the load that they report.
     pub(super) fn group(&self, rules: &Rules, overloads: &mut Overloads) -> Group {
         let mut group = Group { replicas: REPLICAS.into(), ..Group::default() };
         let model = &self.scenario.server;
@@ -371,7 +371,7 @@ fn shares_of(
     shares
 }
 
-/// `topology` at the latest cluster version, which plans no moves for unused replication factors.
+/// Returns `topology` upgraded to the latest cluster version, which plans no moves for unused replication factors.
 fn finalized(topology: &Topology) -> Option<Topology> {
     let directories = (1..).map(|id| DirectoryVersion { id: DirectoryId(id), generation: 0 });
     let directories = Edit::Directories(topology.node_indices().zip(directories).collect());

@@ -31,7 +31,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The worker that sends revocation lists to peers.
 pub(super) struct RevocationSender {
     pub(super) certificates: Certificates,
-    /// Knows which nodes understand the lists.
+    /// Used to look up which peers support revocation lists.
     pub(super) directory: Directory,
     /// For each peer, the link last used and the digest of the lists sent on it.
     pub(super) sent: BTreeMap<NodeIndex, (LinkId, [u8; 32])>,

@@ -26,7 +26,8 @@ impl FactorDecider {
         Self { moves, seen: BTreeMap::new() }
     }
 
-    /// The step that can be taken now. One keyspace is joint at a time.
+    /// Returns the next step of a replication factor change, if one is possible now. Only one keyspace at a time may be in the
+    /// joint phase, in which quorums include both old and new replicas.
     async fn next_step(
         &mut self,
         view: &View,

@@ -80,7 +80,8 @@ impl KeyspaceCopier {
         Self { moves, heard: BTreeMap::new() }
     }
 
-    /// Removes the keyspace seals (which reject outdated requests) that are no longer needed.
+    /// Removes the seal of each keyspace whose joint phase ended more than `LEAVING_FOR` ago. A seal makes this node reject the
+    /// requests that were planned before the joint phase.
     fn forget_old_seals(&mut self, view: &View, now: MonoTime) {
         let cluster = &self.moves.inner.deps.cluster;
         self.heard.retain(|(keyspace, since), (_, ended)| {
@@ -169,7 +170,7 @@ impl KeyspaceCopies {
         }
     }
 
-    /// Begins another pass if everything is copied and one is needed.
+    /// Once the current pass has copied all partitions, starts another one if that is needed to catch up with recent writes.
     fn end_pass(&self, keyspace: KeyspaceId, shares: &[Share], now: MonoTime) {
         if !self.left(keyspace, shares).is_empty() {
             return;
@@ -199,7 +200,7 @@ impl KeyspaceCopies {
         let copies = self.0.lock();
         let copied = copies.get(&keyspace).map(|copy| &copy.trees);
         let is_left = |share: &&Share| {
-            // Without another replica there is nothing to copy: all were lost.
+            // Skip a partition whose other replicas were all lost, because there is no source to copy from.
             share.role == Role::Newcomer
                 && !share.others.is_empty()
                 && copied.is_none_or(|trees| !trees.contains(&share.tree))
@@ -221,7 +222,7 @@ impl Moves {
         );
         for (keyspace, next) in view.topology.factor_changes() {
             let Some(shares) = transfers.shares.get(&keyspace) else { continue };
-            // Do not report zero remaining partitions between two passes.
+            // Report at least one remaining partition until the last pass has ended, because zero would start the joint phase.
             let fewest = usize::from(!copies.is_copied(keyspace));
             let left = copies.left(keyspace, shares).len().max(fewest);
             progress.left.push((keyspace, u32::try_from(left).unwrap_or(u32::MAX)));

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use atoll_protocol::time::MonoTime;
 
-/// A pass this short leaves little to catch up on in the joint stage.
+/// A copy pass that takes less than this is the last one, because few writes can have arrived during it.
 const PASS_SHORT: Duration = Duration::from_secs(5);
 
 /// How long a finished copy counts as recent. If the keyspace is not joint by then, perhaps because a node is down, another pass

@@ -47,7 +47,7 @@ pub enum ChangeError {
     Undecided {
         /// The number of voters that agreed in the last attempt.
         answered: usize,
-        /// Votes that are needed.
+        /// The number of votes needed for a majority.
         needed: usize,
     },
     /// A concurrent change was decided first, and may have invalidated this one.
@@ -92,7 +92,7 @@ impl From<ChangeError> for Failure {
                 needed: count(needed),
                 acked: count(answered),
             },
-            // The only acknowledgement needed was this node's own durable write.
+            // The local write may have succeeded, so report an unknown outcome with one missing acknowledgement: this node's own.
             ChangeError::NotStored(error) if error.may_have_applied() => {
                 Self::Unknown { level: Level::One, dc: None, needed: 1, acked: 0 }
             }
@@ -454,7 +454,8 @@ impl Epochs {
         self.inner.deps.env.blocking(compute).await
     }
 
-    /// The result of `edits` that are decided, and that this node has not checked.
+    /// Computes and checks the topology that follows from `edits`, which the voters have already decided. Raises a condition if
+    /// it cannot be applied.
     async fn after_decided(
         &self,
         topology: &Arc<Topology>,

@@ -43,7 +43,7 @@ const SINGLE_DIRECTORIES_MAX: usize = 4;
 /// waits at least five minutes for that record.
 const SHARED_PROPOSAL_WAIT: Duration = Duration::from_secs(60);
 
-/// Follows the newest topology.
+/// The worker that fetches newer topologies from peers, and makes this node's automatic proposals.
 pub(super) struct Follower {
     epochs: Epochs,
     started: MonoTime,
@@ -133,7 +133,8 @@ impl Follower {
         }
         let unrecorded = self.epochs.unrecorded_directories(&topology);
         if unrecorded.len() > SINGLE_DIRECTORIES_MAX {
-            // The nodes take turns, in case the first ones cannot reach the voters.
+            // Wait one poll for each unrecorded node with a lower index. The first node thus proposes for all, and the next one
+            // takes over if it cannot reach the voters.
             self.turns_waited += 1;
             if unrecorded.iter().filter(|(node, _)| *node < cluster.own()).count()
                 >= self.turns_waited

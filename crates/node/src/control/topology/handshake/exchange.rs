@@ -22,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The buffer limit for frames that arrive during the handshake: a round trip of 250 ms at 1 Gbit/s.
 const KEPT_BYTES_MAX: usize = 32 << 20;
 
-/// A link during its handshake. Errors are reasons for closing it.
+/// A link during its handshake. The error strings that its methods return are the reasons for closing the link.
 pub(super) struct Exchange<'a> {
     deps: &'a Deps,
     pub(super) link: &'a dyn Link,

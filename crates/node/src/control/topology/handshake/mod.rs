@@ -146,8 +146,8 @@ impl Epochs {
             return Ok(());
         }
         if is_stranger && self.inner.directory.note_grown_cluster() {
-            // Let a founding decision in progress end. If it succeeded after the check for a conflict below, this node would
-            // refill within its own cluster.
+            // Wait for any proposal by which this node is founding its own cluster. If it succeeded after the conflict check
+            // below, this node would try to refill its data from that new cluster instead of the peer's.
             drop(self.inner.proposing.lock().await);
         }
         let document = exchange.fetch_topology().await?;

@@ -56,11 +56,11 @@ const MEMTABLE_BYTES_PER_KEY: u64 = 128 << 10;
 /// How missing data is fetched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Transfer {
-    /// By the comparison alone, which every release supports.
+    /// Records are fetched only by the Merkle tree comparison, which every release supports.
     Records,
-    /// In bulk first.
+    /// Whole token ranges are copied before the comparison.
     Bulk,
-    /// In bulk first, with compressed values sent as stored.
+    /// Whole token ranges are copied before the comparison, and compressed values are sent as they are stored.
     Packed,
 }
 
@@ -72,7 +72,7 @@ struct Source {
     /// The stored key at which the next reply starts.
     start: Bytes,
     piece_bytes: u32,
-    /// `None` if records are fetched uncompressed.
+    /// Decodes values that the peer sends in their compressed form; `None` if records are fetched uncompressed.
     unpacker: Option<Unpacker>,
 }
 
@@ -243,7 +243,7 @@ impl Initiator {
             for (key, record) in std::mem::take(&mut piece.records) {
                 let key =
                     StoredKey::parse(key).filter(|key| piece.covers(key)).ok_or_else(unexpected)?;
-                // The peer may not know yet that the keyspace was erased.
+                // Skip the records of erased keyspaces. The peer may not know of the erasure yet.
                 if !StoredKey::keyspace_in(key.as_bytes()).is_some_and(|id| topology.is_erased(id))
                 {
                     match &piece.unpacker {

@@ -87,7 +87,7 @@ fn read_piece(
                 page.entries.iter().map(|(key, record)| key.len() + weight(record)).sum();
             bytes_left = bytes_left.saturating_sub(bytes + page.examined * EXAMINED_KEY_BYTES);
             piece.next = page.next;
-            // A longer record might not fit the frame. The comparison fetches it in parts.
+            // Skip records that might not fit in a frame. The comparison after the bulk transfer fetches them in parts.
             let fits = |(_, record): &(Bytes, Bytes)| length(record) <= PIECE_BYTES_MAX as usize;
             piece.entries.extend(page.entries.into_iter().filter(fits));
         }

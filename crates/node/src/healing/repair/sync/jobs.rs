@@ -27,9 +27,9 @@ pub(super) struct Jobs(Mutex<BTreeMap<(u64, DcIndex), SharedJob>>);
 pub(super) struct Job {
     polled: MonoTime,
     pub(super) is_copying: bool,
-    /// The value of `View::regroupings` for which `copied` holds.
+    /// The value of `View::regroupings` for which `copied` is valid. It changes when a keyspace moves to another placement group.
     pub(super) regroupings: u64,
-    /// For each tree, the target's nodes that have the source's writes.
+    /// For each tree, the nodes in the target datacenter that have received the source datacenter's writes.
     pub(super) copied: BTreeMap<MerkleTreeId, Runs>,
     /// The nodes whose last repair failed.
     pub(super) obstacles: Obstacles,

@@ -18,7 +18,7 @@ pub(super) struct Lead {
     pub(super) id: u64,
     pub(super) source: DcIndex,
     pub(super) epoch: Epoch,
-    /// The caller's `View::sets_digest`.
+    /// A digest of the caller's keyspaces and their placement (`View::sets_digest`).
     pub(super) keyspaces: u64,
     pub(super) ready: Runs,
 }

@@ -16,7 +16,7 @@ use crate::store::replica::Replica;
 #[derive(Serialize, Deserialize)]
 pub(super) struct Probe {
     pub(super) planned: Epoch,
-    /// The trees to confirm.
+    /// The trees that were just repaired with the receiver. It must confirm that they are durable and have not been handed over.
     pub(super) repaired: Option<(PlacementGroup, Vec<Partition>)>,
 }
 

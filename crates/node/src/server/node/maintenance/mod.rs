@@ -127,7 +127,8 @@ impl Worker for Compactor {
     }
 }
 
-/// Runs pieces of the unit that a [`Compactor`] has begun. That worker accounts for their bytes and reports their errors.
+/// A worker that runs parts of the compaction that a [`Compactor`] has begun. The compactor accounts for their bytes and reports
+/// their errors.
 struct Helper {
     maintenance: Maintenance,
     offered: Arc<Notify>,
@@ -226,7 +227,7 @@ impl Maintenance {
                 }
                 Next::Step
             }
-            // The state of the write-ahead log is unknown.
+            // Stop the process, because the state of the write-ahead log is unknown.
             Err(error) if error.may_have_applied() => {
                 self.env.exit(&format!("storage maintenance failed: {error}"));
             }
