@@ -86,7 +86,7 @@ impl Clocks {
         }
     }
 
-    /// Raises or clears the condition of each clock.
+    /// Raises a health condition for each clock that differs from the majority, and clears it for the others.
     pub fn look(&self, env: &Env, conditions: &Conditions) {
         let others: BTreeMap<NodeIndex, i64> = self.anchor().precise_readings().collect();
         let names = self.names.lock().clone();

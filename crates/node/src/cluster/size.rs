@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use atoll_protocol::topology::Topology;
 
-/// The most nodes of a small cluster.
+/// The maximum number of nodes with which a cluster counts as small, and handles each peer event immediately.
 pub(crate) const SMALL_NODES_MAX: usize = 16;
 
 /// The longest batching pause: half of the failure detector's check interval.

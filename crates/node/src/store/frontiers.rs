@@ -24,11 +24,11 @@ pub struct FrontierStore {
     replica: Replica,
     meta: Arc<Meta>,
     drops: Arc<Mutex<Drops>>,
-    /// Held while frontiers are adopted, and while a drop begins.
+    /// A lock that keeps new frontiers from being stored while a drop of records begins.
     adopting: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// When records were dropped, by a logical clock.
+/// Tracks when records were last dropped from each partition. Time is measured as the number of completed drops.
 #[derive(Default)]
 struct Drops {
     /// The number of completed drops.
@@ -59,7 +59,7 @@ impl FrontierStore {
         Self { env, replica, meta, drops: Arc::default(), adopting: Arc::default() }
     }
 
-    /// The number of drops so far.
+    /// The number of times that records were dropped. It serves as a logical clock for `is_intact_since`.
     pub fn drop_clock(&self) -> u64 {
         self.drops.lock().clock
     }

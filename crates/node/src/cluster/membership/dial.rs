@@ -85,7 +85,7 @@ impl Membership {
         topology.epoch()
     }
 
-    /// Returns when `peer` or this node is removed.
+    /// Keeps a connection to `peer`, and replaces it after a certificate renewal. Returns when `peer` or this node is removed.
     async fn keep_connected(&self, peer: NodeIndex, pacer: &DialPacer, wake: &Notify) {
         if self.cluster.own() > peer {
             self.env.sleep(YIELD_TO_SMALLER).await;
@@ -134,7 +134,8 @@ impl Membership {
         if self.cluster.view().topology.has(peer) {
             return;
         }
-        // The gossip carries the epoch of the removal, which makes the peer fetch the topology.
+        // Send the removed peer one last gossip message. It carries the epoch of the removal, which makes the peer fetch the
+        // topology.
         if self.peers.notify(peer, &self.gossip(), Bytes::new()).is_ok() {
             self.env.sleep(REMOVED_LINGER).await;
         }

@@ -50,7 +50,8 @@ impl Membership {
                     .collect();
                 let mut moved = self.first_addresses(&topology);
                 moved.retain(|to| is_vacant(to) && !aliases.contains(&to.address));
-                // Each of these fails: either nothing answers, or the handshake refuses the founder.
+                // Ignore the results for removed founders. Each attempt fails: either nothing answers, or the handshake refuses
+                // it.
                 let removed = join_all(removed.iter().map(|to| self.connect(to)));
                 let moved = join_all(moved.into_iter().map(|to| self.dismiss(to)));
                 aliases.extend(join(removed, moved).await.1.into_iter().flatten());
@@ -102,8 +103,8 @@ impl Membership {
         self.env.until(self.env.mono().after(DIAL_DEADLINE), attempt).await?
     }
 
-    /// Whether this node contacts the founders' addresses. The voters do, and the first node of each datacenter on each side of a
-    /// partition.
+    /// Whether this node dials the founders' old addresses. All voters do. So does the live node with the lowest index in each
+    /// datacenter, which gives one on each side of a network partition.
     fn is_responsible(&self, topology: &Topology) -> bool {
         let own = self.cluster.own();
         let mut earlier = topology.nodes_in(self.cluster.own_dc()).take_while(|node| *node < own);

@@ -167,7 +167,7 @@ impl Worker for Gossiper {
                 true if self.is_due(peer, remote) => remote,
                 true => continue,
             };
-            // A peer without a connection hears the next round.
+            // Ignore a send failure: a peer without a connection gets the gossip in a later round.
             let _ = peers.notify_extended(
                 peer,
                 peers.epoch(),

@@ -32,7 +32,7 @@ use crate::mutants::{Mutant, seeded_bug};
 /// Collects foca's outgoing packets, timers and notifications.
 pub(super) type Runtime = AccumulatingRuntime<Member>;
 
-/// Members that are asked to probe one that did not answer.
+/// The number of members that are asked to probe a member that did not answer a direct probe.
 const INDIRECT_PROBES: NonZeroUsize = NonZeroUsize::new(3).expect("it is 3");
 
 /// How often an update is transmitted. With a fan-out of three, this is more than two rounds in a small pool.
@@ -89,7 +89,7 @@ pub(super) struct Swim {
     foca: Foca<Member, SwimCodec, Pcg64, NoCustomBroadcast>,
     /// The state of each node by index, because foca's list is unordered.
     states: BTreeMap<NodeIndex, MemberState>,
-    /// foca's list when `states` was last updated.
+    /// A copy of foca's member list from the last update of `states`, used to detect changes.
     listed: Vec<foca::Member<Member>>,
     /// The suspect that was notified last.
     notified: NodeIndex,
@@ -220,7 +220,7 @@ impl Swim {
     fn notify_suspect(&self, suspect: MemberState, out: &mut Runtime) {
         let header = Header {
             src: *self.foca.identity(),
-            // Zero never overrides the incarnation that the receiver has for us.
+            // Zero is a safe placeholder: it never overrides the SWIM incarnation number that the receiver has for this node.
             src_incarnation: 0,
             dst: suspect.member,
             // Send a ping, so that the reply carries the refutation. In a large pool, gossip would rarely bring it here.

@@ -25,7 +25,7 @@ struct Cluster {
     now: MonoTime,
     place: BTreeMap<NodeIndex, DcIndex>,
     nodes: BTreeMap<NodeIndex, Node>,
-    /// The blocked directions.
+    /// The pairs of nodes between which messages are dropped, each in one direction.
     cuts: BTreeSet<(NodeIndex, NodeIndex)>,
     flying: Vec<(NodeIndex, NodeIndex, Bytes)>,
     steps: u64,
@@ -87,7 +87,7 @@ impl Cluster {
         }
     }
 
-    /// Two nodes make a link.
+    /// Simulates a new connection between `a` and `b`.
     fn link(&mut self, a: NodeIndex, b: NodeIndex) {
         for (here, there) in [(a, b), (b, a)] {
             let now = self.now;
@@ -178,7 +178,7 @@ impl Cluster {
         self.execute(node, effects);
     }
 
-    /// Whether a link would stay open.
+    /// Whether `other` is running, and neither direction between it and `node` is blocked.
     fn is_linked(&self, node: NodeIndex, other: NodeIndex) -> bool {
         self.nodes.contains_key(&other)
             && !self.cuts.contains(&(node, other))
@@ -349,7 +349,8 @@ fn of_two_nodes_the_other_one_has_to_do() {
 
 #[test]
 fn a_cut_that_others_do_not_see_marks_no_node_down() {
-    // In a pool of two no third node can probe for us: the other datacenter's silence report is what counts.
+    // Each datacenter has only two nodes, so no third one can probe indirectly. The outcome then depends on whether the other
+    // datacenter reports a node as silent.
     let mut cluster = Cluster::start(&[2, 2]);
     cluster.cut_both(0, 1);
     cluster.run(Duration::from_secs(60));

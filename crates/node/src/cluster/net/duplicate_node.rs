@@ -168,7 +168,8 @@ impl Peers {
         }
     }
 
-    /// Marks the peer's process as verified, and resets its storage sequence number to the one that was checked.
+    /// Records that the peer's data directory was verified on this link, and resets its storage sequence number to the verified
+    /// one.
     pub fn reset_sequence(&self, from: &PeerLink, sequence: u64) {
         let slot = &self.slots[from.peer];
         slot.sequence.store(sequence, Ordering::Relaxed);
@@ -176,7 +177,7 @@ impl Peers {
         slot.judged.fetch_max(from.id.0, Ordering::Release);
     }
 
-    /// Whether a process has been verified on a newer link than `link`.
+    /// Whether the peer's data directory has been verified on a newer link than `link`.
     pub fn has_judged_later(&self, link: &PeerLink) -> bool {
         link.id.0 < self.slots[link.peer].judged.load(Ordering::Acquire)
     }

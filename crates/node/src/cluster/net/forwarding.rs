@@ -46,7 +46,7 @@ pub(crate) struct ForwardCall {
 pub(crate) type ForwardAnswer = Result<(PeerReply, Bytes), CallError>;
 
 impl Forwarding {
-    /// Forgets what was learned on earlier connections.
+    /// Resets the peer's state after a reconnect, except for the number of forwarded writes in flight.
     pub(super) fn on_reconnected(&self) {
         let mut state = self.state.lock();
         *state = State { in_flight: state.in_flight, ..State::default() };

@@ -147,7 +147,7 @@ impl LinkServer {
             let was_last: bool = after == AfterDrop::Disconnected;
             tracing::info!(peer = %link.identity(), why, was_last, "peer disconnected");
             if after != AfterDrop::Unused {
-                // Frames in flight on this link are lost, even if another link is open.
+                // Report the loss even if another link is open, because the frames in flight on this one are lost.
                 server.handler.on_peer_lost(peer);
             }
         });

@@ -114,7 +114,7 @@ pub trait Link: Send + Sync + 'static {
         // The default implementation does not wait.
         Box::pin(std::future::ready(self.send(frame)))
     }
-    /// Queues a bundle on its own stream, so that other frames do not wait for it.
+    /// Queues a bundle (a batch of frames for another datacenter) on its own stream, so that other frames do not wait for it.
     ///
     /// # Errors
     /// [`SendFailure`]; the frame was not sent.
@@ -127,10 +127,10 @@ pub trait Link: Send + Sync + 'static {
         usize::MAX
     }
 
-    /// Shows an observer, such as the simulator, a frame that will be sent inside a bundle.
+    /// A hook that lets the simulator observe a frame before it is packed into a bundle for another datacenter.
     fn on_bundled(&self, _frame: &Frame) {}
 
-    /// Shows an observer a frame that has arrived inside a bundle.
+    /// A hook that lets the simulator observe a frame after it is unpacked from a bundle.
     fn on_unbundled(&self, _frame: &mut Frame) {}
 
     /// The free and total slots of the outbox.

@@ -112,7 +112,7 @@ pub(super) enum Trial {
     Over,
     /// The link is not used for sending yet, because the peer has another open link that may belong to a different process.
     Open,
-    /// The older process is being probed.
+    /// The link is not used for sending yet, while a probe checks whether the peer's older process is still alive.
     Probing,
 }
 
@@ -280,7 +280,7 @@ impl Peers {
             if let Some(path) = self.wan.path_to(to) {
                 path.on_datagram_sent(open.id, datagram.len());
             }
-            // Datagrams are unreliable anyway.
+            // Ignore a send failure, because datagrams are unreliable anyway.
             let _ = open.link.send_datagram(datagram);
         }
     }

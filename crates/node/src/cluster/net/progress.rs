@@ -22,13 +22,13 @@ const RECONNECT_SPREAD: Duration = Duration::from_secs(6);
 const PROBE_SLACK: Duration = Duration::from_millis(300);
 
 impl Peers {
-    /// Whether frames to `peer` are flow-controlled and get receipts.
+    /// Whether frames to `peer` are flow-controlled and their delivery is confirmed. That applies only between datacenters.
     pub(crate) fn has_receipts(&self, peer: NodeIndex) -> bool {
         let Some(path) = self.wan.path_to(peer) else { return false };
         self.newest_link(peer).is_some_and(|id| path.is_enabled(id))
     }
 
-    /// The progress of `peer` with frames of `class`.
+    /// Returns when `peer` was last heard and probed, and since when a frame of `class` has been waiting for delivery to it.
     pub(crate) fn progress(&self, peer: NodeIndex, class: Class) -> PeerProgress {
         let mut progress = self.slots[peer].probes.lock().progress;
         progress.heard = self.last_heard(peer);
@@ -37,9 +37,9 @@ impl Peers {
         progress
     }
 
-    /// The progress of `peer` as the relay of a put. A copy that a client waits for is in transit only on the current link: the
-    /// peer may have dropped a replaced link, while it answers probes on the new one. Such a copy is sent again unless it is
-    /// acknowledged soon.
+    /// Like `progress`, for a peer that relays a put. A copy that a client waits for counts as in transit only on the current
+    /// link, because the peer may have dropped a replaced link while it answers probes on the new one. A copy on a replaced link
+    /// is sent again unless it is acknowledged soon.
     pub(crate) fn relay_progress(&self, peer: NodeIndex, class: Class) -> PeerProgress {
         let mut progress = self.progress(peer, class);
         if class == Class::Request

@@ -87,7 +87,7 @@ impl QuicTransport {
         loop {
             match self.endpoint.accept().await? {
                 Ok(connection) if connection.alpn() == Alpn::Bulk => {
-                    // Bulk data has a channel on the peer connection instead.
+                    // Refuse a separate connection for bulk data, which uses a channel of the peer connection instead.
                     connection
                         .close(CloseCode::WrongRole, "this version does not serve atoll-bulk/1");
                 }

@@ -66,7 +66,7 @@ impl Calls {
     pub(super) fn register(&self, link: LinkId, then: Then) -> u64 {
         let id = self.next.fetch_add(1, Ordering::Relaxed) + 1;
         let id = if seeded_bug(Mutant::RequestIdReused) { id % 16 } else { id };
-        // If the mutant reuses an ID, drop the replaced entry outside the lock.
+        // A seeded bug can reuse an ID. Drop the entry that it replaces outside the lock.
         let before = self.waiting.lock(id).insert(id, Waiting { link, then });
         drop(before);
         id

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 
 use super::Link;
 
-/// Connections of clients, and the notice if there is one.
+/// The open client connections, and the shutdown notice once the node is stopping.
 #[derive(Default)]
 pub(super) struct StopNotice {
     state: Mutex<State>,

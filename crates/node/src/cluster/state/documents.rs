@@ -24,26 +24,27 @@ const CACHE_ENTRIES_MAX: usize = 64;
 /// Documents up to this size are encoded and compared without a blocking thread, because that takes well under a millisecond.
 const INLINE_BYTES_MAX: usize = 32 << 10;
 
-/// The forms of the topology that leave a node.
+/// The variants of the encoded topology that a node sends to peers and clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DocumentForm {
     Whole,
     Operator,
     Client,
-    /// Without owners, for clients that predate data moves.
+    /// The topology without partition owners, for clients that predate data moves.
     Nodes,
     /// Only the nodes that hold data, from which a client computes the founding placement.
     Holders,
 }
 
-/// Peers and clients queue separately, so that clients cannot delay a topology change.
+/// The kind of receiver of an encoded topology. Peers and clients wait in separate queues, so that clients cannot delay a
+/// topology change.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Audience {
     Peer,
     Client,
 }
 
-/// The cached documents of one node.
+/// A node's caches of encoded topologies, and of the differences between them.
 #[derive(Default)]
 pub(crate) struct Documents {
     history: Cache<Epoch>,
@@ -88,8 +89,8 @@ impl Documents {
         self.update(known, view.document(), || self.history.with_checksum(known.checksum))
     }
 
-    /// The document for a client, or its update if the client has named a `known` one. `is_hidden` selects the keyspaces that the
-    /// client has no right to.
+    /// Encodes the topology for a client, as a difference if the client has named one that it already has (`known`). `is_hidden`
+    /// selects the keyspaces that the client has no right to.
     pub(crate) fn for_client(
         &self,
         topology: &Topology,

@@ -26,7 +26,7 @@ impl Impairment {
     }
 }
 
-/// A set of impairments, which every request reads.
+/// The set of this node's current impairments, such as a stalled disk. Every request reads it.
 #[derive(Debug, Default)]
 pub(crate) struct OwnHealth {
     bits: AtomicU8,

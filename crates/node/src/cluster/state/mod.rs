@@ -194,8 +194,8 @@ impl Cluster {
         if view.topology.is_dropped_since(keyspace, planned) {
             return false;
         }
-        // A floor (the oldest accepted plan epoch) never exceeds this node's epoch, so a current plan skips the lookup and its
-        // lock.
+        // Reject a request that was planned before the partition's minimum epoch. That minimum never exceeds this node's epoch,
+        // so a request from the current epoch skips the lookup and its lock.
         if planned < view.topology.epoch()
             && self.seals.floors.since(partition).is_some_and(|floor| planned < floor)
         {
@@ -253,17 +253,19 @@ impl Cluster {
         Some(view.factor_in(keyspace, self.own_dc)).filter(|factor| *factor > 0)
     }
 
-    /// Starts rejecting requests planned before epoch `since`, in which `keyspace` became joint.
+    /// Starts rejecting requests for `keyspace` that were planned before epoch `since`, from which its quorums include both the
+    /// old and the new replicas.
     pub fn seal_keyspace(&self, keyspace: KeyspaceId, since: Epoch) {
         self.seals.keyspaces.seal(keyspace, since);
     }
 
-    /// Removes the seal of `keyspace` (which rejects outdated requests), once no request from its joint phase is in flight.
+    /// Undoes `seal_keyspace`, once no request that was planned during the change of replicas is in flight.
     pub fn forget_keyspace_seal(&self, keyspace: KeyspaceId) {
         self.seals.keyspaces.forget(keyspace);
     }
 
-    /// Starts rejecting requests planned before epoch `since`, in which `partition` became joint.
+    /// Starts rejecting requests for `partition` that were planned before epoch `since`, from which its quorums include both the
+    /// old and the new owner.
     pub fn seal(&self, partition: Partition, since: Epoch) {
         self.seals.partitions.seal(partition, since);
     }
@@ -275,7 +277,7 @@ impl Cluster {
         self.seals.floors.raise(partition, since);
     }
 
-    /// Removes the seal of `partition` (which rejects outdated requests), once this node has dropped its data.
+    /// Forgets the minimum request epoch that `seal` has set for `partition`, once this node has dropped its data.
     pub fn forget_seal(&self, partition: Partition) {
         self.seals.partitions.forget(partition);
     }

@@ -40,7 +40,7 @@ pub struct NextReplicas {
 }
 
 impl Replicas {
-    /// The other node of the handover that `node` is part of.
+    /// If the partition is moving from or to `node`, returns the node at the other end of that move.
     pub fn partner(&self, node: NodeIndex) -> Option<NodeIndex> {
         self.handovers.iter().find_map(|&Handover { from, to }| match node {
             _ if node == from => Some(to),
@@ -113,7 +113,7 @@ impl View {
         })
     }
 
-    /// Adds the next replicas to the present ones.
+    /// Adds to `replicas` the nodes that will store `partition` after the pending replication factor change.
     fn add_next(&self, keyspace: &Keyspace, partition: Partition, replicas: &mut Replicas) {
         assert!(replicas.handovers.is_empty(), "two sets of replicas count at most");
         let next: Vec<_> = self.next_replicas(keyspace, partition).collect();

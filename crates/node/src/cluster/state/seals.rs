@@ -21,12 +21,12 @@ pub(super) struct Seals {
     pub(super) floors: Sealed<Partition>,
 }
 
-/// The epoch in which each sealed partition or keyspace became joint.
+/// For each partition or keyspace whose owners are changing, the epoch before which requests are rejected.
 #[derive(Debug)]
 pub(super) struct Sealed<K>(RwLock<BTreeMap<K, Epoch>>);
 
 impl Seals {
-    /// The initial seals of a node in `dc` that starts with `topology`.
+    /// Derives the minimum request epochs of a node in `dc` from the ownership changes in `topology`, with which it starts.
     pub(super) fn of(topology: &Topology, dc: DcIndex) -> Self {
         let here = topology.moves().filter(|((of, _), _)| *of == dc);
         let partitions = here.filter_map(|((_, partition), next)| Some((partition, next.joint()?)));

@@ -88,8 +88,8 @@ impl View {
             },
         };
         let placed = before.filter(|view| view.topology.has_same_placement(&topology));
-        // Serve a closed placement table only if the previous view did. Otherwise this node may have confirmed that it is unused,
-        // and it may since have been dropped and reopened with other owners.
+        // A placement table that is closed to new keyspaces is served only if the previous view served it. If it did not, this
+        // node may have confirmed that the table is unused, and it may since have been dropped and reopened with other owners.
         let is_served = |table: &TableId| {
             let was_served = before.is_some_and(|view| view.tables_served.contains(table));
             topology.is_open(*table) || (was_served && topology.is_agreed(*table))
@@ -132,7 +132,7 @@ impl View {
         self.tables_served != self.tables_in_use && !seeded_bug(Mutant::KeyspaceBeforeItsTable)
     }
 
-    /// The current and next tables of all keyspaces that are not erased.
+    /// The placement tables of all keyspaces that are not erased, including those of pending replication factor changes.
     pub(crate) fn tables_in_use(&self) -> &BTreeSet<TableId> {
         &self.tables_in_use
     }
@@ -203,7 +203,7 @@ impl View {
         self.sets_digest
     }
 
-    /// Equal for two views that place all keyspaces on the same nodes.
+    /// A version of the placement. Two views with the same version place all keyspaces on the same nodes.
     pub(crate) fn placement_version(&self) -> (Epoch, u64) {
         (self.placed_in, self.sets_digest)
     }

@@ -12,8 +12,8 @@ use futures_util::stream::FuturesUnordered;
 use super::{Coordinator, Inner};
 use crate::mutants::{Mutant, seeded_bug};
 
-/// A peer that was heard within this time gets a put without a probe. If the peer has just died, the outcome is unknown, as for
-/// any put in flight.
+/// A write is forwarded without a liveness probe if a message from the peer arrived within this time. If the peer has just died,
+/// the outcome is unknown, as for any put in flight.
 const HEARD_WITHIN: Duration = Duration::from_millis(10);
 
 impl Coordinator {
@@ -64,7 +64,8 @@ impl Coordinator {
         let patience = Coordinator::patience_with(peers.rtt(first)).min(deadline.since(now) / 4);
         let mut alive = env.until(now.after(patience), probes.next()).await.flatten().flatten();
         if alive.is_none() {
-            // An impaired replica also answers probes, so the healthy ones get a head start.
+            // Probe the healthy replicas first. An impaired replica also answers probes, and could be chosen if it answered
+            // first.
             let is_healthy = |node: &NodeIndex| {
                 if *node == cluster.own() {
                     !cluster.health.is_impaired()

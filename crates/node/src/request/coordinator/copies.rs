@@ -26,7 +26,7 @@ use crate::telemetry::counters::Counter;
 /// An encoded delta.
 struct Delta {
     payload: Bytes,
-    /// Its base, unless that is the record that the put replaced.
+    /// The previously sent record that the delta is based on; `None` if it is based on the record that the put replaced.
     base: Option<SentRecord>,
 }
 
@@ -79,7 +79,7 @@ impl RunningPut {
         self.probe_relays(run);
     }
 
-    /// Returns whether the notice was queued. A failure is also reported to the machine.
+    /// Sends `notice` to the replica `to`, and returns whether it was queued. A failure is also reported to the state machine.
     pub(super) fn send(
         &self,
         run: &mut Run<PutOperation>,
@@ -112,7 +112,8 @@ impl RunningPut {
         let delta = self.delta(run, to, class, attempt);
         let order = self.is_kept_as_base().then(|| inner.send_order.lock(key.token().0));
         let now = inner.env.mono();
-        // Another put may have replaced the base while the delta was computed.
+        // Discard the delta if its base is no longer the last record sent to this relay. Another put may have sent a newer one
+        // while the delta was computed.
         let delta = delta.filter(|Delta { base, .. }| {
             base.is_none()
                 || *base
@@ -144,7 +145,8 @@ impl RunningPut {
         run.machine.to_probe(inner.env.mono()).into_iter().for_each(|node| inner.peers.probe(node));
     }
 
-    /// Whether both ends keep the record as a base. The replicas of a serial key agree on the stored record, so they use that.
+    /// Whether this node and the relay keep the record as the base for the next delta. Serial keys do not need that: their
+    /// replicas agree on the stored record, which serves as the base.
     fn is_kept_as_base(&self) -> bool {
         let minted = self.own_mint();
         minted.bytes.len() >= DELTA_BASE_BYTES_MIN
@@ -169,8 +171,8 @@ impl RunningPut {
         };
         let is_paused = rejected.is_some()
             || inner.delta_backoff.is_active(&self.operation.target.stored, inner.env.mono());
-        // Background copies share one ordered channel, so their deltas can directly follow a whole record. A delta that a client
-        // waits for could overtake it.
+        // Copies that no client waits for may use a delta even during the backoff after a rejection. They share one ordered
+        // channel, so a delta cannot overtake the whole record that it is based on. A delta that a client waits for could.
         if (class == Class::Replication || !is_paused)
             && let Some(delta) = self.delta_to_sent(run, to, rejected)
         {
@@ -186,7 +188,8 @@ impl RunningPut {
         })
     }
 
-    /// The delta to the last record that `to` was sent, unless that is part of the `rejected` chain.
+    /// Encodes the record as a delta to the last record sent to the relay `to`. Returns `None` if that record belongs to
+    /// `rejected`, a series of deltas that the relay could not apply.
     fn delta_to_sent(
         &self,
         run: &mut Run<PutOperation>,

@@ -15,7 +15,7 @@ use crate::store::replica::StoredKey;
 /// How long a key is sent whole after a rejected delta. It exceeds the round trip of the deltas that are still in flight.
 const BACKOFF: Duration = Duration::from_millis(500);
 
-/// The number of contended keys that are tracked, a few KiB in total.
+/// The maximum number of keys for which deltas are paused at the same time. They take a few KiB in total.
 const KEYS_MAX: usize = 256;
 
 #[derive(Default)]

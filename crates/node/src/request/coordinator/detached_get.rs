@@ -23,7 +23,7 @@ pub(super) struct FromBatch {
 
 pub(super) struct BatchedRead {
     _call: Option<Arc<SharedCall>>,
-    /// The record that a reply of `Same` refers to.
+    /// The record that the coordinator already has. If the peer is read again, a reply of `Same` refers to this record.
     known: Option<Record>,
 }
 
@@ -56,7 +56,8 @@ impl GetState {
 }
 
 impl RunningGet {
-    /// Starts the machine of a get whose batch has read `own` and asked `peers` at `began`.
+    /// Starts the state machine of a get that has left its batch. At time `began`, the batch had read the local record `own` and
+    /// sent reads to `peers`.
     pub(super) fn resume(
         self: &Arc<Self>,
         began: MonoTime,

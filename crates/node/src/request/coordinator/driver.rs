@@ -83,14 +83,15 @@ pub(super) struct Run<O: Operation> {
     pub(super) machine: O::Machine,
     pub(super) state: O::State,
     pub(super) timeline: Timeline,
-    /// The first input queued by effects. There is rarely a second, so storing it inline avoids an allocation.
+    /// The first input that executing an effect has queued for the state machine. There is rarely a second, so storing it inline
+    /// avoids an allocation.
     next_input: Option<<O::Machine as Machine>::Input>,
     /// The inputs queued after `next_input`.
     later_inputs: VecDeque<<O::Machine as Machine>::Input>,
-    /// A reusable buffer, empty between inputs.
+    /// A reusable buffer for the effects that the state machine produces. It is empty between inputs.
     effects: Vec<<O::Machine as Machine>::Effect>,
     deadlines: Deadlines,
-    /// `None` once the client has its answer.
+    /// The callback that answers the client; `None` once it has been called.
     answer: Option<Answer<O::Output>>,
 }
 

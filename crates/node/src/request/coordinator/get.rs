@@ -60,7 +60,7 @@ impl Coordinator {
         });
     }
 
-    /// A get credits the speculative read budget once, even if it is replanned.
+    /// Counts a get in the metrics and credits the speculative read budget. Called once per get, even if it is replanned.
     pub(super) fn count_get(&self) {
         self.inner.counters.increment(Counter::Gets);
         self.inner.hedges.earn();

@@ -9,7 +9,8 @@ use atoll_protocol::token::Partition;
 use atoll_protocol::topology::Topology;
 use parking_lot::RwLock;
 
-/// The most fallback orders that are kept: 16 MiB with 1,024 nodes in a datacenter. A node needs only those of its own partitions.
+/// The maximum number of cached lists of fallback nodes. With 1,024 nodes in a datacenter they take 16 MiB. A node needs only the
+/// lists of its own partitions.
 const ORDERS_MAX: usize = 8_192;
 
 type Orders = BTreeMap<(DcIndex, Partition), Arc<[NodeIndex]>>;

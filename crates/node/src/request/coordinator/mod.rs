@@ -104,8 +104,8 @@ pub use slots::{OPERATIONS_MAX, OperationSlot};
 pub use target::Target;
 pub(crate) use target::needs_other_dcs;
 
-/// Added to 5/4 of the round-trip time before another replica or relay is tried. It covers ten syncs on a busy disk and a
-/// scheduling delay.
+/// The fixed part of the timeout after which another replica or relay is tried. The other part is 5/4 of the round-trip time. It
+/// covers ten syncs on a busy disk and a scheduling delay.
 const PATIENCE: Duration = Duration::from_millis(50);
 
 /// Gives an operation's result to its client; called exactly once.
@@ -131,7 +131,8 @@ struct Inner {
     hedges: HedgeBudget,
     delta_backoff: DeltaBackoff,
     sent_records: Mutex<SentRecords>,
-    /// Held, by token, from checking the base of a delta until its record has entered `sent_records`.
+    /// Locks, sharded by token, that keep `sent_records` in the order of sending. A put holds one from checking the base of its
+    /// delta until it has added its record.
     send_order: Sharded<()>,
     lag: Mutex<LagState>,
     feed_checks: feed::QuorumChecks,
@@ -305,7 +306,8 @@ impl Coordinator {
         ReplicaSlot { node, dc, rack: 0, liveness, partner: None, membership: Membership::Staying }
     }
 
-    /// An isolated node does not wait for its connections to time out: it rejects a write while the client can still retry it.
+    /// Whether this node is isolated and `peer` does not respond. A write can then be rejected while the client can still retry
+    /// it, without waiting for the connection to time out.
     fn is_cut_off_from(&self, peer: NodeIndex) -> bool {
         self.inner.cluster.health.has(Impairment::Isolated)
             && self.inner.peers.is_still_unresponsive(peer, self.inner.env.mono())

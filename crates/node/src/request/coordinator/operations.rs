@@ -110,7 +110,7 @@ impl Operations {
         self.replaced.lock().iter().filter(|(_, at)| **at > count).map(|(peer, _)| *peer).collect()
     }
 
-    /// Relay `from` lacks the base of the delta that it was sent.
+    /// Tells a put that the relay `from` could not apply its delta, so that it sends the record again.
     pub(crate) fn on_base_missing(&self, from: NodeIndex, operation: OperationId) {
         let put = self.puts.lock(operation.0).get(&operation).cloned();
         if let Some(put) = put {

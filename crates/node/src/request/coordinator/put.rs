@@ -158,8 +158,9 @@ impl Coordinator {
         fallbacks
     }
 
-    /// Whether this put from a non-Redis client may overwrite a collection in an available (non-serial) Redis database. The new
-    /// cell keeps the put's context only if this replica has the typed cell that it replaces.
+    /// Whether this put from a non-Redis client may overwrite a collection in an available (non-serial) Redis database. If so,
+    /// the local replica must first have the versions in the put's context: the new cell keeps that context only if the replica
+    /// has the typed cell that it replaces.
     fn may_replace_collection(&self, Put { target, body, context, .. }: &Put) -> bool {
         target.keyspace.conflict == Conflict::Siblings
             && !matches!(body, CellBody::Typed(_))

@@ -24,7 +24,7 @@ const CURSOR_SHIFT: u32 = 11;
 pub struct RedisCall {
     /// The key.
     pub target: Target,
-    /// The rules of its database.
+    /// The settings of the key's database that determine how the operations behave.
     pub rules: Rules,
     /// The operations to run.
     pub operations: Vec<Operation>,
@@ -124,7 +124,8 @@ impl Coordinator {
         }
     }
 
-    /// Refuses the operations that an older proposer would not know, and runs the others.
+    /// Runs a write while some nodes have an older release. Operations that those nodes do not support get an error reply, and
+    /// the others are executed.
     fn write_during_upgrade(&self, mut call: RedisCall, answer: Answer<Vec<Reply>>) {
         let checks = Vec::from_iter(call.operations.iter().map(Operation::check_for_old_nodes));
         call.operations.retain(|operation| operation.check_for_old_nodes().is_ok());

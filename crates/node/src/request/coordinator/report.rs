@@ -28,7 +28,7 @@ pub(super) struct Subject<'a> {
 }
 
 impl Subject<'_> {
-    /// Whether the operation is one round of a serial request, whose failure need not be that of the request.
+    /// Whether the operation is one consensus round of a serial request. The request may still succeed if the round fails.
     pub(super) fn is_round(&self) -> bool {
         self.target.keyspace.id.is_serial() && self.level == write_level(self.level)
     }

@@ -51,7 +51,8 @@ pub(super) struct GetState {
     pub(super) reads: SmallVec<[PeerRead; 1]>,
     /// The pieces received so far of records larger than a frame, joined per peer.
     pieces: BTreeMap<NodeIndex, Record>,
-    /// The number of data directory replacements known to the state machine; `None` until a peer is queried.
+    /// How many replacements of peers' data directories the state machine has been told about; `None` until a peer is queried.
+    /// Replies from a directory that is replaced later must not count.
     pub(super) replacements: Option<u64>,
     /// The reads inherited from a batch, if the get was detached from one.
     pub(super) batch: Option<Box<FromBatch>>,
@@ -63,7 +64,7 @@ pub(super) struct GetState {
 pub(super) struct PeerRead {
     pub(super) node: NodeIndex,
     pub(super) since: MonoTime,
-    /// `None` once it was cancelled.
+    /// The call in flight; `None` once it has been cancelled.
     call: Option<ReadCall>,
 }
 

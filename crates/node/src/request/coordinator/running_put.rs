@@ -67,22 +67,24 @@ pub(super) struct PutState {
     own: Option<WriteOutcome>,
     /// Replicas that lack the record.
     missed: Vec<(NodeIndex, Miss)>,
-    /// The put's position among this node's writes, assigned when it is minted.
+    /// The put's write time, assigned when it is minted. It is strictly increasing, and so also orders this node's writes.
     stamp: WallTime,
-    /// The delta to the record that the put replaced.
+    /// The cached encoding of the new record as a delta to the one that it replaced; `None` if a delta saves too little.
     pub(super) delta_to_replaced: OnceCell<Option<Bytes>>,
-    /// The digest of a record that was last sent to a relay, and the delta to it. Usually all relays share it.
+    /// A cached delta to a record that was sent to a relay earlier, with the digest of that record. Usually all relays were sent
+    /// the same record, so the delta is computed only once.
     pub(super) delta_to_sent: Option<(u128, Option<Bytes>)>,
-    /// The relays that were sent a delta, each with the notice and the attempt that follow a rejection.
+    /// The relays that were sent a delta. Each entry has the notice to resend, and the next attempt, in case the relay rejects
+    /// it.
     pub(super) sent_as_delta: Vec<(NodeIndex, Extended<PeerNotice>, CopyAttempt)>,
 }
 
 /// An attempt to send the record to one relay.
 #[derive(Clone, Copy)]
 pub(super) enum CopyAttempt {
-    /// Any base may be used.
+    /// The first attempt, which may send a delta to any earlier record.
     First,
-    /// The relay has rejected a delta of this chain. Only a record of another chain may be the base.
+    /// The relay has rejected a delta in this series of deltas, so the next one must be based on a record outside the series.
     Second(Chain),
     /// The record is sent whole.
     Last,
@@ -200,7 +202,7 @@ impl Operation for PutOperation {
             }
             PutEffect::WakeAt(at) => run.wake_at(at),
             PutEffect::Finish(Ok(outcome)) => run.answer(Ok(put.acknowledged(outcome))),
-            // A proposal plans its next Paxos prepare or accept itself.
+            // Do not replan a failed Paxos prepare or accept here, because its proposal decides how to retry it.
             PutEffect::Finish(Err(error)) if put.operation.proposal.is_some() => {
                 run.answer(Err(put_failure(error, target, put.operation.params.level)))
             }
@@ -298,8 +300,8 @@ impl RunningPut {
         }
     }
 
-    /// Sends the record to the owners of a later topology, this node among them. If they do not acknowledge it, the answer is the
-    /// `failure` of this attempt.
+    /// Retries the put under a newer topology, by sending the already minted record to the current owners, including this node.
+    /// If the retry fails too, the client gets the original `failure`.
     fn resend(&self, Attempt { target, slot, answer }: Attempt<Acknowledged>, failure: Failure) {
         let (coordinator, stored) = (&self.coordinator, target.stored.clone());
         let is_replica = target.replicas.is_complete(coordinator.inner.cluster.own());
@@ -350,7 +352,7 @@ impl RunningPut {
     }
 
     fn acknowledged(&self, PutOutcome { acked, held }: PutOutcome) -> Acknowledged {
-        // A proposer needs only the count, and builds the context of each of its changes itself.
+        // A Paxos proposer needs only the number of acknowledgements. It builds the context for each of its changes itself.
         if self.operation.proposal.is_some() {
             return Acknowledged { context: Bytes::new(), siblings: 1, acked, held };
         }
@@ -393,7 +395,7 @@ impl RunningPut {
             }
             MintError::Context { detail } => Invalid::Context { detail }.into(),
             MintError::Expired => self.nothing_acked(),
-            // The other requests of the round are still valid, so the failure must be one that clients retry.
+            // This write may combine several requests, and the others are still valid. So return a failure that clients retry.
             MintError::RequestExpired => self.coordinator.not_serving(
                 "a request ID for the key expired just before the write; retry, and check the clocks if this persists",
             ),

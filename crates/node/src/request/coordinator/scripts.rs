@@ -42,7 +42,7 @@ struct Cache {
 
 /// An engine that starts no script after the deadline, which bounds a round with many non-terminating scripts.
 struct Timed {
-    /// `None` if no thread was free in time.
+    /// The Lua engine; `None` if no script thread became free in time.
     engine: Option<Arc<dyn ScriptEngine>>,
     env: Env,
     deadline: MonoTime,

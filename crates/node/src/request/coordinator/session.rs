@@ -26,7 +26,8 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::store::replica::{ReadSource, ReplicaError};
 use crate::telemetry::Arrival;
 
-/// The read before a sloppy put gets this fraction of the remaining time, so that the put can still reach fallbacks.
+/// The remaining time is divided by this to get the timeout of the read before a sloppy put, so that the put can still reach
+/// fallback nodes.
 const SLOPPY_READ_DIVISOR: u32 = 4;
 
 impl Coordinator {

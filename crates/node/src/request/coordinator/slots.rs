@@ -9,7 +9,7 @@ use atoll_protocol::limits::Limit;
 /// replies; the outboxes limit how many can start at once (`admission.rs`).
 pub const OPERATIONS_MAX: usize = 20_000;
 
-/// [`OPERATIONS_MAX`] slots.
+/// Counts the operations in flight, and limits them to [`OPERATIONS_MAX`].
 #[derive(Clone, Default)]
 pub(super) struct Slots {
     taken: Arc<AtomicUsize>,

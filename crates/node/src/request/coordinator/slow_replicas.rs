@@ -21,19 +21,19 @@ use crate::runtime::per_node::PerNode;
 /// A replica is slow if its round-trip time exceeds this multiple of the next slowest one's, plus [`HICCUP`].
 const TIMES: u32 = 3;
 
-/// An allowance for scheduling delays.
+/// The margin added to the threshold for a slow replica, so that scheduling delays do not exceed it.
 const HICCUP: Duration = Duration::from_millis(20);
 
 /// How long a replica stays marked slow after its last slow round trips, since a starved machine is occasionally fast.
 const COOL_DOWN: Duration = Duration::from_secs(10);
 
-/// The node was never found slow.
+/// The timestamp that is stored for a node that was never found slow.
 const NEVER: u64 = 0;
 
 /// When each node was last found slow.
 #[derive(Debug)]
 pub(super) struct SlowReplicas {
-    /// Nanoseconds of the monotonic clock.
+    /// The time for each node, in nanoseconds of the monotonic clock, or `NEVER`.
     found: PerNode<AtomicU64>,
 }
 
@@ -67,7 +67,7 @@ impl SlowReplicas {
         self.found[node].store(now.as_nanos().max(NEVER + 1), Ordering::Relaxed);
     }
 
-    /// The node of `dc` that was last found slow, if it still cools down.
+    /// The node of `dc` that was last found slow, if that was within `COOL_DOWN`.
     fn cooling_down(
         &self,
         nodes: &[(NodeIndex, DcIndex, Option<Duration>)],

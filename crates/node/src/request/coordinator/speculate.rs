@@ -24,7 +24,8 @@ use crate::telemetry::counters::Counter;
 const HEDGE_AFTER_MIN: Duration = Duration::from_millis(1);
 
 impl Coordinator {
-    /// Admits `plan`. Its late reads are postponed if every peer that could get one has a queue.
+    /// Creates the state machine for `plan`. If reads are queueing at every usable peer, the get waits longer before it falls
+    /// back to reading all replicas, which would only lengthen their queues.
     pub(super) fn admit_plan(&self, plan: GetPlan) -> Result<GetMachine, GetError> {
         let is_usable = |slot: &&ReplicaSlot| {
             slot.node != plan.coordinator

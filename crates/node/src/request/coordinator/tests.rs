@@ -97,7 +97,8 @@ async fn traces_are_passed_on_only_when_every_node_understands_them() {
     let coordinator = coordinator(&folder, &deps);
     let trace: TraceContext = TRACEPARENT.parse().unwrap();
     let table = [
-        // The features of commit `3dc9da8`, a later one without traces, `e788ebc1`, this release, and a future one.
+        // The cases are the feature sets of commit `3dc9da8`, a later commit without traces, commit `e788ebc1`, this release, and
+        // a future release.
         (Features::NONE, Some(trace), None),
         (Features::NONE.with(Feature::Introductions), Some(trace), None),
         (Features(0xffff), Some(trace), Some(trace.trace)),
@@ -278,7 +279,7 @@ async fn a_request_without_a_trace_reads_no_clock_and_allocates_nothing_for_one(
     let coordinator = coordinator(&folder, &deps);
     let (get, _) = requests(&deps, None);
     let mut timeline = Timeline::new(&tracer, get.arrival);
-    // Three replicas in three datacenters.
+    // Record nine calls, as for three replicas in each of three datacenters.
     for node in (0..9).map(NodeIndex) {
         assert_eq!(timeline.ask(CallKind::Apply, node, None), None);
         timeline.hear(node, CallOutcome::Done);

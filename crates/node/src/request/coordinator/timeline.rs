@@ -15,7 +15,7 @@ use smallvec::SmallVec;
 
 use crate::telemetry::{Arrival, OpenSpan, Tracer};
 
-/// Calls stored without allocating: three replicas in each of three datacenters.
+/// The number of replica calls that are stored without allocating: enough for three replicas in each of three datacenters.
 const STEPS_INLINE: usize = 9;
 
 /// The maximum number of calls recorded. A put whose relays fail one after another can make more.
@@ -56,7 +56,7 @@ pub(super) struct Step {
     outcome: Option<CallOutcome>,
     /// The send time, in microseconds since the operation began.
     asked: u32,
-    /// The reply time in the same unit; 0 without a reply.
+    /// The reply time, in microseconds since the operation began; 0 without a reply.
     answered: u32,
 }
 

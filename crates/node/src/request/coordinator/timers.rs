@@ -36,7 +36,7 @@ type TimerId = (MonoTime, u64);
 
 #[derive(Default)]
 struct Waiting {
-    /// By deadline, then in the order in which they were set.
+    /// The pending timers, ordered by deadline and then by the order in which they were set.
     timers: BTreeMap<TimerId, Weak<dyn OnTimer>>,
     /// How many timers were set so far.
     count: u64,

@@ -19,9 +19,9 @@ use parking_lot::Mutex;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::replica::StoredKey;
 
-/// The number of records in a cache.
+/// The maximum number of records in each cache of delta bases.
 pub(super) const RECORDS_MAX: usize = 512;
-/// The total size of the records in a cache: 32 KiB each on average.
+/// The maximum total size of the records in each cache. It allows `RECORDS_MAX` records of 32 KiB.
 pub(super) const BYTES_MAX: usize = 16 * 1_024 * 1_024;
 
 /// How long a sent record serves as a base. After that, the relay is more likely to have the stored record than this one.
@@ -53,7 +53,7 @@ pub(in crate::request) struct SentRecord {
 /// Records by key and peer. The oldest are evicted first.
 struct RecentRecords<T> {
     entries: BTreeMap<Address, Entry<T>>,
-    /// The address of each entry, by its number.
+    /// The key and peer of each entry, in insertion order. Used to evict the oldest entry.
     by_age: BTreeMap<u64, Address>,
     bytes: usize,
 }
@@ -61,7 +61,7 @@ struct RecentRecords<T> {
 type Address = (StoredKey, NodeIndex);
 
 struct Entry<T> {
-    /// Later entries have higher numbers.
+    /// The entry's insertion number, which is its key in `by_age`.
     number: u64,
     record: Bytes,
     details: T,
@@ -70,12 +70,13 @@ struct Entry<T> {
 impl ReceivedRecords {
     pub(in crate::request) fn insert(&self, key: StoredKey, from: NodeIndex, record: &[u8]) {
         let peer = if seeded_bug(Mutant::SendersShareDeltaBase) { NodeIndex(0) } else { from };
-        // Copy the record, because a slice would keep its whole bundle in memory.
+        // Copy the record, because a slice would keep the whole received network buffer in memory.
         let record = Bytes::copy_from_slice(record);
         self.0.lock().insert((key, peer), record, ());
     }
 
-    /// The record that `delta` describes, if its base is here. A coordinator's first delta may build on another one's record.
+    /// Rebuilds a record from `delta`; `None` if its base is not cached. The records from all peers are tried, because a
+    /// coordinator's first delta may be based on a record that another coordinator sent.
     pub(in crate::request) fn rebuild(&self, key: &StoredKey, delta: &[u8]) -> Option<Bytes> {
         let bases = self.0.lock().of_key(key);
         bases.iter().find_map(|base| super::apply(base, delta))
@@ -96,7 +97,7 @@ impl SentRecords {
             .then(|| SentRecord { chain, record: entry.record.clone() })
     }
 
-    /// Notes that `record` was sent, and returns its chain: the one that it `continues`, or a new one.
+    /// Records that `record` was sent. Returns the series of deltas that it belongs to: `continues` if given, or else a new one.
     pub(in crate::request) fn insert(
         &mut self,
         key: StoredKey,

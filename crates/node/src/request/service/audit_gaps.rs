@@ -20,14 +20,15 @@ use crate::healing::data_dir::Directory;
 use crate::store::meta::AuditGap;
 use crate::telemetry::audit::format_time;
 
-/// The most removed nodes that one reply names. Earlier ones are counted.
+/// The maximum number of removed nodes that one reply lists by name. For those removed earlier, it gives only their number.
 const REMOVED_MAX: usize = 32;
 
 /// The time at which each loss was detected, if known.
 #[derive(Default)]
 pub(super) struct Gaps(BTreeMap<AuditGap, WallTime>);
 
-/// Dates new losses at every epoch, so that their times do not depend on when the log is read.
+/// Starts a task that records the time of new losses of audit records at every topology change, so that these times do not depend
+/// on when the log is read.
 pub(super) fn start_watching(deps: &Deps, directory: &Directory) {
     let (deps, directory) = (deps.clone(), directory.clone());
     deps.tasks.clone().spawn_until_stopped("audit-gaps", async move {
@@ -95,7 +96,8 @@ impl Gaps {
         replies.collect()
     }
 
-    /// ` before TIME`, or nothing if the time is unknown. `None` if `filter` starts after the loss.
+    /// Returns the text ` before TIME` for a message about `gap`, or an empty string if its time is unknown. Returns `None` if
+    /// `filter` starts after the loss.
     fn time_clause(&self, gap: AuditGap, filter: &AuditFilter) -> Option<String> {
         let Some(time) = self.0.get(&gap).copied().map(format_time) else {
             return Some(String::new());

@@ -36,11 +36,11 @@ pub struct Availability {
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct ClusterAvailability {
-    /// By consistency level and datacenter.
+    /// The availability for each consistency level and datacenter.
     pub levels: Vec<Availability>,
     /// The fraction of partitions that have a majority, in the serial keyspace that is worst off. Empty without serial keyspaces.
     pub serial: BTreeMap<Name, f64>,
-    /// By group of keyspaces.
+    /// The availability for each group of keyspaces that have the same replicas.
     pub groups: Vec<GroupAvailability>,
 }
 
@@ -50,7 +50,7 @@ pub struct ClusterAvailability {
 pub struct GroupAvailability {
     /// The keyspaces.
     pub keyspaces: Vec<Arc<Keyspace>>,
-    /// By consistency level and datacenter.
+    /// The availability for each consistency level and datacenter.
     pub levels: Vec<Availability>,
 }
 
@@ -155,7 +155,8 @@ impl Availability {
 }
 
 impl ClusterAvailability {
-    /// Computes every level for every datacenter outside a node, which includes computing the placement.
+    /// Computes the availability of every level from every datacenter. It is for callers outside a node, so it first has to
+    /// compute the placement.
     #[doc(hidden)]
     pub fn of_cluster(
         cluster: &ClusterView,
@@ -246,7 +247,7 @@ fn share(
     let counted = || replicas.iter().filter(|(dc, _)| !level.is_local() || **dc == local);
     let mut votes = vec![0_u16; counted().next()?.1.up.len()];
     let mut all = 0;
-    // At EACH_QUORUM a datacenter has one vote. Otherwise each replica has one.
+    // EACH_QUORUM counts the datacenters that have a live majority. The other levels count live replicas.
     let is_per_dc = level == Level::EachQuorum;
     for (dc, of) in counted() {
         all += if is_per_dc { 1 } else { u16::from(of.all) };

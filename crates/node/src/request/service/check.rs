@@ -70,7 +70,7 @@ pub(super) fn check_typed(
             return Err(Invalid::Keyspace { detail });
         }
     };
-    // Merged siblings can exceed the limit, and their backup must still be restorable.
+    // A value merged from siblings can exceed the size limit. Exempt it, so that its backup can still be restored.
     let is_exempt: bool = is_merged && has_largest_limit && value.len() < PIECE_BYTES_MIN;
     if !is_exempt {
         check_size(keyspace, &target.key, value)?;

@@ -19,7 +19,7 @@ const EXCHANGES_MAX: usize = 3;
 /// The interval over which exchanges are counted: about one round of gossip.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// A digest for each bucket of names.
+/// The digests of the keyspace definitions, which are divided into buckets by name. There is one digest per bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct BucketDigests(Vec<u64>);
 

@@ -31,7 +31,7 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::store::meta::MetaError;
 use crate::telemetry::conditions::ConditionKind;
 
-/// Time between two attempts to read the metadata again.
+/// The interval between attempts to read the metadata after a write with an unknown outcome.
 const SETTLE_PAUSE: Duration = Duration::from_secs(1);
 
 /// The subject of the `disk-full` condition when keyspace definitions cannot be stored.
@@ -135,7 +135,7 @@ impl KeyspaceSync {
                 Some(view)
             }
             (Err(ChangeError::Meta(error)), _) => {
-                // The next gossip tries again; the condition ends with the first success.
+                // Report the full disk. The next gossip retries the merge, and the first success clears the condition.
                 self.parts.deps.conditions.raise(
                     ConditionKind::DiskFull,
                     METADATA,
@@ -186,7 +186,7 @@ impl KeyspaceSync {
             .deps
             .tasks
             .spawn("keyspaces-settle", async move { sync.settle_keyspaces().await });
-        // The only acknowledgement needed was this node's own durable write.
+        // Report an unknown outcome at level `ONE`, since the only acknowledgement needed was this node's own durable write.
         Failure::nothing_acked(Level::One)
     }
 

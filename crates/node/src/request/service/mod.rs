@@ -194,7 +194,7 @@ impl Service {
         &self.reports.audit
     }
 
-    /// Its traffic by protocol.
+    /// The node's traffic counters for each client protocol.
     pub fn protocols(&self) -> &Protocols {
         &self.reports.protocols
     }

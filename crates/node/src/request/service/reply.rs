@@ -44,7 +44,7 @@ pub(super) struct ReplyContext {
 
 /// Where the reply to one request goes.
 pub(super) struct ReplyTo {
-    /// `None` once it is answered.
+    /// The permit that reserves an outbox slot for the reply; `None` once the request is answered.
     permit: Option<RequestPermit>,
     pub(super) request: u64,
     context: Arc<ReplyContext>,
@@ -52,11 +52,11 @@ pub(super) struct ReplyTo {
     pub(super) accepts_extensions: bool,
     /// The part of the frame in which the client accepts a large report: only the metadata, or also the payload.
     pub(super) space: ReplySpace,
-    /// The value of the reply's `version_max` extension.
+    /// For a backup of a serial keyspace, an upper bound on the keys' versions. It is sent as an extension of the reply.
     pub(super) version_max: Option<NonZeroU64>,
     /// The topology that the client already has.
     pub(super) known_topology: Option<Box<KnownTopology>>,
-    /// Held by a data request that was admitted.
+    /// Counts an admitted data request as in flight for its client; `None` for other requests.
     pub(super) slot: Option<Slot>,
     /// When the result was known, if the clock was read for the latency metrics.
     finished: Option<MonoTime>,
@@ -108,7 +108,7 @@ impl ReplyTo {
     fn send_after(mut self, entry: Entry, reply: &Reply, payload: Bytes) {
         let reply: Reply = reply.clone();
         self.context.parts.deps.tasks.clone().spawn("audit-outcome", async move {
-            // The outcome names the nodes that did not confirm, also if the reply is in the payload.
+            // Unpack a large reply from the payload, so that the audit record can name the nodes that did not confirm.
             let unpacked = unpack(reply.clone(), payload.clone());
             entry.finish(outcome_of(unpacked.as_ref().map_or(&reply, |(whole, _)| whole))).await;
             self.answer(&reply, payload);

@@ -18,11 +18,11 @@ use crate::store::replica::StoredKey;
 /// The value format that a client accepts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ValueForm {
-    /// The bytes of strings. Flags are left out.
+    /// Only the bytes of string values, without their flags.
     Bytes,
     /// Like `Bytes`, but for a backup, which must not lose flags.
     Plain,
-    /// Tagged values.
+    /// Values of any type, each tagged with its type.
     Tagged,
 }
 

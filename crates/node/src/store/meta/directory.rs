@@ -67,7 +67,7 @@ impl OwnDirectory {
 }
 
 impl Meta {
-    /// This node's data directory; `None` before the first start of a version that has ids.
+    /// The state of this node's data directory; `None` until a release that assigns directory IDs has started on it.
     ///
     /// # Errors
     /// [`MetaError`].
@@ -88,7 +88,7 @@ impl Meta {
         Ok(self.read(STARTS)?.unwrap_or_default())
     }
 
-    /// Stores a start durably, in one transaction.
+    /// Durably stores the directory's state and its history of node starts, in one transaction.
     pub(crate) fn store_start(
         &self,
         directory: &OwnDirectory,

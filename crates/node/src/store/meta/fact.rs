@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 
 use super::MetaError;
 
-/// Version byte in front of every fact.
+/// The format version, which is the first byte of every metadata entry.
 const FACT_VERSION: u8 = 1;
 
 /// Encodes a value of up to 1 MiB, which every release can read.

@@ -22,7 +22,7 @@ pub type StoredFrontier = ((KeyspaceId, Partition), PurgeFrontier);
 /// The key range of waiting purges.
 const WAITS: Range<&str> = "purge-wait/".."purge-wait0";
 
-/// An agreed purge that waits for `keep_deletions`.
+/// A purge that the owners have agreed on, but that is delayed until the keyspace's `keep_deletions` period has passed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct PurgeWait {
     pub(crate) keyspaces: Vec<KeyspaceId>,

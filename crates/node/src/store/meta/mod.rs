@@ -115,7 +115,7 @@ pub struct BegunIncarnation {
     pub frontiers: Vec<StoredFrontier>,
 }
 
-/// Written at a clean stop, removed at the next start.
+/// The entry that proves a clean shutdown. It is written when the node stops, and removed at the next start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct CleanMarker {
     incarnation: Incarnation,
@@ -133,9 +133,9 @@ type OnFailure = Box<dyn Fn(&MetaError) + Send + Sync>;
 /// The metadata of one node.
 pub struct Meta {
     open: Open,
-    /// `None` after a full disk, until the database is reopened.
+    /// The open database; `None` after a write has failed on a full disk, until it is reopened.
     database: Mutex<Option<Database>>,
-    /// Successful syncs of the file's header.
+    /// The number of successful syncs of the file's header. It shows whether a failed commit may have taken effect.
     syncs: Arc<AtomicU64>,
     on_failure: OnceLock<OnFailure>,
     on_full: OnceLock<OnFailure>,
@@ -357,7 +357,8 @@ impl Meta {
         self.change(|table| table.remove(fact).map(|_| ()))
     }
 
-    /// One durable transaction: redb syncs before `commit` returns. Nothing is changed until the header has been synced once.
+    /// Runs `edit` in one durable transaction. If the commit fails before the file's header was synced, nothing has changed.
+    /// After that, the outcome is unknown.
     fn change(
         &self,
         edit: impl FnOnce(

@@ -18,7 +18,7 @@ use super::{Meta, MetaError, fact};
 /// The key of the newest topology.
 const NEWEST: &str = "topology";
 
-/// The key of the vote.
+/// The key of this node's vote on the next topology.
 const VOTE: &str = "vote";
 
 /// Key of the [`FirstStart`]. Older releases ignore it.

@@ -50,7 +50,7 @@ pub(super) type Callback<T> = Box<dyn FnOnce(Result<T, ReplicaError>) + Send>;
 /// The receiver of a job's outcome.
 pub(super) enum Then<T> {
     Call(Callback<T>),
-    /// A peer, whose write was queued at `since`.
+    /// The outcome is acknowledged to a peer. Its write was queued at `since`.
     Peer {
         to: Arc<dyn Acknowledger>,
         ticket: Ticket,

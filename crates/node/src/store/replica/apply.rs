@@ -84,7 +84,8 @@ impl Replica {
         applied.await
     }
 
-    /// [Applies](Replica::apply) a record in spite of the purge frontier (`healing/repair/divergence.rs`).
+    /// [Applies](Replica::apply) a record, including writes that the purge frontier would reject
+    /// (`healing/repair/divergence.rs`).
     ///
     /// # Errors
     /// As [`apply`](Replica::apply).

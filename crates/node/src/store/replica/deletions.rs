@@ -16,7 +16,8 @@ use parking_lot::Mutex;
 /// The due time of a leaf without tombstones or TTLs.
 const NEVER: u64 = u64::MAX;
 
-/// The due time of each leaf, in wall-clock microseconds: 2 KiB for each partition that has tombstones or TTLs.
+/// For each Merkle leaf, the earliest time at which it may hold a tombstone or an expired value (its *due time*), in wall-clock
+/// microseconds. This takes 2 KiB for each partition that has tombstones or TTLs.
 #[derive(Debug)]
 pub struct DeletionMarks {
     partitions: Partitions,
@@ -32,18 +33,18 @@ struct PartitionMarks {
 }
 
 impl DeletionMarks {
-    /// Creates the marks with every leaf due.
+    /// Creates the marks so that every leaf is due to be checked for tombstones and expired values.
     pub fn new(partitions: Partitions) -> Self {
         Self { partitions, due: partitions.iter().map(|_| Mutex::default()).collect() }
     }
 
-    /// Records that the leaf of `token` may contain a dead cell from time `at`.
+    /// Records that the leaf of `token` may contain a tombstone or an expired value from time `at`.
     pub fn note(&self, token: Token, at: WallTime) {
         let partition = self.partitions.partition_of(token);
         self.note_leaf(partition, Leaf::of(token, self.partitions), at);
     }
 
-    /// Records that `leaf` may contain a dead cell from time `at`.
+    /// Records that `leaf` may contain a tombstone or an expired value from time `at`.
     pub fn note_leaf(&self, partition: Partition, leaf: Leaf, at: WallTime) {
         let Some(marks) = self.due.get(partition.0 as usize) else { return };
         let PartitionMarks { earliest, leaves } = &mut *marks.lock();
@@ -54,14 +55,14 @@ impl DeletionMarks {
         }
     }
 
-    /// Makes every leaf of `partition` due.
+    /// Marks every leaf of `partition` to be checked for tombstones and expired values now.
     pub(crate) fn note_partition(&self, partition: Partition) {
         if let Some(marks) = self.due.get(partition.0 as usize) {
             *marks.lock() = PartitionMarks::default();
         }
     }
 
-    /// The partitions with a leaf that is due at `now`.
+    /// The partitions that may contain a tombstone or an expired value at `now`.
     pub(crate) fn due_partitions(&self, now: WallTime) -> impl Iterator<Item = Partition> {
         let all = self.partitions.iter().zip(&self.due);
         all.filter(move |(_, marks)| marks.lock().earliest <= now.as_micros()).map(|(of, _)| of)

@@ -37,7 +37,7 @@ pub struct Frontiers {
     /// For keyspaces with data types, the times up to which counter values may be compacted. This lock is taken before that of
     /// `cuts`.
     settled: RwLock<BTreeMap<(KeyspaceId, Partition), Timestamp>>,
-    /// Where writers wait for `settled` to advance so that they can compact counter values, sharded by partition.
+    /// The keyspaces and partitions in which a writer has asked for `settled` to advance, so that it can compact counter values.
     unsettled: Sharded<BTreeSet<(KeyspaceId, Partition)>>,
 }
 
@@ -56,7 +56,7 @@ impl Frontiers {
         Self { stored: RwLock::new(stored), ..Self::default() }
     }
 
-    /// Like [`new`](Self::new), with the locks for a node of this size.
+    /// Like [`new`](Self::new), but takes the number of lock shards from `sizing`.
     pub(super) fn sized(stored: impl IntoIterator<Item = StoredFrontier>, sizing: Sizing) -> Self {
         Self { cuts: Sharded::new(sizing), unsettled: Sharded::new(sizing), ..Self::new(stored) }
     }

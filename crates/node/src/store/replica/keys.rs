@@ -94,7 +94,7 @@ impl StoredKey {
     pub fn range((first, last): (Token, Token)) -> Range<Vec<u8>> {
         let end = match last.0.checked_add(1) {
             Some(next) => next.to_be_bytes().to_vec(),
-            // Sorts after every valid key.
+            // The range includes the highest token, so use an end that sorts after every valid key.
             None => vec![u8::MAX; HEAD_BYTES + KEY_BYTES_MAX + 1],
         };
         first.0.to_be_bytes().to_vec()..end

@@ -19,7 +19,7 @@ impl MergeOperator for JoinRecords {
         existing: Option<&Bytes>,
         operands: &[Bytes],
     ) -> Result<Bytes, MergeError> {
-        // The newest record usually covers the others, because its writer had read them.
+        // Start with the newest record. It usually covers the others, because its writer had read them, and then needs no copy.
         let mut newest_first = operands.iter().rev().chain(existing);
         let Some(newest) = newest_first.next() else {
             return Err(MergeError::new("nothing to merge"));

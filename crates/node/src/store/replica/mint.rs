@@ -75,7 +75,7 @@ pub enum MintError {
     /// The deadline passed while the request waited.
     #[error("the deadline passed before the write began")]
     Expired,
-    /// The write counts a request ID whose deadline is before the write's timestamp.
+    /// The write includes an edit whose request ID expired before the write's timestamp.
     #[error("a request ID expired before the write began")]
     RequestExpired,
     /// The put cannot replace the value of a key with data types.
@@ -94,7 +94,8 @@ pub enum MintError {
 pub(super) enum CounterHistory {
     /// Neither the record nor the context has a counter of this incarnation that this replica has not minted.
     Consistent,
-    /// The record or the context has a counter that this replica has not minted.
+    /// The record or the context has a counter of this incarnation that this replica has not reached, so its data directory was
+    /// rolled back.
     RolledBack,
 }
 
@@ -133,7 +134,8 @@ pub(super) fn mint_mergeable(
         return mint(record, request, life, counter, time);
     }
     check_context(&request.context, life, *counter)?;
-    // The client's context decides whether a backfill (a put that restores a missing value) is still allowed.
+    // Compute the timestamp before the context is replaced below: the client's own context decides whether a backfill (a put that
+    // restores a missing value) is still allowed.
     let timestamp: Timestamp = timestamp(record, request, time)?;
     let expires_at: Option<WallTime> = request.expiry.map(|expiry| expiry.moment(time.now));
     let (body, context) =

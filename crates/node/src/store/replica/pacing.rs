@@ -15,42 +15,42 @@ impl Replica {
         &self.inner.pacer
     }
 
-    /// Sleeps for the pause after a step of `class` that started at `began`.
+    /// Throttles background work of `class`: sleeps as long as the pacer requires after a step that started at `began`.
     pub(crate) async fn pace(&self, class: WorkClass, began: MonoTime) {
         self.pacer().pace(&self.inner.env, class, began).await;
     }
 
-    /// The pause after a step of `class` that started at `began`.
+    /// How long background work of `class` must pause after a step that started at `began`.
     pub(crate) fn pause(&self, class: WorkClass, began: MonoTime) -> Duration {
         let now = self.inner.env.mono();
         self.pacer().pause(class, now, now.since(began))
     }
 
-    /// See [`Pacer::pace`].
+    /// Sleeps after a step of cleanup work, so that requests get their share of time. See [`Pacer::pace`].
     #[deprecated(note = "use `Replica::pacer`")]
     pub async fn yield_to_requests(&self, began: MonoTime) {
         self.pace(WorkClass::Cleanup, began).await;
     }
 
-    /// See [`Pacer::is_busy`].
+    /// Whether the node is serving requests. See [`Pacer::is_busy`].
     #[deprecated(note = "use `Replica::pacer`")]
     pub fn has_requests(&self) -> bool {
         self.pacer().is_busy(self.inner.env.mono())
     }
 
-    /// See [`Pacer::timed_requests`].
+    /// The number of request latency samples in the last second. See [`Pacer::timed_requests`].
     #[deprecated(note = "use `Replica::pacer`")]
     pub fn timed_requests(&self) -> u32 {
         self.pacer().timed_requests(self.inner.env.mono())
     }
 
-    /// See [`Pacer::pause`].
+    /// The pause after a step of repair that lasted for `took`. See [`Pacer::pause`].
     #[deprecated(note = "use `Replica::pacer`")]
     pub fn rest_after(&self, took: Duration) -> Duration {
         self.pacer().pause(WorkClass::Repair, self.inner.env.mono(), took)
     }
 
-    /// See [`Pacer::pause`].
+    /// The pause after a step of hinted handoff that started at `began`. See [`Pacer::pause`].
     #[deprecated(note = "use `Replica::pacer`")]
     pub fn rest_in_turn_after(&self, began: MonoTime) -> Duration {
         self.pause(WorkClass::Handoff, began)

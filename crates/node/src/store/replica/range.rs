@@ -149,7 +149,7 @@ impl Inner {
         Ok((RangeReply { entries, next, examined }, records, visited.get()))
     }
 
-    /// The page that a scan would return, by point reads; `None` if the key index does not help.
+    /// Builds the page by looking up the keys in the key index, instead of scanning. Returns `None` if the index does not help.
     fn read_indexed(
         &self,
         keyspace: KeyspaceId,

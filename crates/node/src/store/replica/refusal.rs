@@ -21,7 +21,7 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::env::Env;
 use crate::telemetry::conditions::{ConditionKind, Conditions};
 
-/// The interval between write attempts.
+/// The interval between attempts to write again after a failure, such as a full disk.
 const TRY_EVERY: Duration = Duration::from_secs(1);
 
 /// Whether the disk refuses writes, and why.

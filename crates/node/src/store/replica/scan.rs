@@ -141,7 +141,7 @@ impl Replica {
 fn above(range: (Token, Token), after: Option<&[u8]>) -> Range<Vec<u8>> {
     let mut range = StoredKey::range(range);
     if let Some(after) = after.filter(|after| *after >= range.start.as_slice()) {
-        // The immediate successor of `after`.
+        // Appending a zero byte gives the smallest key that sorts after `after`.
         range.start = [after, &[0]].concat();
     }
     range

@@ -30,7 +30,7 @@ impl Replica {
         tokio::pin!(decided);
         decided.as_mut().enable();
         if self.standing() == ServingState::Undecided {
-            // At the deadline it may still be undecided: the caller checks.
+            // Ignore a timeout, because the caller checks the serving state afterwards.
             let _ = self.inner.env.until(deadline, decided).await;
         }
     }

@@ -40,7 +40,7 @@ pub(super) struct Samples {
     seed: u64,
     partitions: Partitions,
     shards: Box<[Mutex<Shard>]>,
-    /// Whether the startup pass has ended.
+    /// Whether the scan that samples the stored records after startup has finished.
     is_complete: AtomicBool,
 }
 
@@ -144,7 +144,7 @@ impl Samples {
         }
     }
 
-    /// Notes the end of the startup pass.
+    /// Records that the scan of the stored records after startup has finished.
     pub(super) fn complete(&self) {
         self.is_complete.store(true, Ordering::Release);
     }

@@ -18,7 +18,7 @@ use crate::mutants::{Mutant, seeded_bug};
 /// many keys too.
 const WORK_PER_KEY: usize = 16;
 
-/// The work that even the smallest request may do: 256 seeks, or a few milliseconds.
+/// The minimum work budget of a listing request. It allows 256 seeks, which take a few milliseconds.
 const WORK_MIN: usize = 256 * WORK_PER_KEY;
 
 /// Adjacent partitions to list.

@@ -68,7 +68,7 @@ impl Bench {
         Self { replica, _folder: folder }
     }
 
-    /// Queues a put without a context. Its steps go to `steps` under `name`.
+    /// Queues a put without a context. Its progress (minted, then durable) is reported on `steps`, labelled with `name`.
     pub(super) fn begin_put(&self, name: &'static str, key: StoredKey, steps: &mpsc::Sender<Step>) {
         let body = CellBody::Value(Bytes::from_static(b"new"));
         let (conflict, context) = (Conflict::Siblings, blind(&key));
@@ -701,7 +701,7 @@ fn a_request_id_is_not_minted_after_its_deadline() {
     let request =
         MintRequest { conflict: Conflict::Siblings, body, context, expiry: None, deadline: FAR };
 
-    // The purge frontier has passed the deadline, although this node's clock has not.
+    // The purge frontier forces a timestamp after the request ID's deadline, although this node's clock has not reached it.
     let late = MintTime { now, later_than: Timestamp(id.deadline().as_micros()) };
     assert_eq!(
         mint(&mut record, &request, Incarnation(1), &mut 0, late),

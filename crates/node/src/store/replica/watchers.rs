@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 
 use super::keys::StoredKey;
 
-/// The most watchers of one node. With its task, each takes a few KiB.
+/// The maximum number of change feeds that wait for a write on one node. With its task, each takes a few KiB.
 const WATCHERS_MAX: usize = 20_000;
 
 /// How much earlier than requested a long poll may time out, so that it can end together with other polls.
@@ -31,7 +31,7 @@ const POLLS_PER_TIMEOUT: usize = 32;
 
 #[derive(Default)]
 pub(super) struct Watchers {
-    /// False only if `table` is empty. Writers then skip its lock.
+    /// Whether there may be any watchers. While it is false, writers do not lock `table`.
     is_watched: AtomicBool,
     table: Mutex<Table>,
     /// The timeouts that more polls can share, with their number of polls.

@@ -48,8 +48,8 @@ impl Detector {
         });
     }
 
-    /// Whether enough observers report `node` as silent, and not many peers hear it. While a large cluster connects, two
-    /// observers can always be found, so they alone are not enough.
+    /// Whether `node` may be marked down: enough observers report it as silent, and not many peers still hear it. The second
+    /// check is needed because, while a large cluster connects, two nodes can always be found that do not hear it yet.
     fn may_mark_down(&self, node: NodeIndex) -> bool {
         self.silence.observers(node).len() >= observers_needed(self.subjects.len() + 1)
             && self.heard_by(node) != Some(HeardBy::Many)

@@ -80,7 +80,7 @@ pub(super) enum Effect {
     Publish(Arc<Suspicions>),
 }
 
-/// A node's place in the cluster.
+/// This node's index and the cluster's members, as the failure detector needs them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct OwnPlace {
     pub(super) own: NodeIndex,
@@ -117,7 +117,7 @@ enum Timeout {
 /// The detector's state for one peer.
 #[derive(Clone, Debug)]
 struct Subject {
-    /// The pool that decides the peer's state.
+    /// The SWIM pool that decides the peer's state: the LAN pool in this datacenter, otherwise the WAN pool.
     judge: Pool,
     /// When the peer became a member. Its silence counts from then.
     added: MonoTime,
@@ -125,7 +125,7 @@ struct Subject {
     heard_by: HeardBy,
     /// When the peer first sent on its current link; `None` without a link.
     greeted: Option<MonoTime>,
-    /// When its pool last marked it down.
+    /// When the SWIM pool that monitors the peer last marked it down.
     marked_down: MonoTime,
     /// The health last published for request routing.
     health: PeerHealth,
@@ -241,7 +241,8 @@ impl Detector {
     fn on_greeted(&mut self, now: MonoTime, node: NodeIndex, effects: &mut Vec<Effect>) {
         let Some(subject) = self.subjects.get_mut(&node) else { return };
         subject.greeted = Some(now);
-        // `Peers` has already set the node up, but the detector may have marked it down again before this input arrived.
+        // Mark the node up again. `Peers` has already done so, but the detector may have marked it down before this input
+        // arrived.
         subject.health = PeerHealth::Up;
         effects.push(Effect::SetHealth { node, health: PeerHealth::Up });
         self.silence.hear(node);

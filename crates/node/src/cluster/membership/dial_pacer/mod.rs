@@ -40,7 +40,8 @@ const SLOT_TIME_MAX: Duration = Duration::from_secs(1);
 /// time.
 const HANDSHAKE_WAKEUPS: u32 = 8;
 
-/// How long a slow handshake determines the slot time.
+/// How long the duration of a slow handshake is remembered. Meanwhile, connection attempts may keep their slots for that
+/// duration.
 const REMEMBERED_FOR: Duration = Duration::from_secs(2);
 
 /// The backoff grows by a second for this many unreachable peers, up to [`BACKOFF_SECONDS_MAX`].
@@ -121,8 +122,9 @@ impl DialPacer {
         Unreachable(self)
     }
 
-    /// The maximum extra pause between attempts. It is long only if many peers are connected, because they dial the same nodes
-    /// too. Without them, this node must itself contact an empty founder within seconds, or notice the end of its own isolation.
+    /// The maximum extra pause between connection attempts. It is long only if many peers are connected, because they dial the
+    /// unreachable nodes too. A node with few connections must retry within seconds, to reach a reinstalled founder in time or to
+    /// notice the end of its own isolation.
     pub(super) fn backoff_max(&self) -> Duration {
         let unreachable = self.unreachable.load(Ordering::Relaxed);
         let connected = self.peers.load(Ordering::Relaxed).saturating_sub(unreachable);

@@ -33,13 +33,14 @@ const SAMPLES_MIN: u32 = 32;
 /// Samples after which all counts are halved.
 const SAMPLES_MAX: u32 = 1_024;
 
-/// The half-life of the latency above the round-trip time.
+/// While a peer gets no reads, the part of its estimated latency that exceeds the round-trip time halves in this time.
 const FORGET_AFTER: Duration = Duration::from_secs(5);
 
 /// A peer has a queue if this many reads are in flight, and recent ones took [`QUEUE_DELAY_MIN`] longer than a round trip.
 const QUEUED_READS_MIN: u32 = 4;
 
-/// A tenth of the default timeout, which is well above the time of a disk read.
+/// The latency beyond the round-trip time from which reads count as queued at the peer. It is a tenth of the default timeout, and
+/// well above the time of a disk read.
 const QUEUE_DELAY_MIN: Duration = Duration::from_millis(100);
 
 /// The read statistics of one peer.
@@ -127,8 +128,8 @@ impl ReadLatency {
         smoothed > QUEUE_DELAY_MIN && rtt().is_some_and(|rtt| smoothed > rtt + QUEUE_DELAY_MIN)
     }
 
-    /// The estimated cost of one more read: the smoothed latency times the reads in flight, including the new one. Reads of an
-    /// open burst are excluded, so that the whole burst goes to the same peer.
+    /// The estimated cost of one more read: the smoothed latency times the reads in flight, including the new one. Reads of the
+    /// current burst (consecutive reads that share a packet) are excluded, so that the whole burst goes to the same peer.
     pub(super) fn cost(&self, rtt: Duration, now: MonoTime) -> Duration {
         let state = self.state.read();
         let age = now.since(state.last).as_nanos() / FORGET_AFTER.as_nanos();

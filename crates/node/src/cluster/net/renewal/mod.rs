@@ -18,14 +18,14 @@ use super::{LinkClose, PeerLink};
 /// The time for both sides to switch to a new link: more than a few round trips plus a gossip interval.
 const SWITCH: Duration = Duration::from_secs(3);
 
-/// How long an outdated link stays open after it is replaced.
+/// How long a link with this node's old certificate stays open after it is replaced.
 const KEPT: Duration = Duration::from_secs(10);
 
-/// An outdated link counts as unused after this much silence. Peers gossip once a second.
+/// A link with this node's old certificate counts as unused after this much silence. Peers gossip once a second.
 const SILENCE: Duration = Duration::from_secs(6);
 
 impl Peers {
-    /// Records traffic from the peer on an outdated link.
+    /// Records traffic from the peer on a link that was opened with this node's old certificate.
     pub(super) fn heard_on_outdated(&self, from: &PeerLink) {
         let mut state = self.slots[from.peer].state.write();
         if let Some(open) = state.links.iter_mut().find(|open| open.id == from.id) {
@@ -33,7 +33,7 @@ impl Peers {
         }
     }
 
-    /// Whether `peer` is connected, and none of its links is outdated.
+    /// Whether `peer` is connected, and all its links were opened with this node's current certificate.
     pub(crate) fn has_only_current_links(&self, peer: NodeIndex) -> bool {
         self.is_connected(peer)
             && self.slots[peer].state.read().links.iter().all(|open| !open.link.is_outdated())

@@ -39,7 +39,7 @@ pub(crate) struct Announcements {
 #[derive(Default)]
 struct Received {
     peers: BTreeMap<NodeIndex, Announced>,
-    /// The silence reports, by digest.
+    /// The distinct lists of silent nodes that peers have reported, keyed by their digests.
     reports: BTreeMap<NonZeroU64, SharedReport>,
     /// The announced hint backlogs, keyed by target and by the node that holds the hints.
     backlogs: BTreeMap<(NodeIndex, NodeIndex), OutageBacklog>,
@@ -99,7 +99,7 @@ impl Announcements {
         own.extend(state.map(|state| (target, state)));
     }
 
-    /// This node's announcement, without bandwidth demands.
+    /// The gossip about this node's hint backlogs. It does not include bandwidth demands.
     pub(crate) fn own(&self) -> WanGossip {
         let mut gossip = WanGossip::default();
         for (target, state) in &*self.own.lock() {
@@ -169,7 +169,8 @@ impl Received {
         }
     }
 
-    /// The other peers whose reports give the answer `hears` for `node`.
+    /// The peers that report hearing `node` (`Some(true)`), that report it as silent (`Some(false)`), or whose list of silent
+    /// nodes is unknown (`None`), as selected by `hears`.
     fn senders(&self, node: NodeIndex, hears: Option<bool>) -> impl Iterator<Item = NodeIndex> {
         let reports = self.reports.values().filter(move |report| report.hears(node) == hears);
         reports.flat_map(|report| &report.senders).copied().filter(move |peer| *peer != node)

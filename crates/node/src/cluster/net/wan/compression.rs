@@ -19,12 +19,12 @@ const SAVING_MIN: usize = 32;
 /// After this many consecutive incompressible bundles of a scope (such as a keyspace), only one bundle in this many is tried.
 const FAILURES_MAX: u32 = 8;
 
-/// The compressor of one path. Several threads can use it at the same time.
+/// Compresses the traffic to one datacenter. Several threads can use it at the same time.
 #[derive(Default)]
 pub(super) struct Compressor {
-    /// The contexts that are not in use.
+    /// The zstd contexts that are free for reuse.
     contexts: Mutex<Vec<CCtx<'static>>>,
-    /// For each scope, the number of bundles since the last one that compressed well.
+    /// For each scope (such as a keyspace), the number of bundles since the last one that compressed well.
     failures: Mutex<BTreeMap<Scope, u32>>,
 }
 

@@ -13,7 +13,8 @@ use atoll_protocol::wan::Path;
 /// An idle connection gets a heartbeat after this time, instead of unchanged gossip. It is shorter than QUIC's keep-alive interval.
 const INTERVAL: Duration = Duration::from_millis(980);
 
-/// The interval after a heartbeat that answered the peer's. It is longer, so that the heartbeats of the two sides do not cross.
+/// The heartbeat interval after this node has answered the peer's heartbeat. It is longer than `INTERVAL`, so that the peer sends
+/// first again and the two heartbeats do not cross.
 const INTERVAL_AFTER_ANSWER: Duration = Duration::from_millis(1_030);
 
 /// A packet from the peer is answered with a heartbeat if nothing was sent to the peer for this long.

@@ -27,7 +27,7 @@ use announcements::Announcements;
 pub(crate) use announcements::{HeardBy, OutageBacklog, silence_digest};
 use path::WanPath;
 
-/// The paths of one node.
+/// The state of this node's traffic to all other datacenters.
 pub(crate) struct Wan {
     env: Env,
     paths: Mutex<BTreeMap<DcIndex, Arc<WanPath>>>,

@@ -35,7 +35,7 @@ struct Compressed {
     saved_bytes: usize,
 }
 
-/// The path to one datacenter.
+/// Queues, schedules and compresses the traffic to one other datacenter.
 pub(crate) struct WanPath {
     env: Env,
     state: Mutex<State>,
@@ -59,7 +59,7 @@ struct State {
 
 struct Connection {
     link: PeerLink,
-    /// The peer has announced that it decodes bundles.
+    /// Whether the peer has announced that it decodes bundles (batches of frames).
     has_bundles: bool,
     lost_packets: u64,
     lossy_until: MonoTime,
@@ -180,7 +180,7 @@ impl WanPath {
         }
     }
 
-    /// Returns the frames that a bundle completes, or why it is malformed.
+    /// Unpacks a received bundle, and returns the frames that are now complete. Fails with the reason if it is malformed.
     pub(in crate::cluster::net) fn receive(
         &self,
         from: &PeerLink,
@@ -249,7 +249,7 @@ impl WanPath {
             let has_room: bool = pending.len() < compressors;
             let next = if has_room { self.state.lock().next(self.env.mono()) } else { Err(None) };
             match next {
-                // A small bundle must not overtake the pending ones.
+                // While other bundles are being compressed, even a small one must queue behind them, to keep their order.
                 Ok(outgoing)
                     if !pending.is_empty()
                         || compressors > 1 && self.is_worth_a_task(&outgoing) =>
@@ -331,7 +331,7 @@ impl State {
         self.connections.get(&id.0).is_some_and(|connection| connection.has_bundles)
     }
 
-    /// The next bundle or heartbeat, or when one is due.
+    /// Returns the next bundle or heartbeat to send. If none is ready, the error holds the time at which to try again, if any.
     fn next(&mut self, now: MonoTime) -> Result<Outgoing, Option<MonoTime>> {
         loop {
             let heartbeat = self.heartbeats.next(&self.path);
@@ -350,7 +350,7 @@ impl State {
         }
     }
 
-    /// Returns whether a heartbeat is due in reply.
+    /// Records a packet from the peer on connection `id`, and returns whether a heartbeat is due in reply.
     fn on_heard(&mut self, id: u64, now: MonoTime) -> bool {
         self.heartbeats.on_heard(&self.path, id, now)
     }
@@ -360,7 +360,8 @@ impl State {
         self.by_peer.range((peer, 0)..=(peer, u64::MAX)).map(|(_, id)| *id)
     }
 
-    /// Whether a heartbeat must be a bundle: after a loss, or to tell the peer that its transfer is queued.
+    /// Whether a heartbeat must be sent reliably, as a bundle, instead of as a datagram. That is needed after a packet loss, and
+    /// to tell the peer that a bulk transfer to it is still queued.
     fn needs_bundle(&mut self, now: MonoTime, id: u64) -> bool {
         let Some(connection) = self.connections.get_mut(&id) else { return false };
         let lost = connection.link.link.path().lost_packets;

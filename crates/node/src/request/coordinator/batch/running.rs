@@ -72,7 +72,7 @@ impl Source {
 }
 
 impl Batch {
-    /// Reads `nodes`. If the first one is this node, `own` has its records.
+    /// Starts the batch by sending its reads to `nodes`. If the first of them is this node, `own` holds the local records.
     pub(super) fn start(
         coordinator: Coordinator,
         plan: GetPlan,

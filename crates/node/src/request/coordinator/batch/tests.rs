@@ -64,7 +64,7 @@ impl Fixture {
         found
     }
 
-    /// The next `N` frames, by link.
+    /// Waits until `N` frames have been sent on the links, and returns them.
     async fn sent<const N: usize>(&self) -> [Frame; N] {
         let mut frames = Vec::new();
         let deadline = self.deps.env.mono().after(Duration::from_secs(20));

@@ -83,7 +83,7 @@ impl Feeds<'_> {
         }
     }
 
-    /// The deadline for nodes that the level does not need.
+    /// The time until which a page waits for nodes whose answers are not needed to meet the consistency level.
     pub(super) fn patience(&self, plan: &Plan<'_>) -> MonoTime {
         let now = self.deps.env.mono();
         let patience = Coordinator::patience_with(self.round_trip(plan)) + DISK_ALLOWANCE;
@@ -95,7 +95,7 @@ impl Feeds<'_> {
         plan.nodes.iter().filter_map(|node| self.deps.peers.rtt(*node)).max()
     }
 
-    /// The list of `node`. If the node has restarted since the cursor saw it, it must also say whether it has lost writes.
+    /// Asks `node` for its changed keys. If it has restarted since the cursor last saw it, also asks whether it has lost writes.
     async fn list(
         &self,
         node: NodeIndex,

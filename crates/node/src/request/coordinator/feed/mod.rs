@@ -63,7 +63,7 @@ pub(crate) struct Feed {
     pub(crate) deadline: MonoTime,
 }
 
-/// A key with a record that a quorum has held.
+/// A changed key and the record to deliver for it, which a quorum of replicas has stored.
 pub(crate) struct Changed {
     pub(crate) stored: StoredKey,
     pub(crate) record: Record,
@@ -157,7 +157,8 @@ impl Feeds<'_> {
             .collect()
     }
 
-    /// Checks at the end of a page, which `began` at the stamp `now`, that no deletion has been purged unseen.
+    /// Fails if the cursor is so old that a deletion may have been purged before the consumer saw it. Called at the end of a
+    /// page; `began` and `now` both describe the start of that page.
     fn check_expiry(
         &self,
         plan: &Plan<'_>,

@@ -19,7 +19,8 @@ use crate::store::replica::StoredKey;
 /// The capacity of the [`QuorumChecks`] cache. A feed needs one entry, and at `QUORUM` one more for each datacenter.
 const CHECKS_MAX: usize = 256;
 
-/// The latest results of checking a level in every partition. While a node is down, each page of a feed needs the same ones.
+/// Caches whether a set of nodes meets a consistency level in every partition. While a node is down, each page of a feed would
+/// otherwise repeat the same checks.
 #[derive(Default)]
 pub(in crate::request::coordinator) struct QuorumChecks(
     Mutex<VecDeque<(Check, Option<Shortfall>)>>,

@@ -27,7 +27,7 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::{Get, Target};
 use crate::telemetry::Arrival;
 
-/// The shortest pause for a proposer to complete its write: about one sync.
+/// The initial delay before an undecided serial key is read again. It gives the proposer about one fsync to complete its write.
 const PROPOSER_PAUSE: Duration = Duration::from_millis(2);
 
 /// How many times the read of an undecided serial key waits for its proposer. Each pause is twice as long as the previous one.
@@ -134,7 +134,7 @@ impl Feeds<'_> {
     }
 }
 
-/// `target` as if it had only those replicas that have answered.
+/// Returns a copy of `target` with only the replicas that have answered in `lists`.
 fn restricted(target: &Target, lists: &Lists) -> Target {
     let mut target = target.clone();
     let replicas = &mut target.replicas;

@@ -27,13 +27,14 @@ use super::{Changed, Feeds};
 use crate::request::coordinator::Target;
 use crate::store::replica::StoredKey;
 
-/// The size of a page. Only a single record can exceed it.
+/// The maximum size of the keys and records in a page. A page exceeds it only if it has a single record.
 const PAGE_BYTES_MAX: usize = 1_024 * 1_024;
 
 /// The most keys that are reconciled concurrently. With large records, there are fewer.
 const READS_AT_ONCE: usize = 64;
 
-/// The size of the records that are reconciled concurrently. Only a single record can exceed it.
+/// The limit on the total size of the records that are read concurrently because their replicas differ. A single record may
+/// exceed it.
 const READ_BYTES_MAX: usize = 4 * PAGE_BYTES_MAX;
 
 /// The time added to the timeout of a revision lookup for each key, enough for a disk read. If the lookup times out, its keys are
@@ -46,7 +47,7 @@ pub(super) struct Resolved {
     pub(super) changed: Vec<Changed>,
     /// For each node, the lowest sequence number of a listed record that the page does not cover.
     pub(super) missed: BTreeMap<NodeIndex, u64>,
-    /// The first candidate that is left for the next page.
+    /// The first listed key that this page does not include. The next page starts there.
     pub(super) next: Option<Bytes>,
 }
 
@@ -58,7 +59,7 @@ struct Item {
 
 /// The result of fetching an item from one replica that has it.
 struct Fetched {
-    /// `None` if the item has to be reconciled.
+    /// The key with its record; `None` if it has to be read from all replicas instead (`reconcile.rs`).
     changed: Option<Changed>,
     /// The size of the fetched record. If none was fetched, this is the keyspace's maximum record size.
     bytes: usize,
@@ -214,7 +215,7 @@ pub(super) fn reads_at_once(mut sizes: Vec<usize>) -> usize {
     fitting.count().max(1)
 }
 
-/// The state of `item`, if `encoded` is still the record that the quorum listed.
+/// Decodes the record fetched for `item`. Returns `None` if it differs from the one that the quorum listed, or is undecided.
 fn agreed(item: &Item, encoded: Bytes) -> Option<Changed> {
     let digest = record_digest(&encoded);
     let record = Record::decode(encoded).ok()?;

@@ -131,7 +131,8 @@ impl Feeds<'_> {
         (self.serving_position(planned)? == start).then_some(answer).ok_or(ReplicaError::Filling)
     }
 
-    /// The position at which this process started, if it can answer a page that was planned in the epoch `planned`.
+    /// Returns the feed position at which this process started. Fails if the replica does not serve reads, or if this node's
+    /// topology is newer than the epoch `planned`.
     fn serving_position(&self, planned: Epoch) -> Result<Position, ReplicaError> {
         self.deps.replica.check_standing(ReadSource::Disk)?;
         if self.deps.cluster.view().topology.epoch() > planned {

@@ -1,4 +1,5 @@
-//! Waits between two passes until some node has a change. It holds no coordinator slot, and affects only latency.
+//! Waits for a change on any node before a feed starts its next pass over the keys. The wait holds no coordinator slot, and
+//! affects only latency.
 
 use std::time::Duration;
 

@@ -23,14 +23,15 @@ use crate::mutants::{Mutant, seeded_bug};
 /// How often backlogs and traffic are sampled.
 const SAMPLE_PERIOD: Duration = Duration::from_secs(1);
 
-/// How often the replicated position is stored. After a crash, the lag is overstated by at most this much more.
+/// How often the node stores the time up to which all its puts have reached every datacenter. After a crash, this adds at most
+/// one period to the reported lag.
 const CHECKPOINT_PERIOD: Duration = Duration::from_secs(10);
 
 /// State kept between measurements.
 #[derive(Default)]
 pub(super) struct LagState {
     sets: ReplicaSets,
-    /// The view that `sets` and `filling` were taken from.
+    /// The placement version of the cluster view from which `sets` and `filling` were computed.
     view: (Epoch, u64),
     /// The datacenters that are copying a keyspace of which they had no replica.
     filling: Vec<DcIndex>,
@@ -61,7 +62,7 @@ impl Coordinator {
         self.missing().into_iter().map(|(dc, missing)| (dc, self.lag(dc, missing))).collect()
     }
 
-    /// Samples the links to other datacenters and stores the replicated position, until the node stops.
+    /// Starts a task that samples the links to other datacenters, and stores the time up to which all puts are replicated.
     pub fn probe_datacenters(&self) {
         let coordinator = self.clone();
         self.inner
@@ -75,7 +76,8 @@ impl Coordinator {
         self.missing().values().filter_map(|missing| missing.bound).fold(now, WallTime::min)
     }
 
-    /// Whether the hints alone would give the same lag after a restart.
+    /// Whether the replication lag could be recomputed from the stored hints after a restart. That requires that no put is in
+    /// flight, and that no replica set of an earlier topology is still tracked.
     pub(crate) fn is_lag_in_hints(&self) -> bool {
         self.inner.operations.unstored().is_empty() && !self.inner.lag.lock().sets.has_former()
     }
@@ -196,7 +198,7 @@ impl Coordinator {
         }
     }
 
-    /// Returns whether there are other datacenters.
+    /// Samples the hint backlog and the send rate for each other datacenter. Returns whether there are any.
     fn sample_links(&self, view: &View, now: MonoTime) -> bool {
         let mut state = self.inner.lag.lock();
         self.follow(&mut state, view);

@@ -19,7 +19,7 @@ impl Coordinator {
             .collect()
     }
 
-    /// The hints for the nodes of `dc`.
+    /// The number of hints that wait for delivery to the nodes of `dc`.
     pub(super) fn backlog_for(&self, view: &View, dc: DcIndex) -> u64 {
         view.topology.nodes_in(dc).map(|node| self.inner.handoff.waiting_for(node)).sum()
     }

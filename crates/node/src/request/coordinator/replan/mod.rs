@@ -36,7 +36,8 @@ pub(super) struct Attempt<T> {
 }
 
 impl Coordinator {
-    /// If this node is behind, waits until it has caught up and calls `again`. Otherwise answers with `failure`.
+    /// Retries a failed request by calling `again`, once this node has the newer topology or the connection that it lacked. If it
+    /// lacked neither, answers with `failure`.
     pub(super) fn fail_or_replan<O: Operation>(
         &self,
         run: &mut Run<O>,

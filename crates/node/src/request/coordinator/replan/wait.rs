@@ -18,7 +18,8 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::{Coordinator, Inner, Target};
 use crate::telemetry::counters::Counter;
 
-/// The maximum wait for a topology that another node has: a round trip between datacenters and a sync, both slow.
+/// How long a request waits for a newer topology that a peer has, unless its deadline is long. This allows for a slow round trip
+/// between datacenters and a slow sync.
 const TOPOLOGY_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The longest wait for a newer topology if the request has a long deadline. Busy nodes can lag by more than two seconds.
@@ -31,7 +32,8 @@ const CONNECTION_POLL: Duration = Duration::from_millis(20);
 /// After a replica has been unreachable for this long, its link is presumed broken and requests no longer wait for it.
 const CONNECTING_MAX: Duration = Duration::from_secs(60);
 
-/// The most live replicas whose reports are checked for whether they reach a missing node. A feed may involve a thousand.
+/// The maximum number of live replicas whose gossip is checked to see whether they reach a node that this node does not. The
+/// limit matters for a feed, which may involve a thousand nodes.
 const WITNESSES_MAX: usize = 16;
 
 /// What this node knew when it planned an attempt.
@@ -59,7 +61,8 @@ impl Coordinator {
         self.plan_basis(&target.view, target.replicas.nodes.iter().map(|(node, _)| *node))
     }
 
-    /// Waits until a new plan may avoid `failure`. Returns the client's error if this node is not behind, or stays behind.
+    /// Waits for a newer topology or a pending connection with which a retry may avoid `failure`. Returns the error for the
+    /// client if neither is expected, or if it does not arrive in time.
     pub(crate) async fn wait_to_replan(
         &self,
         basis: &PlanBasis,
@@ -87,7 +90,7 @@ impl Coordinator {
                 }
                 false
             };
-            // Leave the client time to try another coordinator.
+            // Wait for at most half of the remaining time, so that the client can still try another coordinator.
             env.until(now.after(CONNECTION_WAIT_MAX.min(left / 2)), connected).await == Some(true)
         };
         if !has_caught_up {

@@ -30,7 +30,7 @@ pub(super) type ReplicaList = (RangeReply, Vec<Bytes>);
 /// A replica set, and the state of the requests to it.
 pub(super) struct Listers {
     spec: QuorumSpec,
-    /// Nearest first.
+    /// The replicas, nearest first.
     replicas: Vec<ReplicaSlot>,
     /// The level of detail requested from each replica.
     asked: BTreeMap<NodeIndex, Told>,
@@ -85,7 +85,7 @@ impl Listers {
         Failure::Deadline { level: scan.level, dc: None, needed, answered }
     }
 
-    /// Enough replicas for the level among those that `counts` accepts. Those that were asked come first.
+    /// Chooses enough replicas for the consistency level among those that `counts` accepts, preferring ones already asked.
     fn choose(&self, counts: impl Fn(NodeIndex) -> bool) -> Result<Vec<NodeIndex>, Shortfall> {
         let mut replicas = self.replicas.clone();
         for replica in &mut replicas {
@@ -100,7 +100,7 @@ impl Listers {
         enough(&self.spec, &replicas)
     }
 
-    /// The replicas that must have been asked by now.
+    /// Returns the replicas to ask: enough for the level without the overdue ones, or all useful ones if those do not suffice.
     ///
     /// # Errors
     /// The needed and the available number of replicas, if the level cannot be met even with all overdue replicas.
@@ -126,7 +126,8 @@ impl Listers {
         self.overdue = self.replicas.iter().filter(|of| is_waited_for(of.node)).copied().collect();
     }
 
-    /// Returns the lists once they meet the level. The first has the level of detail `whole`.
+    /// Returns the replicas' listings once they meet the consistency level. The first one has the full detail that the scan needs
+    /// (`whole`); the others may have only digests.
     pub(super) fn complete(&mut self, whole: Told) -> Option<Vec<ReplicaList>> {
         let mut nodes = self.choose(|node| self.lists.contains_key(&node)).ok()?;
         let has_records = |node: &NodeIndex| self.asked.get(node) == Some(&whole);

@@ -37,7 +37,8 @@ const STEPS_PER_YIELD: usize = 256;
 
 /// The result of a round.
 pub(super) struct Lists {
-    /// For each part, its first partition and the lists of enough replicas. The first list has records.
+    /// For each group of partitions with the same replicas: its first partition, and the listings of enough replicas to meet the
+    /// level. The first listing includes the records.
     pub(super) parts: Vec<(Partition, Vec<ReplicaList>)>,
     /// The first partition that could not be listed.
     pub(super) failed: Option<Partition>,
@@ -49,7 +50,7 @@ struct Part {
     /// The first and last partition of each run of adjacent ones.
     runs: Vec<(Partition, Partition)>,
     listers: Listers,
-    /// Set once the level is met.
+    /// The replicas' listings, set once enough have answered to meet the consistency level.
     lists: Option<Vec<ReplicaList>>,
 }
 
@@ -57,7 +58,7 @@ struct Round<'a> {
     scan: &'a Scan,
     target: &'a Target,
     window: &'a Window,
-    /// Ordered by their first partitions.
+    /// The groups of partitions that have the same replicas, ordered by their first partitions.
     parts: Vec<Part>,
     failed: Option<Partition>,
     /// The time after which a replica is overdue.
@@ -65,7 +66,8 @@ struct Round<'a> {
 }
 
 impl Round<'_> {
-    /// Ends the round before the part `index`. It fails if no part is left.
+    /// Removes the partition group at `index`, which cannot be listed, and all later ones from the round. Returns `failure` if
+    /// none is left.
     fn end_before(&mut self, index: usize, failure: Failure) -> Result<(), Failure> {
         self.failed = self.parts.get(index).map(|part| part.first).or(self.failed);
         self.parts.truncate(index);
@@ -149,7 +151,7 @@ impl Round<'_> {
 }
 
 impl Coordinator {
-    /// The lists of `window`, or of its leading partitions.
+    /// Lists the partitions of `window` on their replicas. The result ends before the first partition that cannot be listed.
     pub(super) async fn list_everywhere(
         &self,
         scan: &Scan,
@@ -167,7 +169,7 @@ impl Coordinator {
         }
     }
 
-    /// Divides `window` into parts, by the topology of `target`.
+    /// Groups the partitions of `window` by their replicas, using the topology of `target`.
     async fn plan_round<'a>(
         &self,
         scan: &'a Scan,

@@ -53,7 +53,8 @@ const WORK_MAX: Duration = Duration::from_millis(50);
 /// Bytes of keys and records after which a page ends.
 const BYTES_MAX: usize = 768 * 1_024;
 
-/// The assumed minimum item size. It limits the keys in a listing, even one with only digests.
+/// The assumed minimum size of a listed key. The page size divided by this limits the number of keys in a listing, even one with
+/// only digests.
 const LISTED_BYTES_MIN: usize = 192;
 
 /// From this size, a page ends at the next partition boundary. Sending it takes several times as long as requesting another page.
@@ -65,10 +66,10 @@ const ITEM_BYTES: usize = 64;
 /// The maximum number of partitions in a round. A request then has at most 56 KiB of partition ranges.
 const WINDOW_MAX: usize = 4_096;
 
-/// A round covers at most this many times the partitions from which its size was estimated.
+/// Limits how fast the rounds of a scan grow: a round covers at most this multiple of the partitions read so far for the page.
 const WINDOW_GROWTH: usize = 16;
 
-/// The rounds in which a window grows from one partition to [`WINDOW_MAX`].
+/// The number of rounds that a scan needs to grow from one partition per round to [`WINDOW_MAX`].
 const GROWING_ROUNDS: u32 = 4;
 
 /// The target for the number of stored keys that one round examines, matching or not. This many take a few milliseconds.
@@ -77,7 +78,8 @@ const WINDOW_KEYS: usize = 8_192;
 /// The maximum number of partitions in a round if they are large, or if each needs its own requests.
 const PARTITIONS_AT_ONCE: usize = 16;
 
-/// Replaces `PARTITIONS_AT_ONCE` if the lists cross datacenters. Their requests take a sixteenth of a peer's outbox.
+/// The limit that replaces `PARTITIONS_AT_ONCE` if a scan queries other datacenters. This many requests fill a sixteenth of a
+/// peer's outbox.
 const PARTITIONS_AT_ONCE_FAR: usize = 256;
 
 /// The round-trip time from which a replica counts as distant. At most ten such round trips fit in [`WORK_MAX`].
@@ -184,7 +186,7 @@ struct Filling {
     used: PageBudget,
     /// Partitions that were read to their end.
     partitions: usize,
-    /// Rounds that ended before their window did.
+    /// The number of rounds that stopped before the end of their partitions. Each raises the item limit of later requests.
     short_lists: u32,
 }
 
@@ -343,8 +345,8 @@ impl Coordinator {
             let is_sparse = is_whole && filling.page.examined <= filling.partitions as u64;
             let until =
                 if is_batched && is_sparse && rounds < GROWING_ROUNDS { latest } else { soon };
-            // A first round that ends among keys of other keyspaces is followed by another, so that cursors do not converge on
-            // such a key.
+            // Do not end an empty page after an incomplete first round, even if time is up. That round may have stopped at a key
+            // of another keyspace, and successive cursors would converge on that key and reveal it.
             let is_late =
                 env.mono() >= until && (is_whole || rounds > 1 || !filling.page.items.is_empty());
             if is_enough || filling.room().is_used_up() || is_late {

@@ -25,8 +25,9 @@ pub(in crate::request::coordinator) fn in_keyspace(
     Some(StoredKey::before(token, keyspace).as_bytes().to_vec()).filter(|place| **place < *end)
 }
 
-/// The client's cursor for `next`, which is a result of [`in_keyspace`] or the start of a partition. No key to return lies
-/// between `reached` and `next`, so another keyspace's token is replaced by the roundest token between the two.
+/// Converts `next`, which is a result of [`in_keyspace`] or the start of a partition, to a cursor for the client. To hide the
+/// token of another keyspace's key, it is rounded down to the token after `reached` with the most trailing zero bits. This is
+/// safe because no key to return lies between `reached` and `next`.
 pub(in crate::request::coordinator) fn for_client(
     next: Vec<u8>,
     reached: &[u8],

@@ -25,10 +25,10 @@ use crate::telemetry::Arrival;
 /// The maximum number of concurrent gets for keys on which replicas differ.
 pub(super) const READS_AT_ONCE: usize = 64;
 
-/// The number of such gets after which a round ends.
+/// A round of a scan ends after this many gets for keys on which replicas differ.
 const READS_MAX: usize = 256;
 
-/// The two read limits above are multiplied by the number of partitions in a round, up to this many.
+/// `READS_AT_ONCE` and `READS_MAX` are multiplied by the number of partitions in a round, but at most by this factor.
 const READING_PARTITIONS_MAX: usize = 4;
 
 impl Coordinator {
@@ -111,7 +111,8 @@ fn combine(
     Some((page, unread))
 }
 
-/// The page of the keys on which all lists agree, and the keys within it that have to be read; `None` if a list is malformed.
+/// Compares the replicas' listings. Returns a page of the keys on which they agree, and the other keys in its range, which need a
+/// get. Returns `None` if a listing is malformed.
 fn agreed(
     lists: Vec<ReplicaList>,
     scan: &Scan,

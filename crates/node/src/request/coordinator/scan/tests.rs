@@ -191,7 +191,7 @@ async fn requests_grow_with_the_nodes_and_not_with_the_partitions() {
 async fn pages_have_every_key_once_and_in_order() {
     let mut five = Five::new(64);
     five.store(keys(KeyspaceId(2)).take(20)).await;
-    // The empty first half makes the window too wide for the page.
+    // Leave the first half of the token range empty, so that the scan then requests more partitions than fit in a page.
     let late = keys(DEFAULT_KEYSPACE_ID).filter(|key| key.token().0 > u64::MAX / 2);
     let expected = (five.store(late.take(40)).await, None);
     for behaviour in [Behaviour::Answers, Behaviour::Fails, Behaviour::IgnoresSpans] {

@@ -67,7 +67,8 @@ impl Coordinator {
             if has_data_types { self.settled_time(target) } else { None };
         let record = self.wait(&get, |answer| self.get(get.clone(), answer)).await?.record;
         let all: Vec<Commands> = requests.iter().copied().map(commands_of).collect();
-        // The sender of a request, or an earlier writer, may have learned of the setting before this node.
+        // Check the record and the requests too: their writers may have learned before this node that the keyspace has data
+        // types.
         if has_data_types
             || record.is_mergeable()
             || all.iter().any(|(rules, _)| rules.kind == Kind::DataTypes)
@@ -136,8 +137,8 @@ impl Coordinator {
         self.inner.replica.frontiers().settled_time(target.keyspace.id, target.partition)
     }
 
-    /// Adds the local record to `record`, because other replicas may have answered the get, and a settled time (up to which
-    /// counters may be compacted) describes only this one. Returns `settled` if it is still valid.
+    /// Joins the local record into `record`, and returns `settled`, the time up to which counters may be compacted, if it is
+    /// still valid. That time applies only to the local record, whereas other replicas may have answered the get.
     pub(super) async fn join_settled(
         &self,
         target: &Target,
@@ -174,7 +175,7 @@ impl Coordinator {
         Err(self.not_serving("it does not know the releases of all other nodes yet"))
     }
 
-    /// Returns the acknowledgement if `update` is a put.
+    /// Executes `update` as a put or a touch. Returns the acknowledgement if it is a put.
     async fn store(
         &self,
         update: Update,

@@ -26,8 +26,8 @@ pub(crate) struct EditCall {
     pub(crate) target: Target,
     pub(crate) edit: KeyEdit,
     pub(crate) level: Level,
-    /// At most `purge_after` from now, because purging and the compaction of counters assume that earlier rounds have ended by
-    /// then.
+    /// When the edit times out. It is at most `purge_after` from now, because purging and the compaction of counters assume that
+    /// earlier edits have ended by then.
     pub(crate) deadline: MonoTime,
     pub(crate) arrival: Arrival,
 }
@@ -69,7 +69,8 @@ impl Coordinator {
 
     async fn touch_and_get(&self, get: Get, ttl: Duration) -> Result<GetAnswer, Failure> {
         if get.at_least.is_some() {
-            // A round knows no session. The read repair of this get brings the session's writes to the nearby replicas.
+            // An edit ignores session guarantees, so run a get first. Its read repair brings the session's writes to the nearby
+            // replicas.
             self.await_get(get.clone()).await?;
         }
         let Get { level, deadline, arrival, .. } = get;
@@ -84,7 +85,8 @@ impl Coordinator {
 }
 
 impl KeySweeper for Coordinator {
-    /// The round runs on this node, whose replica has just fetched the writes of all owners.
+    /// Deletes `key` unless it has a value. This is never forwarded, because the local replica has just fetched the writes of all
+    /// owners.
     fn sweep(&self, key: StoredKey, deadline: MonoTime) -> BoxFuture<'_, Result<(), Failure>> {
         Box::pin(async move {
             let view = self.inner.cluster.view();

@@ -31,7 +31,7 @@ struct Route {
 /// A change that was sent to one peer.
 struct Attempt {
     coordinator: Coordinator,
-    /// `None` once the attempt has ended.
+    /// The change, its call in flight and its timer; `None` once the attempt has ended.
     state: Mutex<Option<(Route, ForwardCall, Deadlines)>>,
 }
 

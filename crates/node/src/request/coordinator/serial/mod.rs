@@ -41,11 +41,11 @@ pub(super) use queue::SerialKeys;
 pub struct SerialChange {
     /// The key.
     pub target: Target,
-    /// Raised to at least `QUORUM`.
+    /// The consistency level. For a serial key it is raised to at least `QUORUM`.
     pub level: Level,
     /// The change to apply.
     pub change: Change,
-    /// Its value.
+    /// The value that the change writes, if any.
     pub value: Bytes,
     /// How often it has been forwarded.
     pub hops: u8,

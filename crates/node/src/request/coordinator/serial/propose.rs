@@ -23,13 +23,14 @@ use crate::request::coordinator::{Coordinator, Source, Target, overloaded};
 use crate::telemetry::Arrival;
 use crate::telemetry::counters::Counter;
 
-/// The estimated duration of a phase beyond its round trip: one sync at each end. It doubles with each backoff.
+/// The initial backoff before a Paxos phase is retried: about one sync at each end. It doubles with each further backoff.
 const SYNC_TIME: Duration = Duration::from_millis(2);
 
-/// Caps the backoff at 128 ms.
+/// How often the backoff between Paxos attempts may double, which caps it at 128 ms.
 const DOUBLINGS_MAX: u32 = 6;
 
-/// With fewer operations in flight, a slow phase is taken for a stall that has ended, not for a queue.
+/// The number of operations in flight from which this node counts as busy. Below it, a slow prepare phase is attributed to a
+/// stall that has ended, so the accept phase is not expected to be slow too.
 const BUSY_OPERATIONS: usize = 64;
 
 impl Coordinator {
@@ -96,7 +97,8 @@ impl Coordinator {
         }
     }
 
-    /// One proposal for all of `batch`, which runs until the latest deadline; `None` if it is empty.
+    /// Combines the changes in `batch` into one proposal, which runs until their latest deadline. Returns `None` if there are
+    /// none.
     fn plan<'a>(
         &self,
         batch: &'a [Pending],
@@ -208,7 +210,7 @@ impl Coordinator {
         Ok(target)
     }
 
-    /// Runs scripts and changes of large collections, which would hold up a stripe.
+    /// Runs a script or a change of a large collection outside the stripe, where it would delay other writes.
     async fn compute(&self, computation: Computation, deadline: MonoTime) -> Run {
         match computation.has_script() {
             true => self.scripts().with_engine(deadline, |engine| computation.run(engine)).await,

@@ -24,7 +24,7 @@ const ROUND_CHANGES_MAX: usize = 1_024;
 /// For how long the changes of a contended key go to one proposer for all datacenters: dozens of round trips between them.
 const CONTENDED_FOR: Duration = Duration::from_secs(5);
 
-/// Contended keys that are remembered, 16 bytes each.
+/// The maximum number of keys that are remembered as contended by other proposers. Each takes 16 bytes.
 const CONTENDED_MAX: usize = 4_096;
 
 type Queues = Arc<Sharded<BTreeMap<StoredKey, VecDeque<Pending>>>>;
@@ -40,7 +40,7 @@ pub(in crate::request::coordinator) struct SerialKeys {
 /// The right to propose for one key.
 pub(super) struct Turn {
     queues: Queues,
-    /// `None` once the queue was removed.
+    /// The key; `None` once its queue has been removed.
     key: Option<StoredKey>,
 }
 
@@ -50,7 +50,8 @@ impl SerialKeys {
         Self { queues: queues(), remote_edits: queues(), ..Self::default() }
     }
 
-    /// Queues a change at a node of the datacenter `own`. Returns the turn if no proposal runs for its queue.
+    /// Queues a change for its key; `own` is this node's datacenter. If no proposal is running for that queue, returns the `Turn`
+    /// with which the caller must start one.
     pub(super) fn push(&self, pending: Pending, own: DcIndex) -> Option<Turn> {
         let SerialChange { target, level, .. } = &pending.request;
         let is_remote: bool =

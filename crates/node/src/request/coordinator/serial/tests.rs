@@ -58,7 +58,7 @@ impl Bench {
         Self { node: coordinator(&folder, &deps), deps, get, _folder: folder }
     }
 
-    /// Returns the sum. A new key gets a TTL of an hour.
+    /// Adds `amount` to the counter, and returns its new value. A new key gets a TTL of an hour.
     async fn add(&self, amount: i64, request: Option<RequestId>) -> Bytes {
         let mut edit = KeyEdit::new(EditAction::Add(amount));
         (edit.ttl, edit.request) = (Some(HOUR), request);
@@ -69,7 +69,7 @@ impl Bench {
         edited.sums[0].clone()
     }
 
-    /// Returns the context of the acknowledgement.
+    /// Puts `body` at level `ONE`, and returns the context of the acknowledgement.
     async fn put(&self, body: CellBody, context: Option<Context>) -> Result<Context, Failure> {
         let token: u64 = self.get.target.stored.binding();
         let context: Context = context.unwrap_or_else(|| Context::new(token));

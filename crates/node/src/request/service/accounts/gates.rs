@@ -46,7 +46,8 @@ pub(in crate::request::service) struct Load {
     pub(in crate::request::service) deadline: MonoTime,
     /// The request's priority. It is raised to `Light` if its client has much less in flight than the busiest client.
     pub(in crate::request::service) priority: Priority,
-    /// The write that follows this read. The operation is refused now if that write would be.
+    /// For the read of a read-modify-write, the kind of write that follows. The read is refused if that write would be refused
+    /// now.
     pub(in crate::request::service) then: Option<AccessKind>,
 }
 
@@ -81,7 +82,7 @@ struct Usage {
 }
 
 impl Usage {
-    /// Adds `cost` to the offered cost, and returns the sum.
+    /// Adds `cost` to the client's recent load (`offered`), and returns the new total.
     fn offer(&self, cost: u32, at: MonoTime) -> u64 {
         let second: u64 = at.as_nanos() / 1_000_000_000;
         let elapsed: u64 = second.saturating_sub(self.second.fetch_max(second, Relaxed));

@@ -59,7 +59,7 @@ pub(super) struct Demand<'a> {
     /// The number of operations in the request.
     pub(super) count: u32,
     pub(super) step: Step,
-    /// Whether it is answered at once, and needs no slot.
+    /// Whether the request is answered synchronously, and so is not counted as in flight.
     pub(super) is_immediate: bool,
     /// The latency from which the request is assumed to have waited in a queue.
     pub(super) slow_after: Duration,
@@ -134,7 +134,8 @@ impl Accounts {
         Ok(slot)
     }
 
-    /// Ends an admitted request. If it shows that the node is overloaded, this caps the largest clients.
+    /// Ends an admitted request. If its outcome shows that the node is overloaded, limits the requests in flight of the busiest
+    /// clients.
     pub(super) fn release(
         &self,
         mut slot: Slot,

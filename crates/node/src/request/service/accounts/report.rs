@@ -13,7 +13,7 @@ use super::shard::{PERIOD_NANOS, name_of, period_at};
 /// The maximum length of each list in a report: clients, keyspaces and keys.
 const ROWS_MAX: usize = 100;
 
-/// Longer keys are shortened.
+/// The maximum length of a key in a report. Longer keys are truncated.
 const KEY_TEXT_BYTES_MAX: usize = 200;
 
 /// The bytes reserved for each row of a report, which covers the JSON of one client, one keyspace and one key.

@@ -17,7 +17,7 @@ use super::keys::KeySample;
 /// The length of an accounting period: ten seconds. Reports cover between one and two periods.
 pub(super) const PERIOD_NANOS: u64 = 10_000_000_000;
 
-/// The most clients, and the most keyspaces, with a label of their own.
+/// The maximum number of clients that get their own metrics label. The same limit applies to keyspaces.
 pub(super) const LABELS_MAX: usize = 100;
 
 /// The metrics label shared by all clients or keyspaces beyond `LABELS_MAX`. It cannot collide with a valid name.
@@ -28,7 +28,7 @@ pub(super) struct Shard {
     number: u64,
     pub(super) current: Period,
     pub(super) previous: Period,
-    /// All earlier periods, by label.
+    /// The summed counts of all earlier periods, by metrics label.
     pub(super) totals: Traffic,
 }
 
@@ -39,7 +39,7 @@ pub(super) struct Period {
     pub(super) keys: KeySample,
 }
 
-/// The names that have a label.
+/// The client and keyspace names that have their own metrics label.
 #[derive(Default)]
 pub(super) struct Labels {
     clients: BTreeSet<String>,
@@ -92,7 +92,7 @@ impl Period {
 }
 
 impl Labels {
-    /// Adds counts by name to counts by label.
+    /// Adds the counts in `named` to `totals`. Names beyond `LABELS_MAX` are counted under the label `OTHER`.
     pub(super) fn add(&mut self, named: &Traffic, totals: &mut Traffic) {
         for (labels, named, totals) in [
             (&mut self.clients, &named.clients, &mut totals.clients),

@@ -52,7 +52,7 @@ pub(super) fn describe_fault(fault: LinkFault) -> String {
     }
 }
 
-/// The weight of a node, where an ordinary one has 1.
+/// Converts a node's weight from hundredths to the unit of the command line, in which an ordinary node has weight 1.
 pub(super) fn weight(hundredths: u32) -> f64 {
     f64::from(hundredths) / 100.0
 }

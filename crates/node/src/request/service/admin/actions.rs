@@ -38,7 +38,7 @@ impl AdminRequest {
             Self::Fault(FaultCommand::Set { nodes, fault }) => {
                 Action::new("fault.set").on(joined(nodes)).with("fault", describe_fault(*fault))
             }
-            // This request changes nothing, but it reveals the password hashes.
+            // Audit this request although it changes nothing, because it reveals the password hashes.
             Self::Catalog { keyspace: None, .. } => Action::new("backup.catalog"),
             Self::Call(_)
             | Self::Fault(FaultCommand::Show)

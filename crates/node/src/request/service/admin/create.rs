@@ -47,7 +47,7 @@ impl AdminService {
                 format!("Set them with `atoll keyspace alter {name}`")
             };
             let detail = format!("keyspace `{name}` was created, but may lack these settings: {settings}. {fix}. Cause: {error}");
-            // This is the only failure that both means an unknown outcome and carries a message.
+            // Use `Internal`, because it is the only failure that both means an unknown outcome and carries a message.
             Failure::Internal { detail }
         })?;
         self.spread(&topology, deadline).await;
@@ -79,8 +79,8 @@ impl AdminService {
             cluster.change_keyspaces(|keyspaces| {
                 let topology = cluster.view().topology.clone();
                 keyspaces.check(&wanted, &topology).map_err(|error| error.to_string())?;
-                // Check again that the placement tables are open. The lock keeps this node from reporting one as unused
-                // meanwhile.
+                // Check again that the keyspace's placement tables are open, that is, usable by new keyspaces. The lock keeps
+                // this node from reporting one as unused meanwhile.
                 if !epochs.tables_to_open(&wanted, &topology).is_empty() {
                     return Err(
                         "the topology has changed, and nothing was created; repeat the command"
@@ -120,12 +120,12 @@ impl AdminService {
         Ok((id, 1 + informed))
     }
 
-    /// Asks the voters to open the placement tables of `wanted`, if it is valid and they are not open yet.
+    /// Validates `wanted`, and asks the voters to open its placement tables (make them usable by new keyspaces) if necessary.
     async fn open_tables(&self, wanted: &Keyspace, deadline: MonoTime) -> Result<(), Failure> {
         let (view, now) = (self.parts.deps.cluster.view(), self.parts.deps.env.mono());
         let checked = view.keyspaces.check(wanted, &view.topology);
         checked.map_err(|error| Invalid::Keyspace { detail: error.to_string() })?;
-        // Leaves time to create the keyspace, or to say why it was not.
+        // Use only half of the remaining time. The rest is needed to create the keyspace, or to report the failure.
         let until = now.after(deadline.since(now) / 2);
         let opened = self.parts.epochs.open_tables(wanted, until).await.map_err(|error| {
             let name = &wanted.name;

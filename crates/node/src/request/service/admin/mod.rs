@@ -76,7 +76,7 @@ impl AdminService {
     ) {
         let view: Arc<View> = self.parts.deps.cluster.view();
         let action: Option<Action> = request.action(&view);
-        // Commands check the releases of all nodes, which a node that has just joined does not know yet.
+        // Commands check the releases of all nodes, so a node that has just joined must first wait to learn them.
         let must_wait: bool = action.is_some() && self.parts.directory.expects_features();
         let action: Option<Action> =
             action.filter(|_| self.reports.audit.is_stored() && !request.is_poll(&view));

@@ -53,7 +53,7 @@ impl Handler for PollSync {
     }
 }
 
-/// The indices of the source and the targets.
+/// Resolves the names of the source and target datacenters to their indices.
 fn resolve(
     view: &View,
     from: &Name,

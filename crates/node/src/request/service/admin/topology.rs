@@ -152,7 +152,7 @@ impl Form {
             Err(error) => return reply_to.fail(error.into()),
         };
         let (client, known) = (reply_to.client().clone(), reply_to.known());
-        // A node that joins stores what it gets here, and must have the same topology as the others.
+        // Send a joining node the whole topology: it stores this reply, and must have the same topology as the other nodes.
         let is_node = matches!(client.role, Role::Node { .. });
         let (reply, form) = match self {
             Self::Keyspace => {

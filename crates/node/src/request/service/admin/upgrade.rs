@@ -9,7 +9,7 @@ use crate::cluster::state::View;
 use crate::control::topology::ChangeError;
 use crate::mutants::{Mutant, seeded_bug};
 
-/// The most nodes that a refusal names.
+/// The maximum number of nodes that are listed by name in an error message.
 const NAMED_MAX: usize = 5;
 
 impl Handler for GetUpgrade {

@@ -36,7 +36,7 @@ pub(super) struct Requirements {
     /// The number of its operations.
     pub(super) count: usize,
     pub(super) step: Step,
-    /// Whether it is answered at once, and needs no slot.
+    /// Whether the request is answered synchronously, and so is not counted as in flight.
     pub(super) is_immediate: bool,
     pub(super) keys: Option<KeyRequest>,
 }
@@ -53,7 +53,7 @@ pub(super) enum NotAdmitted {
     Refused(Failure),
     RateLimited(RequestKind),
     Stopping,
-    /// [`ClientService::admit_after_start`] may still admit it.
+    /// The node is still starting. [`ClientService::admit_after_start`] may admit the request later.
     Starting,
 }
 

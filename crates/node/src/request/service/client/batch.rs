@@ -151,7 +151,7 @@ impl<T: Send + 'static> Results<T> {
 }
 
 impl<T> Drop for Results<T> {
-    /// If a result is missing, dropping the [`ReplyTo`] reports an unknown outcome.
+    /// Sends the collected results. If one is missing, dropping the [`ReplyTo`] reports an unknown outcome instead.
     fn drop(&mut self) {
         if let (Some(reply_to), Some(results)) =
             (self.reply_to.take(), self.results.get_mut().drain(..).collect())

@@ -44,7 +44,7 @@ pub(super) struct ClientRequest {
     pub(super) expected: Option<ExpectedKeyspace>,
     pub(super) priority: Priority,
     pub(super) is_step: bool,
-    /// The requests for this node that the SDK has refused itself.
+    /// How many requests for this node the SDK has shed itself since it sent the previous one.
     pub(super) shed: Option<NonZeroU32>,
 }
 

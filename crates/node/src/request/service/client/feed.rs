@@ -31,7 +31,7 @@ use crate::telemetry::counters::Counter;
 /// The maximum total size of one key's values in a feed page. The rest of the payload is for their metadata and the context.
 const VALUE_BYTES_MAX: usize = PAYLOAD_BYTES_MAX - META_BYTES_MAX;
 
-/// The part of a request's timeout that waiting leaves for reading the page.
+/// The part of a request's timeout that is reserved for reading the page, and so is not spent waiting for changes.
 const READ_TIME_MIN: Duration = Duration::from_millis(500);
 
 /// The pause after a second empty pass, which stops a request from spinning while copies of old records arrive.
@@ -73,7 +73,8 @@ impl ClientService {
             FeedStart::Cursor(bytes) => Cursor::decode(bytes, scope)?,
             _ => Cursor::new(scope),
         };
-        // Do not wait for changes in a new feed or in the middle of a pass: the client needs the mark that ends the pass.
+        // Do not wait for changes in a new feed, or in the middle of a pass over the keys. The client first needs the `Mark` that
+        // reports the end of the pass.
         let may_wait = cursor.stamp().is_some() && cursor.place().is_none();
         let spare = params.deadline.since(params.arrival.at).saturating_sub(READ_TIME_MIN);
         let until =
@@ -199,7 +200,8 @@ fn state(feed: &Feed, changed: &Changed, now: WallTime) -> Result<FeedState, Fai
     let mut state = FeedState::default();
     state.key = stored.user_key();
     state.digest = *digest;
-    // The consumer applies expiry, but cannot remove an expired sibling from a merged value. A mergeable record expires as a whole.
+    // Expiry is normally left to the consumer, but it cannot remove an expired sibling from a merged value, so that is done here.
+    // A mergeable record does not need this, because it expires as a whole.
     let expires_in_parts =
         record.is_typed() && !record.is_mergeable() && record.sibling_count() > 1;
     let at = if expires_in_parts { now } else { WallTime::default() };

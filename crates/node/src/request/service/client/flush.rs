@@ -18,7 +18,7 @@ use super::admission::Requirements;
 use super::redis::{OpenDatabase, RedisService};
 use crate::request::service::params::RequestParams;
 
-/// The deletes in flight. They take at most a quarter of the outbox to a peer.
+/// The maximum number of deletes in flight. They take at most a quarter of the outbox to a peer.
 const BATCH_KEYS: usize = 1_024;
 
 /// The time for one batch. Its deletes wait for each other, so a busy node needs much longer than for one request.
@@ -83,7 +83,7 @@ impl RedisService {
             right: Right::Write,
             level: None,
         };
-        // A single delete first reads whether its key exists. A transaction does not, and the scan has just found the key.
+        // Wrap the delete in a transaction, which skips the read that checks whether the key exists. The scan has just found it.
         let delete =
             Operation::Transaction(None, vec![Step::Cache(Box::new(CacheAction::Delete.into()))]);
         let params =

@@ -19,12 +19,12 @@ use crate::telemetry::request_latency::RequestKind;
 /// A request for individual keys. Scans and feeds pace themselves, and are not shed by admission control.
 #[derive(Clone, Copy)]
 pub(super) struct KeyRequest {
-    /// `None` for the default of a Redis database.
+    /// The consistency level; `None` for the default level of a Redis database.
     pub(super) level: Option<Level>,
     pub(super) bytes: usize,
     pub(super) deadline: MonoTime,
     pub(super) priority: Priority,
-    /// Whether it is the read or the write of an operation that has both.
+    /// Whether the request is the read or the write of a read-modify-write.
     pub(super) is_step: bool,
 }
 
@@ -41,7 +41,7 @@ impl ClientService {
         let KeyRequest { level, bytes, deadline, priority, is_step } = request;
         let has_one_dc: bool = view.topology.dcs().len() == 1;
         let cost: u32 = cost(count, bytes);
-        // Within one datacenter, the class of a plain read does not depend on its keyspace.
+        // Skip the keyspace lookup for a plain read within one datacenter, whose class does not depend on the keyspace.
         match level.filter(|_| right == Right::Read && !is_step) {
             Some(Level::LocalOne) => return None,
             Some(Level::One) if has_one_dc => return None,
@@ -53,7 +53,7 @@ impl ClientService {
         }
         let keyspace = view.keyspace(keyspace)?;
         let level: Level = level.unwrap_or_else(|| Kind::of(keyspace).level());
-        // A serial write may have another level than its read, and is admitted separately.
+        // Admit the read and the write of a serial key separately, because they may have different consistency levels.
         let is_step: bool = is_step && !keyspace.id.is_serial();
         let write =
             if keyspace.id.is_serial() { AccessKind::SerialWrite } else { AccessKind::Write };

@@ -188,7 +188,8 @@ impl ClientService {
             reply_to.record_latency(asked, arrival.at, result.as_ref().err());
             match result {
                 Ok(found) if is_serial => {
-                    // This node's clock must not hide a value that was decided to be live.
+                    // If consensus has found the value to be live, check expiry at time zero, so that this node's clock cannot
+                    // hide it.
                     let now = if is_decided { WallTime::default() } else { reply_to.wall() };
                     reply_to.found_at(
                         &found,

@@ -1,6 +1,6 @@
 //! Requests of Redis databases, from a frame or directly from a gateway. Native edits use the same request, without a database.
 //!
-//! Invariant: both ways pass `ClientService::admit`, and take the modes of a database from the topology.
+//! Invariant: both ways pass `ClientService::admit`, and take the settings of a database from the topology.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,14 +40,15 @@ const SCAN_ITEMS_MIN: u32 = 1_000;
 /// How long `SCRIPT LOAD` waits for other nodes: several round trips between regions.
 const SHARE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Serves gateways without frames. They authenticate their callers, and bound their own requests in flight. Cheap to clone.
+/// The in-process entry point for the Redis and memcached gateways, which needs no wire frames. Gateways authenticate their
+/// callers, and bound their own requests in flight. Cheap to clone.
 #[derive(Clone)]
 pub struct RedisService(pub(in crate::request::service) Arc<ClientService>);
 
 /// A database as one client may use it.
 #[derive(Clone, Debug)]
 pub struct OpenDatabase {
-    /// Its number and modes.
+    /// The database's number, and the Redis guarantees that an operator has relaxed for it.
     pub database: Database,
     /// Its keyspace.
     pub keyspace: Arc<Keyspace>,
@@ -91,7 +92,7 @@ impl RedisService {
             .collect()
     }
 
-    /// The current pipeline mode of a database.
+    /// Whether the pipelined commands of a database currently all take effect in order, or only those for the same key.
     pub fn pipelines(&self, open: &OpenDatabase) -> Pipelines {
         let view = self.0.parts.deps.cluster.view();
         let settings = view.topology.extended_settings(open.keyspace.id);
@@ -213,7 +214,7 @@ impl RedisService {
         Some(reply)
     }
 
-    /// A page of `SCAN`, at the level of reads or of writes.
+    /// Returns a page of `SCAN`. `right` selects whether it uses the database's consistency level for reads or for writes.
     ///
     /// # Errors
     /// Those of any scan.
@@ -225,7 +226,8 @@ impl RedisService {
         right: Right,
         deadline: MonoTime,
     ) -> Result<RedisScan, Failure> {
-        // Only the merge of siblings tells whether a key exists.
+        // Values are needed to filter by type. An available database always needs them, because only the merge of a key's
+        // siblings shows whether it exists.
         let needs_values =
             options.type_name.is_some() || Kind::of(&open.keyspace) == Kind::Available;
         let request = ScanRequest {

@@ -17,7 +17,8 @@ use crate::request::service::reply::ReplyTo;
 use crate::request::service::reports::Reports;
 use crate::telemetry::audit::{Action, Caller};
 
-/// The longest delay: a client gets ten refusals per second for each request that it keeps in flight.
+/// The longest time for which a refusal is delayed. A client then gets ten refusals per second for each request that it keeps in
+/// flight.
 const DELAY_MAX: Duration = Duration::from_millis(100);
 
 impl ClientService {

@@ -22,10 +22,10 @@ use crate::request::service::reply::ReplyTo;
 /// The shutdown state, and the number of held requests.
 #[derive(Default)]
 pub(super) struct Stopping {
-    /// Checked by every request.
+    /// Whether the node has begun to shut down. Every request checks this flag.
     is_draining: AtomicBool,
     waiting: AtomicUsize,
-    /// Ends the requests that wait for a change.
+    /// Cancelled when the shutdown begins, which ends the long polls of change feeds.
     draining: CancellationToken,
     refusing: CancellationToken,
 }

@@ -31,7 +31,8 @@ pub use sessions::{ConsoleCredential, ConsoleLogin};
 /// The timeout of a lookup on another node: several round trips between continents.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Sessions that are looked up on other nodes at once. Callers are not authenticated yet, so further lookups fail instead of waiting.
+/// The maximum number of concurrent session lookups on other nodes. Callers are not authenticated yet, so further lookups fail
+/// instead of waiting.
 const SESSION_LOOKUPS_MAX: usize = 256;
 
 /// The lookup limit for login links, whose lookups query all nodes.
@@ -48,7 +49,7 @@ pub struct ConsoleLogins {
     link_lookups: Semaphore,
 }
 
-/// The call by which a node uses a token that another one keeps.
+/// A request to the node that stores a login link or session, identified by the hash of its token.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum UseToken {

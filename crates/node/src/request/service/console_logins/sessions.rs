@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 /// How long a console session lasts: enough for one work shift.
 const LIFETIME: Duration = Duration::from_hours(12);
 
-/// Sessions of one name. A further login ends the oldest, so that one caller cannot displace the others.
+/// The maximum number of sessions per client name. A further login ends that name's oldest session, so that one caller cannot
+/// displace the others.
 const PER_NAME_MAX: usize = 32;
 
 /// The maximum number of sessions. A further login evicts the oldest one, preferring client sessions.

@@ -24,11 +24,11 @@ const GROUP_WRITES_MAX: usize = 128;
 pub(super) struct Route {
     pub(super) coordinator: NodeIndex,
     pub(super) class: Class,
-    /// The keyspace of a vote; `None` for other acknowledgements.
+    /// The keyspace, if the acknowledgement is a Paxos vote on a serial key; otherwise `None`.
     pub(super) serial: Option<KeyspaceId>,
 }
 
-/// Successful writes with the same route.
+/// Successful writes that are acknowledged to the same coordinator in one notice.
 struct Group {
     route: Route,
     first: OperationId,
@@ -71,7 +71,7 @@ impl PeerService {
     /// Refuses a write, or abstains from a vote.
     pub(super) fn refuse(&self, ticket: &Ticket, error: &ReplicaError) {
         self.close_span(ticket, Some(error));
-        // A disk that rejects writes is logged only once (`store/replica/refusal.rs`).
+        // Do not log each write that a full disk rejects: `store/replica/refusal.rs` logs that condition once.
         let is_known: bool = ticket.keyspace.is_serial() || matches!(error, ReplicaError::Moved);
         if !is_known && !self.parts.deps.replica.is_refusing() {
             tracing::warn!(%error, "record from a peer refused");
@@ -80,7 +80,7 @@ impl PeerService {
         self.send_ack(route, (&route.refusal(ticket.operation)).into(), Bytes::new());
     }
 
-    /// Returns whether the notice was queued.
+    /// Sends `ack` to the coordinator, and returns whether it was queued.
     pub(super) fn send_ack(&self, route: Route, ack: Extended<&PeerNotice>, record: Bytes) -> bool {
         let (peers, Route { coordinator, class, serial }) = (&self.parts.deps.peers, route);
         let traffic = Traffic::new(class, serial.map_or(Scope::Internal, Scope::Keyspace));

@@ -32,7 +32,7 @@ pub(super) struct Incoming {
     pub(super) trace: Option<TraceContext>,
     /// The epoch in which its put was planned.
     pub(super) planned: Epoch,
-    /// Whether a client waits for it.
+    /// The traffic class, which depends on whether a client waits for this write.
     pub(super) class: Class,
 }
 
@@ -87,7 +87,7 @@ impl PeerService {
                 Traffic::new(incoming.class, Scope::Keyspace(incoming.keyspace)),
             );
             if let Err(error) = sent {
-                // The coordinator notices by the missing acknowledgement and asks another relay.
+                // No retry is needed here: the coordinator gets no acknowledgement from that replica, and asks another relay.
                 tracing::debug!(%neighbour, %error, "relayed copy not sent");
             }
         }

@@ -44,7 +44,8 @@ impl Asker {
         peers.wan.send(*peer, *id, &**link, self.frame(peers, reply, payload)?, self.traffic)
     }
 
-    /// Replies as soon as the outbox has space. The path to another datacenter has its own queues.
+    /// Replies as soon as the outbox has space. A reply to another datacenter does not wait, because that path has its own
+    /// queues.
     pub(super) async fn tell_in_turn(
         &self,
         peers: &Peers,
@@ -60,7 +61,7 @@ impl Asker {
         });
     }
 
-    /// The frame has this node's epoch, so that a peer whose plan was refused learns of the later topology.
+    /// Builds the reply frame. It carries this node's epoch, so that a peer with a stale topology learns of the newer one.
     fn frame(
         &self,
         peers: &Peers,

@@ -14,7 +14,8 @@ impl PeerService {
     /// restart it closes the dead links instead of sending on them.
     pub(in crate::request::service) fn introduce(&self, to: &PeerLink) {
         let view = self.parts.deps.cluster.view();
-        // The peer's features are not known yet. It gets the rest of a long report with the next round.
+        // In a large cluster, truncate the list of silent nodes, since the peer's features are not known yet. It gets the rest
+        // with the next round of gossip.
         let listed = if is_large(&view.topology) { LISTED_MAX } else { usize::MAX };
         let silent =
             self.parts.detection.suspicions().silent.iter().take(listed).copied().collect();

@@ -446,7 +446,7 @@ impl PeerService {
         let deadline = params.deadline;
         let (sender, answered) = oneshot::channel();
         let answer: Answer<_> = Box::new(move |result| {
-            // The node that forwarded may have given up.
+            // Ignore a send error: the node that forwarded the put may have stopped waiting.
             let _ = sender.send(result);
         });
         self.parts.wait_for_peers(deadline).await;

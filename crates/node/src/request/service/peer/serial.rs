@@ -25,7 +25,8 @@ impl PeerService {
         params: RequestParams,
         planned: Epoch,
     ) -> (PeerReply, Bytes) {
-        // A node that is still starting abstains from votes, so the sender must try another proposer in time.
+        // A node that is still starting cannot vote. Wait only a quarter of the remaining time for its start, so that the sender
+        // can still try another proposer.
         let deps = &self.parts.deps;
         let now = deps.env.mono();
         self.parts.wait_for_peers(now.after(params.deadline.since(now) / 4)).await;

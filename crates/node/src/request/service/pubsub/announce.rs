@@ -142,7 +142,8 @@ impl PubSub {
         reply.unwrap_or_else(|| BTreeSet::from_iter(call.recipients))
     }
 
-    /// Records the outcome, and continues with the peers that have left or joined a group.
+    /// Records which recipients have confirmed an update of the subscriber counts. Then starts any further updates that are
+    /// needed: directly to the `unconfirmed` peers, and to the recipients' group.
     fn finish_update(
         self: &Arc<Self>,
         to: Destination,

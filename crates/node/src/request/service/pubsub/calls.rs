@@ -88,7 +88,8 @@ impl PubSub {
     /// Resolves when `node` has been silent for `limit` and three round trips, although it was probed.
     pub(super) async fn silent(&self, node: NodeIndex, limit: Duration) {
         let peers = &self.deps.peers;
-        // Intervals are counted, so that a pause of this process is not taken for silence.
+        // Count the sleep intervals instead of the elapsed time, so that a pause of this process is not taken for the peer's
+        // silence.
         let mut silence = Duration::ZERO;
         loop {
             let heard = peers.last_heard(node);

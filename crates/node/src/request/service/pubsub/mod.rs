@@ -41,7 +41,8 @@ pub(super) use registry::Owner;
 pub use registry::{Closed, Message};
 pub(super) use subscriber::Registration;
 
-/// The bytes of received batches that wait for a predecessor or are being relayed: the full windows of 16 publishing nodes.
+/// The limit on the bytes of received batches that wait for an earlier batch or are being relayed. It is as much as 16 publishing
+/// nodes can have in flight.
 const RECEIVING_BYTES_MAX: usize = 64 << 20;
 
 /// The destination datacenter and the keyspace of a queue of outgoing messages (a sender).
@@ -54,7 +55,7 @@ pub(super) struct PubSub {
     state: Mutex<State>,
     /// Notified when an attempt to send this node's subscriber counts has ended.
     announced: Notify,
-    /// Notified when the inbox may have advanced.
+    /// Wakes the received batches that wait for an earlier batch, when that one may have been accepted or given up.
     advanced: Notify,
     receiving: Semaphore,
     topology_watch: Once,
@@ -65,7 +66,7 @@ struct State {
     /// The topology that the subscribers and peers were last checked against.
     epoch: Epoch,
     registry: Registry,
-    /// The peers that support the feature.
+    /// The peers that support publish and subscribe.
     peers: BTreeMap<NodeIndex, Peer>,
     interest: InterestIndex,
     audience: Audience,

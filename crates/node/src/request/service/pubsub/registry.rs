@@ -12,10 +12,10 @@ use atoll_protocol::limits::PAYLOAD_BYTES_MAX;
 use atoll_protocol::pubsub::{Publication, ScopedTopic, Topic, matching};
 use bytes::Bytes;
 
-/// The queued bytes of one subscriber: the default hard limit of Redis.
+/// The limit on the bytes queued for one subscriber. It equals the default hard limit of Redis.
 const SUBSCRIBER_QUEUE_BYTES_MAX: usize = 32 << 20;
 
-/// The queued bytes of all subscribers. A message that several share counts once.
+/// The limit on the bytes queued for all subscribers. A message that several share counts once.
 const NODE_QUEUE_BYTES_MAX: usize = 4 * SUBSCRIBER_QUEUE_BYTES_MAX;
 
 /// The limit on the total size of a node's subscriptions: about 100,000 with short names. A list of all of them fits one frame.
@@ -80,7 +80,7 @@ pub(super) struct Registry {
     queued_bytes: usize,
     /// Counts the changes of `topics`.
     pub(super) version: u64,
-    /// The topics that have changed under the current lock.
+    /// The topics whose subscribers have changed since the state was locked. They still have to be announced to the peers.
     pub(super) changed: Vec<ScopedTopic>,
     pub(super) delivered: u64,
     pub(super) slow_subscribers: u64,
@@ -198,7 +198,7 @@ impl Registry {
         count as u64
     }
 
-    /// Closes the subscribers that have topics and a `reason`.
+    /// Closes each subscriber with subscriptions for which `reason` returns `Some`.
     pub(super) fn close_if(&mut self, reason: impl Fn(&Owner) -> Option<Closed>) {
         let active = self.entries.iter().filter(|(_, entry)| !entry.topics.is_empty());
         let closing = Vec::from_iter(

@@ -19,7 +19,7 @@ use super::PubSub;
 /// How long a relay waits for the nodes of its datacenter: an eighth of what a subscription waits.
 const FORWARD_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// Timeouts grow by the time that the payload takes at this rate.
+/// The lowest assumed transfer rate. A timeout is extended by the time that its payload takes at this rate.
 const BYTES_PER_SECOND_MIN: u64 = 32 << 10;
 
 /// Transfer times within a datacenter are divided by this factor, which assumes 1 MiB/s instead of `BYTES_PER_SECOND_MIN`.
@@ -35,7 +35,7 @@ impl PubSub {
     ) -> Option<BTreeSet<NodeIndex>> {
         let peers = &self.deps.peers;
         let now = self.deps.env.mono();
-        // Each origin prefers a different relay.
+        // Start the search at an offset that depends on the sending node, so that different nodes prefer different relays.
         let start = usize::from(call.origin.0).checked_rem(call.recipients.len())?;
         let (before, after) = call.recipients.split_at(start);
         let relay = after
@@ -80,7 +80,7 @@ impl PubSub {
         join_all(copies).await.into_iter().flatten().collect()
     }
 
-    /// Whether `node` is a live peer whose release has the call.
+    /// Whether `node` is a live peer whose release supports relayed subscription updates.
     fn accepts_relayed(&self, node: NodeIndex) -> bool {
         self.state.lock().audience.group_of(node).is_some() && self.deps.lives(node)
     }

@@ -32,7 +32,7 @@ impl Registration {
         pubsub.topology_watch.call_once(|| {
             pubsub.deps.tasks.spawn_until_stopped("pubsub-grants", watch_topology(pubsub.clone()));
         });
-        // The topology may have changed since admission.
+        // Check the grant and the database again, because the topology may have changed since admission.
         let version = pubsub.update(|state| match pubsub.reason_to_close(&owner) {
             Some(reason) => Err(reason.to_string()),
             None => {

@@ -32,7 +32,8 @@ const SENDER_BYTES_MAX: usize = 32 << 20;
 /// The limit on the outgoing bytes queued for all datacenters and keyspaces together.
 const NODE_SENDER_BYTES_MAX: usize = 2 * SENDER_BYTES_MAX;
 
-/// A batch is sent again if a peer has had it for this time, plus the transfer time of its window, without an answer.
+/// How long to wait for the answer to a batch that a peer has received, before sending it again. The transfer time of the batches
+/// in flight is added.
 const REPLY_TIMEOUT: Duration = DELIVERY_TIMEOUT.saturating_add(Duration::from_secs(1));
 
 /// A relay is replaced after this much silence. It is twice the limit for a recipient, because replacing a live relay needlessly
@@ -87,7 +88,8 @@ impl PubSub {
             let is_paced = next.is_relayed && next.to != self.deps.cluster.own();
             let rtt = is_paced.then(|| self.deps.peers.rtt(next.to)).flatten();
             self.start_transmission(route, next);
-            // Without pacing, a burst would fill the window with tiny batches, and the rest would wait for a round trip.
+            // Spread the batches over one round trip. Otherwise a burst would reach the limit on batches in flight with tiny
+            // ones, and the remaining messages would wait for a round trip.
             if let Some(rtt) = rtt {
                 self.deps.env.sleep(rtt / BATCHES_IN_FLIGHT_MAX).await;
             }

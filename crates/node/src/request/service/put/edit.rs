@@ -63,7 +63,7 @@ impl PutRouter {
 
     fn check_edit(&self, target: &Target, edit: &KeyEdit) -> Result<(), Failure> {
         edit.check(target.kind())?;
-        // A keyspace with data types exists only once all nodes support edits.
+        // Skip the version check for a keyspace with data types, which can exist only once all nodes support edits.
         if !target.has_data_types() {
             self.parts.check_versions(Feature::DataTypes)?;
         }

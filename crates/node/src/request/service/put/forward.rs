@@ -93,13 +93,13 @@ impl PutRouter {
                 peers.forward(node, target.planned(), request, value.clone(), deadline).await;
             let result = match reply {
                 Ok((PeerReply::Forwarded(acknowledged), _)) => Ok(acknowledged),
-                // The peer does not know the keyspace yet, and has written nothing.
+                // The peer does not know the keyspace yet and has written nothing, so try the next replica.
                 Ok((PeerReply::Failed(Failure::Invalid(Invalid::UnknownKeyspace { .. })), _))
                     if !candidates.is_empty() =>
                 {
                     continue;
                 }
-                // Nothing was written there, for example because its disk is full.
+                // The peer has written nothing, for example because its disk is full, so try the next replica.
                 Ok((
                     PeerReply::Failed(
                         failure @ (Failure::Storage { .. } | Failure::NotServing { .. }),

@@ -138,7 +138,7 @@ impl PutRouter {
         let target = Target::locate(&self.parts.deps.cluster, &put.keyspace, put.key.clone())?;
         if let Err(changed) = params.check_keyspace(&target.keyspace) {
             return Err(match self.parts.deps.peers.latest_epoch() > target.planned() {
-                // The client may have seen a later topology than this node.
+                // The client may have seen a later topology than this node, so let it retry on another node.
                 true => self.parts.not_serving("it has not stored the latest topology yet"),
                 false => changed.into(),
             });

@@ -10,11 +10,12 @@ use serde::{Deserialize, Serialize};
 use super::Reports;
 use crate::cluster::state::View;
 
-/// Only for peers with `Feature::LargeClusters`. They answer with the reply of the full report, not with JSON.
+/// A request for a report with truncated lists, sent only to peers with `Feature::LargeClusters`. They answer with the same
+/// `PeerReply` variant as for the full report, not with JSON.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(in crate::request::service) enum ShortReport {
-    /// `down` lists the nodes that the coordinator cannot reach.
+    /// Requests the node's status. `down` lists the nodes that the coordinator cannot reach.
     Status {
         coordinator: Name,
         down: Vec<NodeIndex>,

@@ -31,7 +31,7 @@ use crate::telemetry::counters::Counter;
 /// The maximum number of observers listed per suspicion: enough to show that several agree.
 const OBSERVERS_SHOWN_MAX: usize = 8;
 
-/// The encoded size of a disconnected peer, without its name.
+/// The encoded size of a disconnected peer's entry in a node status, without its name.
 const PEER_BYTES: usize = 22;
 
 /// Half of the additional encoded size of a connected peer. It is halved because the live nodes may not all be connected.

@@ -96,7 +96,7 @@ impl Reports {
                 rtts.extend(state.rtt);
                 links.sent_bytes += state.path.map_or(0, |path| path.sent_bytes);
             }
-            // Unlike the minimum, the mean rises with the first delayed packet.
+            // Report the mean round-trip time, because it rises with the first delayed packet, unlike the minimum.
             links.rtt = rtts.iter().sum::<Duration>().checked_div(u32::try_from(rtts.len()).ok()?);
             Some(links)
         };

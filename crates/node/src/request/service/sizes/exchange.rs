@@ -27,7 +27,7 @@ const PERIOD_PER_NODE: Duration = Duration::from_millis(10);
 /// How long the collector waits for a node. Other nodes wait twice as long for the collector.
 const SHARE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Asks a peer with `Feature::Quotas` for the changes after a cursor.
+/// Asks a peer with `Feature::Quotas` for the keyspace sizes that have changed since a cursor.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(in crate::request::service) enum PollSizes {
@@ -80,7 +80,8 @@ impl Exchange {
         PERIOD_MIN.max(PERIOD_PER_NODE * u32::try_from(nodes).unwrap_or(u32::MAX))
     }
 
-    /// The changes of the totals after `known`. If the collector does not answer, the next node stands in.
+    /// Fetches the cluster-wide sizes that have changed since `known` from the node that collects them. If it does not answer,
+    /// the next node is asked instead.
     pub(super) async fn totals(&self, known: SizeCursor) -> Option<SizeUpdate> {
         let deps = &self.parts.deps;
         for node in self.participants().into_iter().take(2) {
@@ -95,7 +96,7 @@ impl Exchange {
         None
     }
 
-    /// The live nodes that measure sizes. The first one is the collector.
+    /// The live nodes that measure sizes. The first one collects the results of all.
     fn participants(&self) -> Vec<NodeIndex> {
         let ServiceParts { deps, directory, .. } = &*self.parts;
         let view = deps.cluster.view();

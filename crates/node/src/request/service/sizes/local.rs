@@ -20,7 +20,7 @@ pub(super) struct LocalSizes {
     owned: BTreeMap<u64, (Vec<bool>, u64)>,
     /// The revision of each keyspace's key sample at the last measurement. Unchanged keyspaces are not measured again.
     revisions: BTreeMap<KeyspaceId, u64>,
-    /// Counts the measurements.
+    /// The number of measurements so far. It rotates the stripe whose samples are verified first.
     round: usize,
 }
 
@@ -35,7 +35,8 @@ impl LocalSizes {
         }
     }
 
-    /// The changes after `known`; `None` while the replica is starting or being refilled. Blocks on disk.
+    /// Measures the local keyspace sizes, and returns those that have changed since `known`. Returns `None` while the replica is
+    /// starting or being refilled. Blocks on disk.
     pub(super) fn measure(&mut self, deps: &Deps, known: SizeCursor) -> Option<SizeUpdate> {
         let (replica, view, own) = (&deps.replica, deps.cluster.view(), deps.cluster.own());
         if replica.standing() != ServingState::Serving {

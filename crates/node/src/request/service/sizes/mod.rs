@@ -144,7 +144,8 @@ impl Sizes {
         self.known.store(Arc::new(all));
     }
 
-    /// Only the collector warns, so that status has one notice. It names no keyspace, because every client can read it.
+    /// Raises or clears the warning about nearly full quotas. Only the node that collects the sizes raises it, so that status
+    /// shows it once. It names no keyspace, because every client can read it.
     fn warn(&self) {
         let deps = &self.parts.deps;
         let view = deps.cluster.view();

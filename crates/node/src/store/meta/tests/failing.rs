@@ -36,7 +36,7 @@ struct State {
 /// Which call fails, and how.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Failing {
-    /// Calls that still succeed.
+    /// The number of calls that succeed before the failing one.
     pub(crate) after: usize,
     pub(crate) errno: Errno,
     pub(crate) how: PartialEffect,
@@ -226,7 +226,7 @@ fn what_a_failed_change_says_is_what_a_reopened_file_holds() {
     }
 }
 
-/// redb syncs when it grows the file, which can happen during a commit.
+/// redb also syncs when it grows the file during a commit. That sync must not make a failed update count as possibly applied.
 #[test]
 fn a_change_that_only_grew_the_file_is_not_in_doubt() {
     let file = File::default();

@@ -4,7 +4,7 @@ use atoll_protocol::token::Token;
 
 #[derive(Default)]
 pub(super) struct KeyList {
-    /// In key order.
+    /// One entry per key, sorted by key.
     entries: Vec<Entry>,
     /// The keys, in the order of their insertion.
     bytes: Vec<u8>,

@@ -25,10 +25,10 @@ use crate::runtime::workers::{Next, Report, Worker};
 
 use key_list::KeyList;
 
-/// Memory for one keyspace: about 30,000 short keys.
+/// The index's memory limit for one keyspace, which is enough for about 30,000 short keys.
 const KEYSPACE_BYTES_MAX: usize = 4 << 20;
 
-/// Memory for all keyspaces.
+/// The index's memory limit for all keyspaces together.
 const BYTES_MAX: usize = 4 * KEYSPACE_BYTES_MAX;
 
 /// The memory overhead of an entry, excluding its key. Most of it is spare capacity.

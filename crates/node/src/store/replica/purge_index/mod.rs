@@ -59,7 +59,7 @@ struct Listing {
     keys: BTreeMap<(Leaf, Bytes), WallTime>,
 }
 
-/// What must be read to find the dead cells in some leaves.
+/// What must be read to find the tombstones and expired values in some Merkle leaves.
 #[derive(Default)]
 struct Candidates {
     unknown: LeafSet,
@@ -89,7 +89,7 @@ impl PurgeIndex {
         }
     }
 
-    /// Records that the stored `key` may have a dead cell from time `at`.
+    /// Records that the stored `key` may have a tombstone or an expired value from time `at`.
     pub(super) fn note(&self, key: &[u8], at: WallTime) {
         let Some((keyspace, partition, leaf)) = self.locate(key) else { return };
         let Some(mut part) = self.part(partition).filter(|part| part.known.contains(leaf)) else {

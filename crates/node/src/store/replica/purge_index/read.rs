@@ -1,4 +1,4 @@
-//! Reads the records that may have dead cells, and updates the index from them.
+//! Reads the records that may have tombstones or expired values, and updates the purge index from them.
 //!
 //! Invariant: each record is visited at most once.
 

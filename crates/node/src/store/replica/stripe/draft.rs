@@ -45,7 +45,7 @@ pub(in crate::store::replica) enum Job {
     },
     /// Retries the minted records that the engine rejected.
     Retry { done: oneshot::Sender<()> },
-    /// Write the current batch, and then wait.
+    /// Writes the current batch, and then pauses the stripe until the `Resume` sent on `paused` is dropped.
     Pause { paused: oneshot::Sender<Resume> },
 }
 
@@ -61,9 +61,9 @@ pub enum Applied {
 /// Which cells a purge removes from a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::store::replica) enum Forget {
-    /// Deletions and expired values.
+    /// Removes all tombstones and expired values.
     Dead,
-    /// These writes, if they are tombstones or have expired.
+    /// Removes the given writes, if they are tombstones or have expired.
     DeadOf(Vec<Dot>),
     /// These writes, which an owner with complete data has rejected as superseded. Used only while this replica is being filled.
     Refused(Vec<Dot>),
@@ -167,7 +167,7 @@ impl Write {
 
 #[expect(clippy::indexing_slicing, reason = "`order` has only indices of `pending`")]
 impl Draft {
-    /// Records that a job writes `key` for `purpose`.
+    /// Records that a job writes `key`. `purpose` is the write's priority for disk space.
     pub(super) fn note(&mut self, key: &StoredKey, purpose: Purpose) {
         self.limit_purpose(purpose);
         if purpose >= Purpose::Tombstone {
@@ -180,7 +180,7 @@ impl Draft {
         self.purpose = Some(self.purpose.map_or(purpose, |lowest| lowest.min(purpose)));
     }
 
-    /// Adds a write of `key`. An operand is joined into the key's pending write, and any other write replaces it.
+    /// Adds a write of `key`. A `Write::Operand` is joined into the key's pending write, and any other write replaces it.
     pub(super) fn add(&mut self, key: StoredKey, write: Write) -> &mut Pending {
         self.bytes += write.encoded_len();
         match self.find(&key) {

@@ -10,10 +10,11 @@ use super::super::StoredKey;
 /// The maximum number of slots of one cache over all stripes of a node. At 48 bytes per slot they take 12 MiB.
 const NODE_SLOTS_MAX: usize = 1 << 18;
 
-/// The number of slots in a set. In a table that is half full, 4% of the keys then find no free slot.
+/// The number of slots in which a given key can be stored (a *set*). With four, 4% of the keys find no free slot in a table that
+/// is half full.
 const SET_SLOTS: usize = 4;
 
-/// The number of sets that are allocated for the first key. They take 3 KiB.
+/// The initial size of the table, in sets of `SET_SLOTS` slots. It takes 3 KiB, and is allocated for the first key.
 const SETS_MIN: usize = 16;
 
 /// Identifies a key in the cache. Like the comparison of records, the cache relies on 128-bit hashes not colliding.

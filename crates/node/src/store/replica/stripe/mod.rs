@@ -221,7 +221,7 @@ impl Stripe {
                     Err(ReplicaError::NotInMemory) => {
                         return Some(Job::Purge { key, frontier, what, purged });
                     }
-                    // `healing/purge` gets no answer, and tries again.
+                    // Dropping the reply channel makes `healing/purge` try again later.
                     Err(error) => tracing::warn!(%error, "a deletion cannot be purged"),
                 }
             }
@@ -259,7 +259,7 @@ impl Stripe {
     ) -> Result<(Minted, Write), NotMinted> {
         self.may_mint(key, space::purpose_of_put(&request.body), request.deadline)?;
         let unread = seeded_bug(Mutant::OnlyNewCellShipped) && draft.get(key).is_none();
-        // With data types, the new cell depends on the value that it replaces.
+        // With data types, the record must be read even if its version is cached, because the new cell depends on the old value.
         let has_data_types: bool = minter.has_data_types();
         let mut record: Record = match self.superseded_by_put(draft, key, request) {
             _ if unread => Record::empty(request.conflict),
@@ -322,7 +322,8 @@ impl Stripe {
         Ok((Minted { record: put, bytes, previous: None }, write))
     }
 
-    /// A merge operand with `image`, and with any record of `key` that is kept in memory after a failed write.
+    /// Builds a write of `image` that the engine merges with the stored record. It includes any record of `key` that is kept in
+    /// memory after a failed write.
     fn operand(&self, key: &StoredKey, mut image: Image) -> Write {
         if let Some(refused) = self.unwritten.get(key) {
             image.join(refused);
@@ -330,7 +331,7 @@ impl Stripe {
         Write::Operand(image)
     }
 
-    /// Checks a record from another node, notes its purpose in the batch, and returns its write.
+    /// Validates a record from another node, records its priority for disk space in the batch, and returns the write for it.
     fn apply(
         &mut self,
         draft: &mut Draft,
@@ -430,7 +431,8 @@ fn delta_base(record: &Record) -> Option<Box<Record>> {
         .then(|| Box::new(record.clone()))
 }
 
-/// Two records of one key with different conflict modes: a damaged store or a peer's defect, never a reason to panic.
+/// The error for two records of one key that resolve conflicts differently (`lww` and siblings). A damaged store or a faulty peer
+/// can cause that, so it must not panic.
 fn conflict_mismatch() -> ReplicaError {
     ReplicaError::Storage("the stored record has another conflict mode".to_owned())
 }

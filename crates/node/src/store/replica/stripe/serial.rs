@@ -149,8 +149,8 @@ impl Stripe {
         Ok((vote, if is_wanted { stored.encode() } else { Bytes::new() }, Some(write)))
     }
 
-    /// Notes the purpose of `offer` in the batch, and returns its write. A promise is written alone and merged by the engine, so that
-    /// the value is not written again.
+    /// Returns the write for a Paxos prepare or accept, and records its priority for disk space in the batch. A promise is
+    /// written alone and merged by the engine, so that the value is not written again.
     fn write_of_offer(
         &self,
         draft: &mut Draft,

@@ -18,7 +18,7 @@ use super::{BATCH_BYTES_MAX, Draft, Image, Stripe, Waiter, Write};
 pub(super) const DISK_FULL: &str = "the disk is full: only deletes are accepted";
 
 impl Stripe {
-    /// Whether a job of `purpose` may join a batch.
+    /// Whether the disk has space for a write with the priority `purpose`.
     pub(super) fn admits(&self, purpose: Purpose) -> bool {
         !self.inner.refusal.is_refusing() || self.inner.engine.has_space_for(purpose)
     }
@@ -36,7 +36,7 @@ impl Stripe {
         draft.waiters.push(Waiter::Retry(done));
     }
 
-    /// The purpose of storing `record`, which came from another node.
+    /// The priority for disk space of `record`, which came from another node.
     pub(super) fn purpose_of(&self, key: &StoredKey, record: &Record) -> Purpose {
         let newest = record.cells().map(|(_, cell)| cell).max_by_key(|cell| cell.timestamp);
         let Some(newest) = newest else {
@@ -55,7 +55,7 @@ impl Stripe {
     }
 }
 
-/// The purpose of a put with `body`.
+/// The priority for disk space of a put with `body`. Deletions are still accepted on a nearly full disk.
 pub(super) fn purpose_of_put(body: &CellBody) -> Purpose {
     if body.is_deletion() { Purpose::Tombstone } else { Purpose::Store }
 }

@@ -17,7 +17,7 @@ use crate::mutants::{Mutant, seeded_bug};
 /// The shortest throttling delay that a stripe sleeps for. Shorter delays accumulate, because the timer ticks once a millisecond.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 
-/// The maximum delay after one batch: a put behind a few batches still meets the default deadline of a second.
+/// The longest throttling delay after one batch. A put that waits for a few batches still meets the default deadline of a second.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 impl Stripe {
@@ -140,7 +140,7 @@ impl Stripe {
                 batch.delete(key.as_bytes());
                 continue;
             };
-            // A cached key was indexed by its earlier write.
+            // A key in the version cache was already added to the key index by its earlier write.
             if !was_cached {
                 self.inner.key_index.note(key.as_bytes());
             }

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 
 use crate::cluster::net::LinkId;
 
-/// The capacity. A few percent of reads are cancelled, and few of those are still pending here.
+/// The maximum number of remembered cancellations. A few percent of reads are cancelled, and few of those are still pending here.
 const NOTES_MAX: usize = 256;
 
 /// The cancellations that this node has received.

@@ -69,7 +69,7 @@ impl Service {
         let view = self.parts.deps.cluster.view();
         let mut families = self.of_node();
         let (service, shared) = (self.clone(), view.clone());
-        // These read files, or visit every partition or peer.
+        // Collect these metrics on a blocking thread, because they read files, or visit every partition or peer.
         let slow = move || {
             let mut families = Vec::from_iter(of_process(&service.parts.deps.env));
             families.extend(service.of_cluster(&shared));
@@ -187,7 +187,7 @@ impl Service {
         vec![LAG.of(lag), NODES.of(nodes), PARTITIONS.of(partitions)]
     }
 
-    /// The paths to other nodes, by datacenter.
+    /// The metrics of the connections to other nodes, by datacenter.
     fn of_peers(&self, view: &View) -> Vec<Family> {
         let (cluster, peers) = (&self.parts.deps.cluster, &self.parts.deps.peers);
         let (mut round_trips, mut sums) = (Vec::new(), [const { Vec::new() }; 4]);

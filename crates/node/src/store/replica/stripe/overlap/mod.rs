@@ -24,7 +24,7 @@ pub(super) enum Overlap {
 }
 
 impl Overlap {
-    /// The overlap that is safe while `draft` is written.
+    /// Determines which keys may be minted while the batch `draft` is being written.
     pub(super) fn beside(draft: &Draft) -> Self {
         let is_barrier =
             draft.waiters.iter().any(|waiter| matches!(waiter, Waiter::Cut(..) | Waiter::Pause(_)));

@@ -27,12 +27,12 @@ use crate::mutants::{Mutant, seeded_bug};
 /// What the cache knows about a stored record.
 #[derive(Clone, Copy)]
 pub(super) enum Version {
-    /// A serial record without a promise.
+    /// The last accepted Paxos round of a serial record that has no pending promise.
     Round(RoundId),
     /// A record with one plain value, which is too short to be the base of a delta. A put that replaces it needs only these fields.
     /// `expires_at` is [`WallTime::MAX`] if it never expires.
     Value { vector: u64, timestamp: Timestamp, expires_at: WallTime },
-    /// Any other record of a keyspace with siblings.
+    /// Any other record of a keyspace with siblings. `vector` is the digest of its version vector.
     Cells { vector: u64 },
 }
 

@@ -112,7 +112,7 @@ async fn an_overwrite_without_a_read_mints_the_same_record() {
         let foreign: Record = foreign_put(8, &overwritten(&bench).await);
         bench.replica.apply(key.clone(), foreign.encode()).await.unwrap();
         if reads > 0 {
-            // A pause clears the cache.
+            // Pausing the stripes clears their version caches, so the next put has to read the record.
             bench.replica.pause_stripes().await.unwrap();
         }
         // Load the record into the row cache, so that a later read shows up as a cache hit.
