@@ -44,11 +44,11 @@ use crate::validity::Open;
 /// machine.
 pub const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Number of concurrent handshakes at which senders must validate their address. 64 × 0.5 ms of signatures and key exchange = 32
-/// ms of CPU time.
+/// Once this many handshakes are in progress, new senders must first validate their address. Each handshake takes about 0.5 ms of
+/// CPU time for signatures and key exchange, so this allows 32 ms of work for unvalidated senders.
 pub(crate) const HANDSHAKES_SOFT: usize = 64;
 
-/// Maximum number of concurrent handshakes: 256 × about 100 KiB of buffers = 25 MiB.
+/// Maximum number of concurrent handshakes. Each has about 100 KiB of buffers, so together they use about 25 MiB.
 pub(crate) const HANDSHAKES_MAX: usize = 256;
 
 /// Maximum number of finished handshakes queued for `Endpoint::accept`.

@@ -63,7 +63,7 @@ struct Held {
     connection: Option<quinn::Connection>,
 }
 
-/// The identity of a dialler, and its address.
+/// A client's identity and the IP address that it connects from. Each such pair has its own connection limit.
 type Source = (Identity, IpAddr);
 
 /// A client connection slot, released on drop.

@@ -111,14 +111,14 @@ impl CloseCode {
         }
     }
 
-    /// The number as QUIC carries it; numbers beyond 2^62 - 1 do not exist on the wire and saturate.
+    /// Converts the code to a QUIC variable-length integer, capped at the largest one (2^62 - 1).
     pub(crate) fn to_varint(self) -> VarInt {
         VarInt::from_u64(self.number()).unwrap_or(VarInt::MAX)
     }
 }
 
 impl CloseReason {
-    /// A close by this side.
+    /// Describes a close that this side initiated. An overlong `reason` is truncated.
     pub(crate) fn local(code: CloseCode, reason: &str) -> Self {
         Self { code: Some(code), reason: clip(reason).to_owned(), by: ClosedBy::Local }
     }

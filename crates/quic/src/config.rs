@@ -26,15 +26,16 @@ use crate::tls::{self, TlsError};
 use crate::transport::{Offload, TransportOptions, transport_config};
 use crate::udp;
 
-/// Lanes that a node opens per connection: three for bursts of small frames, so that a lost packet stalls only one of them, and
-/// one for large frames. Using 2 to 8 lanes costs no more than using one.
+/// The number of lanes (one-way streams of frames) that a node opens per connection. Three carry small frames, so that a lost
+/// packet stalls only one of them, and one carries large frames. Using 2 to 8 lanes costs no more than using one.
 pub const LANES_NODE: u8 = 4;
 
 /// Lanes in each direction of a client connection: one for small frames and one for large. The number is low because a client
 /// already has a connection to every node, and a node has thousands of clients.
 pub const LANES_CLIENT: u8 = 2;
 
-/// Capacity of each outbox in frames: 4 096 × 1 KiB = 4 MiB, which one core sends in about 10 ms.
+/// The capacity of each outbox (send queue), in frames. With frames of 1 KiB, a full outbox holds 4 MiB, which one core sends in
+/// about 10 ms.
 pub const OUTBOX_FRAMES: usize = 4_096;
 
 /// Maximum connection attempts that quinn queues for `accept.rs`.
@@ -47,8 +48,8 @@ const INCOMING_BYTES_TOTAL: u64 = 8 * 1_024 * 1_024;
 /// The configuration of an endpoint.
 #[derive(Clone)]
 pub struct EndpointConfig {
-    /// Where to listen; `None` for an endpoint that only dials, from any port. With an `environment` the socket is bound
-    /// already, and this only says whether to listen.
+    /// The address to listen on. With `None`, the endpoint only makes outgoing connections, from any port. A simulated
+    /// `environment` supplies a bound socket, so there it matters only whether this is set.
     pub listen: Option<SocketAddr>,
     /// Number of sockets that share a listener's port, each with its own receive task. Systems without packet steering use one.
     pub sockets: u8,
@@ -145,7 +146,7 @@ impl EndpointConfig {
         }
     }
 
-    /// The transport settings, after applying the environment variable.
+    /// Returns the transport settings. Outside a simulation, `ATOLL_SEGMENTATION_OFFLOAD=off` overrides the configured offload.
     pub(crate) fn transport(&self) -> TransportOptions {
         let is_disabled = self.environment.is_none()
             && std::env::var_os("ATOLL_SEGMENTATION_OFFLOAD")

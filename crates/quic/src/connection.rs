@@ -62,7 +62,7 @@ pub enum SendError {
         /// The bound, in frames.
         limit: usize,
     },
-    /// The outboxes of the connection hold too many bytes for this frame. Try later.
+    /// Adding this frame would exceed the byte limit of the connection's send queues. Try again later.
     #[error("frames of {limit} bytes wait on the connection already")]
     FullBytes {
         /// The bound, in bytes.
@@ -71,7 +71,7 @@ pub enum SendError {
     /// A part of the frame exceeds the protocol's size limit. Retrying does not help.
     #[error("a frame may have {limit} bytes of {part}, this one has {got}")]
     TooLarge {
-        /// `meta` or `payload`.
+        /// The name of the part that is too large: `meta`, `payload` or `datagram`.
         part: &'static str,
         /// Its length in bytes.
         got: usize,
@@ -95,11 +95,11 @@ pub(crate) struct Established {
     pub(crate) quinn: quinn::Connection,
     pub(crate) alpn: Alpn,
     pub(crate) certified: Certified,
-    /// The generation of the credentials that we presented to the peer.
+    /// Identifies the certificate that we presented to the peer, so that we can tell when a reload has replaced it.
     pub(crate) local_generation: Generation,
-    /// Our first lane, if it is open.
+    /// Our first outgoing lane (a one-way stream of frames), if it was already opened during the handshake.
     pub(crate) sending: Option<SendStream>,
-    /// The peer's first lane, if its version byte has been read.
+    /// The first incoming lane (a one-way stream of frames), if the handshake has already read its leading version byte.
     pub(crate) receiving: Option<RecvStream>,
     /// The connection's place in the listener's limit on client connections, if it was accepted from a client.
     pub(crate) slot: Option<ClientSlot>,
@@ -340,7 +340,7 @@ impl Connection {
         self.handle.link.rtt()
     }
 
-    /// True once the connection has ended, and a writer of its lanes has noticed.
+    /// Whether the connection has ended. This can lag briefly, because a writer task may have to notice the close first.
     ///
     /// Cost: as [`Self::rtt`].
     #[inline]
@@ -417,7 +417,7 @@ fn lanes_of(alpn: Alpn, options: LaneOptions) -> u8 {
     lanes.max(1)
 }
 
-/// Starts the writer of `lanes`.
+/// Spawns a task that writes frames to `lanes`, and returns the queue that feeds it.
 fn start_writer(
     link: &Arc<Link>,
     lanes: Vec<Option<SendStream>>,

@@ -311,7 +311,8 @@ impl Endpoint {
         self.inner.open.close_invalid(now, look)
     }
 
-    /// The current verifier. It sees later revocations, but is replaced when other roots are loaded.
+    /// Returns the verifier for peer certificates. It applies revocations that are added later, but not roots that are loaded
+    /// later.
     pub fn peer_verifier(&self) -> PeerVerifier {
         self.inner.open.verifier()
     }

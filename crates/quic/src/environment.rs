@@ -76,7 +76,7 @@ pub(crate) struct SimulatedSources {
 }
 
 impl Sources {
-    /// The sources of an endpoint.
+    /// Returns the randomness and wall clock of the simulated `environment`, or those of the machine if there is none.
     pub(crate) fn of(environment: Option<&Environment>) -> Self {
         let Some(given) = environment else { return Self::Machine };
         let Environment { seed, wall, .. } = given.clone();
@@ -109,7 +109,7 @@ impl Sources {
         config
     }
 
-    /// quinn's settings of a listener with `crypto`.
+    /// Builds quinn's server configuration from the TLS settings in `crypto`.
     pub(crate) fn server_config(&self, crypto: QuicServerConfig) -> quinn::ServerConfig {
         let crypto = Arc::new(crypto);
         let Self::Simulated(given) = self else { return quinn::ServerConfig::with_crypto(crypto) };
@@ -119,7 +119,7 @@ impl Sources {
         config
     }
 
-    /// quinn's settings of a dialer with `crypto`.
+    /// Builds quinn's client configuration from the TLS settings in `crypto`.
     pub(crate) fn client_config(&self, crypto: QuicClientConfig) -> quinn::ClientConfig {
         let mut config = quinn::ClientConfig::new(Arc::new(crypto));
         if let Self::Simulated(given) = self {

@@ -114,8 +114,8 @@ impl AsyncUdpSocket for ForwardingSocket {
 }
 
 impl ForwardingSocket {
-    /// Moves forwarded packets into `bufs`, and returns their number. Uses at most half, so that the kernel socket is not
-    /// starved.
+    /// Moves packets that other sockets have forwarded into `bufs`, and returns their number. Fills at most half of the buffers,
+    /// so that packets from this socket itself are not starved.
     fn read_inbox(
         &self,
         cx: &mut Context<'_>,

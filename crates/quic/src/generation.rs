@@ -33,7 +33,7 @@ impl Generations {
         Self { latest: Arc::new(latest) }
     }
 
-    /// The generation for a new connection.
+    /// Returns the generation of the current certificate, which a new connection keeps in order to detect later reloads.
     pub(crate) fn latest(&self) -> Generation {
         // Read the number first, so that a concurrent reload leaves the connection marked as outdated.
         let number = self.latest.number.load(Ordering::Acquire);

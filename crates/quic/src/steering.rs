@@ -40,14 +40,14 @@ pub(crate) fn steer(first: &UdpSocket, sockets: u8) -> io::Result<()> {
         // The high four bits of the first byte are the IP version.
         instruction(BPF_LD | BPF_B | BPF_ABS, in_ip_header(0)),
         sock_filter { jt: 6, ..instruction(BPF_JMP | BPF_JGE, 0x60) },
-        // IPv4: the source port behind the header, plus the last two bytes of the source address.
+        // For IPv4, add the last two bytes of the source address to the UDP source port, which follows the IP header.
         instruction(BPF_LDX | BPF_B | BPF_MSH, in_ip_header(0)),
         instruction(BPF_LD | BPF_H | BPF_IND, in_ip_header(0)),
         instruction(BPF_MISC | BPF_TAX, 0),
         instruction(BPF_LD | BPF_H | BPF_ABS, in_ip_header(14)),
         instruction(BPF_ALU | BPF_ADD | BPF_X, 0),
         instruction(BPF_JMP | BPF_JA, 1),
-        // IPv6: the last two bytes of the source address.
+        // For IPv6, select the socket by the last two bytes of the source address alone.
         instruction(BPF_LD | BPF_H | BPF_ABS, in_ip_header(22)),
         instruction(BPF_ALU | BPF_MOD, sockets.into()),
         instruction(BPF_RET | BPF_A, 0),

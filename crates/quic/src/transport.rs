@@ -43,7 +43,7 @@ pub const CHANNELS: usize = 3;
 
 const _: () = assert!(LANES_MAX as usize + CHANNELS <= UNI_STREAMS_MAX as usize);
 
-/// Streams that a peer may have open at once: its lanes, its channels and some spare.
+/// The number of unidirectional QUIC streams that a peer may have open at once. It exceeds what lanes and channels need.
 const UNI_STREAMS_MAX: u32 = 2 * LANES_MAX as u32;
 
 /// Packets that the peer may leave unacknowledged. Acknowledging every tenth instead of every second packet saves 25% of the CPU

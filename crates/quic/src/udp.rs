@@ -22,7 +22,7 @@ const BUFFER_BYTES: usize = 4 * 1_024 * 1_024;
 pub(crate) fn bind_listener(local: SocketAddr, count: u8) -> io::Result<Vec<UdpSocket>> {
     let first = bind_udp(local)?;
     let buffers = SockRef::from(&first);
-    // Linux includes its own overhead, and reports twice the usable size.
+    // Linux reports twice the usable buffer size, because it includes its own overhead, so halve the result there.
     let overhead = if cfg!(target_os = "linux") { 2 } else { 1 };
     let granted = buffers.recv_buffer_size()?.min(buffers.send_buffer_size()?) / overhead;
     if granted < BUFFER_BYTES {

@@ -46,11 +46,12 @@ pub enum Purpose {
     Store,
     /// Data that has to be stored before other data may be deleted. Refused below `free_bytes_min`.
     CatchUp,
-    /// Small values that replace deleted ones. Refused below 6/8 of `free_bytes_min`.
+    /// Tombstones that the caller stores as small values. Refused if free space is below 6/8 of `free_bytes_min`.
     Tombstone,
     /// Removal of keys. Refused below 5/8 of `free_bytes_min`; the rest is left to flush and compaction.
     Delete,
-    /// Removal of finished entries from a queue, which bounds their number. Refused below 1/8 of `free_bytes_min`.
+    /// Removal of finished entries from a queue, which keeps the queue bounded. Refused only if free space is below 1/8 of
+    /// `free_bytes_min`.
     Dequeue,
 }
 
@@ -196,7 +197,8 @@ impl EncodedBatch {
         self.record.get(HEADROOM_BYTES..).unwrap_or_default()
     }
 
-    /// Takes the buffer, including the headroom, if it is large and has little unused capacity. This leaves no operations behind.
+    /// Moves the buffer out of the batch, so that the log can use it without copying. It includes the space for the record
+    /// header. Returns `None` if the buffer is small or has much unused capacity.
     pub(crate) fn take_long_record(&mut self) -> Option<Vec<u8>> {
         let (bytes, unused) = (self.record.len(), self.record.capacity() - self.record.len());
         (bytes >= LONG_BYTES && unused <= bytes / 8).then(|| std::mem::take(&mut self.record))
@@ -277,7 +279,7 @@ pub(crate) fn operations(encoded: Bytes) -> Operations {
 /// See [`operations`].
 pub(crate) struct Operations {
     rest: Bytes,
-    /// Bytes before `rest`.
+    /// The number of bytes already decoded, which is the offset of `rest` in the input.
     taken: usize,
 }
 

@@ -19,7 +19,7 @@ pub(crate) struct DroppedRange {
     pub(crate) start: Bytes,
     /// End key (exclusive).
     pub(crate) end: Bytes,
-    /// The last sequence number that is dropped.
+    /// Entries in the range are deleted if their sequence number is at most this.
     pub(crate) sequence: u64,
 }
 
@@ -30,7 +30,7 @@ impl DroppedRange {
     }
 }
 
-/// The sequence number up to which `key` was dropped; 0 if it was not.
+/// Returns the sequence number up to which range deletions have removed the entries of `key`, or 0 if none covers it.
 pub(crate) fn floor_of(dropped: &[DroppedRange], key: &[u8]) -> u64 {
     let covering = dropped.iter().filter(|range| range.covers(key, key));
     covering.map(|range| range.sequence).max().unwrap_or(0)

@@ -20,7 +20,7 @@ use crate::error::Error;
 pub(crate) enum Value {
     /// Replaces the previous value.
     Put(Payload),
-    /// An operand to join with the previous value.
+    /// A merge operand, which the merge operator combines with the previous value.
     Merge(Payload),
     /// A tombstone, which shadows all older entries.
     Delete,
@@ -60,7 +60,7 @@ pub(crate) struct Pointer {
 }
 
 impl Pointer {
-    /// Bytes to read at `offset`.
+    /// The number of bytes that the value occupies in its file, after any compression.
     pub(crate) fn stored_bytes(&self) -> u32 {
         if self.encoded_bytes == 0 { self.bytes } else { self.encoded_bytes }
     }
@@ -146,7 +146,7 @@ impl Payload {
 /// A value and the sequence number of the write that made it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
-    /// Position in the store's total order of writes. A joined entry has that of its newest input.
+    /// The entry's position in the store's order of writes. The result of a merge has the sequence number of its newest input.
     pub(crate) sequence: u64,
     /// The operation and its payload.
     pub(crate) value: Value,

@@ -186,7 +186,8 @@ fn overload(what: Limit, limit: u64) -> String {
 pub enum Limit {
     /// Writers that write or wait for a group commit (`Options::writers_queued_max`).
     WritersQueued,
-    /// Free bytes of the file system (`Options::free_bytes_min`; 0 when the disk itself refused).
+    /// The disk has too little free space. The reported limit derives from `Options::free_bytes_min`, or is 0 if the file system
+    /// itself refused a write.
     DiskFreeBytes,
     /// Files that the process or the system may have open.
     OpenFiles,

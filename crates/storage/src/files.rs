@@ -41,7 +41,7 @@ pub(crate) enum FileKind {
     Segment,
     /// An SSTable.
     Table,
-    /// Joined or relocated values.
+    /// A value file, which holds values that resulted from merging operands or were copied out of other files.
     Values,
     /// A manifest.
     Manifest,

@@ -237,7 +237,7 @@ mod tests {
         }
     }
 
-    /// The harness's value files must be large enough for a table that points to more than a hundred bytes.
+    /// This input builds a table that points to over a hundred bytes of values. The harness's value files must be large enough.
     #[test]
     fn a_table_may_point_to_much_of_a_value_file() {
         super::table(&[0x01, 0x00, 0x30, 0xff, 0x02, 0x01, 0x0b, 0x00, 0x30]);

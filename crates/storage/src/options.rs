@@ -26,11 +26,12 @@ const _: () =
 /// The engine's configuration. Fields may be changed between runs; no file format depends on them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// A memtable of this many bytes is sealed. Larger means fewer, larger level-0 tables (less write amplification)
-    /// and longer recovery. 32 MiB is about 25 000 records of 1 KiB, replayed in well under a second.
+    /// The size at which a memtable is sealed (made immutable and queued for a flush). A larger size gives fewer, larger level-0
+    /// tables and less write amplification, but a longer recovery. The default of 32 MiB holds about 25 000 records of 1 KiB,
+    /// which are replayed in well under a second.
     pub memtable_bytes_max: u64,
-    /// Sealed memtables beyond this make the writer flush inline. 3 × 32 MiB absorb a burst while a flush or a unit of
-    /// compaction runs.
+    /// If more full memtables than this are waiting for a flush, writers flush them before they continue. The default of three
+    /// (32 MiB each) absorbs a burst of writes while a flush or a compaction runs.
     pub memtables_sealed_max: usize,
     /// A memtable is also sealed when its log segment reaches this size. Keep it above `memtable_bytes_max`, or that limit has no
     /// effect. Even overwrites of one key fill the memtable as fast as the log, so twice the memtable size is ample.
@@ -48,8 +49,8 @@ pub struct Options {
     pub compression: Compression,
     /// Block compression for bottommost tables. With `None`, sorted value files are not compressed either.
     pub compression_bottom: Compression,
-    /// Filter size. 10 bits make about 1 % false positives (split blocks cost a little over 0.6185^10 ≈ 0.8 %);
-    /// 0 turns filters off.
+    /// The size of each table's Bloom filter, in bits per key; 0 disables the filters. 10 bits give about 1 % false positives, a
+    /// little more than the 0.8 % (0.6185^10) of a filter that is not split into blocks.
     pub bloom_bits_per_key: usize,
     /// Number of level-0 tables at which `maintain` merges them into level 1. A read may check each one, at about 40 ns if its
     /// filter excludes the key. Merging 8 at a time instead of 4 halves how often level 1 is rewritten.
@@ -61,12 +62,13 @@ pub struct Options {
     /// Maximum number of `maintain` callers that share one unit of compaction, unless the engine has
     /// [helpers](crate::Engine::set_helpers).
     pub subcompactions_max: usize,
-    /// Bytes of level 1; each deeper level holds ten times more. Near `tables_l0_trigger` × `memtable_bytes_max`,
-    /// so that merging level 0 into level 1 rewrites about as much as it adds.
+    /// The size limit of level 1. Each deeper level holds ten times more. Keep it near `tables_l0_trigger` ×
+    /// `memtable_bytes_max`, so that merging level 0 into level 1 rewrites about as much as it adds.
     pub level_bytes_base: u64,
     /// Longest key accepted, in bytes: a user key of 1 KiB with its token and keyspace prefix stays below 2 KiB.
     pub key_bytes_max: usize,
-    /// Longest value or operand accepted, in bytes: a full frame of the protocol (16 MiB). Joins may grow past it.
+    /// The longest value or merge operand that is accepted, in bytes. The default is the size of a full protocol frame (16 MiB).
+    /// The result of merging operands may be longer.
     pub value_bytes_max: usize,
     /// The maximum encoded size of a batch. Must fit the largest single operation.
     pub batch_bytes_max: usize,
@@ -142,7 +144,7 @@ impl Options {
     /// # Errors
     /// [`Error::InvalidOptions`] with the first rule that is broken.
     pub fn validate(&self) -> Result<(), Error> {
-        const OPERATION_OVERHEAD: usize = 16; // kind and two lengths
+        const OPERATION_OVERHEAD: usize = 16; // The kind byte, key length and value length.
         const LENGTH_MAX: usize = 1 << 30; // lengths are stored in 32 bits, with room for a block's other entries
         let operation_bytes = self
             .key_bytes_max

@@ -72,7 +72,7 @@ impl LiveTable {
         self.table.references().iter().any(|reference| is_wanted(reference.file.file_id()))
     }
 
-    /// The live (untrimmed) part of the table.
+    /// The part of the table that is still in use, without the keys that compaction has already moved to other tables.
     pub(crate) fn part(&self) -> TablePart {
         debug_assert!(self.key_first() <= self.key_last(), "some of it lives");
         TablePart { table: Arc::clone(&self.table), key_first: self.key_first().clone() }
@@ -86,7 +86,7 @@ pub(crate) struct LiveValues {
     pub(crate) file: Arc<ValueFile>,
     /// Bytes of values that live tables point to. An upper bound, since values shadowed by newer tables still count.
     pub(crate) live_bytes: u64,
-    /// The uncompressed size of those values. 0 unless the file is sorted.
+    /// The uncompressed size of the live values. It is tracked only for sorted value files, and is 0 for others.
     pub(crate) raw_bytes: u64,
     /// The number of tables that reference the file.
     tables: u64,
@@ -105,7 +105,7 @@ pub(crate) struct Version {
     levels: [Vec<LiveTable>; LEVELS],
     values: BTreeMap<u64, LiveValues>,
     dropped: Arc<[DroppedRange]>,
-    /// Number of salvages, which discard unreadable entries, since the store was opened.
+    /// How often a table was rewritten without its unreadable entries (salvaged) since the store was opened.
     losses: u64,
 }
 
@@ -148,7 +148,7 @@ impl Version {
         next
     }
 
-    /// Tables of `level`, in visiting order.
+    /// The tables of `level`: newest first in level 0, and in key order in deeper levels.
     pub(crate) fn level(&self, level: usize) -> &[LiveTable] {
         self.levels.get(level).map_or(&[], Vec::as_slice)
     }
@@ -188,7 +188,7 @@ impl Version {
         &self.values
     }
 
-    /// Ranges whose older entries count as absent.
+    /// The range deletions that are in effect. Reads ignore entries that were written in such a range before its deletion.
     pub(crate) fn dropped(&self) -> &Arc<[DroppedRange]> {
         &self.dropped
     }

@@ -38,7 +38,8 @@ impl Allowance {
         }
     }
 
-    /// Grants up to `wanted` bytes in whole packets, or zero. Leaves half a packet for [`Self::take_small`].
+    /// Takes up to `wanted` bytes from the send budget, and returns how many were granted, which may be zero. The grant is
+    /// limited to the whole packets that the budget covers after half a packet is set aside for [`Self::take_small`].
     pub(crate) fn take(&self, wanted: u64) -> u64 {
         let mut state = self.state.lock();
         let packets =

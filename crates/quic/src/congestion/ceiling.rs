@@ -33,7 +33,8 @@ const IGNORE_PERIOD: Duration = Duration::from_secs(60);
 /// The lowest cap on the congestion window: three packets of the usual size.
 const BYTES_MIN: u64 = 4_500;
 
-/// Added to the ceiling in each round without a long delay, so that small windows catch up with large ones.
+/// The cap on the congestion window grows by at least 1/16 plus this many bytes in a measurement round without a long delay. This
+/// fixed part lets small windows catch up with large ones.
 const GROWTH_BYTES: u64 = 300;
 
 /// An upper limit on one path's congestion window, imposed while the queueing delay is high.
@@ -43,7 +44,7 @@ pub(super) struct Ceiling {
     /// The lowest RTT ever seen, taken as the RTT without queueing. A recent minimum would rise along with a persistent queue.
     base_rtt: Option<Duration>,
     round: Option<Round>,
-    /// The window that sustains the delivery rate with a queue of [`DELAY_TARGET`].
+    /// The largest recent estimate of the window needed to sustain the delivery rate at a queueing delay of [`DELAY_TARGET`].
     needed: Recent<Reverse<u64>>,
     delayed_rounds: u32,
     ignored_until: Duration,
@@ -100,7 +101,8 @@ impl Ceiling {
             });
         } else if self.delayed_rounds < DRAIN_ROUNDS {
             self.delayed_rounds += 1;
-            // Lower the cap. `best` is too high if the link has slowed down or is shared, so also bound it by this round's rate.
+            // The delay is too high, so lower the cap. The best recent estimate of the window (`best`) is too large if the link
+            // has slowed down or is now shared, so also limit the cap to twice this round's estimate.
             self.bytes = Some(best.min(2 * needed).min(self.bytes() / 8 * 7).max(BYTES_MIN));
         } else {
             self.bytes = None;

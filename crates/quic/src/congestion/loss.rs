@@ -6,7 +6,8 @@
 
 use std::time::Duration;
 
-/// The smallest delay that counts as a queue: twice the peer's ACK delay, which RTT samples include.
+/// The smallest rise in RTT that is taken as a sign of queueing. RTT samples include the time for which the peer delays its ACKs,
+/// so this is set to twice that delay.
 const QUEUE_DELAY_MIN: Duration = Duration::from_millis(20);
 
 /// On long paths, an RTT more than 1/4 above the base RTT indicates a queue. Cubic's backoff to 70% then still leaves 1.25 × 0.7
@@ -34,7 +35,7 @@ pub(super) struct LossFilter {
     excess_loss: u64,
 }
 
-/// The lowest sample of the current and the previous period.
+/// Tracks the minimum of recent samples: those of the current and the previous time period.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Recent<T> {
     since: Duration,

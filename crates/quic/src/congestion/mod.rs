@@ -47,7 +47,7 @@ pub enum Profile {
 }
 
 impl Profile {
-    /// The profile between two peers.
+    /// Returns `Wan` if the two identities are nodes in different datacenters, and `Lan` in all other cases.
     pub(crate) fn between(own: &Identity, peer: &Identity) -> Self {
         match (&own.role, &peer.role) {
             (Role::Node { dc: here, .. }, Role::Node { dc: there, .. }) if here != there => {
@@ -76,7 +76,8 @@ struct Selectable {
     mtu: u64,
     /// The most bytes in flight during the last round trip or two.
     in_flight: Recent<Reverse<u64>>,
-    /// The part of the last backoff that is still to be applied. Spreading it over ACKs avoids a pause that would delay requests.
+    /// The bytes by which the window has yet to shrink after the last backoff. It shrinks gradually as ACKs arrive, because
+    /// shrinking at once would pause sending and delay requests.
     deferred: u64,
     /// The newest send time and the total size of the packets in the current ACK frame.
     acked: Option<(Instant, u64)>,

@@ -44,7 +44,7 @@ use crate::revocation::{RevocationError, Revoked};
 pub use error::{CredentialFile, CredentialsError};
 pub use stamp::Stamp;
 
-/// The maximum size of a PEM file, in bytes: 100 roots of 2 KiB with comments stay far below.
+/// The maximum size of a PEM file, in bytes. Even a file with 100 root certificates of 2 KiB each is far smaller.
 pub(crate) const PEM_BYTES_MAX: u64 = 1_024 * 1_024;
 
 /// Permission bits that a key file must not have: any for group and others. A file owned by root may be group-readable, because
@@ -61,7 +61,7 @@ pub const NODE_CA_FILE: &str = "node-ca.crt";
 /// The path shown in errors for credentials that do not come from files.
 const IN_MEMORY: &str = "(in memory)";
 
-/// The three files of an identity.
+/// The paths of the CA, certificate and key files from which credentials are loaded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CredentialPaths {
     /// PEM file with the trusted roots.
@@ -104,7 +104,7 @@ pub struct Credentials {
     roots: Arc<RootCertStore>,
     /// `roots`, plus the roots that are trusted only for nodes.
     node_roots: Arc<RootCertStore>,
-    /// All roots as certificates, starting with those of `roots`.
+    /// The certificates of all trusted root CAs. Those in `roots` come first, followed by those trusted only for nodes.
     authorities: Arc<Vec<CertificateDer<'static>>>,
     /// The revocation lists loaded with, or added to, these credentials.
     revoked: Revoked,

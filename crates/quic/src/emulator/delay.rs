@@ -23,7 +23,7 @@ use quinn::udp::{EcnCodepoint, Transmit};
 /// Maximum bytes queued per link. It exceeds the 12.5 MB that are in transit at 1 Gbit/s with a delay of 100 ms.
 pub(crate) const LINK_BYTES_MAX: usize = 16 * 1_024 * 1_024;
 
-/// Maximum batches queued per link: 16 MiB in 1 KiB packets.
+/// Maximum number of batches queued per link. With one 1 KiB packet per batch, this equals the byte limit of 16 MiB.
 pub(crate) const LINK_BATCHES_MAX: usize = 16 * 1_024;
 
 /// Datagrams to one destination that are sent in one call.
@@ -40,7 +40,7 @@ pub(crate) struct Batch {
 /// The outcome of pushing a batch.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Pushed {
-    /// Queued on an empty link, so the timer may have to fire earlier.
+    /// The batch is the first in its link's queue. The sender task must be woken, because its timer may be set too late.
     First,
     /// Queued behind other batches.
     Behind,

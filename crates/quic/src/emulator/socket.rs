@@ -43,7 +43,7 @@ struct Shared {
     runtime: Arc<SpawnerRuntime>,
     emulator: Arc<LinkEmulator>,
     line: Mutex<DelayLine>,
-    /// Set while the delay line may be non-empty. Lets links without a rule skip the lock.
+    /// Set while any delayed datagrams may be queued. While it is clear, sends on links without a rule need not lock the queues.
     waiting: AtomicBool,
     closed: AtomicBool,
     wake: Notify,
@@ -225,7 +225,7 @@ async fn send_when_due(shared: Arc<Shared>) {
     }
 }
 
-/// Sends one batch, waiting for the kernel's buffer; an error loses it, as the network might.
+/// Sends one batch, waiting for space in the kernel's buffer if necessary. On an error the batch is dropped, like lost packets.
 async fn send(socket: &dyn AsyncUdpSocket, mut poller: Pin<&mut dyn UdpPoller>, batch: &Batch) {
     loop {
         match socket.try_send(&batch.as_transmit()) {

@@ -27,7 +27,7 @@ pub(crate) enum Assembled {
     Complete(Frame),
 }
 
-/// The state between chunks of one lane.
+/// Reassembles the frames of one stream, and holds a partly received frame until the next chunk arrives.
 #[derive(Debug, Default)]
 pub(crate) struct Assembler {
     state: State,

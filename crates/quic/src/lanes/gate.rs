@@ -12,7 +12,8 @@ use tokio::sync::Mutex;
 use crate::congestion::allowance_of;
 use crate::runtime::{SpawnerRuntime, timeout};
 
-/// How often a waiting writer checks whether the connection has closed, or has migrated and so has a new allowance.
+/// How often a writer that waits for its send budget checks whether the connection has closed, or has moved to a new network
+/// path, which has its own budget.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Makes the writers of a WAN connection's channels wait, in turn, until the congestion window has room.

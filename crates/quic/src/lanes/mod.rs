@@ -48,8 +48,8 @@ pub(crate) const COLLECTED_BYTES_MAX: usize = 32 * 1_024 * 1_024;
 /// Maximum bytes queued in all outboxes of a connection, not counting small frames.
 pub const OUTBOX_BYTES_MAX: usize = 32 * 1_024 * 1_024;
 
-/// Frames up to this size need only an outbox slot and are exempt from the byte limit, so a free slot guarantees that one can be
-/// queued. 4 096 of them in the outbox and 4 096 held by its writer total 16 MiB.
+/// Frames up to this size do not count towards the byte limit of the send queues, so one can always be queued if a slot is free.
+/// Their memory is still bounded: 4 096 in a queue and 4 096 held by its writer total 16 MiB.
 pub const SMALL_FRAME_BYTES: usize = 2 * 1_024;
 
 /// Payloads of at least this size (45 packets) use a separate lane, so that they do not delay small frames.

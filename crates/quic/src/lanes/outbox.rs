@@ -15,7 +15,7 @@ use atoll_protocol::frame::Frame;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// The capacity that a vector keeps between bursts, so that an idle outbox holds at most 13 KiB.
+/// After each write, the frame vector is shrunk to this capacity, so that an idle send queue holds at most 13 KiB.
 pub(super) const RETAINED_FRAMES: usize = 2 * BURST_REQUESTS_MAX;
 
 /// The senders' end of the queue.
@@ -31,7 +31,7 @@ pub(crate) struct Drain(Arc<Outbox>);
 #[derive(Default)]
 struct Queue {
     frames: Vec<Frame>,
-    /// The writer, while it waits for a frame.
+    /// The waker of the writer task. It is set while that task waits for a frame.
     writer: Option<Waker>,
 }
 
@@ -58,7 +58,7 @@ impl Outbox {
 impl Drain {
     /// Waits for a frame, and returns how many are queued.
     pub(super) fn poll_queued(&self, context: &mut Context<'_>) -> Poll<usize> {
-        // A writer that other threads keep supplying must not starve the tasks of its own thread.
+        // Use tokio's cooperative budget, so that a writer whose queue is never empty still yields to other tasks.
         let turn_taken = ready!(tokio::task::coop::poll_proceed(context));
         let mut queue = self.0.queue.lock();
         if queue.frames.is_empty() {

@@ -30,7 +30,7 @@ use crate::transport::LANES_MAX;
 /// Maximum chunks per read, one per packet. Kept small because idle lanes also hold an array of this size.
 const READ_CHUNKS: usize = 8;
 
-/// Reads between refreshes of the cached RTT, each of which takes the connection's lock.
+/// The cached RTT is refreshed only once per this many stream reads, because a refresh takes the connection's lock.
 const READS_PER_RTT_REFRESH: u32 = 8;
 
 /// Maximum open incoming lanes. Equals the QUIC stream limit, so a peer cannot open more.
@@ -68,7 +68,7 @@ enum ReadEnd {
 /// The peer's lanes and their read state.
 pub(crate) struct Inbound {
     ready_set: Arc<ReadySet>,
-    /// Bit mask of the wake-ups that have not been handled yet.
+    /// Bit mask of the lanes that may have data to read. The `OPENED` bit means that a new lane may be waiting to be accepted.
     due: u32,
     /// Bit mask of the lanes that are waiting for memory for their next frame.
     without_room: u32,
@@ -100,7 +100,7 @@ struct LaneWaker {
     bit: u32,
 }
 
-/// One lane of the peer.
+/// An incoming one-way stream of frames, with its buffered data and decoding state.
 struct Lane {
     stream: RecvStream,
     waker: Waker,
@@ -335,7 +335,7 @@ impl Lane {
         Ok(DecodeStop::Incomplete)
     }
 
-    /// Whether the lane may end here.
+    /// Whether the stream is at a frame boundary, which is the only place where the peer may end it.
     fn is_between_frames(&self) -> bool {
         self.preamble == Preamble::Consumed
             && self.wanted.is_none()

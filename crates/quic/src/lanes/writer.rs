@@ -32,22 +32,25 @@ use crate::lanes::{Link, open_lane, room_of};
 /// buffer.
 const COALESCE_BYTES_MAX: usize = 4 * 1_024;
 
-/// After this many bursts of a single frame in a row, the connection is assumed to carry one request at a time.
+/// After this many consecutive writes of a single frame, the connection is assumed to carry one request at a time. The writer
+/// then stops yielding to collect more frames.
 const LONE_BURSTS_MIN: u64 = 32;
 
-/// Such a connection still yields before every eighth burst, to notice when its senders become concurrent.
+/// On a connection that carries one request at a time, the writer still yields once per this many writes, to notice when several
+/// tasks start sending concurrently.
 const LONE_BURSTS_PER_YIELD: u64 = 8;
 
 /// Decides whether the writer yields, so that frames from other runnable tasks share the packet and the system call. A yield
 /// makes the runtime poll for I/O, which is a wasted system call if no frame follows.
 #[derive(Default)]
 pub(super) struct YieldPolicy {
-    /// The number of bursts since the last one with several frames.
+    /// The number of consecutive writes that contained only one frame.
     lone_bursts: u64,
 }
 
 impl YieldPolicy {
-    /// Half a burst or more is sent immediately, so that the peer can process it while this side produces more.
+    /// Whether to let other tasks add frames before the `queued` ones are written. If at least half of `BURST_REQUESTS_MAX` are
+    /// queued, they are sent immediately, so that the peer can process them while this side produces more.
     pub(super) fn should_yield(&self, queued: usize) -> bool {
         let is_lone: bool = queued == 1
             && self.lone_bursts >= LONE_BURSTS_MIN

@@ -108,7 +108,7 @@ async fn giving_up_waiting_loses_no_frame() {
     }
     let mut received = BTreeSet::new();
     while received.len() < 50 {
-        // Usually cancels the receive before a frame has arrived.
+        // Poll `recv` once and drop it. This usually cancels it before a frame is complete, which must lose no data.
         let next = setup.theirs.recv().now_or_never().flatten();
         match next {
             Some(next) => assert!(next.payload == payload && received.insert(next.request)),

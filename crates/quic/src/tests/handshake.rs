@@ -94,7 +94,7 @@ async fn other_ca_is_refused_by_the_listener() {
     let (ours, theirs) = (Authority::new(), Authority::new());
     let listener = bind(node_config(&ours));
     let paths = theirs.issue("app", &Leaf::new(CLIENT));
-    // The dialer trusts the listener; only the listener has a reason to refuse.
+    // Make the dialer trust the listener's CA, so that only the listener has a reason to refuse the connection.
     fs::write(&paths.ca, &ours.pem).unwrap();
     let credentials = Credentials::load(&paths, now()).unwrap();
     let dialer = bind(EndpointConfig::client(credentials, spawner()));

@@ -95,7 +95,7 @@ async fn lossy_link_loses_packets_and_no_frames() {
 async fn blocked_link_times_out_and_heals() {
     let authority = Authority::new();
     let emulator = Arc::new(LinkEmulator::new(SEED));
-    // Only the listener has an emulator: a partition works from one side, in both directions.
+    // Give only the listener an emulator. Blocking the link on one side is enough to cut it in both directions.
     let config =
         EndpointConfig { emulator: Some(Arc::clone(&emulator)), ..node_config(&authority) };
     let (dialer, listener) = (bind(client_config(&authority)), bind(config));

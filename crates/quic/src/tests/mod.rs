@@ -38,13 +38,13 @@ use crate::{
     AcceptError, Alpn, ConnectError, Connection, Endpoint, EndpointConfig, ExpectedPeer, Spawner,
 };
 
-/// The cluster of most tests.
+/// The cluster name that most tests use.
 const CLUSTER: &str = "reef";
 
-/// The node of most tests.
+/// The certificate identity of the node in most tests.
 const NODE: &str = "atoll://reef/node/eu/a/n1";
 
-/// The application of most tests.
+/// The certificate identity of the client application in most tests.
 const CLIENT: &str = "atoll://reef/client/app";
 
 /// The certificate identity of an administrator.

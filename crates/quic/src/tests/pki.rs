@@ -23,7 +23,7 @@ use crate::{CredentialPaths, Credentials, Revoked, SERVER_NAME};
 pub(super) struct Authority {
     pub(super) dir: TempDir,
     pub(super) pem: String,
-    /// The certificate of an intermediate CA, which follows each leaf; empty for a root.
+    /// For an intermediate CA, its own certificate in PEM, which is appended to each one that it issues. Empty for a root CA.
     chain: String,
     issuer: Issuer<'static, KeyPair>,
 }
@@ -66,7 +66,7 @@ impl Authority {
         Self::below(None, name)
     }
 
-    /// An intermediate CA of `root`, or a root.
+    /// Creates an intermediate CA that is signed by `root`, or a self-signed root CA if `root` is `None`.
     pub(super) fn below(root: Option<&Self>, name: &str) -> Self {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);

@@ -25,7 +25,7 @@ const REORDERING_DELAY: Duration = Duration::from_millis(10);
 const HEADER_BYTES: u64 = 28;
 const MTU: u64 = 1_500;
 
-/// The properties of each direction.
+/// The bandwidth, delay and loss of the simulated link. They are the same in both directions.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Link {
     pub(super) kbit: u64,
@@ -106,7 +106,7 @@ pub(super) fn address(side: u8) -> SocketAddr {
 }
 
 impl Network {
-    /// The environment of side 0 or 1.
+    /// Returns the simulated clock and socket for the endpoint at one end of the link (`side` is 0 or 1).
     pub(super) fn environment(&self, side: u8) -> Environment {
         Environment {
             runtime: Arc::new(self.clone()),

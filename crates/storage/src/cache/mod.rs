@@ -45,7 +45,7 @@ use admission::Admission;
 use hasher::CacheKeyHasher;
 use rows::RowValidity;
 
-/// The number of independently locked shards for up to as many readers.
+/// The minimum number of independently locked cache shards. More are created only if there are more readers than this.
 const SHARDS_MIN: usize = 16;
 
 /// Shards are added for more readers only while each keeps this capacity, so that it can hold large values.
@@ -80,7 +80,7 @@ pub(crate) enum CacheUse {
     Bypass,
     /// The reader must not block on the disk: data that is not in memory gives [`Error::NotInMemory`]. Blocks are still cached.
     MemoryOnly,
-    /// Like `MemoryOnly`, but does not cache a join, which the coming write of the key would make useless.
+    /// Like `MemoryOnly`, for a key that is about to be written. The merged value is not cached, because it would soon be stale.
     BeforeWrite,
 }
 
@@ -150,11 +150,11 @@ impl CacheKey {
 /// The content of a cache entry.
 #[derive(Clone, Debug)]
 enum Cached {
-    /// Checked bytes of a file, or the result of a join.
+    /// Verified bytes of a file, or the result of merging a key's operands.
     Bytes(Bytes),
-    /// A row, in one allocation with its reference count, so that a hit touches fewer cache lines.
+    /// A key with its current value. It shares one allocation with its reference count, so that a hit touches fewer cache lines.
     Row(Arc<[u8]>),
-    /// Marks a join that equals its newest operand. The bytes are cached only under the operand's own location.
+    /// Records that merging a key's operands yields just the newest operand. This avoids caching that operand's bytes twice.
     NewestOperand,
 }
 

@@ -17,7 +17,8 @@ use crate::mutants::{Mutant, seeded_bug};
 
 use super::{Cache, CacheKey, Cached};
 
-/// The `file_id` in the cache key of every row. It collides with neither a real file nor a cached join.
+/// The pseudo file id under which rows (keys with their current values) are cached. It differs from the ids of real files and
+/// from those used for cached merge results.
 const ROWS: u64 = u64::MAX;
 
 /// The invalidation table (`RowValidity`) has one 8-byte slot per this many bytes of cache, or about one per cached row.
@@ -29,7 +30,7 @@ const HEAD_BYTES: usize = 4 * size_of::<u64>();
 /// The largest value that the row cache stores. For longer values, the lookup that it would save is a small part of the read.
 const VALUE_BYTES_MAX: usize = 16 << 10;
 
-/// Tells which rows are stale.
+/// Tracks writes by key hash, so that a lookup can tell whether a cached row has become stale.
 pub(super) struct RowValidity {
     /// For each slot, the sequence number of the last write to any key that hashes to it. The length is a power of two.
     written: Box<[AtomicU64]>,
@@ -92,7 +93,8 @@ impl Cache {
             .then_some((row, digest))
     }
 
-    /// The stamp of a read that begins while `sequence` is visible.
+    /// Captures the state at the start of a read, given the last visible `sequence`. It is cached with the result, so that later
+    /// lookups can tell whether that is stale.
     pub(crate) fn row_stamp(&self, sequence: u64) -> RowStamp {
         RowStamp { generation: self.rows.generation.load(Ordering::Acquire), sequence }
     }
@@ -125,7 +127,7 @@ impl Cache {
         slot.store(sequence, Ordering::Release);
     }
 
-    /// Invalidates all rows, after the tree has changed.
+    /// Invalidates all cached rows. Used after changes that bypass the log, such as an ingestion.
     pub(crate) fn invalidate_rows(&self) {
         self.rows.generation.fetch_add(1, Ordering::AcqRel);
     }

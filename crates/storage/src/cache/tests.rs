@@ -12,7 +12,7 @@ fn get(cache: &Cache, class: CacheClass, file_id: u64, offset: u64) -> Option<By
     cache.get_or_read(class, file_id, offset, || Err(Error::Closed)).ok()
 }
 
-/// A deterministic walk that favours low block numbers, as reads do.
+/// Reads a fixed pseudo-random sequence of blocks, skewed towards low numbers, and caches each miss. Returns which reads hit.
 fn walk(cache: &Cache, steps: u64) -> Vec<bool> {
     let mut state = 7u64;
     let mut hits = Vec::new();

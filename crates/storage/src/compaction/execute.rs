@@ -37,26 +37,26 @@ use super::pick::Inputs;
 /// partition number.
 const PARTITION_PREFIX_BYTES: usize = 2;
 
-/// The parameters and dependencies of a unit of work.
+/// The parameters and dependencies of one compaction or relocation.
 pub(crate) struct Job<'a> {
     /// The context for creating output files.
     pub(crate) context: OutputContext<'a>,
-    /// Joins operands.
+    /// The operator that combines a key's merge operands.
     pub(crate) merge: &'a dyn MergeOperator,
-    /// Bytes to take from inputs, or to write as values, before stopping.
+    /// The work stops once the bytes read from input tables plus the value bytes written reach this limit.
     pub(crate) budget_bytes: u64,
     /// Value files to empty: their live values are copied out.
     pub(crate) files_to_empty: &'a BTreeSet<u64>,
-    /// Dropped ranges, whose older entries are discarded.
+    /// Key ranges that were deleted as a whole. Entries written before the deletion are left out of the output.
     pub(crate) dropped: &'a Arc<[DroppedRange]>,
 }
 
-/// The result of a unit, ready to be committed.
+/// The changes to the set of tables that one compaction or relocation has produced, ready to be committed.
 #[derive(Default)]
 pub(crate) struct Outcome {
-    /// Input tables to remove, including those that are added again trimmed.
+    /// The ids of the input tables to remove. Partly consumed ones are also in `adds`, with a higher start key.
     pub(crate) removes: Vec<u64>,
-    /// Trimmed inputs and new tables.
+    /// The tables to add: the new ones, and partly consumed inputs with a higher start key.
     pub(crate) adds: Vec<TableRecord>,
     /// Open handles of the new tables.
     pub(crate) opened: Vec<Arc<Table>>,
@@ -86,7 +86,7 @@ impl TableAt {
     }
 }
 
-/// A subcompaction: one key range of a unit.
+/// One key range of a compaction or relocation (a subcompaction). Different threads can process the pieces in parallel.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Piece {
     /// Start key (inclusive).
@@ -96,7 +96,8 @@ pub(crate) struct Piece {
 }
 
 impl Piece {
-    /// Only the last piece may stop early: the others have to end where the next one begins.
+    /// The number of bytes after which this piece stops. Only the last piece has a limit, because each of the others must reach
+    /// the key where the next one begins.
     fn budget_bytes(&self, job: &Job<'_>) -> u64 {
         if self.end.is_some() { u64::MAX } else { job.budget_bytes }
     }
@@ -112,7 +113,7 @@ pub(crate) struct PieceOutput {
     pub(super) stopped_at: Option<Bytes>,
 }
 
-/// Cuts a unit into at most `pieces_max` pieces of about `budget_bytes` each, at partition boundaries.
+/// Splits a compaction into at most `pieces_max` key ranges of about `budget_bytes` each, at partition boundaries.
 pub(crate) fn split(
     version: &Version,
     inputs: &Inputs,
@@ -174,7 +175,7 @@ pub(crate) fn split_relocation(
     Ok(pieces_between(bounds))
 }
 
-/// The pieces before, between and after the ascending `bounds`.
+/// Splits the whole key space into pieces at `bounds`, which must be in ascending order.
 fn pieces_between(bounds: Vec<Bytes>) -> Vec<Piece> {
     let mut pieces = Vec::with_capacity(bounds.len() + 1);
     let mut start = Bytes::new();
@@ -186,7 +187,7 @@ fn pieces_between(bounds: Vec<Bytes>) -> Vec<Piece> {
     pieces
 }
 
-/// Runs one piece of a unit of compaction over `inputs` of `version`.
+/// Merges the entries of the tables in `inputs` that lie in the key range of `piece`, and writes them to new tables.
 pub(crate) fn merge_piece(
     job: &Job<'_>,
     version: &Version,
@@ -218,7 +219,8 @@ pub(crate) fn combine(version: &Version, inputs: &Inputs, parts: Vec<PieceOutput
     outcome
 }
 
-/// Runs one piece of a relocation, which rewrites tables in their level, without values in the files to empty.
+/// Runs a relocation over the key range of `piece`. It rewrites tables within their level, and copies their values from
+/// `job.files_to_empty` to new value files.
 pub(crate) fn relocate_piece(
     job: &Job<'_>,
     version: &Version,
@@ -245,8 +247,8 @@ pub(crate) fn combine_relocation(
     outcome
 }
 
-/// The inputs of a relocation. It continues with adjacent tables that point into `files_to_empty`, so that small tables do not
-/// produce small value files.
+/// Returns the input tables of a relocation: the given one, and those directly after it that also point into `files_to_empty`.
+/// They are processed together so that small tables do not produce small value files.
 fn relocated_tables(
     version: &Version,
     TableAt { level, file_id }: TableAt,
@@ -325,7 +327,8 @@ fn chain(tables: &[LiveTable], piece: &Piece) -> Result<Run, Error> {
     Ok(Run::Level(Box::new(LevelCursor::new(parts, &piece.start, piece.end.as_deref())?)))
 }
 
-/// Removes or trims the inputs of one level, given the first key that was not moved.
+/// Records in `outcome` what becomes of one level's input tables, given the first key that was not consumed. Fully consumed
+/// tables are removed, and partly consumed ones get that key as their new start.
 pub(super) fn retire(
     outcome: &mut Outcome,
     level: usize,
@@ -334,7 +337,7 @@ pub(super) fn retire(
 ) {
     for live in inputs {
         match stopped_at {
-            Some(key) if live.key_first() >= key => {} // not reached
+            Some(key) if live.key_first() >= key => {} // No key of this table was consumed.
             Some(key) if live.key_last() == key && seeded_bug(Mutant::CompactionForgetsLastKey) => {
                 outcome.removes.push(live.file_id());
                 outcome.obsolete.push(Arc::clone(&live.table));

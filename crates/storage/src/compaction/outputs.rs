@@ -30,8 +30,8 @@ use crate::options::{Compression, Options};
 use crate::sstable::{Table, TableContext, TableMeta, TableShape, TableWriter};
 use crate::value_log::{Effort, SortedFiles, SortedWriter, Unpacked, ValueKind, ValueWriter};
 
-/// Maximum number of sorted value files, and so of dictionaries, per output. With more, a merge of short runs could produce only
-/// short runs again.
+/// Maximum number of sorted value files that one output may create. Each has one compression dictionary. With more, merging small
+/// value files could just produce small files again.
 const SORTED_FILES_MAX: usize = 4;
 
 /// Allocates file ids.
@@ -53,7 +53,7 @@ impl FileIds {
         id
     }
 
-    /// The lowest id not minted yet.
+    /// The lowest id that has not been allocated yet.
     pub(crate) fn next(&self) -> u64 {
         self.next.load(Ordering::Relaxed)
     }
@@ -77,7 +77,8 @@ pub(crate) trait Values: Fetch {
     /// The kind of value file `file_id`.
     fn kind(&self, file_id: u64) -> ValueKind;
 
-    /// Fetches a value of `key` for a caller that asks in key order. It has its compressed form if that is to be copied.
+    /// Reads a value of `key`, for a caller that reads in key order. If the value should be copied without recompression, the
+    /// result also includes its compressed form.
     fn fetch_in_order(&self, key: &[u8], pointer: &Pointer) -> Result<Unpacked, Error>;
 }
 
@@ -85,7 +86,7 @@ pub(crate) trait Values: Fetch {
 pub(crate) struct OutputRules {
     /// For a flush, the log segment that contains the memtable's values.
     pub(crate) logged_in: Option<u64>,
-    /// Value files to be emptied. For a flush, that can only be its segment.
+    /// The value files whose values are copied to new files. In a flush, this can contain only the memtable's log segment.
     pub(crate) files_to_empty: BTreeSet<u64>,
     /// How blocks are compressed.
     pub(crate) compression: Compression,
@@ -100,14 +101,14 @@ pub(crate) struct Outputs<'a> {
     context: OutputContext<'a>,
     rules: OutputRules,
     writer: Option<TableWriter>,
-    /// Unless files are emptied: an uncompressed file for the results of merging operands. They are recent and often overwritten,
-    /// so compression waits.
+    /// The file for large values that result from merging operands. It is uncompressed, because these values are recent and often
+    /// overwritten. If `files_to_empty` has any files, all new values go to `sorted` instead.
     joined: Option<ValueWriter>,
     sorted: SortedFiles,
     finished: Vec<TableWriter>,
     /// Value files with damage.
     damaged: BTreeSet<u64>,
-    /// Files to remove unless the outputs are finished.
+    /// The files created so far. They are removed if this is dropped before `finish` succeeds.
     created: Vec<(FileKind, u64)>,
     pub(crate) counts: Counts,
 }
@@ -115,7 +116,7 @@ pub(crate) struct Outputs<'a> {
 /// Output statistics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
-    /// Keys whose entries the merge operator refused to join, or with a damaged value among them.
+    /// The number of keys whose entries were written unmerged, because the merge operator failed or a value is damaged.
     pub(crate) unfolded_keys: u64,
     /// Bytes of finished tables.
     pub(crate) table_bytes: u64,
@@ -212,7 +213,7 @@ impl<'a> Outputs<'a> {
         Ok(Finished { tables, damaged: std::mem::take(&mut self.damaged), counts: self.counts })
     }
 
-    /// Returns the bytes of values written.
+    /// Appends one entry to the current table. Returns the number of value bytes that this wrote to a value file.
     fn add_entry(&mut self, key: &[u8], entry: Entry) -> Result<u64, Error> {
         let (entry, written) = match entry.value.payload() {
             None => (entry, 0),

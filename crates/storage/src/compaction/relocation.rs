@@ -132,7 +132,7 @@ mod tests {
         chosen
     }
 
-    /// A name, files, and the ids of those that are chosen.
+    /// A test case: its name, the total and live size of each file, and the ids of the files that should be chosen.
     type Case = (&'static str, &'static [(u64, u64)], &'static [u64]);
 
     #[test]

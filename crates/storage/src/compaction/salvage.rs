@@ -54,7 +54,7 @@ pub(crate) fn salvage(
     Ok(outcome)
 }
 
-/// The unreadable key ranges in the untrimmed part of a table.
+/// Returns the unreadable key ranges of a table, ignoring the part that compaction has already moved to other tables.
 pub(crate) fn live_lost(live: &LiveTable) -> Result<Vec<KeyRange>, Error> {
     let mut lost = live.table.lost(&mut |_| {})?;
     lost.retain(|range| range.last >= *live.key_first());

@@ -201,7 +201,7 @@ impl DiskFile for RealFile {
     }
 }
 
-/// The open file carries the lock; closing it releases.
+/// Holds a file lock by keeping the locked file open. Dropping this closes the file, which releases the lock.
 struct RealLock {
     _file: File,
 }

@@ -36,7 +36,7 @@ pub struct Revision {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ChangePage {
-    /// The keys. There may be none although `next` is set.
+    /// The changed keys with their revisions. This can be empty even if there are more pages.
     pub entries: Vec<(Bytes, Revision)>,
     /// The start of the next page; `None` when the range is exhausted.
     pub next: Option<Vec<u8>>,
@@ -185,7 +185,8 @@ impl View<'_> {
         Ok(stack)
     }
 
-    /// Replaces all but the newest entry of `stack` with their cached join, if any. Returns whether no older entries are needed.
+    /// Replaces all but the newest entry of `stack` with their merged value, if that is cached. Returns true if the key's value
+    /// can now be computed without older entries.
     fn settle_from_cache(&self, stack: &mut Stack) -> bool {
         if let Some((sequence, operand)) = stack.previous_operand()
             && let Some(value) = self.cache.joined(self.tree.version.losses(), sequence, operand)

@@ -10,20 +10,23 @@ use parking_lot::Mutex;
 use super::progress::Work;
 use crate::compaction::Demand;
 
-/// Consecutive maintenance calls without a write before the store counts as calm. This tolerates a briefly preempted writer.
+/// The store counts as having no write load after this many consecutive maintenance calls without a write. Several are required,
+/// so that a briefly preempted writer is not mistaken for the end of the load.
 const CALM_CALLS: u64 = 4;
 
 /// The store counts as idle after this many maintenance calls without a write, and as lightly loaded after this many without a
 /// flush. That is about ten seconds on a node whose maintenance has nothing to do.
 const QUIET_CALLS: u64 = 200;
 
-/// The bytes that leak from the bucket per call. On a node that is 2.5 MiB/s, or nearly a default memtable in ten seconds.
+/// Write bursts are detected with a leaky bucket, which written bytes fill and each maintenance call drains by this amount. On a
+/// node that is 2.5 MiB/s, or nearly a default memtable in ten seconds.
 const LEAK_BYTES: u64 = 128 << 10;
 
-/// A burst is under way while the bucket holds more than this.
+/// Writes count as a burst while the leaky bucket of recently written bytes holds more than this.
 const BURST_BYTES: u64 = 2 << 20;
 
-/// The capacity of the bucket. A burst therefore ends at most 48 calls after its last write, or 2.4 seconds on a node.
+/// The capacity of the leaky bucket of recently written bytes. A full bucket drains to `BURST_BYTES` in 48 maintenance calls, so
+/// on a node a burst ends at most 2.4 seconds after its last write.
 const BUCKET_BYTES: u64 = 8 << 20;
 
 /// How eagerly values are rewritten in key order.
@@ -39,21 +42,21 @@ pub(super) enum Rewriting {
     Everything,
 }
 
-/// Compares the visible sequence number and the written bytes between maintenance calls.
+/// Estimates the write load from how the sequence number and the total of written bytes change between maintenance calls.
 #[derive(Default)]
 pub(super) struct DemandMeter {
-    /// The visible sequence number at the last call.
+    /// The last visible sequence number at the previous maintenance call.
     sequence_seen: AtomicU64,
-    /// Calls since the sequence number last changed.
+    /// The number of maintenance calls since the last write.
     calm_calls: AtomicU64,
-    /// Calls since the last flush.
+    /// The number of maintenance calls since the last flush.
     unflushed_calls: AtomicU64,
     bucket: Mutex<Bucket>,
 }
 
 #[derive(Default)]
 struct Bucket {
-    /// The highest count of written bytes that a call has reported.
+    /// The store's total of written bytes, as last observed. Any increase is added to the bucket.
     written_bytes: u64,
     level_bytes: u64,
 }
@@ -72,7 +75,7 @@ impl DemandMeter {
         self.calm_calls.load(Ordering::Relaxed) >= QUIET_CALLS
     }
 
-    /// How eagerly a call that has observed `demand` should rewrite values.
+    /// Counts one maintenance call, and returns how eagerly it should sort and compress values under the write load `demand`.
     pub(super) fn rewriting(&self, demand: Demand, flushed: Option<Work>) -> Rewriting {
         if flushed.is_some() {
             self.unflushed_calls.store(0, Ordering::Relaxed);
@@ -87,8 +90,8 @@ impl DemandMeter {
         if is_light && !self.is_burst() { Rewriting::Early } else { Rewriting::InBatches }
     }
 
-    /// Records the visible `sequence` and the total of `written_bytes`. Returns whether there were writes during the last few
-    /// calls, or a burst is under way.
+    /// Records the visible `sequence` and the total of `written_bytes`. Returns `Busy` if there were writes during the last few
+    /// maintenance calls, or a write burst is in progress.
     pub(super) fn observe(&self, sequence: u64, written_bytes: u64) -> Demand {
         self.bucket.lock().observe(written_bytes);
         if self.sequence_seen.swap(sequence, Ordering::Relaxed) != sequence {

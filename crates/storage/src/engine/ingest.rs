@@ -30,7 +30,8 @@ use super::{Budget, Engine};
 /// several seconds at the highest write rate.
 pub const INGEST_SEQUENCE_GAP: u64 = 1 << 21;
 
-/// A memtable above this size is flushed ahead of the commit, which blocks writes. Flushing a smaller one takes about 1 ms.
+/// A memtable above this size is flushed while an ingestion is prepared, because flushing it during the commit would block
+/// writes. A smaller one takes only about 1 ms to flush.
 const EARLY_FLUSH_BYTES: u64 = 2 << 20;
 
 /// Bytes between two checks of the free disk space.
@@ -52,7 +53,7 @@ pub struct Ingest {
     next_space_check: u64,
 }
 
-/// Durable files that are not part of the store yet.
+/// An ingestion whose files are written and synced, but not yet committed to the store.
 pub struct PreparedIngest {
     store: Arc<Store>,
     table: Option<Arc<Table>>,
@@ -87,7 +88,7 @@ impl Ingest {
             Payload::Stored(self.store.health.settle(appended)?)
         } else {
             self.memory_bytes += operand.len() as u64;
-            // A slice would keep the caller's whole buffer alive.
+            // Copy the operand, because a slice of it would keep the caller's whole buffer alive.
             Payload::Inline(Bytes::copy_from_slice(operand))
         };
         self.bytes += (key.len() + operand.len()) as u64;

@@ -13,7 +13,7 @@ use crate::error::Error;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LengthPage {
-    /// The keys. There may be none although `next` is set.
+    /// The keys with the lengths of their values. This can be empty even if there are more pages.
     pub entries: Vec<(Bytes, u64)>,
     /// The start of the next page; `None` when the range is exhausted.
     pub next: Option<Vec<u8>>,

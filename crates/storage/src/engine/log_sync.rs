@@ -59,7 +59,7 @@ impl LogSync {
         self.run(&self.durable.plan_sealed(segment_id))
     }
 
-    /// Bytes of the active segment, which is `bytes` long, that are not durable.
+    /// Returns how many bytes of the active log segment are not synced yet, given its current length in `bytes`.
     pub(super) fn unsynced_bytes(&self, bytes: u64) -> u64 {
         self.durable.unsynced_bytes(bytes)
     }

@@ -369,8 +369,8 @@ impl Engine {
         self.compactor.salvage(file, repaired)
     }
 
-    /// The number of tables that point into the value file `file`. As many calls of [`salvage`](Engine::salvage) rewrite each of
-    /// them once, even if some return [`Salvaged::Again`].
+    /// The number of tables that point into the value file `file`. Calling [`salvage`](Engine::salvage) this many times rewrites
+    /// each of them once, even if some calls return [`Salvaged::Again`].
     pub fn count_referrers(&self, file: &str) -> usize {
         self.compactor.count_referrers(file)
     }

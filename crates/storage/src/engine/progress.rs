@@ -8,7 +8,7 @@ pub struct Budget {
 }
 
 impl Default for Budget {
-    /// 32 MiB: about 0.3 s on one core at 100 MB/s, so pending flushes are checked often enough.
+    /// The default is 32 MiB. Compacting that takes about 0.3 s at 100 MB/s, so a pending flush does not wait long.
     fn default() -> Budget {
         Budget { bytes: 32 * 1_024 * 1_024 }
     }

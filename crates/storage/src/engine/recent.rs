@@ -61,7 +61,7 @@ impl Commit {
 }
 
 impl RecentKeys {
-    /// An empty commit for the writer to fill, if the ring is in use.
+    /// Returns an empty list in which the writer records the keys of a commit, or `None` if no change feed has read recently.
     pub(super) fn begin(&self, sequence_first: u64) -> Option<Commit> {
         let is_used = self.credit.load(Ordering::Relaxed) > 0;
         is_used.then(|| Commit { sequence_first, bytes: Vec::new(), ends: Vec::new() })
@@ -83,7 +83,7 @@ impl RecentKeys {
         }
     }
 
-    /// The commits after `since`; `None` unless the ring has every one of them up to `visible`.
+    /// Returns the commits with writes after sequence number `since`, or `None` if the ring lacks any of those up to `visible`.
     pub(super) fn after(&self, since: u64, visible: u64) -> Option<Vec<Arc<Commit>>> {
         let ring = self.ring.lock();
         self.credit.store(UNREAD_BYTES_MAX, Ordering::Relaxed);

@@ -164,7 +164,7 @@ impl Relog<'_> {
             let logged = logged.map(|(operation, sequence)| {
                 let digest = digest(&operation.value);
                 let (key, value) = operation.into_logged(begin, digest);
-                // Replace dropped entries with deletes, so that the memtable's precomputed joins exclude them.
+                // Replay entries that a range deletion covers as deletes, so that the memtable never merges them with later ones.
                 let was_dropped = sequence <= floor_of(&dropped, &key);
                 (key, if was_dropped { Value::Delete } else { value })
             });
@@ -190,7 +190,7 @@ pub(crate) fn live_segments(
     let mut live: BTreeSet<u64> = segments.map(|(_, id)| id).collect();
     let is_new_store = low_water == 0;
     if is_new_store {
-        // Nothing was ever acknowledged; an empty segment of an interrupted first open may exist.
+        // A new store has no acknowledged writes to replay. Ignore any empty segment left by an interrupted first open.
         return Ok(Vec::new());
     }
     while let Some(segment_id) = last_relog(disk, low_water, &live)? {
@@ -198,8 +198,8 @@ pub(crate) fn live_segments(
         if header.sequence_before <= state.sequence_flushed {
             return Ok(live.split_off(&segment_id).into_iter().collect());
         }
-        // This relog was built on a flush whose manifest edit was readable but not durable, and is now lost. Skip it: no request
-        // was served from it, and the segments that it replaced still exist.
+        // An earlier recovery wrote this copy of the log after reading a flush's manifest edit, which was not durable and is now
+        // lost. Skip the copy: no request was served from it, and the segments that it replaced still exist.
         live.remove(&segment_id);
         if live.last() > Some(&segment_id) {
             let name = FileKind::Segment.name(segment_id);
@@ -258,7 +258,7 @@ mod tests {
     use crate::options::Options;
     use crate::sstable::TableMeta;
 
-    /// Such a manifest has valid checksums. Opening it must return an error instead of failing an assertion.
+    /// The manifest's checksums are valid, but its tables overlap. Opening must return an error instead of failing an assertion.
     #[test]
     fn a_manifest_with_tables_that_overlap_is_damage() {
         let table = |file_id| {

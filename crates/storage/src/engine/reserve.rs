@@ -20,7 +20,7 @@ use crate::error::{Error, Limit};
 use crate::files::{RESERVE, ROOT};
 use crate::options::Options;
 
-/// The state of the reserve file.
+/// Manages the reserve: a placeholder file that sets disk space aside, and is deleted when the disk fills up.
 #[derive(Default)]
 pub(super) struct Reserve {
     state: Mutex<State>,
@@ -43,7 +43,8 @@ impl Reserve {
             return;
         }
         let exists = || disk.list(ROOT).is_ok_and(|names| names.iter().any(|name| name == RESERVE));
-        // A released reserve is recreated as soon as there is enough space for ordinary writes.
+        // Creating the reserve for the first time requires extra free space. A released one is recreated without that margin, as
+        // soon as there is enough space for ordinary writes.
         let margin = if *self.state.lock() == State::Released { 0 } else { options.reserve_bytes };
         let wanted = options.free_bytes_min.saturating_add(options.reserve_bytes + margin);
         let has_room = || disk.free_bytes().is_ok_and(|free| free >= wanted);

@@ -20,8 +20,8 @@ use crate::sstable::KeyHash;
 use super::shrinks::WrittenKeys;
 use super::tree::Tree;
 
-/// Maximum number of deleted keys in a sample. A full sample is halved, which gives an error near 10 % for values of varying
-/// size.
+/// Maximum number of deleted keys in a sample. When it is reached, half of them are discarded. With values of varying size, the
+/// resulting estimate has an error of about 10 %.
 const SAMPLES_MAX: usize = 256;
 
 /// Maximum bytes of tables that are searched for deletions after a restart. Reading them takes a second or two.
@@ -39,7 +39,7 @@ pub(super) struct Deletions {
 
 #[derive(Default)]
 struct Window {
-    /// Every 2^`halvings`-th of the keys seen.
+    /// The sampled keys: one in every 2^`halvings` deleted keys.
     keys: Vec<Bytes>,
     halvings: u32,
     seen: u64,
@@ -68,8 +68,8 @@ impl Deletions {
         }
     }
 
-    /// Notes the entries of the memtables and upper levels that may be deletions from before the store was opened.
-    /// Returns a sample of all their keys.
+    /// Rebuilds the sample after a restart, from the entries in memtables and upper levels that are small enough to be deletions.
+    /// Also returns a sample of all the keys that it scanned.
     pub(super) fn rebuild(&self, tree: &Tree) -> WrittenKeys {
         let mut written = WrittenKeys::default();
         let version = &tree.version;
@@ -110,7 +110,7 @@ impl Window {
 }
 
 impl Estimate {
-    /// Estimated bytes of garbage, as of the last lookups.
+    /// The estimated total size of the deleted keys' obsolete entries, as of the last time that the samples were looked up.
     pub(super) fn bytes(&self) -> u64 {
         self.samples.iter().map(Sample::total).fold(0, u64::saturating_add)
     }
@@ -156,7 +156,7 @@ impl Sample {
     }
 }
 
-/// Bytes of all entries of `key` but the newest.
+/// The size of the obsolete entries of `key`, which are all except the newest.
 fn garbage_of(tree: &Tree, key: &[u8]) -> u64 {
     entry_sizes(tree, key).iter().skip(1).map(|bytes| key.len() as u64 + bytes).sum()
 }

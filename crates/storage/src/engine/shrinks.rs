@@ -54,7 +54,7 @@ impl WrittenKeys {
 }
 
 impl Shrinks {
-    /// Estimated bytes of garbage, as of the last lookups.
+    /// The estimated total size of the values that were replaced by much shorter ones, extrapolated from the sample.
     pub(super) fn bytes(&self) -> u64 {
         let total = |sample: &Sample| {
             sample.bytes.saturating_mul(2_u64.saturating_pow(sample.level.max(self.level)))
@@ -62,7 +62,8 @@ impl Shrinks {
         self.samples.values().map(total).fold(0, u64::saturating_add)
     }
 
-    /// Adds the keys that have shrunk, and returns the growth of the estimate. `sizes` lists a key's entries, newest first.
+    /// Adds those `written` keys whose values have become much shorter, and returns how much the garbage estimate grew. `sizes`
+    /// returns the sizes of a key's entries, newest first.
     pub(super) fn add(&mut self, written: WrittenKeys, sizes: impl Fn(&[u8]) -> Vec<u64>) -> u64 {
         let before: u64 = self.bytes();
         for key in written.keys.into_iter().filter(|key| level_of(key) >= self.level) {

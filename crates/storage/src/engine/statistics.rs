@@ -13,7 +13,8 @@ use crate::version::Version;
 
 use super::health::Status;
 
-/// The estimate of live bytes is at least 1/10 of the referenced bytes, because a smaller result is within the sampling error.
+/// When space amplification is computed, at least 1/10 of the tables and referenced values is assumed to be live. A lower
+/// estimate would be within the sampling error.
 const LIVE_FRACTION_MIN: u64 = 10;
 
 /// An engine's statistics since it was opened.
@@ -72,7 +73,7 @@ pub struct Statistics {
     pub compaction_bytes: u64,
     /// Bytes that compaction wrote.
     pub compacted_bytes: u64,
-    /// Units of relocation done.
+    /// The number of relocation steps completed. Relocation copies live values to new files, to free or compress the old ones.
     pub relocations: u64,
     /// Tables rewritten because they, or value files that they pointed into, were damaged.
     pub salvages: u64,
@@ -82,7 +83,7 @@ pub struct Statistics {
     pub encoded_values: u64,
     /// Times that a writer had to flush or compact before it could write.
     pub stalls: u64,
-    /// Keys that flush and compaction kept unjoined, because the merge operator failed or a value is damaged.
+    /// Keys whose entries a flush or compaction left unmerged, because the merge operator failed or a value is damaged.
     pub merge_failures: u64,
     /// Values that could not be relocated, because they are damaged.
     pub damaged_values: u64,

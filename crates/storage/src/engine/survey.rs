@@ -23,7 +23,8 @@ use crate::version::{LiveTable, Version};
 use super::store::Store;
 use super::view::ValueReader;
 
-/// Maximum ranges per survey: 2 MiB with 64-byte keys. The next survey finds the rest, once these are salvaged.
+/// Maximum number of unreadable key ranges that one survey reports. With 64-byte keys, they take 2 MiB. Once they are salvaged,
+/// the next survey reports the rest.
 const LOST_RANGES_MAX: usize = 16 * 1_024;
 
 /// The result of [`Engine::survey`](super::Engine::survey).

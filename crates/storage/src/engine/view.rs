@@ -214,7 +214,7 @@ struct Lookup<'a> {
     join: CachedJoin,
 }
 
-/// Whether the cached join for the key's newest entry has been looked up yet.
+/// Whether this read has already searched the cache for the merged value of the key's operands.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum CachedJoin {
     Unchecked,

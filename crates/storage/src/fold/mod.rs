@@ -39,9 +39,9 @@ pub(crate) struct Stack {
 /// Whether the key may have entries older than those being folded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Floor {
-    /// Older entries of the key may exist below.
+    /// Older entries of the key may exist in other memtables or tables, so tombstones must be kept.
     Maybe,
-    /// Nothing older exists anywhere.
+    /// The key has no older entries anywhere, so tombstones can be discarded.
     Bottom,
 }
 
@@ -56,7 +56,7 @@ pub(crate) enum Resolved {
     Joined(Join),
 }
 
-/// The join of all entries of a key, from the newest down.
+/// The result of combining all entries of a key with the merge operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Join {
     /// The newest entry's sequence number.
@@ -67,14 +67,14 @@ pub(crate) struct Join {
     pub(crate) is_newest: bool,
 }
 
-/// The entries to store after a fold.
+/// What remains to be stored after a key's entries have been reduced to as few as possible.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Fold {
     /// The key is deleted.
     Nothing,
     /// A single entry replaces the whole stack.
     One(Entry),
-    /// The operator failed, or a value is damaged: all entries, newest first.
+    /// The entries could not be merged, because the operator failed or a value is damaged. All are kept, newest first.
     Unfolded(Vec<Entry>),
 }
 
@@ -96,7 +96,8 @@ impl Stack {
         self.entries.last().is_none_or(|newer| newer.sequence > sequence)
     }
 
-    /// Resets the stack for a key whose entries up to `floor` were dropped.
+    /// Resets the stack for a new key. Entries with sequence numbers up to `floor` are ignored, because a range deletion covers
+    /// them.
     pub(crate) fn begin(&mut self, floor: u64) {
         self.clear();
         self.floor = floor;
@@ -112,7 +113,7 @@ impl Stack {
         self.entries.is_empty() && !self.reached_floor
     }
 
-    /// Clears the entries and the floor, keeping the allocation.
+    /// Resets the stack to its empty state, keeping the allocation.
     pub(crate) fn clear(&mut self) {
         self.entries.clear();
         self.floor = 0;
@@ -132,7 +133,7 @@ impl Stack {
         }
     }
 
-    /// The value, if it needs no join.
+    /// The key's value, if a single entry holds it and no operands have to be merged.
     pub(crate) fn lone_payload(&self) -> Option<&Payload> {
         let StackShape::Payload(payload) = self.lone() else { return None };
         Some(payload)
@@ -272,7 +273,7 @@ impl Stack {
 enum StackShape<'a> {
     /// No entry, or a tombstone.
     Absent,
-    /// One payload that is the value.
+    /// A single entry holds the value, so nothing has to be merged.
     Payload(&'a Payload),
     /// Operands to be joined.
     Several,

@@ -7,7 +7,7 @@ use crate::entry::{Entry, Fetch, Payload, Pointer, Value, digest};
 use crate::error::Error;
 use crate::merge::{MergeError, MergeOperator};
 
-/// Concatenates; an operand `!` is refused.
+/// A merge operator that concatenates its inputs, and fails on the operand `!`.
 struct Concat;
 
 impl MergeOperator for Concat {
@@ -55,7 +55,7 @@ fn value(text: &str) -> Value {
     }
 }
 
-/// Entries oldest first, as people write them; the newest gets the highest sequence number.
+/// Builds a stack from entries in the test notation, listed oldest first. The newest gets the highest sequence number.
 fn stack(oldest_first: &[&str]) -> Stack {
     let mut stack = Stack::default();
     for (index, text) in oldest_first.iter().enumerate().rev() {

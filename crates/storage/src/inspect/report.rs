@@ -28,7 +28,7 @@ pub struct StoreReport {
     pub manifest: Checked,
     /// Live tables.
     pub tables: Checked,
-    /// Files that tables point into, among them segments of the log that was flushed.
+    /// The value files that tables point into, including log segments whose memtables were flushed.
     pub value_files: Checked,
     /// Segments of the live log.
     pub log: Checked,

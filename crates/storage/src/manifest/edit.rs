@@ -10,17 +10,17 @@ use crate::codec::{Reader, put_prefixed, put_varint};
 use crate::dropped::DroppedRange;
 use crate::sstable::TableMeta;
 
-/// First byte of an encoded edit. Version 1 knew no dropped ranges, and was never released.
+/// The format version, stored as the first byte of an edit. Version 1 had no range deletions, and was never released.
 const VERSION: u8 = 2;
 
 /// A table's entry in the manifest: its level, metadata and live key range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TableRecord {
-    /// Level; 0 takes flushes, each deeper level is sorted and free of overlap.
+    /// The table's level. Flushes write to level 0. In each deeper level, tables are sorted by key and do not overlap.
     pub(crate) level: u8,
-    /// The file.
+    /// The table's file id, size, and ranges of keys and sequence numbers.
     pub(crate) meta: TableMeta,
-    /// Keys below this one have been moved to the next level by a compaction that stopped here; `None` if all live.
+    /// Set if a compaction stopped inside this table. Keys below this one have moved to other tables, and are ignored here.
     pub(crate) trimmed_to: Option<Bytes>,
 }
 

@@ -59,7 +59,7 @@ pub(crate) struct State {
 }
 
 impl State {
-    /// Applies `edit`; `None` (and no guarantee about `self`) if it contradicts the state.
+    /// Applies `edit`. Returns `None` if it contradicts the state, which may then be partly modified.
     pub(crate) fn apply(&mut self, edit: &Edit) -> Option<()> {
         for file_id in &edit.removes {
             self.tables.remove(file_id)?;
@@ -146,7 +146,7 @@ impl Manifest {
         Ok(())
     }
 
-    /// Whether enough edits have gathered to move to a new file.
+    /// Whether the manifest has grown enough to be replaced by a new file with a single snapshot.
     pub(crate) fn wants_rewrite(&self) -> bool {
         self.end >= self.rewrite_at
     }
@@ -162,7 +162,7 @@ impl Manifest {
     }
 }
 
-/// Reads manifest `file_id` from its first to its last confirmed record.
+/// Replays the edits of manifest `file_id`, and returns the resulting state. A torn edit at the end is ignored.
 pub(crate) fn read_state(disk: &dyn Disk, file_id: u64) -> Result<State, Error> {
     let name = FileKind::Manifest.name(file_id);
     let missing = "the manifest named by CURRENT is missing";

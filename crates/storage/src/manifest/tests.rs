@@ -34,7 +34,7 @@ fn edit(removes: &[u64], adds: Vec<TableRecord>, file_id_next: u64) -> Edit {
     }
 }
 
-/// A manifest with a snapshot and three edits; the state after each of the four records.
+/// Writes a manifest with a snapshot and three edits, and returns the state after each of these four records.
 fn written(disk: &RealDisk) -> Vec<State> {
     let empty = State { file_id_next: 2, ..State::default() };
     let mut manifest = Manifest::create(disk, 1, empty).unwrap();

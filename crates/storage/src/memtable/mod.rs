@@ -37,13 +37,15 @@ pub(crate) use cursor::MemtableCursor;
 
 use shard::Shard;
 
-/// Bits of a key's first byte that choose its shard: 64 shards of about 1 000 records each at 64 MiB of 1 KiB values.
+/// The number of leading key bits that select a shard. With 64 MiB of 1 KiB values, each of the 64 shards has about 1 000
+/// records.
 const SHARD_BITS: u32 = 6;
 
 /// Shards of a memtable.
 const SHARDS: usize = 1 << SHARD_BITS;
 
-/// Estimated bytes per entry, on top of key and value: about 150 for its link, chain and index slots, and unused capacity.
+/// The estimated memory per entry, on top of its key and value: about 150 bytes of bookkeeping in the shard, plus unused
+/// capacity.
 const ENTRY_OVERHEAD_BYTES: u64 = 192;
 
 /// Entries of one log segment, by key.

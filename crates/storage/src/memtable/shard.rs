@@ -34,7 +34,8 @@ pub(super) struct Shard {
     index: HashTable<u32>,
     chains: Vec<Chain>,
     links: Vec<Link>,
-    /// The positions of the oldest chains, in key order. It has its own lock, so that sorting does not block point reads.
+    /// Indexes into `chains`, sorted by key. Keys added since the last sort are not included yet. It has its own lock, so that
+    /// sorting does not block point reads.
     order: Mutex<Arc<[u32]>>,
 }
 
@@ -44,16 +45,16 @@ pub(super) struct Chain {
     /// The key's first eight bytes. Hashed keys differ in these, so sorting compares integers and does not follow pointers.
     prefix: u64,
     hash: KeyHash,
-    /// The position of the newest link.
+    /// The index of the key's newest entry in the shard's `links`.
     newest: u32,
-    /// The number of operands since the last put, delete or stored join.
+    /// The number of merge operands since the last put, delete or precomputed merge result.
     unfolded: u32,
 }
 
 /// One entry of a key.
 struct Link {
     entry: Entry,
-    /// The position of the key's previous link.
+    /// The index of the key's previous entry in the shard's `links`.
     older: Option<u32>,
     /// The precomputed join of this entry with the older ones, back to the last put or delete or the start of the chain.
     folded: Option<Box<Value>>,
@@ -71,7 +72,8 @@ impl Chain {
 }
 
 impl Shard {
-    /// Adds the newest entry of `key`. Returns the size of the join that this stored, or 0 if it stored none.
+    /// Adds the newest entry of `key`. If this also precomputes the merge of the key's operands, returns the result's size, or
+    /// else 0.
     pub(super) fn insert(&mut self, key: Bytes, entry: Entry, merge: &dyn MergeOperator) -> u64 {
         debug_assert!(self.links.last().is_none_or(|last| last.entry.sequence < entry.sequence));
         let (hash, newest) = (KeyHash::of(&key), length_u32(self.links.len()));
@@ -152,7 +154,8 @@ impl Shard {
         link.older.map(|position| item(&self.links, position))
     }
 
-    /// Stores the join of the chain at `position` in its newest link. Returns its size, or 0 if the operator fails.
+    /// Merges the entries of the key at `position` in `chains`, and stores the result with its newest entry. Returns the result's
+    /// size, or 0 if the merge operator fails.
     fn fold(&mut self, position: u32, merge: &dyn MergeOperator) -> u64 {
         let mut stack = Stack::default();
         self.push_visible(item(&self.chains, position), u64::MAX, &mut stack);

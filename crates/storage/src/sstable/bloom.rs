@@ -13,7 +13,7 @@
 
 use bytes::Bytes;
 
-/// First byte of an encoded filter; another hash or layout gets another number.
+/// The format version, stored as the filter's first byte. It must change if the hash function or the layout does.
 const VERSION: u8 = 1;
 
 /// Length of one filter block, in bytes: eight 32-bit words, half a cache line.
@@ -58,7 +58,7 @@ impl KeyHash {
     }
 }
 
-/// Encodes a filter of about `bits_per_key` bits for each of `hashes`; no blocks (always "maybe") for 0 bits.
+/// Builds a filter with about `bits_per_key` bits for each of `hashes`. With 0 bits, the filter is empty and matches every key.
 pub(crate) fn encode(hashes: &[KeyHash], bits_per_key: usize) -> Vec<u8> {
     let blocks = (hashes.len() * bits_per_key).div_ceil(8 * BLOCK_BYTES);
     let mut words = vec![[0u32; 8]; blocks];

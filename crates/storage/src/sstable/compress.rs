@@ -31,11 +31,11 @@ const LZ4_RATIO_MAX: usize = 255;
 /// Level of Zstandard: the fastest of the regular ones; 3 (the default) saves about 3 % more for twice the time.
 const ZSTD_LEVEL: i32 = 1;
 
-/// Consecutive incompressible blocks (32 KiB) after which the compressor backs off.
+/// After this many incompressible blocks in a row (32 KiB), compression is tried only on occasional blocks.
 const REFUSALS_MAX: u32 = 8;
 
-/// While backing off, one in this many blocks is tried. That costs an eighth as much, and detects compressible data within 32
-/// KiB.
+/// While blocks are incompressible, compression is tried on only one in this many. That takes an eighth of the CPU time, and
+/// still detects compressible data within 32 KiB.
 const RETRY_INTERVAL: u32 = 8;
 
 impl Compression {

@@ -63,7 +63,7 @@ struct Dissection<'a, 's> {
     file_id: u64,
     /// The offset of the footer.
     parts_end: u64,
-    /// Ids of the value files that pointers name by position.
+    /// The ids of the value files that the table references. A pointer identifies its file by an index into this list.
     file_ids: Vec<u64>,
     sink: &'a mut Sink<'s>,
 }

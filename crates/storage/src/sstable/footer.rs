@@ -36,15 +36,15 @@ pub(crate) struct Footer {
     pub(crate) partitions: u32,
     /// Offset of the first index partition; data blocks fill the file up to it.
     pub(crate) index_offset: u64,
-    /// Offset of the filter's frame; partitions fill the file up to it.
+    /// The offset of the Bloom filter's block, which directly follows the last index partition.
     pub(crate) filter_offset: u64,
-    /// Bytes of the filter's frame.
+    /// The stored size of the Bloom filter's block.
     pub(crate) filter_bytes: u32,
-    /// Bytes of the prefixes' frame.
+    /// The stored size of the prefix filter's block.
     pub(crate) prefixes_bytes: u32,
-    /// Bytes of the references' frame.
+    /// The stored size of the block that lists the referenced value files.
     pub(crate) references_bytes: u32,
-    /// Bytes of the top index's frame; the footer follows it.
+    /// The stored size of the top-level index block, which is the last block before the footer.
     pub(crate) top_bytes: u32,
     /// Number of entries.
     pub(crate) entries: u64,

@@ -24,17 +24,17 @@ pub(super) const TRAILER_BYTES: usize = 6;
 /// The type of a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BlockKind {
-    /// Entries.
+    /// A data block, which holds the table's entries.
     Data,
     /// The filter over whole keys.
     Filter,
-    /// A partition of the index.
+    /// A lower-level index block, which lists data blocks.
     Partition,
     /// The filter over the first bytes of keys.
     Prefixes,
     /// The references to value files.
     References,
-    /// The index of the partitions.
+    /// The top-level index block, which lists the lower-level ones.
     Top,
 }
 
@@ -56,15 +56,16 @@ impl BlockKind {
 pub(crate) struct TableBlock {
     /// The block's type.
     pub(crate) kind: BlockKind,
-    /// Its number in the file, from 0, over all kinds.
+    /// The block's position in the file, counting blocks of all kinds from 0.
     pub(crate) ordinal: u64,
-    /// Offset of its frame.
+    /// The block's offset in the file.
     pub(crate) offset: u64,
-    /// The size of its frame, in bytes.
+    /// The block's stored size, including its trailer.
     pub(crate) bytes: u32,
 }
 
-/// Appends the frame of `payload`, stored as `compression` says, with a checksum from `seed`; returns its length.
+/// Appends `payload` and its trailer (kind, compression tag and checksum) to `out`, and returns their total length. The payload
+/// must already be compressed as `compression` says.
 pub(super) fn seal(
     out: &mut Vec<u8>,
     payload: &[u8],
@@ -106,7 +107,7 @@ pub(crate) fn open(
         .ok_or("block cannot be decompressed")
 }
 
-/// Reads and opens the frame of `block` in `file`, whose id is `file_id`.
+/// Reads `block` from `file`, whose id is `file_id`, verifies it, and returns its decompressed payload.
 pub(super) fn read(file: &StoreFile, file_id: u64, block: TableBlock) -> Result<Bytes, Error> {
     read_from(ReadSource::Disk, file, file_id, block)
 }

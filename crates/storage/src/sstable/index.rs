@@ -18,13 +18,14 @@ use crate::codec::{Reader, length_u32};
 
 use super::bisect::{PREFIX_BYTES, count_below, prefix};
 
-/// Length of the header, in bytes: count 4, first ordinal 4, start 8.
+/// The size of an index block's header: the number of blocks listed (4 bytes), and the first one's ordinal (4) and offset (8).
 const HEADER_BYTES: usize = 16;
 
-/// Length of the offset where a block ends, in bytes.
+/// The size of the field that stores a block's end offset.
 const END_BYTES: usize = 8;
 
-/// Length of the offset where a key ends, in bytes; keys of one index block are far below 4 GiB.
+/// The size of the field that stores a key's end offset. It suffices because the keys of one index block total far less than 4
+/// GiB.
 const KEY_END_BYTES: usize = 4;
 
 /// The size of one index entry (`Handle`) without its key, in bytes.
@@ -33,11 +34,11 @@ const HANDLE_BYTES: usize = PREFIX_BYTES + END_BYTES + KEY_END_BYTES;
 /// An index entry: the location and last key of a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Handle<'a> {
-    /// Its number in the file.
+    /// The block's position among all blocks of the file.
     pub(crate) ordinal: u64,
-    /// Offset of its frame.
+    /// The block's offset in the file.
     pub(crate) offset: u64,
-    /// The size of its frame, in bytes.
+    /// The block's stored size, including its trailer.
     pub(crate) bytes: u32,
     /// The block's last key. For a partition, the last key of its last data block.
     pub(crate) key_last: &'a [u8],

@@ -10,7 +10,7 @@
 
 use crate::codec::{Reader, put_varint};
 
-/// First byte of an encoded filter; another layout gets another number.
+/// The format version, stored as the filter's first byte. It must change if the layout does.
 const VERSION: u8 = 1;
 
 /// Number of possible two-byte prefixes.
@@ -87,8 +87,8 @@ impl PrefixFilter {
         let first = run.first.max(prefix(start));
         match end {
             None => true,
-            // Such an `end` is the smallest key with its prefix, so that prefix is excluded. This does not hold if it ends in 0:
-            // the same key without the 0 is smaller, and is padded to the same prefix.
+            // An `end` of at most two bytes is the smallest key with its prefix, so the range excludes that prefix. This does not
+            // hold if its last byte is 0: the same key without the 0 is smaller, and is padded to the same prefix.
             Some(end) if end.len() <= 2 && end.last() != Some(&0) => first < prefix(end),
             Some(end) => first <= prefix(end),
         }

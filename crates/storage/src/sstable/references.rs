@@ -13,7 +13,7 @@ use crate::codec::{Reader, put_varint};
 use crate::entry::Pointer;
 use crate::value_log::ValueKind;
 
-/// First byte of encoded references; another layout gets another number.
+/// The format version, stored as the first byte of the list of references. It must change if the layout does.
 const VERSION: u8 = 1;
 
 /// One value file that a table points into.
@@ -25,7 +25,7 @@ pub(crate) struct ReferenceRecord {
     pub(crate) file_id: u64,
     /// The bytes of the file that the table's entries reference.
     pub(crate) live_bytes: u64,
-    /// The uncompressed size of those values. 0 unless the file is sorted.
+    /// The uncompressed size of the referenced values. It is tracked only for sorted value files, and is 0 for others.
     pub(crate) raw_bytes: u64,
 }
 
@@ -49,7 +49,7 @@ impl ReferenceCounter {
         self.kinds.contains_key(&file_id)
     }
 
-    /// Counts a pointer of `key`; returns the position of its file.
+    /// Adds the value at `pointer` to the live bytes of its file. Returns that file's index in the table's references.
     pub(super) fn count(&mut self, key: &[u8], pointer: &Pointer) -> u64 {
         let at = *self.positions.entry(pointer.file_id).or_insert_with(|| {
             let kind = self.kinds.get(&pointer.file_id);

@@ -19,7 +19,7 @@ use crate::fold::Stack;
 use crate::options::Compression;
 use crate::value_log::{ValueFiles, ValueKind};
 
-/// Keys, and several entries for some of them.
+/// The entries of a test table, each with its key. A key may occur several times.
 type Entries = Vec<(Vec<u8>, Entry)>;
 
 /// A test fixture in a temporary directory. The table has file id 3, and may point into value files 1 (a log segment) and 2.
@@ -37,7 +37,7 @@ impl Bench {
         let disk = RealDisk::new(dir.path());
         for (kind, id) in [(FileKind::Segment, 1), (FileKind::Values, 2)] {
             let file = disk.open(&kind.name(id), OpenHow::Create).unwrap();
-            file.set_len(1 << 33).unwrap(); // longer than any pointer of these tests leads
+            file.set_len(1 << 33).unwrap(); // Make room for every pointer in these tests.
         }
         let shape = TableShape { block_bytes: 128, bloom_bits_per_key: 10, compression };
         let cache = Arc::new(Cache::new(cache_bytes));
@@ -322,7 +322,7 @@ fn every_flipped_bit_is_corrupt_and_never_absent() {
     }
 }
 
-/// The checksums are valid, as they would be after a writer bug or a forgery.
+/// One key's sequence numbers are out of order although all checksums are valid, as after a writer bug or a forgery.
 #[test]
 fn entries_that_do_not_descend_across_blocks_are_corrupt_for_every_reader() {
     let bench = Bench::new(Compression::None, 1 << 20);
@@ -488,7 +488,7 @@ const GOLDEN: &str = "\
     00000b00000030000000000000005300000000000000830000000000000004000000000000000700\
     0000000000002c0100000000000000000000aee7ec93";
 
-/// The golden bytes of version 1.
+/// A table file in format version 1, in hexadecimal.
 const VERSION_1: &str = "\
     000503ac02016170706c6572656402050207027269636f742b31000600080362616e616e61000000\
     00010000000176dfafbd0100004840c0000010001c00000200880082001000000182000002018080\

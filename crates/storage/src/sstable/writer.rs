@@ -71,7 +71,7 @@ struct Output {
     file_id: u64,
     file: StoreFile,
     buffer: Vec<u8>,
-    /// Bytes of the file before the buffer.
+    /// The number of bytes already written to the file, which excludes the buffer.
     flushed_bytes: u64,
     /// Number of frames so far.
     frames: u32,
@@ -144,7 +144,7 @@ impl TableWriter {
         Ok(())
     }
 
-    /// Bytes of data blocks so far, as stored, without the open one.
+    /// The stored size of the finished data blocks. The block that is still being filled does not count.
     pub(crate) fn bytes(&self) -> u64 {
         self.out.bytes()
     }

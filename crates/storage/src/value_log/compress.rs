@@ -54,7 +54,7 @@ pub(crate) enum Effort {
     Off = 0,
     /// The faster level, used for bulk ingestion and for values that gain nothing from `Normal`.
     Fast = 1,
-    /// On JSON, the output is 5% smaller than with `Fast`, and takes a third more time.
+    /// The level for background rewrites. On JSON, its output is 5% smaller than with `Fast`, and it takes a third more time.
     Normal = 3,
 }
 

@@ -93,6 +93,7 @@ pub(super) fn train(samples: &[Vec<u8>], bytes_max: usize) -> Bytes {
     {
         return trained.into();
     }
-    // The zero keeps a value that starts with Zstandard's magic number from being parsed as a trained dictionary.
+    // Fall back to the concatenated samples. The leading zero keeps Zstandard from parsing them as a trained dictionary if the
+    // first one starts with its magic number.
     std::iter::once(0).chain(samples.iter().flatten().copied()).take(bytes_max).collect()
 }

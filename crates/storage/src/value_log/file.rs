@@ -30,7 +30,7 @@ const SORTED_FRAMING_BYTES: u64 = 52;
 pub(crate) enum ValueKind {
     /// A log segment whose memtable was flushed.
     Segment,
-    /// Uncompressed values in key order: joined ones, and those that older releases relocated.
+    /// A file of uncompressed values in key order. They result from merging operands, or were relocated by an older release.
     Values,
     /// Compressed values in key order.
     Sorted,

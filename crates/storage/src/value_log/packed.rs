@@ -39,7 +39,7 @@ pub struct Unpacker {
     replies: u64,
 }
 
-/// A value that has been checked, and its compressed form if it came with one.
+/// A verified, uncompressed value. If it arrived compressed, that form is kept too, so it can be stored without recompression.
 pub struct Unpacked {
     pub(super) value: Bytes,
     pub(super) compressed: Option<Compressed>,
@@ -90,7 +90,8 @@ impl Packer {
         [&[PLAIN], value].concat().into()
     }
 
-    /// Packs the `stored` bytes of `pointer`, if they are compressed with a dictionary.
+    /// Encodes the `stored` bytes of a value for transfer without decompressing them. Returns `None` if they are not compressed
+    /// with the file's dictionary, or the transfer has no room for another dictionary.
     pub(crate) fn pack(
         &mut self,
         file: &ValueFile,

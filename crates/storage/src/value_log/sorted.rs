@@ -20,10 +20,11 @@ use crate::error::Error;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::options::{Compression, Options};
 
-/// The size of a dictionary with default options. Twice as much saves another 3%, but decompresses a sixth slower.
+/// The maximum size of a compression dictionary, which is used with default options. Doubling it would save another 3% of space,
+/// but make decompression a sixth slower.
 const DICTIONARY_BYTES_MAX: u64 = 64 << 10;
 
-/// The size of a dictionary in stores with tiny files.
+/// The minimum size of a compression dictionary. The size scales with `table_bytes`, so this applies only to tiny tables.
 const DICTIONARY_BYTES_MIN: u64 = 16;
 
 /// A dictionary is trained once the samples reach this multiple of its size. Three times as many samples gain less than 1%.
@@ -32,14 +33,16 @@ const TRAINING_FACTOR: usize = 16;
 /// Maximum bytes sampled from the start of a value. The rest of a long value compresses against its own earlier bytes.
 const SAMPLE_BYTES_MAX: usize = 8 << 10;
 
-/// A dictionary is reused if, per input byte, new samples compress to at most this percentage of what its training samples did.
+/// An existing dictionary is reused if its compression ratio (output size per input byte) on the new samples is at most this
+/// percentage of the ratio on its training samples.
 const REUSE_PERCENT_MAX: usize = 130;
 
-/// Samples have little in common if, compressed as one block, they take at least this percentage of what they take one by one.
-/// Random base64 text takes about 94%.
+/// Sampled values count as unrelated if compressing them together gives at least this percentage of the size that compressing
+/// them one by one gives. For random base64 text it is about 94%.
 const UNRELATED_PERCENT_MIN: usize = 90;
 
-/// Such values get a dictionary of 1/16 of the usual size. Only its entropy tables help, and training takes an eighth of the time.
+/// Values that have little in common get a dictionary of 1/16 of the usual size. They benefit only from its entropy tables, and
+/// the smaller dictionary is trained in an eighth of the time.
 const UNRELATED_FRACTION: usize = 16;
 
 /// The number of samples on which the two Zstandard levels are compared.

@@ -23,8 +23,8 @@ use crate::files::{FileKind, READ_AHEAD_BYTES, ReadSource, StoreFile, temporary}
 use crate::mutants::{Mutant, seeded_bug};
 use crate::wal::record_header_bytes;
 
-/// The largest value that is staged. Longer ones are read directly from their segment, because such reads are limited by
-/// throughput rather than IOPS.
+/// The largest value that is copied to the temporary sorted file. Longer ones are read directly from their log segment, because
+/// such reads are limited by throughput rather than IOPS.
 const VALUE_BYTES_MAX: u64 = READ_AHEAD_BYTES / 2;
 
 /// Keys in the block index are truncated to this length, which bounds its memory.

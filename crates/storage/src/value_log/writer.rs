@@ -31,11 +31,11 @@ const SYNC_BYTES: u64 = 8 * 1_024 * 1_024;
 pub(crate) struct ValueWriter {
     file_id: u64,
     file: StoreFile,
-    /// Bytes of the file before the open record.
+    /// The number of bytes written to the file so far. The buffered record will be written at this offset.
     end: u64,
     /// Bytes synced so far.
     synced: u64,
-    /// The open record: room for its header, then operations.
+    /// The record that is being built: space for its header, followed by its operations.
     record: Vec<u8>,
     operations: u32,
     /// Number of operations in earlier records, which determines the next record's sequence number.

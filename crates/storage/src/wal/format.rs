@@ -104,7 +104,7 @@ impl SegmentHeader {
 pub(crate) struct RecordHeader {
     /// Size of the operations that follow the header.
     pub(crate) payload_bytes: u32,
-    /// Number of operations, and of sequence numbers.
+    /// The number of operations in the record. Each has its own sequence number.
     pub(crate) operations: u32,
     /// Sequence number of the first operation.
     pub(crate) sequence_first: u64,

@@ -34,7 +34,7 @@ const RECORDS_PER_PADDING_MIN: usize = 8;
 /// The log of a running engine.
 pub(crate) struct Log {
     active: Segment,
-    /// The bytes that one preallocation writes; empty for none.
+    /// The filler bytes that are written after the last record to preallocate file space. Empty if preallocation is off.
     padding: Vec<u8>,
     durable: Arc<Durable>,
 }
@@ -106,7 +106,7 @@ impl Log {
         Ok(appended)
     }
 
-    /// Seals the active segment and switches to `next`, which must be empty and published.
+    /// Ends the active segment and continues the log in `next`, which must be empty and already have its final file name.
     pub(crate) fn roll(&mut self, mut next: Segment) -> Result<(), Error> {
         assert!(next.file_id() > self.active.file_id(), "segments are in order of their ids");
         let is_trimmed = self.active.trim()? && !seeded_bug(Mutant::TrimNotSynced);
@@ -158,12 +158,12 @@ impl Durable {
         marks.sealed.iter().filter(|step| step.file_id <= file_id).cloned().collect()
     }
 
-    /// Bytes of the active segment, which is `bytes` long, that are not durable.
+    /// Returns how many bytes of the active segment are not synced yet, given its current length in `bytes`.
     pub(crate) fn unsynced_bytes(&self, bytes: u64) -> u64 {
         bytes.saturating_sub(self.marks.lock().active_bytes)
     }
 
-    /// Whether another thread has confirmed `step` since it was planned.
+    /// Whether `step` can be skipped, because another thread has synced its bytes since it was planned.
     pub(crate) fn covers(&self, step: &SyncStep) -> bool {
         let marks = self.marks.lock();
         if marks.active_id == step.file_id {

@@ -39,7 +39,7 @@ pub(crate) struct Record {
 /// The result of a replay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Replayed {
-    /// The last sequence number of a valid record, or the one before the log.
+    /// The sequence number of the last replayed operation. If there was none, the one that precedes the log.
     pub(crate) sequence_last: u64,
     /// Bytes discarded after the last valid record.
     pub(crate) torn_bytes: u64,
@@ -87,7 +87,7 @@ fn continues(segments: &[SegmentReader], sequence_last: u64) -> bool {
         return true;
     };
     let record = RecordHeader::decode(&next.rest, next.file_id, next.offset);
-    // A bad record is handled when its own segment is replayed.
+    // An invalid record does not count as a gap here. It is handled when its own segment is replayed.
     record.is_none_or(|record| record.sequence_first == sequence_last + 1)
 }
 
@@ -144,7 +144,8 @@ impl SegmentReader {
         self.rest.iter().rposition(|byte| *byte != PADDING).map_or(0, |last| last as u64 + 1)
     }
 
-    /// Whether a valid record `skip` or more bytes ahead satisfies `vouches`.
+    /// Searches the unread bytes after the first `skip` for a valid record that satisfies `vouches`, which tests whether a record
+    /// proves that the point where replay stopped had been synced.
     fn is_vouched_for(&self, skip: usize, vouches: impl Fn(&RecordHeader) -> bool) -> bool {
         (skip..self.rest.len()).any(|ahead| {
             let candidate = self.rest.get(ahead..).unwrap_or_default();

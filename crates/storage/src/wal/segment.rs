@@ -174,7 +174,8 @@ impl Segment {
         Ok(RecordPosition { sequence_first: header.sequence_first, begin })
     }
 
-    /// Writes `padding` after the last record, unless some is left. A partial write on a full disk is not an error.
+    /// Preallocates file space by writing `padding` after the last record, unless earlier padding remains. A partial write on a
+    /// full disk is not an error.
     pub(super) fn preallocate(&mut self, padding: &[u8]) -> Result<(), Error> {
         if self.padded_end > self.end {
             return Ok(());
@@ -186,7 +187,8 @@ impl Segment {
         }
     }
 
-    /// Removes the padding. True if there was any: then the file needs a sync.
+    /// Truncates the preallocated space after the last record. Returns true if there was any, in which case the file needs a
+    /// sync.
     pub(super) fn trim(&mut self) -> Result<bool, Error> {
         if self.padded_end <= self.end {
             return Ok(false);

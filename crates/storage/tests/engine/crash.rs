@@ -34,7 +34,7 @@ fn every_acknowledged_write_survives_every_crash() {
             let image = disk.crash(loss);
             let reopened = open(&image);
             assert_eq!(content(&reopened.snapshot(), 50), expected, "{loss:?} after {index}");
-            // Crash again right after recovery, and once more.
+            // A second crash right after recovery must not lose anything either.
             drop(reopened);
             let again = image.crash(loss);
             assert_eq!(content(&open(&again).snapshot(), 50), expected);

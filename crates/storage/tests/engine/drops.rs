@@ -57,7 +57,7 @@ fn the_drop_is_retired_when_nothing_of_it_is_left() {
     fill(&engine, &["aa", "bb"], "y");
     engine.drop_range(b"bb"..b"bc").unwrap();
     assert_eq!(engine.statistics().dropped_ranges, 1);
-    // Closing flushes the memtables. The drop cannot be retired while one of them still holds dropped keys.
+    // Close the engine to flush the memtables. A range deletion stays in the manifest while one of them holds deleted keys.
     engine.close().unwrap();
     drop(engine);
     let engine = open_with(&disk, options()).unwrap();
@@ -113,7 +113,7 @@ fn a_drop_is_found_whole_or_not_at_all() {
 
 #[test]
 fn a_hot_keys_operands_are_not_joined_across_the_drop() {
-    // Write enough operands before and after the drop to trigger the memtable's precomputed joins, without filling it.
+    // Use a large memtable, so that it holds enough operands before and after the drop to start merging them in advance.
     let roomy =
         Options { memtable_bytes_max: 1 << 20, wal_segment_bytes_max: 1 << 20, ..options() };
     let disk = MemDisk::default();

@@ -9,7 +9,7 @@ use atoll_storage::{
 };
 use bytes::Bytes;
 
-/// Concatenates operands: associative, and sensitive to order and loss.
+/// A merge operator that concatenates its inputs. It is associative, and a lost or reordered operand changes the result.
 pub(crate) struct Concat;
 
 impl MergeOperator for Concat {
@@ -27,7 +27,7 @@ impl MergeOperator for Concat {
     }
 }
 
-/// Bounds so small that every mechanism runs within a hundred writes.
+/// Options with limits so small that a hundred writes exercise every mechanism of the engine.
 pub(crate) fn tiny() -> Options {
     Options {
         memtable_bytes_max: 2_000,

@@ -10,7 +10,7 @@ use atoll_storage::{
 use crate::harness::{content, get, merge, open, open_with, put, settle_unsorted, tiny};
 use crate::mem_disk::{Call, Loss, MemDisk};
 
-/// Distance of flipped bytes: an odd number, so that every field of every format is hit in some file.
+/// The distance between the bytes that the tests corrupt. It is odd, so that every field of every format is hit in some file.
 const STRIDE: usize = 37;
 
 /// A store with tables in several levels, segments that became value files, relocated values, and a log with records.

@@ -138,7 +138,7 @@ impl MergeOperator for Initial {
 
 #[test]
 fn what_was_joined_with_something_left_out_since_is_joined_anew() {
-    // The older operand is too large for the cache, but the join fits.
+    // The older operand is too large to be cached, but the one-byte result of merging it is not.
     let older = "z".repeat(100_000);
     let options = Options { cache_bytes: 64_000, ..roomy() };
     let disk = MemDisk::default();
@@ -149,7 +149,7 @@ fn what_was_joined_with_something_left_out_since_is_joined_anew() {
     drop(engine);
     let engine = open();
     merge(&engine, "k", "b").unwrap();
-    // The cache counts as full, so it admits the join only on the second miss.
+    // Read twice, because the cache counts as full and so admits the merged value only on the second miss.
     (0..2).for_each(|_| assert_eq!(get(&engine, "k").as_deref(), Some("z")));
     let place = |file: &String| disk.bytes(file).windows(4).position(|bytes| bytes == b"zzzz");
     let file = disk.names().into_iter().find(|file| place(file).is_some()).unwrap();

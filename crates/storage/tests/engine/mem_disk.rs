@@ -21,11 +21,11 @@ const TRANSFER_BYTES: usize = 1_021;
 pub(crate) enum Loss {
     /// The process died; the page cache survives.
     Nothing,
-    /// Power loss: unsynced bytes and names are gone.
+    /// A power loss that discards all unsynced bytes and directory entries.
     Everything,
     /// Power loss: a prefix of the unsynced bytes survives, given in thousandths. Unsynced directory entries are lost.
     TornTail(u64),
-    /// Power loss: 64-byte sectors of unsynced bytes survive or not, by the bits of this seed; all names survive.
+    /// A power loss in which the bits of this seed select which unsynced 64-byte sectors survive. All directory entries survive.
     Sectors(u64),
 }
 
@@ -84,7 +84,7 @@ impl MemDisk {
         image
     }
 
-    /// Makes call number `after` (0: the next) on a file whose name contains `name` fail, and all later ones.
+    /// Lets `after` more calls of this kind succeed on files whose names contain `name`, and makes all later ones fail.
     pub(crate) fn fail(&self, call: Call, name: &str, after: u64) {
         *self.shared.plan.lock().unwrap() = Some((call, name.to_owned(), after));
     }

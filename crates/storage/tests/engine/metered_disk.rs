@@ -15,7 +15,7 @@ pub(crate) struct MeteredDisk {
     pub(crate) capacity: u64,
     /// Reads of files other than tables.
     pub(crate) value_reads: Arc<AtomicU64>,
-    /// Whether reads of the staging file return a wrong byte.
+    /// Whether to flip a bit in every read of the temporary file in which values are sorted.
     pub(crate) damages_staging: Arc<AtomicBool>,
 }
 

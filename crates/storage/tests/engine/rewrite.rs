@@ -252,7 +252,7 @@ fn the_unsorted_bytes_stay_bounded_under_steady_writes() {
         engine.maintain(UNIT).unwrap();
         assert!(engine.value_sizes().unsorted_bytes < 40 * 10_000 && !engine.is_rewrite_overdue());
     }
-    // If the rewrite gets no time, writers slow down instead.
+    // If maintenance never sorts values, the unsorted backlog grows until writers are throttled.
     for rows in json(2_000..3_500).chunks(1) {
         write(&engine, rows);
         engine.maintain_without_rewrite(UNIT).unwrap();
@@ -368,7 +368,7 @@ fn ingest_short_runs(receiver: &Engine, senders: u64) -> Rows {
     let mut values = Vec::new();
     for sender in 0..senders {
         let small = Options { table_bytes: 8_000, ..options() };
-        // After a short read, which a bare `MemDisk` makes on purpose, values would be sent uncompressed.
+        // Use `MeteredDisk`, which reads in full. `MemDisk` makes short reads, after which values would be sent uncompressed.
         let engine = open_with(&MeteredDisk::new(MemDisk::default()), small).unwrap();
         let mut rows = json(sender * 50..sender * 50 + 50);
         rows.sort();
@@ -381,7 +381,7 @@ fn ingest_short_runs(receiver: &Engine, senders: u64) -> Rows {
         values
             .extend(page.entries.into_iter().map(|(key, it)| (key, unpacker.unpack(&it).unwrap())));
     }
-    // These keys enclose all others, so that all runs end up in one table.
+    // Write keys below and above all others, so that compaction merges all ingested keys into one table.
     let bounds: Rows = vec![("0".into(), "first".into()), ("g".into(), "last".into())];
     write(receiver, &bounds);
     for run in values.chunks(values.len() / 40) {
@@ -478,7 +478,7 @@ fn values_with_little_in_common_get_a_small_dictionary() {
 #[test]
 fn a_packed_value_is_right_or_rejected() {
     let digest = |bytes| xxhash_rust::xxh3::xxh3_64(bytes).to_le_bytes();
-    // Dictionary 1, a length of 5, the digest, and a frame with one raw block.
+    // Build a packed value: dictionary number 1, the length 5, the digest, and a Zstandard frame with one uncompressed block.
     let packed = [&[1, 5, 0, 0, 0][..], &digest(b"atoll"), b"\x02\0\0\x29\0\0atoll"].concat();
     let mut unpacker = Unpacker::default();
     assert_eq!(unpacker.request(), &[1][..]);

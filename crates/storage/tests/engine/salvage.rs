@@ -12,7 +12,7 @@ fn key(index: usize) -> String {
 }
 
 fn value(index: usize) -> String {
-    // Every second value is long enough to be separated.
+    // Every second value is long enough to be stored in a value file instead of in the table.
     if index.is_multiple_of(2) { format!("v{index}") } else { format!("a separated value {index}") }
 }
 
@@ -226,7 +226,8 @@ fn a_crash_leaves_the_table_damaged_or_salvaged() {
     assert!(outcomes.iter().all(|count| *count > 0), "{outcomes:?}");
 }
 
-/// A value that was not repaired stays an error, and does not keep the repaired one from being discarded.
+/// Two values are damaged, but only one is reported as repaired. The salvage discards that one, and reads of the other still
+/// fail.
 #[test]
 fn a_partial_salvage_discards_only_repaired_values() {
     for (kept, repaired) in [(1, 3), (3, 1)] {

@@ -179,7 +179,7 @@ fn long_value(index: usize, round: usize) -> String {
     format!("{index:050}{round:050}")
 }
 
-/// Writes separated values for about ten pieces of a relocation.
+/// Writes enough long values that their relocation can be split into about ten pieces.
 fn write_long_values(engine: &Engine, round: usize) {
     (0..200).for_each(|index| put(engine, &key(index), &long_value(index, round)).unwrap());
 }
@@ -195,8 +195,8 @@ fn helpers_sort_values_while_the_owner_is_blocked() {
     let engine = Engine::open(Arc::new(disk.clone()), options(), Arc::new(Concat)).unwrap();
     write_long_values(&engine, 0);
     assert!(!engine.help(), "no unit is running");
-    // The owner wakes all helpers of a unit before it runs its own piece, so this blocks it in the first divided unit.
-    // That is a relocation, because merges into an empty level are not divided.
+    // The maintenance thread wakes its helpers before it runs its own piece, so arming the gate on the first wake-up blocks it in
+    // the first job that is split. That job is a relocation, because merges into an empty level are not split.
     let (woken, first_wake) = std::sync::mpsc::channel();
     let (gate, once) = (Arc::clone(&disk.gate), std::sync::Once::new());
     let ended = woken.clone();

@@ -7,7 +7,8 @@ use crate::mem_disk::{Call, Loss, MemDisk};
 
 const LIMIT: ScanLimit = ScanLimit { entries_max: 1_000, bytes_max: 1 << 20 };
 
-/// Values of 50 bytes and more are separated; level 0 is merged at once, so that garbage is found.
+/// Options that keep values of 50 bytes or more in value files. Level 0 is merged after every flush, so that overwritten values
+/// soon count as garbage.
 fn separating() -> Options {
     Options {
         value_separation_bytes: 50,
@@ -274,7 +275,7 @@ fn a_failure_at_any_call_of_a_relocation_loses_nothing() {
         for round in 0..12 {
             write_round(&engine, 60, round);
             disk.fail(call, name, 0);
-            // Whatever fails now is tried again later.
+            // Ignore the injected failure. Maintenance retries the work once the disk has recovered.
             let _ = engine.maintain(Budget { bytes: 1 });
             disk.heal();
         }

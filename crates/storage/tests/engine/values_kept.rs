@@ -5,7 +5,7 @@ use atoll_storage::{Budget, Engine, Error, Options};
 use crate::harness::{delete, get, merge, open_with, put, settle, settle_unsorted, tiny};
 use crate::mem_disk::{Call, Loss, MemDisk};
 
-/// Every value is separated, every level-0 table is compacted, nothing is answered from memory.
+/// Options that keep these tests' values in value files, compact level 0 after every flush, and disable the cache.
 fn options() -> Options {
     Options { tables_l0_trigger: 1, cache_bytes: 0, ..tiny() }
 }

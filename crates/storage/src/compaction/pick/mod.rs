@@ -27,7 +27,7 @@ const LEVEL_RATIO: u64 = 10;
 pub(crate) struct Shape {
     /// The file's id.
     pub(crate) file_id: u64,
-    /// File size, including the trimmed part.
+    /// The file size, including any part that an unfinished compaction has already moved to other tables.
     pub(crate) bytes: u64,
     /// Lowest live key.
     pub(crate) key_first: Bytes,
@@ -40,7 +40,7 @@ pub(crate) struct Shape {
 /// Whether a compaction of a table has begun.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TableProgress {
-    /// All its keys are live.
+    /// No part of the table has been compacted yet.
     Whole,
     /// Its lower keys were already compacted into other tables.
     Trimmed,
@@ -97,7 +97,8 @@ pub(crate) fn choose(levels: &[Vec<Shape>], allowance: Allowance) -> Choice {
     Choice::Merge(inputs(levels, number, uppers))
 }
 
-/// The inputs that move table `at` of level `number` down; from level 0, the older tables go with it.
+/// Selects the inputs for merging the table at index `at` of level `number` into the next level. In level 0, all older tables are
+/// included too.
 pub(crate) fn move_down(levels: &[Vec<Shape>], number: usize, at: usize) -> Inputs {
     let level = levels.get(number).map_or(&[][..], Vec::as_slice);
     let uppers = if number == 0 { level.get(at..) } else { level.get(at..=at) };
@@ -135,13 +136,14 @@ fn is_trimmed(table: &Shape) -> bool {
     table.progress == TableProgress::Trimmed
 }
 
-/// The newest trimmed table of level 0 and all older ones, or all tables if none is trimmed.
+/// Selects the level 0 tables to merge: the newest partly compacted one and all older ones, or all tables if there is none.
 fn oldest(level: &[Shape]) -> &[Shape] {
     let start = level.iter().position(is_trimmed).unwrap_or(0);
     level.get(start..).unwrap_or_default()
 }
 
-/// The table of a deeper level that costs least to move per byte.
+/// Selects one table of `level` to merge down. A partly compacted table is preferred, and then the one that overlaps the fewest
+/// bytes of the level `below`, relative to its own size.
 fn cheapest<'a>(level: &'a [Shape], below: &[Shape]) -> &'a [Shape] {
     let cost = |table: &Shape| {
         let overlap: u64 = overlapping(below, table).map(|other| other.bytes).sum();

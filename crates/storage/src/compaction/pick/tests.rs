@@ -46,7 +46,7 @@ fn table_of_choices() {
         // A partial compaction is finished first, with the oldest tables only.
         ("9:a-z*9 3/:m-z*9 2:a-z*9 1/:m-z*9|4:a-k*9 5:l-z*9|", "0 [3, 2, 1] [4, 5] bottom"),
         ("9:a-z*9 3/:m-z*9|4:a-k*9 5:l-z*9|", "0 [3] [5] bottom"),
-        // In a full deeper level, a trimmed table is preferred, then the one with the least overlap per byte.
+        // If a deeper level is full, a partly compacted table (`/`) is preferred, then the one with the least overlap per byte.
         ("|1:a-c*60 2:d-f*60|3:a-b*50 4:e-e*20|", "1 [2] [4] bottom"),
         ("|1/:b-c*60 2:d-f*60|3:a-b*50 4:e-e*20|", "1 [1] [3] bottom"),
         // If two levels are full, the one that exceeds its limit by the larger factor is compacted.

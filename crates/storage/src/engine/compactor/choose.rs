@@ -30,10 +30,10 @@ use super::stage::Stage;
 /// count as live.
 const LEVEL_0_PERCENT_CALM: u64 = 4;
 
-/// The value files that a pass of relocation empties.
+/// The state of relocation, which copies the live values out of value files so that those files can be deleted.
 #[derive(Default)]
 pub(super) struct RelocationState {
-    /// The files of the current pass.
+    /// The value files that are currently being garbage collected.
     pub(super) files_to_empty: BTreeSet<u64>,
     /// Files that cannot be emptied because they contain a damaged value.
     pub(super) damaged: BTreeSet<u64>,
@@ -77,7 +77,7 @@ impl Situation {
 pub(super) enum Unit {
     /// Merge tables of one level into the next.
     Merge(Inputs),
-    /// Rewrite a table within its level.
+    /// Rewrite a table within its level, and copy its values out of the value files that are being garbage collected.
     Relocate(TableAt),
     /// Like `Relocate`, but as part of a pass that sorts and compresses values.
     Rewrite(TableAt),
@@ -97,8 +97,8 @@ pub(super) fn choose_unit(
     situation: Situation,
 ) -> Option<Unit> {
     if situation.is_short() && emptying.rewrite.pass.len() > 1 || reclaiming.is_some() {
-        // Cancel the rewrite pass: garbage collection skips its files, which may hold the garbage to free.
-        // A pass over one file continues, because that is how a full disk is compressed.
+        // Cancel the sorting of value files, because garbage collection skips files that are being sorted, and they may hold the
+        // space to free. A pass over a single file continues when space is short, because that is how a full disk is compressed.
         emptying.rewrite.pass.clear();
     }
     let unit = choose_next(options, emptying, reclaiming, version, situation)

@@ -56,23 +56,23 @@ use stage::Frames;
 /// A unit of compaction writes at most about 1/8 of the free disk space, because its inputs are freed only when it ends.
 const UNIT_FRACTION_OF_FREE: u64 = 8;
 
-/// A piece of a relocation copies at most this many times `table_bytes`. With default options, its value file is then as large as
-/// that of an undivided unit.
+/// When a relocation is split between threads, each piece copies at most this many times `table_bytes`. With default options, its
+/// value file is then as large as that of a relocation that is not split.
 const RELOCATION_PIECE_TABLES: u64 = 2;
 
-/// How much a unit may write.
+/// Limits on how much one compaction or relocation may write.
 #[derive(Clone, Copy)]
 struct UnitLimits {
-    /// The limit of one piece.
+    /// The work limit for each of the key ranges (pieces) into which the work is split.
     budget: Budget,
-    /// The disk space for further pieces.
+    /// The disk space that is left for the output of helper threads, after the budget of the first piece.
     spare_bytes: u64,
 }
 
-/// Threads that wait for pieces.
+/// The caller's helper threads, which run parts of a compaction or relocation in parallel.
 pub(super) struct Helpers {
     pub(super) count: usize,
-    /// Wakes one of them.
+    /// Wakes one helper thread.
     pub(super) wake: Box<dyn Fn() + Send + Sync>,
 }
 
@@ -80,11 +80,13 @@ pub(super) struct Helpers {
 pub(super) struct Compactor {
     /// Locked while a unit of compaction or relocation runs, so that only one runs at a time.
     running: Mutex<RelocationState>,
-    /// The sequence number up to which a reclamation pass merges tables down, while one runs.
+    /// Set while the space of deleted data is being reclaimed. Tables with entries up to this sequence number are then merged
+    /// into the deepest level.
     reclaiming: Mutex<Option<u64>>,
     /// The running unit, if it is split into key ranges (pieces) that other threads may work on.
     offered: Mutex<Option<Arc<SharedUnit>>>,
-    /// Maintenance calls that found a unit running since the last merge began. Estimates the number of available threads.
+    /// The number of `maintain` calls since the last merge began that found the compactor busy. It estimates how many threads are
+    /// available to share the next merge.
     helpers_seen: AtomicUsize,
     pub(super) helpers: OnceLock<Helpers>,
     /// The size of the values waiting to be sorted and compressed, as a percentage of the size at which writers are throttled.
@@ -129,7 +131,8 @@ impl Compactor {
         self.run_unit(&mut self.running.lock(), budget, demand, Rewriting::Paused)
     }
 
-    /// Runs one unit, or helps with the running one, unless the caller has just flushed. Also reports whether more work is due.
+    /// Runs one compaction or relocation, or helps with the one that another thread is running. Does neither if the caller has
+    /// just flushed. Also reports whether more work is due.
     pub(super) fn step(
         &self,
         flushed: Option<Work>,
@@ -196,7 +199,7 @@ impl Compactor {
         Situation { demand, rewriting, free_bytes: self.store.free_bytes(), free_bytes_min }
     }
 
-    /// The next unit, and the version that it was chosen from.
+    /// Chooses the next unit of background work, and returns it with the set of tables that the choice was based on.
     fn choose(
         &self,
         emptying: &mut RelocationState,
@@ -217,7 +220,7 @@ impl Compactor {
         Some((unit, Arc::clone(&tree.version)))
     }
 
-    /// Gives up the plans that would make the next unit fail with `error` again.
+    /// Abandons planned work after `error`, so that the next attempt does not fail in the same way.
     fn replan(&self, emptying: &mut RelocationState, error: &Error) {
         match error {
             // The files to relocate were chosen when the disk had more room, so forget them and choose again.
@@ -251,7 +254,7 @@ impl Compactor {
         };
         let room =
             (situation.free_bytes / UNIT_FRACTION_OF_FREE).max(store.options.table_bytes / 16);
-        // A budget below the table size would produce many small tables.
+        // Raise the budget to one table if the disk has room, because a smaller one would produce many small tables.
         let budget = Budget { bytes: budget.bytes.max(store.options.table_bytes).min(room) };
         let spare_bytes: u64 = if situation.is_short() { 0 } else { room - budget.bytes };
         let limits = UnitLimits { budget, spare_bytes };
@@ -395,7 +398,7 @@ impl Compactor {
         Err(error)
     }
 
-    /// Runs a piece of a unit that another thread owns, if there is one.
+    /// Runs one piece of another thread's compaction or relocation. Returns false if no piece is available.
     pub(super) fn help(&self) -> bool {
         let offered = self.offered.lock().clone();
         let has_helped = offered.is_some_and(|unit| self.run_piece(&unit));

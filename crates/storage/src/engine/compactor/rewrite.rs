@@ -20,8 +20,8 @@ use super::choose::Situation;
 /// Maximum number of value files that one pass rewrites. Staging (`stage.rs`) takes about 100 KiB of memory for each.
 pub(super) const PASS_FILES_MAX: usize = 512;
 
-/// Under heavy writes, a pass starts when the unsorted live values exceed the size of this many memtables. That is four times the
-/// size of level 1, which each pass rewrites.
+/// Under heavy writes, sorting starts only when the unsorted live values exceed the size of this many memtables. Each sorting
+/// pass also rewrites level 1, and this threshold is four times the size of that level.
 const BATCH_MEMTABLES: u64 = 16;
 
 /// Under light writes, a pass also starts when more than 1/50 of all value bytes are waiting to be sorted.
@@ -35,7 +35,8 @@ const BACKLOG_FRACTION: u64 = 8;
 /// A value file is not rewritten if more than 1/4 of its live bytes are about to expire.
 pub(super) const EXPIRING_FRACTION: u64 = 4;
 
-/// A pass over a single file leaves 1/4 of the free disk space for tables, even if its values do not compress.
+/// On a nearly full disk, a value file is rewritten only if an uncompressed copy of its live values would leave 1/4 of the free
+/// space for tables.
 const SPARE_FRACTION: u64 = 4;
 
 /// Maximum number of short runs (sorted value files that hold little of a table's data) per table before they are merged. The
@@ -45,7 +46,7 @@ const SHORT_RUNS_MAX: usize = 32;
 /// The state of the background rewrite, which sorts and compresses value files.
 #[derive(Default)]
 pub(super) struct Rewrite {
-    /// The files of the current pass.
+    /// The ids of the value files that are currently being sorted and compressed.
     pub(super) pass: BTreeSet<u64>,
     /// For each sampled file, the bytes that do not expire soon.
     pub(super) lasting_bytes: BTreeMap<u64, u64>,
@@ -56,7 +57,8 @@ pub(super) struct Rewrite {
     /// The smallest size of the unsorted values since the store was opened. It is subtracted from the backlog, so that writers
     /// are not throttled for data that was already unsorted at startup.
     inherited_bytes: Option<u64>,
-    /// A table that could not be read. No pass can finish until it is salvaged.
+    /// The id of a table that could not be read. Rewriting is suspended until that table is replaced, because it could not
+    /// finish.
     pub(super) damaged_table: Option<u64>,
 }
 
@@ -71,7 +73,8 @@ pub(super) enum Plan {
 }
 
 impl Rewrite {
-    /// Updates the state for `version`, and returns the backlog as a percentage of its limit.
+    /// Recomputes which value files of `version` still need sorting. Returns that backlog as a percentage of the size at which
+    /// writers are throttled.
     pub(super) fn update(
         &mut self,
         options: &Options,
@@ -159,7 +162,8 @@ pub(super) fn short_runs(
     damaged: &BTreeSet<u64>,
     room: u64,
 ) -> Option<BTreeSet<u64>> {
-    // With room for fewer than two tables, each unit of work would be so small that its output would be a short run again.
+    // Skip the merge if the disk has room for fewer than two tables. It would run in such small steps that the new value files
+    // would be too small again.
     if room / 2 < options.table_bytes {
         return None;
     }

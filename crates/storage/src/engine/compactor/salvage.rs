@@ -86,7 +86,8 @@ impl Compactor {
     }
 }
 
-/// The oldest table that points into value file `file_id`. A rewritten table that still does so is therefore chosen last.
+/// Finds the oldest table that points into value file `file_id`. Taking the oldest ensures that a table which still points there
+/// after being rewritten is retried only after all the others.
 fn find_referrer(version: &Version, file_id: u64) -> Option<TableAt> {
     let referrers = version.tables().filter(|(_, live)| live.points_into(|id| id == file_id));
     referrers.map(TableAt::of).min_by_key(|table| table.file_id)

@@ -25,7 +25,7 @@ use crate::engine::progress::Budget;
 use crate::error::Error;
 use crate::version::Version;
 
-/// What the pieces of a unit do.
+/// The kind of work that is shared between threads, with its inputs.
 pub(super) enum Task {
     Merge(Inputs),
     /// A relocation that begins with this table.
@@ -52,7 +52,7 @@ enum Stage {
 }
 
 impl SharedUnit {
-    /// A unit that runs `task` on `version` in `pieces`.
+    /// Prepares `task` to run on the tables of `version`, split into the key ranges in `pieces`.
     pub(super) fn new(
         version: &Arc<Version>,
         task: Task,
@@ -95,7 +95,7 @@ impl SharedUnit {
         Some(TakenPiece { unit: self, number, health, result: None })
     }
 
-    /// Waits for all pieces; their results, in the order of their keys.
+    /// Waits until all pieces are done, and returns their results in key order.
     pub(super) fn wait(&self) -> Vec<Result<PieceOutput, Error>> {
         let mut stages = self.stages.lock();
         while stages.iter().any(|stage| matches!(stage, Stage::Taken)) {

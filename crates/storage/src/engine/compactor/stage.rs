@@ -19,14 +19,15 @@ use crate::error::Error;
 use crate::value_log::{SegmentReader, Staging, Unpacked, ValueKind};
 use crate::version::{LiveValues, Version};
 
-/// A log segment is read in advance only if at least 1/16 of it is live. Below that, random reads of 1 KiB are faster on a cloud
-/// volume.
+/// Before its values are relocated, a log segment is read sequentially only if at least 1/16 of it is live. Below that, reading
+/// just the live values at random (1 KiB each) is faster on a cloud volume.
 const LIVE_FRACTION: u64 = 16;
 
-/// The number of log segments that the page cache is expected to hold: 4 GiB with default options. Larger passes use staging.
+/// The number of log segments that the page cache is expected to hold: 4 GiB with default options. If more are relocated
+/// together, their values are first sorted into a temporary file.
 const CACHED_FILES_MAX: usize = 128;
 
-/// The temporary sorted copy, if there is one. All pieces of a relocation read it.
+/// The temporary file with sorted copies of log segments, if there is one. It is shared by all threads of a relocation.
 pub(super) type SharedStaging = Arc<RwLock<Option<Staging>>>;
 
 /// The log segments that were prepared for a relocation: either loaded into the page cache, or staged, which means copied in key
@@ -34,7 +35,8 @@ pub(super) type SharedStaging = Arc<RwLock<Option<Staging>>>;
 #[derive(Default)]
 pub(super) struct Stage {
     pub(super) staging: SharedStaging,
-    /// The segments for which staging was attempted. If it failed, their values are read directly from the segment.
+    /// The segments that were selected for copying to the temporary file. If a copy fails, values are read from the segment
+    /// itself.
     tried: BTreeSet<u64>,
     /// The segments that were read into the page cache, and how often one of them had to be read again.
     loaded: BTreeSet<u64>,
@@ -44,7 +46,8 @@ pub(super) struct Stage {
 }
 
 impl Stage {
-    /// Does one step of preparing `files_to_empty`, using at most `room` bytes. Returns whether there was one to do.
+    /// Reads the next part of a log segment in `files_to_empty`, either into the page cache or for the temporary sorted copy.
+    /// Only segments of at most `room` bytes are copied. Returns false if nothing is left to prepare.
     pub(super) fn step(
         &mut self,
         store: &Store,
@@ -112,16 +115,16 @@ impl Stage {
 /// What a relocation does with values that are compressed with a dictionary.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Frames {
-    /// They are copied as they are, with their dictionary.
+    /// Copy the compressed bytes unchanged, together with their dictionary.
     Keep,
-    /// They are compressed again. Garbage collection does this, because their dictionary may hold fragments of deleted values.
+    /// Compress the values again. Garbage collection does this, because the old dictionary may hold fragments of deleted values.
     Renew,
 }
 
 /// Reads a value from the temporary sorted copy of its segment if there is one, and otherwise from its value file.
 pub(super) struct StagedReading<'a> {
     pub(super) staging: Option<&'a Staging>,
-    /// The number of the piece that reads.
+    /// The index of the relocation piece (key range) that this reader serves. Each piece has its own position in the sorted copy.
     pub(super) piece: usize,
     pub(super) frames: Frames,
     pub(super) reading: ValueReader<'a>,

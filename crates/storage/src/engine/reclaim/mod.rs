@@ -52,13 +52,14 @@ pub enum Reclaim {
 /// The reclamation state that is kept between calls of `plan_reclaim`. The time between two calls is called an interval.
 pub(super) struct Reclaimer {
     state: Mutex<State>,
-    /// Whether all new garbage in value files counts as deleted data: after a range drop, and in the first interval.
+    /// Whether all new garbage in value files is attributed to deletions rather than overwrites. This is set after a range
+    /// deletion, and for the first call of `plan_reclaim`.
     counts_all: AtomicBool,
     /// The latest estimate. It has its own lock, so that reading statistics does not wait for the key lookups of `plan_reclaim`.
     published: Mutex<Published>,
 }
 
-/// The latest estimate, for statistics.
+/// The latest estimate of how much disk space deleted data occupies, as reported in the statistics.
 #[derive(Clone, Copy, Default)]
 struct Published {
     hidden_bytes: u64,
@@ -179,12 +180,13 @@ impl Engine {
             || purpose != Purpose::Store && reserve.is_held()
     }
 
-    /// Releases the reserve, to make room on a full disk for other files that a deletion needs. Returns whether there was one.
+    /// Deletes the placeholder file that reserves disk space, to make room on a full disk for other files that a deletion needs.
+    /// Returns whether there was one.
     pub fn release_reserve(&self) -> bool {
         self.store.reserve.is_held() && self.store.reserve.release(&*self.store.disk)
     }
 
-    /// Runs `work`, and once more if it failed for lack of space and the reserve could be released.
+    /// Runs `work`. If it fails because the disk is full and there is reserved space to release, releases it and retries once.
     pub(super) fn with_reserve<T>(&self, work: impl Fn() -> Result<T, Error>) -> Result<T, Error> {
         match work() {
             Err(error) if self.store.reserve.release_if_full(&*self.store.disk, &error) => work(),

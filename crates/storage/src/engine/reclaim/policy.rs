@@ -11,19 +11,19 @@
 /// Unless the disk is full, a reclamation pass needs more garbage than 1/32 of the memtable size (1 MiB by default).
 pub(super) const MEMTABLE_FRACTION: u64 = 32;
 
-/// Bytes of tables that a pass may rewrite per byte of garbage on a full disk.
+/// On a full disk, space is reclaimed if that takes rewriting fewer than this many bytes of tables per byte freed.
 const COST_MAX_FULL: u64 = 1_024;
 
-/// Bytes of tables that a pass may rewrite per byte of garbage after a burst of deletions. This is about the write amplification
-/// of leveled compaction in a large store.
+/// After a burst of deletions, space is reclaimed if that takes rewriting at most this many bytes of tables per byte freed. This
+/// is about the write amplification of leveled compaction in a large store.
 const COST_MAX_BURST: u64 = 32;
 
 /// A pass is due under any load once 1/3 of the store is garbage. Ordinary compaction over several levels leaves less than that.
 const DATA_FRACTION: u64 = 3;
 
-/// Deletions count as a burst if the recently deleted bytes are at least this many times the bytes written in the last interval.
-/// A steady load that deletes as much as it writes reaches a ratio of only 16 (`RECENT_DECAY`), or about 32 if it is purged every
-/// 24 intervals.
+/// Deletions count as a burst if the recently deleted bytes are at least this many times the bytes written since the previous
+/// call of `plan_reclaim`. The deleted bytes are a decaying sum over about 16 calls (`RECENT_DECAY`). A steady load that deletes
+/// as much as it writes therefore reaches a ratio of only 16, or about 32 if it is purged every 24 calls.
 const BURST_INTERVALS: u64 = 64;
 
 /// The sizes that determine whether a reclamation pass is worth its cost.
@@ -46,7 +46,7 @@ pub(super) struct Evidence {
 }
 
 impl Evidence {
-    /// Whether a pass is due.
+    /// Whether the garbage is worth the cost of reclaiming it now.
     pub(super) fn is_due(&self) -> bool {
         let garbage = self.garbage_bytes;
         if self.is_full {

@@ -22,7 +22,7 @@ struct Rig {
     disk: FlatDisk,
     engine: Engine,
     value: Vec<u8>,
-    /// Keys `0..written` were stored.
+    /// The number of keys written so far. They are numbered from 0.
     written: u64,
     passes: u64,
 }
@@ -87,8 +87,8 @@ impl Rig {
         self.engine.maintain(Budget { bytes: 64 * KIB }).map(drop)
     }
 
-    /// Deletes every `step`-th key of `numbers`, with a tombstone value or permanently. A refused delete is retried after
-    /// one interval.
+    /// Deletes every `step`-th key of `numbers`. With `Purpose::Tombstone`, overwrites it with a short value instead. If a write
+    /// is refused, runs reclamation and retries it once.
     fn delete(&mut self, numbers: Range<u64>, step: usize, purpose: Purpose) {
         for key in numbers.step_by(step).map(key) {
             let mut batch = Batch::new();

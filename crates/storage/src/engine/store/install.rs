@@ -30,7 +30,7 @@ use crate::engine::tree::Tree;
 pub(crate) struct Change {
     /// Tables to remove, including those that are added again with a new record.
     pub(crate) removes: Vec<u64>,
-    /// Tables to add, or to add again.
+    /// The tables to add: new ones, and existing ones whose record has changed.
     pub(crate) adds: Vec<TableRecord>,
     /// Open handles of the new tables.
     pub(crate) opened: Vec<Arc<Table>>,

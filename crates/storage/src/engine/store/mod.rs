@@ -123,7 +123,7 @@ impl Store {
         }
     }
 
-    /// Free bytes of the disk. If they cannot be measured there is no limit: the next write reports the error.
+    /// The free disk space. If it cannot be measured, returns `u64::MAX` and leaves it to the next write to report the error.
     pub(super) fn free_bytes(&self) -> u64 {
         self.disk.free_bytes().unwrap_or(u64::MAX)
     }

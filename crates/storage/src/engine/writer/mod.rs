@@ -76,7 +76,8 @@ pub(super) struct Writer {
 /// The state protected by the log lock.
 struct OpenLog {
     log: Log,
-    /// The number of level 0 tables when an inline compaction last failed on a damaged table; 0 after a successful one.
+    /// The number of level 0 tables when a writer's compaction last failed on a damaged table, or 0 after a successful one.
+    /// Writers do not try again until level 0 has grown beyond this.
     blocked_tables: usize,
 }
 
@@ -179,7 +180,7 @@ impl Writer {
         }
         let (sequence, plan) = {
             let mut open = self.log.lock();
-            // Seal the memtable, so that its precomputed joins never mix dropped operands with later ones.
+            // Start a new memtable. A memtable merges operands in advance, and must not merge deleted ones with later ones.
             self.seal(&mut open.log)?;
             (open.log.active().sequence_last(), open.log.plan_sync())
         };
@@ -188,7 +189,7 @@ impl Writer {
         self.flusher.drop_ranges(ranges, sequence)
     }
 
-    /// Seals the active memtable, so that maintenance flushes it; returns the last sequence number written.
+    /// Replaces the active memtable with an empty one, so that maintenance flushes it. Returns the last sequence number written.
     pub(super) fn seal_active(&self) -> Result<u64, Error> {
         let mut open = self.log.lock();
         self.store.health.check_writable()?;
@@ -276,7 +277,8 @@ impl Writer {
         self.commit(open, &mut [batch.into_encoded()], || {})
     }
 
-    /// Appends `batches` as one record and inserts them; others may append while this inserts.
+    /// Appends `batches` to the log as one record, and inserts them into the memtable. The log lock is released before the
+    /// insert, so that the next writer can append in the meantime.
     fn commit(
         &self,
         mut open: MutexGuard<'_, OpenLog>,
@@ -385,7 +387,8 @@ impl Writer {
     }
 }
 
-/// Bytes of log to preallocate at once. Only writes that wait for a sync gain by it.
+/// How many bytes of the log to preallocate at once. Preallocation only speeds up syncs, so it is off unless writes wait for
+/// them.
 fn padding_bytes(options: &Options) -> usize {
     let segment_bytes = options.wal_segment_bytes_max.min(options.memtable_bytes_max);
     match options.durability {

@@ -24,8 +24,8 @@ use crate::error::{Error, Limit};
 
 use crate::engine::health::Health;
 
-/// Maximum size of a group with followers. Writing this much takes longer than the fsync (about 0.6 ms against 0.4 ms), so larger
-/// groups would gain nothing.
+/// Maximum total size of the batches that are combined into one group commit. Writing this much takes longer than the fsync
+/// (about 0.6 ms against 0.4 ms), so larger groups would gain nothing.
 const GROUP_BYTES_MAX: usize = 1_024 * 1_024;
 
 pub(super) struct CommitQueue {
@@ -37,7 +37,7 @@ pub(super) struct CommitQueue {
 }
 
 struct State {
-    /// Groups that are not closed, in the order in which they will be committed.
+    /// The groups of batches that are waiting to be committed, in commit order.
     forming: VecDeque<Arc<PendingGroup>>,
     leadership: Leadership,
 }
@@ -48,7 +48,7 @@ enum Leadership {
     Taken,
 }
 
-/// A group that writers may join until its leader closes it.
+/// Batches that will be committed together. Writers may add theirs until the group's first writer (its leader) starts the commit.
 struct PendingGroup {
     parts: Mutex<PendingBatches>,
     /// Set when the group's first writer becomes the leader.

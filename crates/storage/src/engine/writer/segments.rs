@@ -39,7 +39,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Seals the active memtable, unless it is empty, and begins a new one in a new segment.
+    /// Seals the active memtable, which makes it immutable and queues it for a flush, and starts a new one with a new log
+    /// segment. Does nothing if it is empty.
     pub(super) fn seal(&self, log: &mut Log) -> Result<(), Error> {
         // Wait for pending memtable inserts. The caller holds the log lock, so no new ones can start.
         drop(self.lock_inserting()?);
@@ -72,7 +73,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Removes the spare segment: nothing will be written any more.
+    /// Removes the log segment that was created in advance, for when the engine accepts no more writes.
     pub(super) fn discard_spare(&self) {
         if let Some(spare) = self.spare.lock().take() {
             let name = FileKind::Segment.name(spare.file_id());

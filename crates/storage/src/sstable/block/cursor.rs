@@ -25,7 +25,7 @@ pub(crate) struct BlockCursor {
     next: usize,
     /// The current key; at the end of a block, its last one.
     key: Vec<u8>,
-    /// The sequence number of that key's entry; `None` before the first entry.
+    /// The sequence number of the last entry visited; `None` before the first entry.
     sequence: Option<u64>,
     current: Option<(EntryHead, Stored)>,
 }
@@ -62,7 +62,7 @@ impl BlockCursor {
         let suffix = head.suffix(body);
         let rest = self.key.get(head.shared..).ok_or(Malformed)?;
         if let Some(newer) = self.sequence {
-            // The keys share a prefix, so only the remainders need comparing.
+            // Check that this entry sorts after the previous one. Their keys share a prefix, so compare only the remainders.
             match rest.cmp(suffix) {
                 Ordering::Less => {}
                 Ordering::Equal if newer > head.sequence => {}

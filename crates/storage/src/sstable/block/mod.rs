@@ -36,8 +36,9 @@ use crate::codec::Reader;
 
 use super::bisect::PREFIX_BYTES;
 
-/// Bytes between restart points: four cache lines, of which a search scans two on average. Cache misses dominate the cost of a
-/// search. A restart point takes 12 bytes (5 %), plus the lost prefix compression, which is small because keys begin with a hash.
+/// The distance in bytes between restart points, where a key is stored in full. This is four cache lines, of which a search scans
+/// two on average, and cache misses dominate its cost. Each restart point takes 12 bytes (5 %), plus the lost prefix compression,
+/// which is small because keys begin with a hash.
 const RESTART_SPAN_BYTES: usize = 256;
 
 /// Maximum entries between restart points. Bounds the scan when entries are tiny.

@@ -89,7 +89,7 @@ fn entries_out_of_order_are_malformed() {
         assert!(cursor.advance(&[]).is_err());
         assert!(cursor.key().is_none());
     }
-    // The stack already holds the key's entries from newer blocks or tables.
+    // If a newer block or table has already supplied an entry of the key, this block's entries must be older than it.
     let mut stack = Stack::default();
     stack.push(merge(5));
     assert!(build(&[(b"key", merge(6))]).gather(b"key", &[], &mut stack.clone()).is_err());

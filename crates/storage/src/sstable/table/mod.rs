@@ -60,7 +60,7 @@ pub(crate) struct Reference {
     pub(crate) file: Arc<ValueFile>,
     /// The bytes of the file that the table's entries reference.
     pub(crate) live_bytes: u64,
-    /// The uncompressed size of those values. 0 unless the file is sorted.
+    /// The uncompressed size of the referenced values. It is tracked only for sorted value files, and is 0 for others.
     pub(crate) raw_bytes: u64,
 }
 

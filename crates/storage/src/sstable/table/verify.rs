@@ -90,7 +90,7 @@ impl<'a> Tally<'a> {
             offsets.push(self.cursor.next_offset());
             self.cursor.advance(&table.file_ids).map_err(malformed)?;
         }
-        offsets.pop(); // where the entries end
+        offsets.pop(); // The last offset is the end of the entries, not the start of one.
         if !self.cursor.has_restarts_among(&offsets) {
             return Err(corrupt("restart points and entries disagree"));
         }
