@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use crate::time::MonoTime;
 
-/// Most requests of one burst. With longer ones, sender and receiver work in turns instead of at the same time
+/// The maximum number of requests in one burst. With more, sender and receiver take turns instead of working at the same time
 /// (`docs/internals/decisions/0067`).
 pub const BURST_REQUESTS_MAX: usize = 32;
 

@@ -21,7 +21,7 @@ pub(crate) const CRITICAL: u16 = 1 << 15;
 /// Encodes fields.
 #[derive(Default)]
 pub(crate) struct Writer {
-    /// The extensions of a data message fit without an allocation.
+    /// The encoded fields. The inline capacity holds the extensions of a get or put without a heap allocation.
     bytes: SmallVec<[u8; 64]>,
     last: u16,
 }

@@ -2,13 +2,13 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-/// A hot key has at least one in this many of the requests in flight.
+/// A key counts as hot if it accounts for at least one in this many of the requests in flight.
 const HOT_ONE_IN: u32 = 8;
 
-/// With this few requests, a bucket can reach that fraction by chance.
+/// The minimum number of requests in flight for a key to count as hot. Fewer could reach the `HOT_ONE_IN` fraction by chance.
 const HOT_MIN: u32 = 6;
 
-/// One other key in this many shares the bucket of a hot key.
+/// The number of hash buckets. One in this many other keys shares the bucket of a hot key, and is treated as hot too.
 const BUCKETS: u16 = 4_096;
 
 #[derive(Clone, Debug)]
@@ -24,7 +24,7 @@ impl HotKeys {
         Self { buckets: vec![0; usize::from(BUCKETS)], total: 0, hottest: 0 }
     }
 
-    /// The bucket of `key`; `None` if it is empty.
+    /// The hash bucket of `key`; `None` if the key is empty.
     pub(super) fn bucket(key: &[u8]) -> Option<u16> {
         u16::try_from(xxh3_64(key) % u64::from(BUCKETS)).ok().filter(|_| !key.is_empty())
     }
@@ -48,7 +48,7 @@ impl HotKeys {
         }
     }
 
-    /// The bucket can be empty if the request was admitted during an earlier overload.
+    /// Stops counting a finished request. The count can already be zero if the request was admitted during an earlier overload.
     pub(super) fn remove(&mut self, bucket: u16) {
         if let Some(count @ 1..) = self.buckets.get_mut(usize::from(bucket)) {
             *count -= 1;

@@ -30,30 +30,34 @@ use period::{Period, Sample, Summary};
 use rate::PeakRate;
 use shedding::Shedding;
 
-/// Shedding does not begin with less cost in flight: so few requests are late because of a fault, not because of each other.
+/// The minimum total cost of the requests in flight (about one unit each) before load shedding can begin. If fewer requests are
+/// late, the cause is a fault and not a queue.
 pub const QUEUE_MIN: u64 = 12;
 
-/// The value bytes that cost as much as one operation.
+/// This many bytes of values add one unit to a request's cost, which is the same as one more operation.
 const BYTES_PER_COST: usize = 4_096;
 
-/// The default timeout. Longer timeouts do not entitle requests to a queue that makes others miss theirs.
+/// The default request timeout. Admission control caps longer timeouts at this value, so that those requests cannot build a queue
+/// in which others miss their deadlines.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
 
-/// If nothing succeeds, shedding begins only after this time, in which failure detection and failover end an outage.
+/// If no request succeeds at all, load shedding begins only after this delay. That gives failure detection and failover time to
+/// end an outage first.
 const STALL_TIME: Duration = Duration::from_secs(3);
 
-/// The base latency follows a higher latency with this time constant, in periods: about six seconds.
+/// When latency rises, the estimate of the latency without a queue moves up by one part in this many of the difference per
+/// measurement period. That is a time constant of about six seconds.
 const BASE_RISE_PERIODS: u32 = 64;
 
-/// The order in which requests are refused.
+/// The priority of a request during an overload. Earlier variants are refused first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Priority {
-    /// Any other request.
+    /// A request that fits none of the variants below.
     Normal,
-    /// The write of an operation whose read was admitted.
+    /// The write of a read-then-write operation whose read has already been admitted.
     Continuation,
-    /// The client sends much less than the largest one.
+    /// A request from a client that sends much less than the busiest client.
     Light,
     /// Counted but never refused: a lease renewal.
     Exempt,
@@ -63,9 +67,9 @@ pub enum Priority {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Outcome {
-    /// It passed through the queue in time.
+    /// The request completed before its deadline.
     Served,
-    /// It missed its deadline.
+    /// The request missed its deadline.
     TimedOut,
     /// It was admitted, but then refused by a full queue.
     Refused,
@@ -97,11 +101,13 @@ pub struct Gate {
     period: Period,
     /// The latency without a queue; `None` until it is measured again after a time with no requests in flight.
     base: Option<Duration>,
-    /// The lowest `base` since there were last no requests in flight. A queue that grows slowly raises `base` with it.
+    /// The lowest value of `base` since the gate was last idle. A slowly growing queue inflates `base`, so `base` is reset to
+    /// this value when queued requests time out.
     lowest_base: Option<Duration>,
     /// When the current standing queue was first seen.
     standing_since: Option<MonoTime>,
-    /// The last period, if it showed a queue, and the cost in flight per second of timeout that is admitted in any case.
+    /// The statistics of the last measurement period, if it showed a queue, and a throughput (cost per second) that is assumed to
+    /// be safe. Shedding does not begin while the requests in flight can be served at that rate within the timeout.
     queue: Option<(Summary, f64)>,
     shedding: Option<Box<Shedding>>,
 }
@@ -112,10 +118,11 @@ pub fn cost(operations: usize, bytes: usize) -> u32 {
     u32::try_from(operations.max(1) + bytes / BYTES_PER_COST).unwrap_or(u32::MAX)
 }
 
-/// Whether a job behind `queued` others is done within `left`, in a queue that serves `width` jobs per `round`. A disk applies
-/// this to work that no [`Gate`] restrains: forwarded requests, a single busy stripe, and the first moments of an overload.
+/// Whether a new job with `queued` jobs ahead of it would finish within the time `left`, if the queue serves `width` jobs per
+/// `round`. Disk queues use this check for work that no [`Gate`] limits: forwarded requests, a single busy stripe, and the first
+/// moments of an overload.
 pub fn fits_queue(queued: usize, width: usize, round: Duration, left: Duration) -> bool {
-    // The round in progress and the job's own round come on top.
+    // Add two rounds: the one in progress, and the one that serves the new job.
     let rounds: u32 = u32::try_from(queued / width + 2).unwrap_or(u32::MAX);
     queued < width
         || round.saturating_mul(rounds) < left
@@ -192,7 +199,7 @@ impl Gate {
         }
     }
 
-    /// Ends an admitted request that got no reply, where the caller has no clock.
+    /// Releases an admitted request that got no reply. Unlike `finish`, it does not need the current time.
     pub fn cancel(&mut self, ticket: Ticket) {
         self.finish(ticket, Outcome::Dropped, ticket.admitted);
     }
@@ -208,7 +215,8 @@ impl Gate {
         self.in_flight
     }
 
-    /// Hedges and retries have only the rest of a timeout. That they miss it is no sign of an overload.
+    /// Whether `timeout` is below three quarters of the average. Hedges and retries get only the remainder of a timeout, so it is
+    /// no sign of an overload when they miss it.
     fn is_unusually_short(&self, timeout: Duration) -> bool {
         timeout < Duration::from_nanos(self.usual_timeout.unwrap_or(0) / 4 * 3)
     }
@@ -250,13 +258,14 @@ impl Gate {
         let is_confirmed: bool = self
             .standing_since
             .is_some_and(|since| period.previous_rate > 0.0 || now.since(since) >= STALL_TIME);
-        // A sudden overload must not wait for a second period, in which it would queue much more.
+        // Above 1.5 times the known throughput, start shedding without waiting for a second period to confirm the queue, which
+        // would grow much longer in that time.
         let sudden_from: f64 = 1.5 * self.peak.per_second.max(1.0 / period.mean_unit_time());
         let is_sudden: bool =
             period.is_queued() && !period.has_timeouts() && self.peak.per_second > 0.0;
         self.queue = match period.is_standing() && is_confirmed {
             true if period.is_failing() => Some((period, 0.0)),
-            // A stall of the machine lowers the measured rate, but not the capacity.
+            // Use the peak throughput, because a stall of the machine lowers the measured rate but not the capacity.
             true => Some((period, self.peak.per_second)),
             false => is_sudden.then_some((period, sudden_from)),
         };
@@ -281,7 +290,8 @@ impl Ticket {
         self.deadline
     }
 
-    /// Whether a failure at `now` is a timeout. Later stages give up early, to leave time for the reply.
+    /// Whether a failure at `now` should count as a timeout. That is so in the last quarter of the request's time, because later
+    /// processing stages give up early to leave time for the reply.
     pub fn is_nearly_due(&self, now: MonoTime) -> bool {
         self.deadline.since(now) <= self.timeout() / 4
     }

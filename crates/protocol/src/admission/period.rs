@@ -1,17 +1,17 @@
-//! The statistics of the requests that ended in one period.
+//! Latency and throughput statistics for admission control, over the requests that ended in one measurement period.
 
 use std::time::Duration;
 
 use super::Outcome;
 use crate::time::MonoTime;
 
-/// A period begins with a completion, and lasts a tenth of the default timeout.
+/// The usual length of a measurement period: a tenth of the default timeout. A period begins when a request completes.
 const LENGTH: Duration = Duration::from_millis(100);
 
 /// A measurement period continues until it has this many samples, or reaches [`LENGTH_MAX`].
 const SAMPLES_MIN: u32 = 4;
 
-/// Two such periods still end within the default timeout.
+/// The length of a measurement period with too few samples. Two such periods still fit within the default timeout.
 const LENGTH_MAX: Duration = Duration::from_millis(300);
 
 #[derive(Clone, Debug, Default)]
@@ -40,24 +40,25 @@ struct Previous {
 pub(super) struct Sample {
     pub(super) outcome: Outcome,
     pub(super) latency: Duration,
-    /// Whether the latency is well above the base latency.
+    /// Whether the request's latency was well above the estimated latency without a queue.
     pub(super) is_delayed: bool,
     pub(super) cost: u32,
-    /// The cost in flight when the request was admitted.
+    /// The total cost of the requests that were already in flight when this one was admitted.
     pub(super) ahead: u64,
-    /// The cost that was served while the request was in flight: the length of the queue that it waited in.
+    /// The total cost of the requests served while this one was in flight. It measures the queue that this request waited in.
     pub(super) served_meanwhile: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Summary {
     pub(super) mean: Duration,
-    /// The mean plus two standard deviations, in seconds.
+    /// An estimate of the tail latency in seconds: the mean plus two standard deviations.
     pub(super) tail: f64,
-    /// The mean of [`Sample::served_meanwhile`].
+    /// The mean queue length in units of request cost, which is the mean of [`Sample::served_meanwhile`].
     pub(super) queue: f64,
     ahead_max: f64,
-    /// The cost served per second in the previous period. Unlike `queue`, it stays right when the latency jumps.
+    /// The throughput of the previous period, in request cost per second. Unlike a rate derived from `queue`, it stays accurate
+    /// when the latency jumps.
     pub(super) previous_rate: f64,
     previous_mean: Duration,
     /// The fraction of the samples that timed out.
@@ -126,13 +127,15 @@ impl Summary {
         self.mean.as_secs_f64() / self.queue
     }
 
-    /// The tail latency per unit of the peak cost in flight, which batching raises above the mean. Timeouts are not throughput.
+    /// The tail latency in seconds, divided by the peak cost in flight, which exceeds the mean when requests are batched. If
+    /// requests timed out, the mean served queue is used instead, so that they do not count as throughput.
     pub(super) fn tail_unit_time(&self) -> f64 {
         let peak: f64 = if self.has_timeouts() { self.queue } else { self.ahead_max };
         self.tail / peak.clamp(self.queue, self.queue * 1.5)
     }
 
-    /// Whether the served requests had to wait. Beside a sick replica, some requests time out and the others are fast.
+    /// Whether at least half of the served requests were delayed. Timeouts alone do not show a queue: with one faulty replica,
+    /// some requests time out while the others are fast.
     pub(super) fn is_queued(&self) -> bool {
         self.delayed >= 0.5
     }
@@ -154,7 +157,8 @@ impl Summary {
         self.has_timeouts() || self.refused > 0
     }
 
-    /// Whether a request behind `in_flight` would miss its `timeout`. If others already fail, half of it is enough.
+    /// Whether a new request would miss its `timeout` behind requests with a total cost of `in_flight`. If requests are already
+    /// failing, a predicted wait of half the timeout counts as a miss.
     pub(super) fn predicts_miss(&self, in_flight: u64, timeout: Duration) -> bool {
         let is_failing: bool = self.is_failing();
         if !is_failing && self.mean < (self.previous_mean + LENGTH / 10).max(timeout / 8) {

@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use crate::time::MonoTime;
 
-/// Long enough for several batches of a slow disk.
+/// The interval over which throughput is averaged. It is long enough to include several write batches of a slow disk.
 const WINDOW: Duration = Duration::from_secs(1);
 
-/// The factor by which an earlier peak fades each second: to a half in about a minute.
+/// The remembered peak throughput is multiplied by this factor each second, which halves it in about a minute.
 const FADE: f64 = 0.99;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct PeakRate {
     began: MonoTime,
     served: u64,
-    /// In units of cost.
+    /// The peak throughput, in units of request cost per second.
     pub(super) per_second: f64,
 }
 

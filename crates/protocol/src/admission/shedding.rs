@@ -12,8 +12,8 @@ use super::{Priority, TIMEOUT_DEFAULT, Ticket};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::time::MonoTime;
 
-/// The cost that is admitted on top of the limit while the latency is within its target. It makes admission controllers that
-/// compete for a resource converge to equal parts of it.
+/// The extra request cost (about two requests) that is admitted above the limit while the latency is within its target. It makes
+/// admission controllers that compete for a resource converge to equal shares.
 const PROBE_COST: f64 = 2.0;
 
 /// Shedding ends after this time without a refusal or a timeout.
@@ -25,11 +25,12 @@ const TRIAL_TIME: Duration = Duration::from_secs(4);
 /// Below this fraction of the peak throughput, the earlier rate is admitted again on trial.
 const LOW_THROUGHPUT: f64 = 0.6;
 
-/// The throughput must be low for this long without timeouts. Over shorter times, it fluctuates between the admission controllers
-/// that compete for a resource.
+/// How long the throughput must stay low, without timeouts, before the earlier rate is tried again. Over shorter times, it
+/// fluctuates between the admission controllers that compete for a resource.
 const LOW_TIME: Duration = Duration::from_secs(1);
 
-/// The parts of the slack that a request may spend in queues, in the order in which requests are refused.
+/// The fraction of its spare time (roughly its timeout minus the latency without a queue) that each kind of request may spend in
+/// queues. Kinds with a smaller fraction are refused first.
 const HOT_KEY_SHARE: f64 = 0.45;
 const NORMAL_SHARE: f64 = 0.6;
 const CONTINUATION_SHARE: f64 = 0.8;
@@ -43,7 +44,8 @@ pub(super) struct Shedding {
     unit_time: f64,
     /// The tail latency of the last period, in seconds.
     tail: f64,
-    /// The shortest timeout that was refused, and at least the default.
+    /// A cap on the timeouts used to compute the allowed wait: the shortest timeout of any refused request, but at least the
+    /// default timeout.
     timeout_max: Duration,
     /// The tail latency that the last refused request was allowed, in seconds.
     target: f64,
@@ -55,7 +57,7 @@ pub(super) struct Shedding {
 #[derive(Clone, Copy, Debug)]
 struct Trial {
     until: MonoTime,
-    /// The cost in flight that is admitted whatever the latency.
+    /// During the trial, requests are admitted regardless of latency until their total cost in flight reaches this limit.
     limit: f64,
     /// The mean latency before the trial.
     mean: Duration,
@@ -89,7 +91,8 @@ impl Shedding {
         let (key, timeout) = (HotKeys::bucket(key), ticket.timeout());
         let shared: f64 = timeout.min(self.timeout_max.max(base * 2)).as_secs_f64();
         let base: f64 = base.as_secs_f64();
-        // A fast path is saturated by a short queue, which leaves more time for outliers and causes no hedges.
+        // Allow less queueing when the base latency is low. A short queue already saturates a fast resource, leaves more time for
+        // outliers, and triggers no hedged reads.
         let slack: f64 = (shared - base).min(2.0 * base + 0.45 * shared);
         let allowed: f64 = base
             + match priority {
@@ -104,11 +107,12 @@ impl Shedding {
             };
         let probes: f64 = if self.tail > allowed { 0.0 } else { PROBE_COST };
         let ahead: f64 = ticket.ahead as f64;
-        // Preferred requests keep a lead during a trial.
+        // While a higher rate is on trial, requests above normal priority get 1.5 times the trial's limit.
         let lead: f64 = if allowed > base + NORMAL_SHARE * slack { 1.5 } else { 1.0 };
         let is_on_trial: bool = self.trial.is_some_and(|trial| ahead < trial.limit * lead);
         let predicted: f64 = (ahead - probes) * self.unit_time;
-        // A falling limit overestimates the wait until the queue has followed, so a light client is judged by the measurement too.
+        // After the limit falls, the prediction is too high until the queue has shrunk. So also admit a client that sends little
+        // if the measured latency is still acceptable.
         let is_in_time: bool = priority == Priority::Light
             && self.tail < 0.85 * allowed
             && predicted < 2.0 * allowed
@@ -129,12 +133,12 @@ impl Shedding {
         let measured: f64 = period.tail_unit_time();
         self.tail = period.tail;
         if period.times_out_in_queue() {
-            // Admission control in the SDKs may refuse everything for a moment, and then admit requests again.
+            // Keep shedding even if this gate refused nothing: the SDKs may hold back all requests for a moment, then resume.
             self.last_refusal = now;
         }
         self.unit_time = match period.is_queued() {
             true if period.timed_out > 0.5 => self.unit_time.max(measured),
-            // The mean of the rates, so that one slow period at most halves the limit.
+            // Average the old and the measured rate (not the times), so that one slow period at most halves the limit.
             true => 2.0 / (1.0 / self.unit_time + 1.0 / measured),
             // The queue has drained, so most of the earlier rate is admitted at once.
             false => self.unit_time.min(measured).min(1.5 / peak.per_second),
@@ -157,12 +161,12 @@ impl Shedding {
             return;
         }
         let is_low: bool = rate < peak.per_second * LOW_THROUGHPUT || period.queue <= PROBE_COST;
-        // Well below its target latency, the limit rises without a trial.
+        // A trial of a higher rate is needed only if the latency is near its target. Well below it, the limit rises by itself.
         let is_held_down: bool = period.tail > 0.8 * self.target;
         self.low_since =
             (is_low && is_held_down && !is_failing).then(|| self.low_since.unwrap_or(now));
         if self.low_since.take_if(|since| now.since(*since) >= LOW_TIME).is_some() {
-            // By Little's law, with a margin for bursts.
+            // By Little's law, the peak throughput needs throughput × latency in flight. Add 30% for bursts.
             let latency: f64 = period.tail.min(1.2 * period.mean.as_secs_f64());
             let limit: f64 = 1.3 * peak.per_second * latency + PROBE_COST;
             self.trial = Some(Trial { until: now.after(TRIAL_TIME), limit, mean: period.mean });

@@ -20,7 +20,7 @@ const CPU: Server = Server { batch: 1, every_ms: 1, delay_ms: 1 };
 
 #[derive(Clone, Copy, Debug)]
 struct Flow {
-    /// A multiple of the capacity.
+    /// The request rate, as a multiple of the server's capacity.
     load: f64,
     priority: Priority,
     keys: u64,
@@ -31,7 +31,7 @@ fn flow(load: f64) -> Flow {
     Flow { load, priority: Priority::Normal, keys: u64::MAX, timeout_ms: 1_000 }
 }
 
-/// As multiples of the capacity.
+/// The rates of served, refused and late requests, as multiples of the server's capacity.
 #[derive(Clone, Copy, Debug, Default)]
 struct Rates {
     served: f64,
@@ -44,7 +44,7 @@ struct Model {
     gates: [Gate; 3],
     now_ms: u64,
     sent: u64,
-    /// The next free place in the server's batches.
+    /// The tail of the server's queue, as a slot number. Each batch serves `Server::batch` consecutive slots.
     place: u64,
     ends: BTreeMap<u64, Vec<(usize, Ticket, Outcome)>>,
 }
@@ -93,7 +93,7 @@ impl Model {
         let front = self.now_ms.div_ceil(server.every_ms) * server.batch;
         let [queued, width] = [self.place.saturating_sub(front), server.batch]
             .map(|count| usize::try_from(count).unwrap());
-        // A disk also checks its own queue.
+        // A server that works in batches models a disk, which also refuses requests when its own queue is too long.
         if width > 1
             && !fits_queue(queued, width, Duration::from_millis(server.every_ms), ticket.timeout())
         {

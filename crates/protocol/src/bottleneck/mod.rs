@@ -17,17 +17,18 @@ use crate::time::MonoTime;
 /// The length of a sampling window. All shedding within one window is attributed to a single resource.
 const WINDOW: Duration = Duration::from_secs(1);
 
-/// The windows that are remembered, and how many of them make an overload.
+/// A node counts as overloaded if it shed requests in at least `OVERLOADED_WINDOWS` of the last `WINDOWS` sampling windows.
 const WINDOWS: usize = 5;
 const OVERLOADED_WINDOWS: usize = 3;
 
-/// The utilization of all CPUs at which they are the limit.
+/// The CPUs count as the bottleneck once their combined utilization reaches this percentage.
 const CPU_FULL_PERCENT: u32 = 85;
 
-/// A process with less than this part of one CPU is not limited by it, even if its timers are late.
+/// A process that uses less than this percentage of one CPU does not count as CPU-bound, even if its timers fire late.
 const CPU_IDLE_PERCENT: u32 = 10;
 
-/// The mean timer delay of a process that waits for a CPU: one time slice. Timers have a resolution of 1 ms.
+/// If timers fire this late on average, the process is assumed to be waiting for a CPU. This is one scheduler time slice, and
+/// above the timers' resolution of 1 ms.
 const STARVED_DELAY: Duration = Duration::from_millis(3);
 
 /// A disk operation needs several thread wake-ups. If it takes at most this many times the timer delay, its latency is attributed
@@ -50,7 +51,7 @@ pub enum Resource {
     Disk,
     /// Its link to another datacenter.
     Link,
-    /// None of these: it waits for other nodes.
+    /// No local resource is the limit. The node is waiting for other nodes.
     Replicas,
 }
 
@@ -58,7 +59,7 @@ pub enum Resource {
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Usage {
-    /// Requests that the node shed, including the next two kinds.
+    /// The number of requests that the node shed, including those in `shed_remote` and `shed_at_disk`.
     pub shed: u64,
     /// Shed requests that needed another datacenter.
     pub shed_remote: u64,
@@ -70,13 +71,13 @@ pub struct Usage {
     pub cpu_time: Duration,
     /// Completed disk operations.
     pub disk_operations: u64,
-    /// The writes and disk reads of requests.
+    /// The number of writes and disk reads made on behalf of requests.
     pub storage_requests: u64,
-    /// The sum of their latencies, including queues.
+    /// The total latency of the `storage_requests`, including their time in queues.
     pub storage_time: Duration,
 }
 
-/// One of several observations per second.
+/// One measurement of a node's resource usage. Several are taken per second.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Sample {
@@ -95,7 +96,7 @@ pub struct Sample {
 pub struct BottleneckDetector {
     cpus: u32,
     window: Window,
-    /// The attributions of the last windows, oldest first.
+    /// The resource that caused shedding in each recent sampling window, oldest first; `None` if none was identified.
     recent: [Option<Resource>; WINDOWS],
 }
 
@@ -166,7 +167,7 @@ impl Window {
         {
             Some(Resource::Disk)
         } else {
-            // If only clients shed, the limit may be their own machine or link.
+            // Report no bottleneck if only clients shed requests, because the limit may be their own machine or link.
             (shed > 0).then_some(Resource::Replicas)
         }
     }

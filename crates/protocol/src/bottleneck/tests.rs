@@ -1,6 +1,6 @@
 use super::*;
 
-/// What happens in 100 ms, on two CPUs and a disk that is always busy.
+/// The load during 100 ms of a simulated node, which has two CPUs and a disk that is always busy.
 #[derive(Clone, Copy, Debug)]
 struct Load {
     local: u64,

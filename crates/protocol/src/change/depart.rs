@@ -82,7 +82,7 @@ pub(super) fn replace(
             format!("`{node}` is added with the share of `{old}`"),
         ));
     }
-    // For an existing node, this validates its location and address.
+    // Add the edit even if the node already exists: it then checks that the location and address match.
     plan.edits.push(Edit::Add { node: node.clone(), dc, rack, address, capacity });
     if let (Some(0), Some(capacity)) = (present, share) {
         plan.edits.push(Edit::Weigh { node, capacity });
@@ -285,7 +285,8 @@ fn declare_lost(
         .copied()
         .filter(|node| !topology.is_lost(*node) && !is_on_its_way(*node))
         .collect();
-    // The check below counts the present replicas, so a pending change must not switch to its new replicas afterwards.
+    // Roll back replication factor changes that are about to complete. `record_loss` checks only the current replicas, so no
+    // keyspace may switch to its new replicas afterwards.
     if !plan.lost.is_empty() && !seeded_bug(Mutant::SettledOnLostReplicas) {
         let joint = topology.factor_changes().filter_map(|(id, next)| Some((id, next.joint?)));
         plan.edits.extend(joint.map(|(keyspace, since)| Edit::TakeBackKeyspace(keyspace, since)));
@@ -306,7 +307,7 @@ fn record_loss(
     let affected =
         |is_affected| count_partitions(&plan.lost, topology, keyspaces, &placement, is_affected);
     let mut without_replica = affected(|lost, all| lost == all);
-    // A serial write is acknowledged by any majority, so the survivors may never have seen it.
+    // A serial keyspace can lose data once a majority of its replicas is lost, because the survivors may lack a write.
     let mut without_majority = affected(|lost, all| lost > all / 2);
     without_majority.retain(|(id, _)| id.is_serial());
     let nodes = Vec::from_iter(

@@ -153,8 +153,9 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Drops the edits that only let the nodes finish the change by themselves, for a cluster with older releases. The operator's
-    /// program then repeats the change until it is complete. Returns whether the remaining edits are ones that such nodes know.
+    /// Adapts the plan to a cluster with older releases, by dropping the edits that let the nodes finish the change on their own.
+    /// The operator's program must then repeat the change until it is complete. Returns whether older nodes support all remaining
+    /// edits.
     pub fn restrict_to_released(&mut self) -> bool {
         use InternalEdit::{MarkRevert, Retire};
         self.edits.retain(|edit| !matches!(edit, Edit::Internal(Retire(_) | MarkRevert)));

@@ -33,7 +33,7 @@ pub struct RestoreMarker(pub u32);
 pub enum RestoreStep {
     /// Closes a keyspace to clients, and lifts its TTL and size limit.
     Begin {
-        /// The restore.
+        /// Identifies the restore that closes the keyspace.
         marker: RestoreMarker,
         /// The keyspace.
         id: KeyspaceId,
@@ -42,7 +42,7 @@ pub enum RestoreStep {
     },
     /// Gives keyspaces their names, settings and grants.
     Publish {
-        /// The restore.
+        /// Identifies the restore that closed these keyspaces.
         marker: RestoreMarker,
         /// The keyspaces.
         keyspaces: Vec<RestoredKeyspace>,
@@ -62,7 +62,7 @@ pub struct RestoredKeyspace {
     pub ttl: Option<Duration>,
     /// The size limit for key and value.
     pub record_bytes_max: u32,
-    /// `None` opens it to all clients.
+    /// The keyspace's grants by client name. `None` opens it to all clients.
     pub grants: Option<BTreeMap<Name, Right>>,
 }
 

@@ -33,7 +33,7 @@ fn replace(old: &str, new: &str, address: &str) -> Change {
 }
 
 impl Cluster {
-    /// Datacenters by name, nodes and replication factor. Every data directory is known.
+    /// Builds a cluster from one (name, node count, replication factor) per datacenter. All data directories are recorded.
     fn of(dcs: &[(&str, u8, u8)]) -> Self {
         let mut text = "cluster = \"c\"\npartitions = 8\n".to_owned();
         for (dc, nodes, factor) in dcs {
@@ -128,7 +128,7 @@ fn giving_up_a_majority_of_a_serial_keyspace_warns_and_stays_on_record() {
         (1, vec![whole_dc.clone()], 1),
         (1, vec![lost("eu-1"), lost("us-1")], 1),
         (1, vec![lost("eu-1")], 0),
-        // Every majority of four includes a survivor.
+        // Losing two of four replicas is not a data loss, because every majority of four includes a survivor.
         (2, vec![whole_dc], 0),
     ] {
         let mut cluster = Cluster::of(&[("eu", 2, 2), ("us", in_us, in_us)]);
@@ -358,7 +358,7 @@ fn database(number: u16, keyspace: KeyspaceId, if_absent: IfAbsent) -> Change {
     Change::Database(DatabaseEdit::Set(Database { number, keyspace, modes }))
 }
 
-/// Keyspace `single` is database 3.
+/// Builds a cluster in which the keyspace `single` is Redis database 3.
 fn with_database() -> Cluster {
     let mut cluster = Cluster::of(&[("eu", 1, 1)]).with_single_replica_in("eu");
     assert_eq!(

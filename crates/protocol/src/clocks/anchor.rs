@@ -21,7 +21,7 @@ use crate::time::{MonoTime, WallTime};
 /// How long a reading of a peer's clock can change the estimate of cluster time. All replies of one round arrive within it.
 const FRESH_FOR: Duration = Duration::from_secs(2);
 
-/// How long a silent peer counts towards the majority: three rounds of 30 s.
+/// How long a peer's last clock reading still counts towards the majority: three rounds of queries, 30 s apart.
 const COUNTED_FOR: Duration = Duration::from_secs(95);
 
 /// Clock readings with a longer round trip are ignored once the estimate of cluster time is confirmed.
@@ -34,15 +34,16 @@ const DOUBT_MAX: Duration = Duration::from_secs(3);
 /// The pause between rounds of clock queries while the readings contradict the estimate of cluster time.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The time of one node, and its readings of the peers' clocks.
+/// One node's estimate of the cluster's time, and its readings of the peers' clocks.
 #[derive(Debug)]
 pub struct ClockAnchor {
     base: i64,
     status: Status,
-    /// The offset of the machine's clock since its last step, which was noticed at `stepped_at`.
+    /// The machine's wall clock as an offset from the monotonic clock. It was recorded at `stepped_at`, after the last jump.
     machine: i64,
     stepped_at: MonoTime,
-    /// The offset of the machine's clock after the last step that was compared with the peers, or that outlasted `DOUBT_MAX`.
+    /// The value of `machine` after the last clock jump that is no longer in doubt, because it was compared with a peer or
+    /// because `DOUBT_MAX` has passed.
     checked: i64,
     readings: BTreeMap<NodeIndex, Reading>,
     /// The peers whose reading may be outdated.
@@ -257,7 +258,7 @@ impl ClockAnchor {
         self.jumped.clear();
     }
 
-    /// Compares the `machine`'s clock with the readings.
+    /// Updates the estimate of cluster time from the `machine`'s clock and the readings of the peers' clocks.
     pub fn update(&mut self, machine: i64, now: MonoTime) {
         self.advance(machine, now);
         match self.tie_since_start() {
@@ -321,7 +322,7 @@ impl ClockAnchor {
             (None, [_]) => return,
             (None, &[peer, _]) if agree(peer, machine) => (peer.min(machine), Status::Unconfirmed),
             (None, &[peer, _]) => (peer.min(machine), Status::Disputed),
-            // Several clocks are wrong, and none is better than the local one.
+            // No majority of the three or more clocks agrees, so none is better than the local one. Use that.
             (None, _) => (machine, Status::Confirmed),
         };
     }
@@ -348,7 +349,8 @@ mod tests {
     const SECOND: i64 = 1_000_000;
     const RIGHT: i64 = 1_800_000_000 * SECOND;
 
-    /// One round at `second`, with the errors of the clocks in seconds. Returns the error of the anchor.
+    /// Simulates one round of clock queries at `second`. `own` and `peers` are the clocks' errors in seconds. Returns the error
+    /// of the estimated cluster time.
     fn round(anchor: &mut ClockAnchor, second: u64, own: i64, peers: &[i64]) -> i64 {
         let now = MonoTime::ZERO.after(Duration::from_secs(second));
         anchor.update(RIGHT + own * SECOND, now);

@@ -18,13 +18,13 @@ pub const TOLERANCE_MICROS: u64 = 250_000;
 /// The maximum skew at which two clocks still agree: far above time synchronization error and message latency.
 pub const APART_MAX_MICROS: u64 = 5_000_000;
 
-/// Converts a wall-clock reading taken at `now` to a base.
+/// Converts a wall-clock reading taken at `now` to a base: its offset from the monotonic clock, in microseconds.
 pub fn base(wall: WallTime, now: MonoTime) -> i64 {
     let micros = i64::try_from(wall.as_micros()).unwrap_or(i64::MAX);
     micros.saturating_sub(i64::try_from(now.as_nanos() / 1_000).unwrap_or(i64::MAX))
 }
 
-/// Converts a base to the wall-clock time at `now`.
+/// Converts an offset from the monotonic clock, in microseconds, to the wall-clock time at `now`.
 pub fn wall(base: i64, now: MonoTime) -> WallTime {
     let micros = base.saturating_add(i64::try_from(now.as_nanos() / 1_000).unwrap_or(i64::MAX));
     WallTime::from_micros(u64::try_from(micros).unwrap_or(0))
@@ -40,14 +40,14 @@ pub fn are_close(left: i64, right: i64) -> bool {
     left.abs_diff(right) <= TOLERANCE_MICROS
 }
 
-/// The median base of a majority of agreeing clocks. `None` without such a majority, or with fewer than three clocks.
+/// The median offset of a majority of agreeing clocks. `None` without such a majority, or with fewer than three clocks.
 pub fn agreed(bases: &[i64]) -> Option<i64> {
     if bases.len() < 3 {
         return None;
     }
     let mut sorted = bases.to_vec();
     sorted.sort_unstable();
-    // Any such majority includes the overall median.
+    // Any majority of agreeing clocks includes the median of all clocks, so look for those that agree with it.
     let middle = *sorted.get(sorted.len() / 2)?;
     let with_it: Vec<i64> = sorted.into_iter().filter(|base| agree(*base, middle)).collect();
     debug_assert!(with_it.contains(&middle), "a clock agrees with itself");

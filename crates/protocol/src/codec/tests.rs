@@ -55,7 +55,7 @@ fn nothing_grows_beyond_the_meta_limit() {
     let error =
         CodecError::TooLarge { part: "meta", got: META_BYTES_MAX + 1, limit: META_BYTES_MAX };
     assert_eq!(encode(&large), Err(error));
-    // A short message that announces a long one allocates nothing for it.
+    // A short input whose length prefix claims a huge string must be rejected without allocating that much memory.
     for length in [META_BYTES_MAX as u64 + 1, 1 << 40, u64::MAX] {
         assert!(decode::<String>(&length.to_le_bytes()).is_err());
         assert!(decode::<Vec<Sample>>(&length.to_le_bytes()).is_err());

@@ -27,7 +27,7 @@ use crate::mutants::{Mutant, seeded_bug};
 pub use opening::{Found, Noted, Opening};
 pub use serving::{CaughtUp, Opinion, Source, standing};
 
-/// The released name of [`ServingState`].
+/// The name of [`ServingState`] in earlier releases.
 #[deprecated(note = "renamed to `ServingState`")]
 pub type Standing = ServingState;
 
@@ -60,7 +60,7 @@ pub struct Progress {
 /// Whether a node answers reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ServingState {
-    /// Not all other nodes have been asked yet.
+    /// The node is still waiting for its peers to verify its data directory.
     Undecided,
     /// The node serves reads.
     Serving,

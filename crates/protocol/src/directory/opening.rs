@@ -30,7 +30,7 @@ pub struct Noted {
     pub directory: DirectoryId,
     /// Sequence number that its store had reached.
     pub sequence: u64,
-    /// The serving state, which shows whether a refill was in progress.
+    /// The stored serving state. It shows whether the node was still copying lost data from other replicas.
     pub standing: ServingState,
 }
 

@@ -118,7 +118,7 @@ mod tests {
             (Undecided, Unconfirmed, &[away, Opinion::None], Serving),
             (Undecided, Unconfirmed, &[away, new], Serving),
             (Undecided, Serving, &[away, away], Serving),
-            // Stored by releases that had no `Unconfirmed`.
+            // Older releases had no `Unconfirmed` state, and stored `Undecided` instead.
             (Undecided, Undecided, &[away, away], Serving),
             (Undecided, Serving, &[Opinion::Expected, fine], Undecided),
             (Undecided, Serving, &[away, fine], Serving),

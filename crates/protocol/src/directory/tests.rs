@@ -49,7 +49,8 @@ fn what_lacks_something_is_outdated_until_its_generation_grows() {
     }
 }
 
-/// A directory that returns lacks the writes that its replacement acknowledged.
+/// A data directory that returns after it was replaced is outdated, because it lacks the writes that its replacement
+/// acknowledged.
 #[test]
 fn who_was_replaced_is_outdated_too() {
     let original = progress(1, 5, 50, 100);
@@ -67,7 +68,7 @@ fn no_directory_is_doubted_in_a_new_cluster_nor_after_an_upgrade() {
     assert_eq!(judge(Memory::Complete, Origin::Blank), Verdict::Unknown);
     assert_eq!(judge(Memory::Complete, Origin::Used), Verdict::Unknown);
     assert_eq!(judge(Memory::Partial, Origin::Used), Verdict::Unknown);
-    // It may have been emptied before any node remembered it.
+    // A blank directory counts as outdated here, because it may have been wiped before this peer began keeping records.
     assert_eq!(judge(Memory::Partial, Origin::Blank), Verdict::Outdated { generation: 1 });
 }
 

@@ -37,13 +37,13 @@ pub struct Dispatch {
     /// Datacenters that cannot serve the request.
     excluded: Vec<DcIndex>,
     attempts: u32,
-    /// The attempts before this pass.
+    /// The number of attempts made before the current pass over the nodes began.
     attempts_before: u32,
     passes: u32,
     probes: u32,
     /// Whether a node has reported too few replicas.
     was_unavailable: bool,
-    /// The overdue attempts that have a hedge.
+    /// The number of overdue attempts that are still running beside a hedge (an extra attempt on another node).
     hedged: u32,
 }
 
@@ -203,8 +203,8 @@ impl Dispatch {
         is_free || budget.allows(cause)
     }
 
-    /// Starts another pass after every node was chosen, and returns the pause before it. `None` if no node could be reached,
-    /// and within a hedge: a node never has two attempts of one request.
+    /// Starts another pass over the nodes after all were tried, and returns the pause before it. Returns `None` if no node could
+    /// be reached, or during a hedge, because a node must never run two attempts of one request at once.
     pub fn next_pass(&mut self, retry_after: Option<Duration>) -> Option<Duration> {
         if self.attempts == self.attempts_before || self.hedged > 0 {
             return None;
@@ -217,7 +217,8 @@ impl Dispatch {
         Some(retry_after.unwrap_or(pause))
     }
 
-    /// Whether a second node of `dc` is asked. The first one may be the only node that reaches too few replicas.
+    /// Whether to try a second node of `dc` after an `Unavailable` reply. The first node may be the only one there that reaches
+    /// too few replicas.
     fn asks_neighbour(
         &mut self,
         nodes: &impl Nodes,
@@ -263,7 +264,7 @@ impl Dispatch {
                 && !self.excluded.iter().any(|dc| dc_of(nodes, node) == Some(*dc))
         };
         let mut near = routing::own_replicas(nodes);
-        // Load spreads to the other replicas once they are connected.
+        // Connect to the other local replicas in the background, so that later requests can be spread over them.
         for unused in
             near.iter().filter(|of| matches!(of.condition, Condition::Idle | Condition::Away))
         {

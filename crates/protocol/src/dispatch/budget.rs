@@ -12,13 +12,13 @@ use crate::mutants::{Mutant, seeded_bug};
 /// The cost of one retry. The balance is counted in thousandths of a retry.
 const RETRY_COST: u64 = 1_000;
 
-/// Maximum accumulated retries. Most are for refusals, which cost a node little.
+/// The maximum number of retries that the budget can save up. Most are meant for refused requests, which cost a node little.
 const BURST: u64 = 50;
 
-/// The part of a full budget that slow reads may use. Small, because a node executes each of them.
+/// How many retries of a full budget may be spent on hedging slow reads. It is small because a node executes each of them.
 const SLOW_BURST: u64 = 10;
 
-/// The retries that an overload cannot use up.
+/// The number of retries reserved for failover. Requests refused by an overloaded node cannot use them.
 const FAILOVER_RESERVE: u64 = 10;
 
 /// The minimum balance, in retries, for hedging a read whose node has stopped replying altogether.
@@ -45,7 +45,8 @@ pub(super) enum Cause {
     Failed,
     /// The request was not sent or its connection broke, so a retry adds no load. It needs a balance of one retry, but is free.
     Gone,
-    /// The node replies to nothing, so it may be dead or slow. The attempt is charged later, if it turns out needless.
+    /// The node has stopped replying altogether, so it may be dead or slow. The new attempt is charged only if the original one
+    /// succeeds after all.
     Silent,
 }
 
@@ -87,7 +88,7 @@ impl RetryBudget {
         }
     }
 
-    /// Charges a needless hedge. Part of the reserve stays for broken connections and failures.
+    /// Charges a hedge that turned out to be unnecessary, but leaves a few retries for broken connections and failures.
     pub(super) fn charge_needless(&self) {
         self.spend_above(SILENT_FLOOR - 1);
     }

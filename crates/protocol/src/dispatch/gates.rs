@@ -22,7 +22,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 pub struct LinkGates {
     /// Each gate is created on first use. Most clients need only a few.
     gates: Vec<((Access, Path), Gate)>,
-    /// The refusals since the last admitted request.
+    /// The number of requests that the SDK has refused since it last admitted one.
     shed: u32,
 }
 
@@ -58,8 +58,8 @@ pub struct Pass {
 }
 
 impl LinkGates {
-    /// Admits an attempt with `bytes` of values. `timeout` is that of the whole request, so that late attempts do not start the
-    /// shedding. Scans, feeds and administration need no pass.
+    /// Admits an attempt with `bytes` of values. `timeout` is that of the whole request, so that attempts with little time left
+    /// do not trigger shedding. Returns `None` for scans, feeds and administrative requests, which are not limited.
     ///
     /// # Errors
     /// [`Failure::Overloaded`]: the attempt must not be sent.

@@ -10,7 +10,8 @@ use crate::wire::Failure;
 /// How long a node is suspect after a timeout, unless it replies. QUIC's idle timeout of 4 s closes a dead connection first.
 const SUSPICION: Duration = Duration::from_secs(5);
 
-/// The silence after which a write is preceded by a probe. It bounds how long after a crash a write can still be lost to it.
+/// If a node has not replied for this long, it is probed before it gets a write. This bounds how long after a crash writes are
+/// still sent to the dead node.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
 
 /// The delay after the first failed dial; it doubles with each failure.
@@ -70,7 +71,8 @@ impl NodeHealth {
         silence
     }
 
-    /// A read has had no reply for `waited`. A node that still answers other requests is only slow, and stays in use.
+    /// Handles a read that has had no reply for `waited`. A node that still answers other requests is only slow, and stays in
+    /// use.
     pub fn on_overdue(&mut self, now: MonoTime, waited: Duration) -> Silence {
         if self.silence(now) < waited / 2 {
             return Silence::Begins;

@@ -41,9 +41,9 @@ pub enum AttemptError<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Silence {
-    /// It has replied recently, and may only be slow.
+    /// The node has replied to other requests recently, and may only be slow.
     Begins,
-    /// It has not, and is probably dead.
+    /// The node has not replied to anything recently, and is probably dead.
     Lasts,
 }
 

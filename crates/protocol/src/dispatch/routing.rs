@@ -52,7 +52,7 @@ pub enum Condition {
         rtt: Duration,
         /// Requests that wait for their replies.
         inflight: usize,
-        /// The size of the open burst; 0 if there is none.
+        /// The number of requests in the node's current burst (a run of requests sent together); 0 if a new one would start.
         burst: usize,
     },
     /// Connected, but impaired or failing.
@@ -117,9 +117,9 @@ pub(super) enum Location {
 /// Whether a candidate holds the key. Lower is preferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Holds {
-    /// It is a replica.
+    /// The node is a replica of the key.
     Replica,
-    /// It would forward.
+    /// The node is not a replica, and would have to contact one.
     Nothing,
 }
 
@@ -132,7 +132,7 @@ pub(super) struct Candidate {
 }
 
 impl Reach {
-    /// The reach of a request at `level` without datacenter failover.
+    /// The datacenters that may serve a request at `level` when datacenter failover is off.
     pub fn of(level: Level) -> Self {
         if level.is_local() || matches!(level, Level::LocalQuorumPlus(_)) {
             Self::OwnDc
@@ -254,7 +254,8 @@ fn distance(nodes: &impl Nodes, dc: DcIndex, conditions: &[(NodeIndex, Condition
     measured.min().or_else(described).filter(|rtt| !rtt.is_zero()).unwrap_or(UNKNOWN_DISTANCE)
 }
 
-/// The least busy of `members` with an open burst. `None` if there is none, or if it is busier than every other member.
+/// The least busy of the `members` whose current burst of requests can still be joined. `None` if there is none, or if it is
+/// busier than every other member.
 fn join_burst(members: &[&Candidate]) -> Option<NodeIndex> {
     let is_open =
         |member: &&&Candidate| matches!(member.condition, Condition::Up { burst: 1.., .. });
@@ -269,7 +270,7 @@ fn class(candidate: &Candidate) -> (u8, Location, u8) {
     (health, candidate.location, readiness)
 }
 
-/// A candidate's load, excluding its open burst. Lower is better.
+/// A candidate's load, excluding the burst of requests that a new one would join. Lower is better.
 fn score(candidate: &Candidate) -> u128 {
     match candidate.condition {
         Condition::Up { rtt, inflight, burst } => {
@@ -289,7 +290,8 @@ pub(super) fn has_healthy(candidates: &[Candidate]) -> bool {
     candidates.iter().any(|candidate| candidate.condition.is_responsive())
 }
 
-/// The first of the best `replicas`. Nodes choose the proposer of a serial key in the same order, so it need not forward.
+/// The first of the best-ranked `replicas`. Nodes choose the proposer of a serial key in the same order, so this replica does not
+/// have to forward the request.
 pub(super) fn first(replicas: &[Candidate]) -> Option<NodeIndex> {
     replicas.iter().min_by_key(|candidate| class(candidate)).map(|candidate| candidate.node)
 }

@@ -1,4 +1,4 @@
-//! Merges the lists of a page, and decides how each listed key is read.
+//! Merges the nodes' lists of changed keys for one page of a feed, and decides how each key is read.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +14,11 @@ use crate::mutants::{Mutant, seeded_bug};
 pub struct Candidate {
     /// The key, in the storage encoding.
     pub key: Bytes,
-    /// The nodes that listed it.
+    /// The nodes that listed the key as changed, each with the sequence number and digest of its record.
     pub listers: SmallVec<[(NodeIndex, Revision); 3]>,
     /// The nodes that did not list the key, but have the same record as those that did.
     agreeing: SmallVec<[NodeIndex; 3]>,
-    /// The agreeing nodes that already had the record at their cursor positions.
+    /// The subset of `agreeing` that already had the record at the sequence numbers in the feed's cursor.
     unchanged: SmallVec<[NodeIndex; 3]>,
 }
 
@@ -65,7 +65,7 @@ pub fn merge(
 }
 
 impl Candidate {
-    /// The digest that all listers have; `None` if they differ.
+    /// The record digest reported by all nodes that listed the key; `None` if their digests differ.
     pub fn digest(&self) -> Option<u64> {
         let (_, first) = self.listers.first()?;
         self.listers
@@ -79,7 +79,8 @@ impl Candidate {
         self.listers.iter().any(|(lister, _)| *lister == node) || self.agreeing.contains(&node)
     }
 
-    /// Records the revision of a node that did not list the key, and whose position is `since`.
+    /// Counts a node that did not list the key as agreeing, if `revision` shows that it has the same record. `since` is that
+    /// node's sequence number in the feed's cursor.
     pub fn note(&mut self, node: NodeIndex, revision: Revision, since: u64) {
         debug_assert!(!self.is_held_by(node), "a node counts once");
         if self.digest() == Some(revision.digest) {
@@ -88,7 +89,7 @@ impl Candidate {
         }
     }
 
-    /// The step for this key. `is_quorum` tells whether the selected nodes meet the feed's level among the key's replicas.
+    /// Decides how to read this key. `is_quorum` tells whether the selected nodes meet the feed's level among the key's replicas.
     pub fn step(&self, is_quorum: impl Fn(&dyn Fn(NodeIndex) -> bool) -> bool) -> Step {
         assert!(!self.listers.is_empty(), "some node has listed it");
         let Some(digest) = self.digest() else { return Step::Reconcile };

@@ -37,7 +37,7 @@ pub struct ReadFeed {
     /// The maximum number of states, or 0 for the default of 1,000.
     #[serde(default)]
     pub states_max: u32,
-    /// How long to wait between two passes if nothing has changed. The request's timeout must be longer.
+    /// How long to wait for a change once the consumer has caught up. The request's timeout must be longer.
     #[serde(default)]
     pub wait: Duration,
 }
@@ -74,7 +74,7 @@ pub struct FeedPage {
     pub states: Vec<FeedState>,
     /// Continues the feed after these states.
     pub cursor: Bytes,
-    /// Set if this page completes a pass.
+    /// Set if this page completes a pass over the feed's keys. It tells up to which time the consumer has all writes.
     pub mark: Option<Mark>,
     /// The node's time after it had read the states.
     pub now: WallTime,
@@ -165,7 +165,7 @@ impl Method for CancelFeed {
 }
 
 impl FeedPage {
-    /// An empty page within a pass.
+    /// Creates a page that has no states, and does not complete a pass over the keys.
     pub fn new(keyspace: KeyspaceId, cursor: Bytes, now: WallTime) -> Self {
         Self { keyspace, states: Vec::new(), cursor, mark: None, now, examined: 0 }
     }
@@ -188,7 +188,7 @@ impl FeedPage {
 }
 
 impl Mark {
-    /// The mark of a pass that began at `time`.
+    /// Creates the guarantee for a complete pass over the keys that began at `time`.
     pub fn new(time: WallTime, datacenters: Vec<Name>) -> Self {
         Self { time, datacenters }
     }

@@ -36,7 +36,7 @@ pub struct Scope {
     keyspace: KeyspaceId,
     /// A digest of the filter, the segment and the level.
     query: u64,
-    /// The datacenter of a local level.
+    /// The datacenter in which the feed is read, if its consistency level is a local one.
     local: Option<DcIndex>,
 }
 
@@ -44,26 +44,27 @@ pub struct Scope {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cursor {
     scope: Scope,
-    /// The start of the last complete pass, or else of the first one. `None` before the first page.
+    /// When the last complete pass over the keys began, or the first pass if none is complete. `None` before the first page.
     stamp: Option<Stamp>,
     positions: BTreeMap<NodeIndex, Position>,
-    /// The nodes whose positions advanced fully in the last pass.
+    /// The nodes that answered every page of the last pass over the keys, and whose position was not lowered by `hold`.
     current: BTreeSet<NodeIndex>,
     pass: Option<Pass>,
     /// The ID of the last long poll, which may still be pending on some nodes.
     pub wait: u64,
-    /// Each node's position in its last list, unless the cursor already stores it elsewhere. Empty before cluster version 3.
+    /// The highest sequence number that each node has reported, for detecting rollbacks. It is omitted if another field already
+    /// stores it. Empty before cluster version 3.
     #[serde(skip)]
     latest: BTreeMap<NodeIndex, Position>,
 }
 
-/// A pass in progress.
+/// The state of an unfinished pass: one walk over the feed's key range, page by page.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Pass {
     stamp: Stamp,
     /// The stored key at which the next page starts.
     place: Bytes,
-    /// The next positions of the nodes that have answered every page.
+    /// The sequence numbers from which the next pass will list changes, for the nodes that have answered every page so far.
     next: BTreeMap<NodeIndex, Position>,
     /// The nodes whose next position was lowered by `hold`, so that the next pass lists an undelivered write again.
     held: BTreeSet<NodeIndex>,
@@ -98,7 +99,7 @@ pub enum CursorError {
         "it belongs to another cluster, or all its nodes were replaced; discard your copy, and read from the start"
     )]
     OtherCluster,
-    /// Deletions may have been purged.
+    /// The cursor is so old that deletions which the consumer has not seen may have been purged.
     #[error(
         "deletions are kept for {} s, and its last pass began up to {} s ago; discard your copy, and read from the start. To allow more \
          time, use `atoll keyspace alter NAME --keep-deletions DURATION`, or split the feed with `--segment`",
@@ -107,7 +108,7 @@ pub enum CursorError {
     Expired {
         /// The age of the cursor.
         age: Duration,
-        /// The shortest retention since then.
+        /// The shortest time for which deletions were retained since the cursor's last pass began.
         retention: Duration,
     },
     /// The replicas may lack states that were delivered.
@@ -191,7 +192,7 @@ impl Cursor {
         self.pass.as_ref().map(|pass| &pass.place)
     }
 
-    /// The position of `node`.
+    /// The point in the write sequence of `node` after which the feed lists that node's changes.
     pub fn position(&self, node: NodeIndex) -> Option<Position> {
         self.positions.get(&node).copied()
     }
@@ -202,7 +203,7 @@ impl Cursor {
         self.latest.get(&node).or_else(next).copied().or_else(|| self.position(node))
     }
 
-    /// All positions, including the next ones of a pass.
+    /// The nodes' current positions, followed by those that the pass in progress will advance to.
     pub fn all_positions(&self) -> impl Iterator<Item = &Position> {
         self.positions.values().chain(self.pass.iter().flat_map(|pass| pass.next.values()))
     }
@@ -218,7 +219,7 @@ impl Cursor {
         self.latest.retain(|node, _| exists(*node));
     }
 
-    /// Checks the cursor's `age` against the shortest `retention` since its stamp.
+    /// Checks that the cursor's `age` is below `retention`, the shortest time for which deletions were kept in that period.
     ///
     /// # Errors
     /// [`CursorError::Expired`].
@@ -255,7 +256,8 @@ impl Cursor {
         pass.covered.retain(|dc| covered.contains(dc));
     }
 
-    /// Keeps the next position of `node` below `sequence`, because no delivered state covers that write.
+    /// Makes the next pass list the write `sequence` of `node` again, because the consumer has not received a state that covers
+    /// it.
     pub fn hold(&mut self, node: NodeIndex, sequence: u64) {
         debug_assert!(self.pass.is_some(), "the page was noted first");
         if let Some(pass) = &mut self.pass

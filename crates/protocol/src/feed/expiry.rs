@@ -28,14 +28,14 @@ pub struct Clock {
     pub nanos: i64,
 }
 
-/// The start of a pass.
+/// When a feed's pass over the keys began. The age of its cursor is measured from this moment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stamp {
     /// The coordinator's wall clock.
     pub wall: WallTime,
-    /// The coordinator's topology.
+    /// The epoch of the coordinator's topology.
     pub epoch: Epoch,
-    /// The shortest retention that a node reported.
+    /// The shortest time for which any of the nodes reported keeping deletions.
     pub retention: Duration,
     clocks: Vec<Clock>,
 }

@@ -32,13 +32,13 @@ pub enum SyncMode {
     Periodic,
 }
 
-/// Whether a node still has the writes below a position.
+/// Whether a node still has the writes that a feed has already read from it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Continuity {
     /// Nothing indicates that the node's data directory was rolled back.
     Intact,
-    /// The node may have lost writes, in a way that other replicas make up for. A quorum of such nodes expires a cursor.
+    /// The node may have lost writes that other replicas still have. The feed's cursor expires only if a quorum reports this.
     Doubtful,
     /// The node runs on an older copy of its data directory, which its peers have accepted. This expires a cursor.
     RolledBack,
@@ -61,7 +61,7 @@ impl StartHistory {
         position.resolve(&Position { progress, ..*current })
     }
 
-    /// Whether the process that began at `current` has the writes below `position`.
+    /// Checks whether this node still has the writes up to `position`. `current` is where the running process started.
     pub fn continuity(&self, position: &Position, current: &Position) -> Continuity {
         let seen = &position.progress;
         if seen.directory != current.progress.directory
@@ -85,7 +85,8 @@ impl StartHistory {
         }
     }
 
-    /// Whether the start number of `seen` belongs to another process.
+    /// Whether the history records a different process under the start count of `seen`. That happens after the data directory was
+    /// restored from an older copy.
     fn is_foreign(&self, seen: &Progress) -> bool {
         self.start_of(seen).is_some_and(|(start, _)| start.boot != seen.boot)
     }

@@ -36,14 +36,15 @@ pub enum Query {
     List {
         /// The keys.
         selection: Selection,
-        /// The node's position; `None` lists all keys.
+        /// Only keys written after this point in the node's write sequence are listed. `None` lists all keys.
         since: Option<Position>,
         /// The maximum number of keys. 0 asks only for the node's current position.
         keys_max: u32,
     },
     /// Looks up the revision (sequence number and digest) of each of these stored keys.
     Revisions {
-        /// The node's position in its list. The request fails if the node has restarted or was refilled since.
+        /// The position that the node returned with its list of keys. The request fails if the node has restarted or has rebuilt
+        /// its data since.
         listed: Position,
         /// The keys.
         keys: Vec<Bytes>,
@@ -54,14 +55,15 @@ pub enum Query {
     Wait {
         /// The keys whose writes end the wait.
         selection: Selection,
-        /// The node's position.
+        /// Only writes after this point in the node's write sequence end the wait.
         since: Option<Position>,
         /// A random ID of this wait.
         id: u64,
         /// The consumer's previous wait, which ends now.
         replaces: u64,
     },
-    /// Checks a position of an earlier process. Needs [`Feature::FeedHistory`](crate::wire::Feature::FeedHistory).
+    /// Asks whether the node still has the writes up to a position from before its restart. Needs
+    /// [`Feature::FeedHistory`](crate::wire::Feature::FeedHistory).
     Continuity(Position),
     /// Ends the `Wait` with this ID. Needs `Feature::FeedHistory`.
     EndWait(u64),
@@ -94,9 +96,9 @@ pub struct Revision {
 /// One node's part of a page.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct List {
-    /// The node's position before it listed.
+    /// The point that the node's write sequence had reached before it listed the keys.
     pub position: Position,
-    /// The sequence number that the requested position resolved to.
+    /// The sequence number after which writes were listed. It can be below the requested one if the node has restarted.
     pub since: u64,
     /// The changed keys, in order.
     pub entries: Vec<(Bytes, Revision)>,

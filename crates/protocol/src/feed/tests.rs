@@ -22,7 +22,7 @@ fn position(starts: u64, sequence: u64) -> Position {
     }
 }
 
-/// The list of a node at `sequence`, with the sequence number and digest of each key.
+/// Builds the reply of a node whose last write is `sequence`. Each changed key is given as (key, sequence number, digest).
 fn list(sequence: u64, keys: &[(&'static str, u64, u64)], next: Option<&'static str>) -> List {
     List {
         position: position(1, sequence),
@@ -170,7 +170,7 @@ fn a_stored_cursor_of_version_1_is_read() {
     assert_eq!(Cursor::decode(&stored, scope(1, Level::LocalQuorum, 0)), Ok(sample()));
 }
 
-/// The sample after a further page, in which node 0 lists a concurrent write and node 2 is silent.
+/// The cursor of `sample` after one more page, in which node 0 lists a concurrent write and node 2 does not answer.
 fn continued(version: ClusterVersion) -> Cursor {
     let mut cursor = sample();
     let lists = by_node([list(11, &[("n", 12, 1)], None), list(20, &[], None)]);

@@ -79,7 +79,7 @@ pub fn enough(spec: &QuorumSpec, replicas: &[Replica]) -> Result<Vec<NodeIndex>,
 }
 
 impl GetPlan {
-    /// When the replicas that were read at `began` are overdue.
+    /// The time at which reads that were sent at `began` count as overdue.
     pub fn overdue_at(&self, began: MonoTime) -> MonoTime {
         began.after(self.hedge_after.min(self.deadline.since(began) / 3))
     }
@@ -148,7 +148,8 @@ pub enum GetInput {
 /// An action for the driver to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GetEffect {
-    /// Ask `to` for its record, or for `Same` or `Older` if [`joined`](super::GetMachine::joined) as it is now covers it.
+    /// Ask `to` for its record. It replies `Same` or `Older` instead if the current [`joined`](super::GetMachine::joined) record
+    /// covers its own.
     Read {
         /// The replica; may be the coordinator itself.
         to: NodeIndex,
@@ -185,7 +186,7 @@ pub enum GetEffect {
 /// Why a replica is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadReason {
-    /// The level needs it, or another one failed.
+    /// The consistency level requires this read, or it replaces a read that failed.
     Needed,
     /// Another read is overdue.
     Speculative,
@@ -213,7 +214,7 @@ pub enum GetError {
     /// Too few replicas are alive or readable.
     #[error("not enough live replicas: {} needed, {} alive", .0.needed, .0.have)]
     Unavailable(Shortfall),
-    /// Enough replicas are alive, and the queues to some that are needed are full.
+    /// Enough replicas are alive, but some that the level needs were skipped because their send queues are full.
     #[error("the queues to the replicas are full")]
     Full,
     /// Enough replicas answered, but their joined result is behind the session.

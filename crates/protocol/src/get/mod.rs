@@ -62,9 +62,9 @@ enum ReplicaState {
     Idle,
     /// A read is in flight. `known` is the digest of the version sent with it.
     Reading { known: Option<u128> },
-    /// Holds the record with this digest.
+    /// The replica holds the record with this digest.
     Holds { digest: u128 },
-    /// Being sent the record with digest `target`.
+    /// Read repair is sending the replica the record with the digest `target`.
     Repairing { target: u128 },
     /// Down, failed, cancelled, or not repairable.
     Failed,
@@ -100,7 +100,7 @@ pub struct GetMachine {
     joined: Record,
     digest: u128,
     hedge: Hedge,
-    /// From this instant on every replica that helps the level is read.
+    /// From this time on, the get reads every replica that could help meet its consistency level.
     read_all_at: MonoTime,
     /// Whether all replicas have a queue of reads.
     is_congested: bool,
@@ -208,7 +208,7 @@ impl GetMachine {
         if !matches!(self.states.get(index), Some(ReplicaState::Reading { .. })) {
             return;
         }
-        // Two nodes that disagree on a keyspace's conflict mode cannot read each other's records.
+        // Count the replica as failed if it disagrees on the keyspace's conflict mode, because its record cannot be merged.
         if record.conflict() != self.joined.conflict() {
             self.set_state(from, ReplicaState::Failed);
             return;
@@ -381,7 +381,7 @@ impl GetMachine {
         GetOutcome { answered: answered.acked_total(), stale, won: self.won() }
     }
 
-    /// Past its deadline, an answered get waits for no replica.
+    /// Marks all reads and repairs in flight as failed, so that an answered get stops waiting for them at its deadline.
     fn abandon_unfinished(&mut self) {
         for state in self.states.iter_mut().filter(|state| state.is_in_flight()) {
             *state = ReplicaState::Failed;

@@ -42,7 +42,8 @@ pub fn nearness_to_overdue(replica: &Replica, overdue: &[Replica]) -> u8 {
 }
 
 impl GetMachine {
-    /// Tells a get that has not started that all replicas have a queue. Reading all of them would only make the queues longer.
+    /// Tells the get, before it starts, that reads are queued at all replicas. It then waits longer before it falls back to
+    /// reading all of them, which would make the queues longer.
     pub fn expect_queues(&mut self) {
         self.is_congested = true;
     }

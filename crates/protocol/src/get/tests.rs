@@ -186,7 +186,7 @@ struct World {
     /// Requests in flight, each with its record if it is a repair.
     pending: Vec<(GetEffect, Record)>,
     read: BTreeSet<NodeIndex>,
-    /// Join of every record that a reply brought or confirmed before the answer.
+    /// The merge of all records that replicas returned or confirmed before the client got its answer.
     replied: Record,
     replied_by: BTreeSet<NodeIndex>,
     reads: usize,
@@ -434,7 +434,8 @@ proptest! {
     }
 }
 
-/// Three replicas, each with one of three records: every choice of the next four deliveries and of their loss.
+/// Tries every assignment of three records to three replicas, with every choice of which of the first four requests is delivered
+/// next and whether it is lost.
 #[test]
 #[ignore = "slow"]
 fn all_orders_of_three_replicas() {
@@ -466,7 +467,7 @@ fn all_orders_of_three_replicas() {
     assert_eq!(runs, 4 * 27 * 256);
 }
 
-/// A quorum put before and a quorum get after: whatever the get asks, it returns the put (promise P3).
+/// A quorum get returns the value of an earlier quorum put, whichever replicas it reads (promise P3).
 #[test]
 fn a_quorum_get_sees_every_quorum_put() {
     for holders in [[0, 1], [0, 2], [1, 2]] {

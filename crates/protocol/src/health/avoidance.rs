@@ -11,7 +11,7 @@ const FAILURES_MIN: u32 = 3;
 /// The first period of avoidance: one default request deadline.
 const PERIOD_MIN: Duration = Duration::from_secs(1);
 
-/// The longest period, after three doublings. A recovered node is used again within it.
+/// The longest time for which a node is avoided, reached after three doublings. A recovered node is used again within it.
 const PERIOD_MAX: Duration = Duration::from_secs(8);
 
 /// What one client or node has learned from its requests to another node.
@@ -43,7 +43,7 @@ impl Avoidance {
 
     /// The node has reported that it is impaired.
     pub fn on_impaired(&mut self, now: MonoTime) {
-        // Requests that were already in flight do not extend the period.
+        // Do not extend an active avoidance period: further reports come from requests that were already in flight.
         if !self.is_active(now) {
             self.period = (self.period * 2).clamp(PERIOD_MIN, PERIOD_MAX);
             self.until = now.after(self.period);

@@ -28,7 +28,7 @@ pub enum DiskState {
     /// Operations complete, or there are none.
     #[default]
     Healthy,
-    /// Other replicas should coordinate.
+    /// Disk operations are not completing, so other replicas should coordinate requests.
     Stalled,
     /// The stall has lasted long enough to tell operators and load balancers.
     Hung,

@@ -1,4 +1,4 @@
-//! The detectors, in tables.
+//! Table-driven tests of the detectors for failing nodes, isolation and stalled disks.
 
 use std::time::Duration;
 
@@ -52,7 +52,8 @@ fn a_survivor_is_not_isolated() {
     assert!(!check(&[(0, Silent), (0, Silent), (1, Direct)]));
 }
 
-/// The distinct states while operations take these numbers of samples, and in the idle time after them.
+/// Runs disk operations that each last the given number of samples, followed by idle time. Returns the states that the detector
+/// passes through.
 fn states(operations: &[u32]) -> Vec<DiskState> {
     let mut detector = StallDetector::default();
     let mut count = IoCount::default();

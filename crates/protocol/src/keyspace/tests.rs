@@ -56,7 +56,7 @@ fn first_come_first_served() {
     assert_eq!(map.len(), 2);
 }
 
-/// The id that begins with these digits.
+/// A keyspace ID whose upper half is `digits`. They also form the suffix of the keyspace's alias.
 fn id(digits: u64) -> u64 {
     digits << 32 | digits
 }
@@ -299,8 +299,8 @@ proptest! {
         }
     }
 
-    /// Two new nodes and a released one exchange maps, in any order, then each pair once more: all have the same map, and the
-    /// new nodes lose nothing that they knew.
+    /// Two current nodes and one of an older release exchange keyspace maps in random order, and then pairwise. All must end with
+    /// the same map, and the current nodes must keep every keyspace that they knew.
     #[test]
     fn a_mixed_cluster_comes_to_rest(
         (a, b, c) in (any_map(), any_map(), any_map()),

@@ -1,4 +1,5 @@
-//! Leaves tile partitions, trees depend on contents alone, comparisons find every difference.
+//! Tests that leaves cover a partition exactly, that a tree depends only on its contents, and that comparisons find every
+//! difference.
 
 use std::collections::BTreeMap;
 

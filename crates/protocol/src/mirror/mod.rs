@@ -21,7 +21,7 @@ use crate::wire::CellMeta;
 #[cfg(test)]
 mod tests;
 
-/// The approximate memory of a key or a value besides its bytes.
+/// The approximate memory overhead of each key and each value, in addition to its own bytes.
 const OVERHEAD_BYTES: usize = 128;
 
 /// The shortest long poll. It limits an idle mirror to 20 requests per second, whatever its staleness bound.
@@ -41,7 +41,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 pub struct Mirror {
     bytes_max: usize,
     served: Contents,
-    /// Replaces `served` at the end of its first pass.
+    /// A new copy that is being loaded. It replaces `served` once the feed has delivered all keys.
     loading: Option<Contents>,
     start: FeedStart,
     /// When the first request of the current pass was sent.
@@ -140,7 +140,7 @@ impl Mirror {
         self.pass_sent = None;
     }
 
-    /// Whether a pass has been completed.
+    /// Whether the feed has delivered all keys at least once, so that the mirror has a complete copy.
     pub fn is_ready(&self) -> bool {
         self.complete_as_of.is_some()
     }

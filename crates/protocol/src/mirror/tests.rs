@@ -1,4 +1,4 @@
-//! Age, expiry, size and reloading.
+//! Tests a mirror's staleness bound, the expiry of its values, its size limit and reloading.
 
 use super::*;
 use crate::feed::Mark;

@@ -35,28 +35,28 @@ data_types::mutants_with_data_types! {
     OwnClockBreaksTie = "own-clock-breaks-tie", "Atoll 2026-12", "P1", Tests("scenarios", "sick::a_wrong_clock"),
         "one wrong clock frees locks early";
 
-    /// A node does not read a peer's clock again when a request shows that it has stepped (`protocol/clocks`).
+    /// A node does not read a peer's clock again when a request shows that the clock has jumped (`protocol/clocks`).
     /// Circumstance: clocks that are corrected one by one.
     PeerClockStepIgnored = "peer-clock-step-ignored", "Atoll 2026-12", "P1", Tests("scenarios", "sick::corrected_clocks"),
         "a node keeps the old time, and acknowledges values that have already expired";
 
-    /// A copy that is still in transit counts as failed (`protocol/put/relays`).
-    /// Circumstance: a full link between datacenters.
+    /// A put treats a record that is still in transit to another datacenter as lost (`protocol/put/relays`).
+    /// Circumstance: the link between the datacenters is saturated.
     SlowLinkResends = "slow-link-resends", "Atoll 2026-12", "P7", Tests("scenarios", "wan::"),
         "writes are resent over a saturated link, so its backlog never drains";
 
     /// A put stops counting acknowledgements at the client's deadline (`protocol/put/relays`).
-    /// Circumstance: a timeout below the round trip.
+    /// Circumstance: the client's timeout is shorter than the round trip to another datacenter.
     ReplicationEndsAtDeadline = "replication-ends-at-deadline", "Atoll 2026-12", "P7", Tests("atoll_protocol", "put::tests::relays"),
         "every put with a short timeout leaves hints";
 
-    /// Requests share the queue of bulk data (`protocol/wan`).
-    /// Circumstance: a request during a catch-up.
+    /// Client requests to another datacenter wait in the same queue as bulk transfers (`protocol/wan`).
+    /// Circumstance: a request is sent while that datacenter is catching up on missed writes.
     RequestsQueueBehindBulk = "requests-queue-behind-bulk", "Atoll 2026-12", "P9", Tests("atoll_protocol", "wan::"),
         "requests between datacenters wait for bulk data";
 
-    /// Replication has strict priority over bulk data (`protocol/wan`).
-    /// Circumstance: writes that fill the link.
+    /// Bulk transfers to another datacenter get no bandwidth while new writes wait to be replicated (`protocol/wan`).
+    /// Circumstance: new writes alone saturate the link.
     BulkStarves = "bulk-starves", "Atoll 2026-12", "P7", Tests("atoll_protocol", "wan::"),
         "catch-up and repair stop on a full link";
 
@@ -85,7 +85,7 @@ data_types::mutants_with_data_types! {
     PagesNotCut = "pages-not-cut", "scans CASSANDRA-2643", "P3", Tests("atoll_protocol", "scan::"),
         "a scan page extends past the key at which some replicas stopped listing";
 
-    /// A key that not every replica has is left out (`protocol::scan`).
+    /// A scan omits a key unless every queried replica has it (`protocol::scan`).
     /// Circumstance: a scan while a replica has missed a write.
     LoneKeyLeftOut = "lone-key-left-out", "scans minio#14635", "P3", Cluster,
         "a scan returns only the keys that every queried replica has";
@@ -127,8 +127,8 @@ data_types::mutants_with_data_types! {
     AcceptedEditsIgnored = "accepted-edits-ignored", "Garage, layout documentation", "P1", Cluster,
         "two different topologies are decided for one epoch";
 
-    /// A put tries two relays per datacenter, and never the other replicas (`protocol/put`).
-    /// Circumstance: both relays are cut off and not yet marked down.
+    /// A put tries two relays in a remote datacenter, but never sends directly to its other replicas (`protocol/put`).
+    /// Circumstance: both relays are unreachable, but not yet marked down.
     PutTrustsSecondRelay = "put-trusts-second-relay", "Atoll 2026-12", "P9", Tests("atoll_protocol", "put::"),
         "a put fails although enough replicas can be reached";
 
@@ -143,7 +143,7 @@ data_types::mutants_with_data_types! {
         "after a replication factor increase, gets rely on replicas that have no data yet";
 
     /// During a partition move, a get requires a quorum of only the old owners (`protocol/get`).
-    /// Circumstance: a get before, and one after a put that was planned under the new owners.
+    /// Circumstance: a put uses the new owners, and runs between two gets of the same key.
     JointGetCountsOne = "joint-get-counts-one", "Garage, Jepsen set2", "P3", Tests("atoll_protocol", "get::"),
         "during a move, a get reaches a quorum of the old owners only";
 
@@ -152,7 +152,7 @@ data_types::mutants_with_data_types! {
     StalePlanAccepted = "stale-plan-accepted", "moves riak_kv#1754", "P1", Tests("atoll_protocol", "topology::owners::"),
         "a former owner keeps serving coordinators with an outdated topology";
 
-    /// A node is found by its name although it was removed (`protocol/topology`).
+    /// A lookup of a node by name also finds nodes that were removed from the cluster (`protocol/topology`).
     /// Circumstance: a removed node starts again, or a new one gets its name.
     RemovedDirectoryReturns = "removed-directory-returns", "moves scylladb#11217", "P6", Tests("atoll_protocol", "topology::"),
         "a removed node is a member again with its old data";
@@ -168,7 +168,7 @@ data_types::mutants_with_data_types! {
         "the autoscaler adds too few servers while requests are being refused";
 
     /// Scale-in leaves fewer servers than the replication factor (`protocol/scale`).
-    /// Circumstance: a quiet datacenter with more replicas than fixed servers.
+    /// Circumstance: a datacenter has little traffic, and more replicas than servers that an operator added.
     ShrinksBelowFactor = "shrinks-below-factor", "scaling tidb-operator#3182", "P1", Tests("atoll_protocol", "scal"),
         "the autoscaler plans fewer servers than a datacenter has replicas";
 
@@ -264,8 +264,8 @@ data_types::mutants_with_data_types! {
     OneSourceIsEnough = "one-source-is-enough", "D7 scylla#10887", "P3", Tests("atoll_protocol", "directory::"),
         "a refilled node serves before it has caught up with a majority of the other replicas";
 
-    /// Metadata is trusted although it belongs to a different store (`node/data`).
-    /// Circumstance: the store's folder or the metadata is lost.
+    /// A node trusts its metadata although it was written for a different store (`node/data`).
+    /// Circumstance: either the store's folder or the metadata is lost, but not both.
     StoreNotBound = "store-not-bound", "H14 etcd 3.5", "P1", Cluster,
         "a node trusts its metadata although its store was lost";
 
@@ -320,11 +320,11 @@ data_types::mutants_with_data_types! {
         "the last replica of some keys is abandoned without confirmation or a record of the loss";
 
     /// Declaring a node lost never lowers a replication factor (`protocol/change`).
-    /// Circumstance: a datacenter loses a node, and has no spare.
+    /// Circumstance: the loss leaves a datacenter with fewer nodes than replicas.
     LossNeedsSpare = "loss-needs-spare", "Atoll 2026-12", "P9", Cluster,
         "a lost node cannot be removed without a new one";
 
-    /// A datacenter that a command does not name loses its replicas (`protocol/change`).
+    /// A replication factor change removes the replicas of every datacenter that it does not name (`protocol/change`).
     /// Circumstance: the factor of one of several datacenters is changed.
     UnnamedDcMeansZero = "unnamed-dc-means-zero", "moves scylladb#25549", "P1", Tests("atoll_protocol", "change::"),
         "a change of the factor in one datacenter drops the data of the others";
@@ -350,7 +350,7 @@ data_types::mutants_with_data_types! {
         "two conditional writes both succeed";
 
     /// A get returns a value without a Paxos round, although a later ballot has been promised (`protocol::serial`).
-    /// Circumstance: the value reaches a majority only after they have made that promise.
+    /// Circumstance: the value reaches a majority of the replicas only after they have promised the later ballot.
     GetIgnoresPromise = "get-ignores-promise", "serial Atoll design", "P3", Tests("atoll_protocol", "serial::"),
         "a get returns a value that is never decided";
 
@@ -374,8 +374,8 @@ data_types::mutants_with_data_types! {
     MintUnderLostPromise = "mint-under-lost-promise", "serial Atoll design", "P1", Tests("atoll_protocol", "serial::"),
         "a cell is accepted in the term of another proposer";
 
-    /// A replica votes while its data directory is being filled (`protocol::serial`).
-    /// Circumstance: an emptied disk.
+    /// A replica votes in Paxos while it is still copying lost data from other replicas (`protocol::serial`).
+    /// Circumstance: its disk was wiped, so it has forgotten its earlier votes.
     FillingReplicaVotes = "filling-replica-votes", "serial Atoll design", "P1", Tests("atoll_protocol", "serial::"),
         "a prepare misses a decided value";
 
@@ -385,7 +385,7 @@ data_types::mutants_with_data_types! {
         "a replica breaks a promise that it cannot read";
 
     /// A merge drops the Paxos promise of an incoming record that also has an accepted value (`protocol::serial`).
-    /// Circumstance: a move or refill between prepare and accept.
+    /// Circumstance: the record is copied to a new or wiped replica between the prepare and accept phases.
     PromisesNotCopied = "promises-not-copied", "serial scylladb#5251", "P1", Tests("atoll_protocol", "serial::"),
         "a new owner votes in a superseded term";
 
@@ -410,7 +410,7 @@ data_types::mutants_with_data_types! {
         "an acknowledged serial write is lost";
 
     /// A value is reported as expired, but its removal is not agreed through Paxos (`protocol::serial`).
-    /// Circumstance: clocks that differ.
+    /// Circumstance: the nodes' clocks differ, so they disagree on whether the value has expired.
     ExpiryUndecided = "expiry-undecided", "serial Atoll design", "P3", Tests("atoll_protocol", "serial::"),
         "an expired value is read again at another node";
 
@@ -445,7 +445,7 @@ data_types::mutants_with_data_types! {
     LeaseRenewalUnnoticed = "lease-renewal-unnoticed", "serial Atoll design", "P1", Cluster,
         "a renewed lease is taken from its holder";
 
-    /// Sibling hashes are merged as a plain union (`protocol::redis`).
+    /// Concurrent versions of a Redis hash are merged by keeping all their fields, even removed ones (`protocol::redis`).
     /// Circumstance: the removal of a field is concurrent with another write.
     HashesUnited = "hashes-united", "redis Atoll design", "P2", Cluster,
         "a deleted field returns";
@@ -455,8 +455,8 @@ data_types::mutants_with_data_types! {
     NewestHashWins = "newest-hash-wins", "redis Atoll design", "P1", Cluster,
         "an acknowledged field is lost";
 
-    /// A native delete of a hash does not keep its context (`protocol::redis`).
-    /// Circumstance: a field that is written concurrently.
+    /// Deleting a Redis hash through Atoll's own API does not record which writes the client had seen (`protocol::redis`).
+    /// Circumstance: a field of the hash is written concurrently.
     NativeDeleteWithoutLineage = "native-delete-without-lineage", "redis Atoll design", "P2", Tests("atoll_protocol", "redis::"),
         "a deleted session returns";
 
@@ -481,8 +481,8 @@ data_types::mutants_with_data_types! {
     ExpiryCountsAsWrite = "expiry-counts-as-write", "Atoll 2026-12", "P2", Cluster,
         "a replaced value returns";
 
-    /// A native deletion is stored without its context, so timestamps decide what it removes (`protocol::record`).
-    /// Circumstance: a concurrent change of the expiry of a native value.
+    /// A delete through Atoll's own API is stored without its context, so timestamps decide what it removes (`protocol::record`).
+    /// Circumstance: a Redis client concurrently changes the expiry of a value that was written through that API.
     DeletionForgetsContext = "deletion-forgets-context", "Atoll 2026-12", "P1", Cluster,
         "a delete removes a value that it never saw";
 
@@ -491,12 +491,12 @@ data_types::mutants_with_data_types! {
     ExpiryOutlivesDeletion = "expiry-outlives-deletion", "redis Atoll design", "P2", Tests("atoll_protocol", "redis::"),
         "a deleted session returns";
 
-    /// A write after a local expiry removes the expired fields (`protocol::redis`).
-    /// Circumstance: another region has renewed the key.
+    /// A write to an expired hash or set discards the old fields, so a merge treats them as removed (`protocol::redis`).
+    /// Circumstance: another region has concurrently extended the key's TTL.
     ExpiryCountsAsRemoval = "expiry-counts-as-removal", "Atoll 2026-12", "P1", Tests("atoll_protocol", "redis::"),
         "a renewed hash loses fields";
 
-    /// A transaction continues after a step has met the size limit (`protocol::redis`).
+    /// A Redis transaction continues instead of aborting when a command exceeds the value size limit (`protocol::redis`).
     /// Circumstance: a collection is replaced by a larger one.
     TransactionHalfApplied = "transaction-half-applied", "Atoll 2026-12", "P1", Tests("atoll_protocol", "redis::"),
         "a set is deleted and not written again";
@@ -507,7 +507,7 @@ data_types::mutants_with_data_types! {
         "a deleted session returns";
 
     /// The result of a script is proposed although the key has changed since the script read it (`protocol::redis`).
-    /// Circumstance: another proposer while the script runs.
+    /// Circumstance: another node writes the key while the script runs.
     StaleComputationOffered = "stale-computation-offered", "redis Atoll design", "P1", Tests("atoll_protocol", "serial::"),
         "an acknowledged write is lost";
 
@@ -516,8 +516,8 @@ data_types::mutants_with_data_types! {
     SettingsNotStored = "settings-not-stored", "upgrades Atoll design", "P1", Cluster,
         "an acknowledged keyspace setting is lost";
 
-    /// A batch of messages does not wait for its predecessor (`protocol::pubsub`).
-    /// Circumstance: two batches overtake each other.
+    /// A node delivers a batch of published messages without waiting for the preceding batch (`protocol::pubsub`).
+    /// Circumstance: two batches arrive out of order.
     PubSubGapIgnored = "pubsub-gap-ignored", "pubsub Atoll design", "P11", Cluster,
         "a published message is lost although nothing has failed";
 
@@ -567,23 +567,23 @@ data_types::mutants_with_data_types! {
     PositionFromLastPage = "position-from-last-page", "feeds Atoll design", "P3", Tests("atoll_protocol", "feed::"),
         "a feed misses a write during a pass";
 
-    /// A cursor never expires (`feed/cursor`).
+    /// A change feed accepts a cursor however old it is (`feed/cursor`).
     /// Circumstance: a deletion is purged while the consumer is away.
     ExpiredCursorAccepted = "expired-cursor-accepted", "feeds Atoll design", "P3", Tests("atoll_protocol", "feed::"),
         "a feed consumer keeps a deleted key";
 
-    /// A mirror's age counts from a reply instead of its request (`mirror`).
-    /// Circumstance: a delayed reply.
+    /// A mirror measures its staleness from the arrival of a reply, instead of from sending the request (`mirror`).
+    /// Circumstance: the reply is delayed.
     AgeFromReply = "age-from-reply", "feeds Atoll design", "P3", Tests("atoll_protocol", "mirror::"),
         "a mirror serves a value that is older than its bound";
 
     /// A batched get counts a replica as agreeing without comparing its digest (`get/batch`).
-    /// Circumstance: a stale coordinator.
+    /// Circumstance: the coordinator's own replica has missed a write.
     BatchIgnoresDigest = "batch-ignores-digest", "Atoll design", "P3", Cluster,
         "a get misses an acknowledged write";
 
-    /// A replica that cannot answer counts as agreeing (`get/batch`).
-    /// Circumstance: a cold or moved key.
+    /// A batched get counts a replica as agreeing although it could not answer for the key (`get/batch`).
+    /// Circumstance: the key is not in the replica's memory, or its partition has moved.
     BatchCountsUnknown = "batch-counts-unknown", "Atoll design", "P3", Tests("atoll_protocol", "get::batch::"),
         "a quorum get reads one replica";
 
@@ -612,8 +612,8 @@ data_types::mutants_with_data_types! {
     FullLinkUnnoticed = "full-link-unnoticed", "Atoll design", "P9", Tests("scenarios", "overload::"),
         "status names the wrong bottleneck";
 
-    /// One slow disk counts as a saturated datacenter (`scale/overload`).
-    /// Circumstance: a node with a sick disk refuses requests.
+    /// The autoscaler treats one node's slow disk as an overload of the whole datacenter (`scale/overload`).
+    /// Circumstance: a node with a faulty disk refuses requests.
     OneDiskScalesOut = "one-disk-scales-out", "Atoll design", "P9", Tests("atoll_protocol", "scale::overload"),
         "servers are added that do not help";
 
@@ -622,12 +622,12 @@ data_types::mutants_with_data_types! {
     VotersNeverSpread = "voters-never-spread", "Atoll design", "P9", Tests("scenarios", "lifecycle::voters_spread"),
         "the loss of one datacenter stops administration";
 
-    /// Cluster IDs are not compared (`wire/hello`).
-    /// Circumstance: an isolated founder has founded a second cluster.
+    /// A node accepts a peer without checking that both have the same cluster ID (`wire/hello`).
+    /// Circumstance: a node of the initial topology file was cut off, and has created a second cluster with the same name.
     ClusterIdIgnored = "cluster-id-ignored", "Atoll design", "P1", Tests("scenarios", "lifecycle::a_second_cluster"),
         "two clusters exchange data";
 
-    /// A peer's release is not checked (`wire/hello`).
+    /// A node accepts a peer without checking that it supports the features that the cluster requires (`wire/hello`).
     /// Circumstance: an emptied node starts with a release that cannot read the topology.
     OldPeerAdmitted = "old-peer-admitted", "Atoll design", "P11", Tests("scenarios", "lifecycle::an_emptied_node"),
         "a node serves without the grants";

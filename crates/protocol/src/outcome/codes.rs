@@ -32,7 +32,7 @@ pub enum ErrorCode {
     TypedValue = 1,
     /// The node cannot decode the request, or its release does not support it.
     Unsupported = 2,
-    /// Between nodes: the receiver of a delta lacks its base, and needs the whole record.
+    /// Between nodes: a write was sent as a difference from a record that the receiver lacks. It must be resent in full.
     #[doc(hidden)]
     BaseMissing = 3,
     /// The client has exceeded its rate limit.
@@ -55,7 +55,7 @@ pub enum ErrorCode {
     NotANumber = 16,
     /// An amount or a sum is too large.
     OutOfRange = 17,
-    /// The request ID is too old, or from the future. An earlier attempt may have counted.
+    /// The request ID is too old, or from the future. An earlier attempt of the request may have been applied.
     RequestExpired = 18,
     /// The key has too many recent request IDs or counted fields.
     TooManyTallies = 19,
@@ -66,7 +66,7 @@ pub enum ErrorCode {
 }
 
 impl ErrorCode {
-    /// `None` for a code of a later release.
+    /// The error code with this number; `None` if it was added in a later release.
     pub(crate) fn from_number(number: u16) -> Option<Self> {
         [
             Self::TypedValue,

@@ -52,7 +52,7 @@ type Successors = [Sets; 3];
 pub(super) struct Flow {
     rows: Vec<Vec<Member>>,
     length: usize,
-    /// By node: the unused part of its quota.
+    /// For each node, how many more partitions it may be assigned.
     room: Vec<u32>,
     /// For each partition, the nodes that it may choose and does not have.
     offered: Sets,
@@ -78,13 +78,13 @@ struct Step {
 
 /// The state of the search for paths of one distance.
 struct Phase {
-    /// The steps of shortest paths.
+    /// The replacements of one node by another that lie on a shortest path to the sink.
     successors: Successors,
     /// For each node, and for the flow's source, the partitions that the path search has yet to try, taken from the end.
     untried: Vec<Vec<usize>>,
     /// The nodes that may still lead to the sink.
     alive: Vec<u64>,
-    /// A buffer for the possible ends of one step.
+    /// A reusable bit set for the nodes to which the current path can be extended.
     ends: Vec<u64>,
 }
 
@@ -254,7 +254,8 @@ impl Flow {
         }
     }
 
-    /// Visits each first step from `from` to the sink, with its position in `STEP_COSTS`, its end, and the whole path's distance.
+    /// Calls `visit` for each node that can replace `from` and can reach the sink. The arguments are the index of the step's cost
+    /// in `STEP_COSTS`, that node, and the distance from `from` to the sink through it.
     fn for_each_path(
         &self,
         successors: &Successors,
@@ -281,7 +282,7 @@ impl Flow {
         }
     }
 
-    /// Augments along the paths of `phase` until none is left, and returns the number of gaps filled.
+    /// Sends flow along the shortest paths of `phase` until none is left. Returns the number of replicas that it has placed.
     fn augment(
         &mut self,
         mut phase: Phase,

@@ -73,7 +73,7 @@ pub enum TableError {
         "a table of {partitions} partitions and {replication_factor} replicas has {got} entries"
     )]
     Shape {
-        /// Announced partitions.
+        /// The declared number of partitions.
         partitions: u32,
         /// The declared number of replicas of each partition.
         replication_factor: u8,

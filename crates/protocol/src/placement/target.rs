@@ -49,7 +49,7 @@ pub(super) fn rack_cap(rack_sizes: &[usize], replication_factor: usize) -> usize
     cap.unwrap_or(replication_factor)
 }
 
-/// Target of each of `nodes`, in their order.
+/// The number of replicas that each of `nodes` should hold, in the same order.
 pub(super) fn targets(nodes: &[Weighted], partitions: u64, replication_factor: usize) -> Vec<u64> {
     let racks = Racks::of(nodes, partitions, replication_factor);
     let full = racks.find_full(nodes, partitions);

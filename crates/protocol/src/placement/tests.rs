@@ -25,7 +25,7 @@ fn moved(previous: &Table, table: &Table) -> u32 {
     u32::try_from(table.partitions().iter().map(new_in).sum::<usize>()).unwrap()
 }
 
-/// The rack cap, counted naively.
+/// The most replicas of one partition that a rack may hold, computed by brute force.
 fn cap_of(nodes: &[Candidate], replication_factor: usize) -> usize {
     let size = |rack: &Name| nodes.iter().filter(|node| node.rack == *rack).count();
     let mut racks: Vec<&Name> = nodes.iter().map(|node| &node.rack).collect();
@@ -142,17 +142,17 @@ fn targets_by_hand() {
     let rows: [Row; 8] = [
         // Four equal nodes in one rack share 256 partitions × 3 replicas evenly.
         (&[(0, 1), (0, 1), (0, 1), (0, 1)], 3, 256, &[192, 192, 192, 192]),
-        // By capacity 1:1:2 at RF 1.
+        // With one replica per partition, 64 partitions are divided in the ratio of the capacities, 1:1:2.
         (&[(0, 1), (0, 1), (0, 2)], 1, 64, &[16, 16, 32]),
-        // The big node is full at 64 and the others share what is left.
+        // The large node can hold each of the 64 partitions only once, so the other nodes share the second replicas.
         (&[(0, 100), (0, 1), (0, 1), (0, 1)], 2, 64, &[64, 22, 21, 21]),
         // Three racks at RF 3: each holds every partition once, however few its nodes are.
         (&[(0, 1), (1, 1), (1, 1), (2, 1), (2, 3)], 3, 64, &[64, 32, 32, 16, 48]),
-        // Two racks at RF 3: at most 2 in a rack; rack 1 has the capacity for 2.
+        // With two racks and three replicas, a rack holds at most two. Rack 1 has twice the capacity, so it holds two.
         (&[(0, 1), (0, 1), (1, 2), (1, 2)], 3, 32, &[16, 16, 32, 32]),
-        // Rack 0 is full with its only node, so rack 1 must hold 3 of 4.
+        // Rack 0 has only one node, so rack 1 must hold three of each partition's four replicas.
         (&[(0, 1), (1, 1), (1, 1), (1, 1), (1, 1)], 4, 16, &[16, 12, 12, 12, 12]),
-        // More racks than RF: no rack is full.
+        // With more racks than replicas, no rack reaches its limit, so all nodes get about the same share.
         (&[(0, 1), (1, 1), (2, 1), (3, 1), (3, 1)], 2, 16, &[7, 6, 6, 7, 6]),
         // A rack of very large nodes is capped at one replica per partition; the rest is divided by capacity.
         (&[(0, 50), (0, 50), (1, 1), (2, 1)], 2, 32, &[16, 16, 16, 16]),
@@ -309,13 +309,13 @@ fn scattered(nodes: &[Candidate], replication_factor: u8, previous: &Table) -> T
 
 /// A hash of the tables of various datacenters as they are founded, grow, shrink, lose a rack and change their factor.
 fn history_hash(plan: fn(&[Candidate], u8, &Table) -> Table) -> u64 {
-    /// Nodes, each one's rack and capacity, replication factor, partitions.
+    /// A datacenter as (node count, function from node to rack and capacity, replication factor, partition count).
     type Shape = (u8, fn(u8) -> (u8, u32), u8, u32);
     let shapes: [Shape; 9] = [
         (4, |n| (n % 3, 100), 3, 64),
         (9, |n| (n % 2, 100), 1, 64),
         (12, |n| (n % 3, 100), 3, 128),
-        // Racks above and below the cap.
+        // Some racks have more nodes than one partition may use from a rack, and others do not.
         (11, |n| (n % 7, 50 + 30 * u32::from(n)), 2, 64),
         (14, |n| (n.min(3), 50 + 70 * u32::from(n % 5)), 5, 64),
         // More nodes than the 32 that a partition initially chooses from.
@@ -370,7 +370,8 @@ fn a_large_datacenter_is_quick() {
     check(&nodes[..29], &after, Some(&before));
 }
 
-/// More nodes than a partition chooses from at first: even racks, and two racks with one node each, which needs a wider choice.
+/// Tests datacenters with more than the 32 nodes that a partition initially considers. One has equal racks. The other has two
+/// racks with a single node, which forces partitions to consider more nodes.
 #[test]
 fn partitions_choose_among_some_of_many_nodes() {
     let even: Vec<(u8, u32)> = (0..90).map(|node| (node % 3, 100)).collect();
@@ -480,7 +481,8 @@ proptest! {
         }
     }
 
-    /// Changes on top of changes to uneven datacenters, where the bound may be out of reach for any table.
+    /// Repeated changes to datacenters with unequal nodes also move few replicas, although no table may reach the lower bound
+    /// there.
     #[test]
     #[ignore = "slow"]
     fn many_changes_move_little(

@@ -22,7 +22,7 @@ use crate::wire::{Effect, Method, Rule};
 pub enum Destination {
     /// One peer.
     Node(NodeIndex),
-    /// The group of a datacenter.
+    /// The peers of one datacenter that share an update, which one of them relays to the others.
     Group(DcIndex),
 }
 
@@ -30,7 +30,7 @@ pub enum Destination {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Announcement {
-    /// The base and resulting versions of the update.
+    /// The version of the subscriber counts that the update applies to, and the version that it produces.
     pub update: InterestUpdate,
     /// The subscriber counts to send.
     pub counts: Counts,
@@ -86,7 +86,8 @@ impl Method for RelayedInterest {
 }
 
 impl Audience {
-    /// Records a new connection at this node's `version`. A peer without a `group` is always called directly.
+    /// Records that `node` has connected while this node's subscriber counts are at `version`. `group` is the datacenter whose
+    /// relayed updates the peer can share. Without one, the peer always gets its updates directly.
     pub fn on_connected(&mut self, node: NodeIndex, group: Option<DcIndex>, version: u64) {
         self.remove(node);
         self.group_of.extend(group.map(|dc| (node, dc)));
@@ -105,7 +106,7 @@ impl Audience {
         }
     }
 
-    /// The group that `node` belongs or returns to.
+    /// The relay group that `node` is in, or will rejoin once it has caught up.
     pub fn group_of(&self, node: NodeIndex) -> Option<Destination> {
         self.group_of.get(&node).copied().map(Destination::Group)
     }
@@ -124,7 +125,7 @@ impl Audience {
         groups.chain(self.direct.keys().copied().map(Destination::Node)).collect()
     }
 
-    /// Whether `to` lacks a change that is not in flight.
+    /// Whether there are changes of subscriber counts that have not been sent to `to` yet.
     pub fn is_pending(&self, to: Destination) -> bool {
         let announcer = match to {
             Destination::Node(node) => self.direct.get(&node),
@@ -133,8 +134,8 @@ impl Audience {
         announcer.is_some_and(|of| of.needs_snapshot || !of.changed.is_empty())
     }
 
-    /// The update to `version`, which has these `subscribers`, if `to` needs one. The caller reports its outcome with
-    /// [`Self::on_finished`] before it takes another for `to`.
+    /// Builds the update that brings `to` up to `version`, whose state is `subscribers`; `None` if none is needed. The caller
+    /// must report its outcome with [`Self::on_finished`] before it requests another for `to`.
     pub fn next<S>(
         &mut self,
         to: Destination,
@@ -208,7 +209,7 @@ impl Audience {
         }
     }
 
-    /// Moves `node` to its group, unless it needs a snapshot.
+    /// Switches `node` from direct updates to the relayed ones of its datacenter, unless it first needs a full snapshot.
     fn join_group(&mut self, node: NodeIndex) {
         let own = self.direct.get(&node).filter(|own| !own.needs_snapshot);
         let Some((own, dc)) = own.zip(self.group_of.get(&node)) else { return };

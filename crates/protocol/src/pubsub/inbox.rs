@@ -12,7 +12,7 @@ use crate::mutants::{Mutant, seeded_bug};
 /// restarted, but only seconds later.
 const BOOTS_MAX: usize = 8;
 
-/// This node's position in every stream.
+/// Tracks the last batch of published messages that this node has accepted from each sender and keyspace.
 #[derive(Debug, Default)]
 pub struct Inbox {
     streams: BTreeMap<(NodeIndex, KeyspaceId), VecDeque<Position>>,
@@ -26,14 +26,16 @@ struct Position {
 }
 
 impl Inbox {
-    /// Whether the predecessor of `batch` at `recipient` has been accepted or given up. Other batches may become due by this call.
+    /// Whether `batch` is next in order for `recipient`, because the preceding batch was accepted or abandoned. The call also
+    /// skips the batches that the sender reports as finished, which may unblock other waiting batches.
     pub fn is_due(&mut self, batch: &Batch, recipient: Recipient) -> bool {
         let passed = self.passed(batch.origin);
         *passed = batch.settled.max(*passed);
         recipient.after <= *passed || seeded_bug(Mutant::PubSubGapIgnored)
     }
 
-    /// Whether to deliver `batch` now. If it is not [due](Self::is_due), its missing predecessors are given up.
+    /// Marks `batch` as received, and returns whether it is new and should be delivered. If it is not [due](Self::is_due), the
+    /// missing earlier batches are skipped permanently.
     pub fn accept(&mut self, batch: &Batch) -> bool {
         let passed = self.passed(batch.origin);
         let is_new = batch.sequence > *passed;

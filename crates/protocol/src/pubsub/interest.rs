@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::ScopedTopic;
 use crate::wire::{Effect, Method, Rule};
 
-/// The changed topics that are remembered for one peer, at most 8 MiB of names. More are sent as a snapshot.
+/// The maximum number of changed topics tracked for one peer, which take up to 8 MiB. Beyond it, the peer gets a full snapshot.
 const CHANGED_MAX: usize = 8_192;
 
 /// Subscribers by topic. In a delta, 0 removes the topic.
@@ -23,7 +23,7 @@ pub type Counts = BTreeMap<ScopedTopic, u64>;
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct InterestUpdate {
-    /// The sender's process.
+    /// The boot ID of the sender's process.
     pub boot: u64,
     /// The oldest version that a delta applies to; `None` for a snapshot.
     pub base: Option<u64>,
@@ -80,8 +80,8 @@ impl Announcer {
         self.needs_snapshot = true;
     }
 
-    /// The update to `version`, which has these `subscribers`, if one is needed. The caller reports its outcome with
-    /// [`Self::on_confirmed`] or [`Self::reset`] before it takes another.
+    /// Builds the update that brings the peer up to `version`, whose state is `subscribers`; `None` if none is needed. The caller
+    /// must report its outcome with [`Self::on_confirmed`] or [`Self::reset`] before it requests another.
     pub fn next_update<S>(
         &mut self,
         boot: u64,

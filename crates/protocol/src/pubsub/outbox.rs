@@ -19,7 +19,7 @@ pub const BATCHES_IN_FLIGHT_MAX: u32 = 32;
 /// No batch is formed while this many bytes are in flight: 25 MiB/s at a round trip of 160 ms.
 pub(super) const IN_FLIGHT_BYTES_MAX: usize = 4 << 20;
 
-/// A batch ends with the message that reaches this size.
+/// No more messages are added to a batch once it has reached this size.
 const BATCH_BYTES: usize = 256 << 10;
 
 /// The source of an ordered stream of batches.
@@ -28,7 +28,7 @@ const BATCH_BYTES: usize = 256 << 10;
 pub struct Origin {
     /// The publishers' node.
     pub node: NodeIndex,
-    /// Its process.
+    /// The boot ID of that node's process.
     pub boot: u64,
     /// The keyspace of the channels.
     pub keyspace: KeyspaceId,
@@ -40,7 +40,7 @@ pub struct Origin {
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Batch {
-    /// Its stream.
+    /// The node, process and keyspace that the messages come from.
     pub origin: Origin,
     /// Its position in the stream. Numbers are positive and increase, with gaps.
     pub sequence: u64,
@@ -66,7 +66,7 @@ pub struct RetainedBatch {
 pub struct Recipient {
     /// The node.
     pub node: NodeIndex,
-    /// The batch that it must deliver first, or 0.
+    /// The sequence number of the batch that this node must deliver before this one, or 0 if there is none.
     pub after: u64,
 }
 
@@ -139,7 +139,7 @@ impl Outbox {
         self.queue.push_back((publication, nodes));
     }
 
-    /// Whether messages are queued, and the window has room.
+    /// Whether messages are queued, and the limits on batches and bytes in flight allow another batch.
     pub fn is_ready(&self) -> bool {
         !self.queue.is_empty()
             && self.in_flight.len() < BATCHES_IN_FLIGHT_MAX as usize
@@ -175,7 +175,7 @@ impl Outbox {
         Some((Batch { origin, sequence, settled, recipients }, publications))
     }
 
-    /// Removes a batch from the window.
+    /// Stops counting the batch `sequence` as in flight, which makes room for further batches.
     pub fn settle(&mut self, sequence: u64) {
         self.bytes -= self.in_flight.remove(&sequence).map_or(0, |batch| batch.bytes);
         debug_assert_eq!(self.bytes == 0, self.queue.is_empty() && self.in_flight.is_empty());

@@ -130,8 +130,8 @@ impl PurgeFrontier {
         self.forget(record, &due)
     }
 
-    /// Removes the covered cells among `dots`, even visible ones, because a complete owner has seen them superseded. Only for a
-    /// replica whose own data is incomplete.
+    /// Removes the cells among `dots` that this frontier covers, even live values, because an owner with complete data has seen
+    /// them superseded. Call this only on a replica whose own data is incomplete.
     pub fn discard(&self, record: &mut Record, dots: &[Dot]) -> Trimmed {
         if record.is_serial() {
             return self.forget_serial(record, |dot, _| dots.contains(&dot));
@@ -235,7 +235,7 @@ pub enum Dead {
 }
 
 impl Dead {
-    /// Whether `record` is dead at `now`.
+    /// Determines whether `record` has only tombstones and expired values at `now`, and since when.
     pub fn of(record: &Record, now: WallTime) -> Self {
         let since =
             |cell: &Cell| cell.expires_at.unwrap_or(WallTime::from_micros(cell.timestamp.0));

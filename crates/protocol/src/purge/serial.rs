@@ -14,7 +14,8 @@ impl PurgeFrontier {
         term.time <= self.timestamp
     }
 
-    /// Purges the cell if its term has ended and `is_due` selects it. Also purges a promise of an ended term if no cell remains.
+    /// Purges the cell of a serial record if this frontier covers its Paxos ballot and `is_due` selects it. If no cell remains, a
+    /// promise for a covered ballot is purged too.
     pub(super) fn forget_serial(
         &self,
         record: &mut Record,

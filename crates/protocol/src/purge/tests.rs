@@ -111,7 +111,8 @@ fn frontiers_join_and_include() {
     assert!(!one.includes(&frontier(6, &[(1, 4)])), "its time is later");
 }
 
-/// An older copy holds a value that was deleted and purged since; a complete owner has refused it.
+/// A replica restored from an older copy has a value that was since deleted and purged. Once an up-to-date owner has refused that
+/// value, the replica must discard it, but keep the writes beyond the frontier.
 #[test]
 fn a_copy_discards_what_was_refused_even_if_it_can_be_read() {
     let mut record = Record::empty(Conflict::Siblings);
@@ -144,7 +145,8 @@ fn a_session_looks_only_for_what_may_be_there() {
     assert_eq!(none.entries().count(), 0);
 }
 
-/// The writer has died, and the deletion of its write was purged: no context will ever name that write again.
+/// The node that made a session's write has died, and the write was deleted and purged, so no frontier will ever list its dot.
+/// The session must be satisfied once the frontier's timestamp has reached that of the write.
 #[test]
 fn a_session_of_an_lww_keyspace_goes_on_after_its_writer_has_died() {
     let mut session = Context::new(KEY);

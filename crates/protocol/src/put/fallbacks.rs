@@ -60,7 +60,7 @@ impl Fallbacks {
         Some(node)
     }
 
-    /// The slot that `node` stands in for.
+    /// The index of the replica for which `node` is the fallback.
     pub(super) fn slot_of(&self, node: NodeIndex) -> Option<usize> {
         self.slots.iter().position(|fallback| fallback.is_some_and(|of| of.node == node))
     }

@@ -21,7 +21,7 @@ pub struct Replica {
     /// During a joint move, the node that replaces this one or is replaced by it. The pair counts as one replica, and only once
     /// both have responded, so the level is met among both the old and the new owners.
     pub partner: Option<NodeIndex>,
-    /// The replica sets that it belongs to during a factor change.
+    /// Whether it is in the old replica set, the new one or both while the replication factor changes.
     pub membership: Membership,
 }
 
@@ -95,7 +95,7 @@ pub enum PutEffect {
     Send {
         /// The receiver.
         to: NodeIndex,
-        /// Its neighbours that it forwards to; empty for a direct copy.
+        /// The other replicas in its datacenter to which `to` forwards the record; empty if it is not a relay.
         relay_to: Vec<NodeIndex>,
     },
     /// Ask the fallback `to` to store the record for `owner`.
@@ -130,7 +130,7 @@ pub enum Miss {
 /// The statistics of a successful put.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PutOutcome {
-    /// Replicas that had acknowledged when the spec was met.
+    /// The number of replicas that had acknowledged when the consistency level was met.
     pub acked: u16,
     /// Fallbacks that had acknowledged in place of a replica.
     pub held: u16,

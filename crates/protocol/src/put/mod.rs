@@ -205,7 +205,7 @@ impl PutMachine {
         let here = self.coordinator_dc();
         for (replica, state) in self.plan.replicas.iter().zip(&self.states) {
             let is_peer = Some(replica.dc) == here && replica.node != self.plan.coordinator;
-            // A peer may have been lost between admission and mint.
+            // Skip a peer that was reported as failed after the put was admitted, but before its record was ready.
             let is_waiting = *state == ReplicaState::Waiting;
             if is_peer && is_waiting && replica.liveness == Liveness::Alive {
                 out.push(PutEffect::Send { to: replica.node, relay_to: Vec::new() });

@@ -18,10 +18,10 @@ use crate::quorum::Tally;
 use crate::time::MonoTime;
 use crate::wan::{Class, PROBE_INTERVAL, PeerProgress};
 
-/// The check interval for copies that no client waits for.
+/// How often a put checks on the copies that it sent to other datacenters, once the client has its reply.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long after a copy has arrived a waiting client expects the acknowledgements.
+/// While the client is waiting, how long the remote replicas have to acknowledge after their relay has received the record.
 const FORWARD_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// How long a replica has to acknowledge a copy that has arrived, before a hint is stored for it.
@@ -66,7 +66,7 @@ impl PutMachine {
         }
     }
 
-    /// Records that the copy for `node` was queued on a connection with receipts, at or before `queued`.
+    /// Records that the copy for `node` was queued by the time `queued`, on a connection that confirms each delivery.
     pub fn track(&mut self, node: NodeIndex, class: Class, queued: MonoTime) {
         assert!(self.minted, "nothing is sent before the mint");
         for relay in self.relays.iter_mut().filter(|relay| relay.node == node) {
@@ -152,7 +152,7 @@ impl PutMachine {
         }
     }
 
-    /// Sends further copies where all earlier ones have failed, and sets the next check.
+    /// Resends the record to each datacenter whose relays have all failed, and schedules the next check.
     pub(super) fn check_relays(&mut self, now: MonoTime, out: &mut Vec<PutEffect>) {
         if self.rerelay_at.is_none_or(|at| now < at) {
             return;

@@ -21,7 +21,7 @@ pub enum Membership {
 }
 
 impl Membership {
-    /// The items of `old_and_new` that stand for the sets of this replica.
+    /// Given one item for the old replica set and one for the new, keeps those of the sets that this replica belongs to.
     pub(super) fn select<T>(self, old_and_new: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
         let is_member = [self != Self::Joining, self != Self::Leaving];
         old_and_new.zip(is_member).filter_map(|(set, is_member)| is_member.then_some(set))
@@ -44,7 +44,7 @@ impl From<DcIndex> for Responder {
 }
 
 impl QuorumSpec {
-    /// The clauses of `level` for the replica sets `before` and `after` a factor change. `all` counts their union.
+    /// The requirements of `level` for the replica sets `before` and `after` a factor change. `all` counts their union.
     ///
     /// # Errors
     /// [`Unsatisfiable`] when one of the two sets cannot satisfy the level.

@@ -45,7 +45,8 @@ pub struct QuorumSpec {
     total: u16,
     /// Datacenters other than the local one that must give at least one ack.
     other_dcs: u8,
-    /// The old and the new replica set of a joint quorum, whose clauses replace those above. Otherwise empty.
+    /// During a replication factor change, the requirements for the old and the new replica set, which apply instead of the
+    /// fields above. Empty at all other times.
     sets: Vec<Self>,
 }
 
@@ -77,16 +78,16 @@ pub enum Verdict {
 /// The requirement of a consistency level that the acknowledgements do not meet, for error messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shortfall {
-    /// The datacenter of the clause; `None` for a clause over all of them.
+    /// The datacenter that has too few acks; `None` if the requirement spans all datacenters.
     pub dc: Option<DcIndex>,
-    /// Acks that the clause needs.
+    /// The number of acks required.
     pub needed: u16,
     /// The acks received, or those still attainable, depending on the query.
     pub have: u16,
 }
 
 impl QuorumSpec {
-    /// The clauses of `level` for a key with `replicas[d]` replicas in datacenter `d`, asked in datacenter `local`.
+    /// The requirements of `level` for a request in datacenter `local`, if the key has `replicas[d]` replicas in datacenter `d`.
     ///
     /// # Errors
     /// [`Unsatisfiable`] when not even all replicas together would satisfy the level.
@@ -170,7 +171,7 @@ impl QuorumSpec {
         let for_total = tally.acked_total() < self.total && self.total > 0;
         let for_others =
             dc != self.local && acked == 0 && tally.other_dcs_acked(self.local) < self.other_dcs;
-        // The total clause of a level with per-datacenter clauses is implied by them.
+        // Ignore the required total if the level has per-datacenter minimums, because meeting those also meets the total.
         let total_stands_alone = self.per_dc.iter().all(|&need| need == 0);
         for_dc || for_others || (for_total && total_stands_alone)
     }
@@ -188,18 +189,18 @@ impl QuorumSpec {
         !matches!(self.level, Level::One | Level::LocalOne) && !seeded_bug(Mutant::NoReadWriteBack)
     }
 
-    /// The first clause that the acks in `tally` do not satisfy.
+    /// The first requirement of the consistency level that the acks in `tally` do not satisfy.
     pub fn shortfall(&self, tally: &Tally) -> Option<Shortfall> {
         self.first_unmet_of_any_set(tally, Self::acked_in, Self::acked_in)
     }
 
-    /// The first clause that cannot be met even if every remaining replica acknowledges.
+    /// The first requirement of the level that cannot be met even if every remaining replica acknowledges.
     pub fn impossibility(&self, tally: &Tally) -> Option<Shortfall> {
         self.first_unmet_of_any_set(tally, Self::possible_in, Self::possible_in)
     }
 
-    /// The clause to report for a failed request, with its ack count: an impossible clause if there is one, otherwise the first
-    /// unmet one.
+    /// The requirement to report for a failed request, with its ack count. One that can no longer be met is preferred to one that
+    /// is merely unmet.
     pub fn failed_clause(&self, tally: &Tally) -> Option<Shortfall> {
         self.first_unmet_of_any_set(tally, Self::possible_in, Self::acked_in)
             .or_else(|| self.shortfall(tally))
@@ -260,7 +261,7 @@ impl QuorumSpec {
         Ok(())
     }
 
-    /// The first clause that `count_in` does not satisfy, reported with what `have_in` counts.
+    /// The first requirement that is not met if each datacenter gives `count_in` acks. The result's `have` comes from `have_in`.
     fn first_unmet(
         &self,
         count_in: impl Fn(DcIndex) -> u16,
@@ -300,14 +301,14 @@ fn majority_u8(count: u8) -> u8 {
 pub struct Tally {
     acked: [u16; DCS_MAX],
     failed: [u16; DCS_MAX],
-    /// Datacenters of the topology.
+    /// The number of datacenters in the topology.
     dcs: usize,
     /// Separate reply counts for the old and the new replica set of a joint quorum. Empty for any other quorum.
     sets: Vec<Self>,
 }
 
 impl Tally {
-    /// No replica has answered yet.
+    /// Creates a tally with no acknowledgements or failures.
     pub fn new(spec: &QuorumSpec) -> Self {
         let sets = spec.sets.iter().map(Self::new).collect();
         Self { acked: [0; DCS_MAX], failed: [0; DCS_MAX], dcs: spec.replicas.len(), sets }

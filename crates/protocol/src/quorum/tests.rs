@@ -17,7 +17,7 @@ const LEVELS: [Level; 11] = [
     Level::LocalQuorumPlus(3),
 ];
 
-/// The definition of the levels, written once more and without clauses: do these acks per datacenter satisfy `level`?
+/// An independent reference implementation of the levels: whether these acks per datacenter satisfy `level`.
 pub(crate) fn is_met(level: Level, replicas: &[u8], local: usize, acked: &[u16]) -> bool {
     let total: u16 = acked.iter().sum();
     let all: u16 = replicas.iter().map(|&count| u16::from(count)).sum();
@@ -82,7 +82,7 @@ fn tally_of(spec: &QuorumSpec, acked: &[u16], failed: &[u16]) -> Tally {
     tally
 }
 
-/// Every (acked, failed) that `replicas` can be in.
+/// All possible combinations of ack and failure counts per datacenter, given the replica counts `replicas`.
 fn every_state(replicas: &[u8]) -> Vec<(Vec<u16>, Vec<u16>)> {
     let mut states = vec![(Vec::new(), Vec::new())];
     for &count in replicas {
@@ -121,7 +121,7 @@ fn one_datacenter_satisfies_a_level_only_with_enough_replicas() {
     }
 }
 
-/// `SHAPE @LOCAL LEVEL -> clauses`, one per line.
+/// Each line of `levels.txt` gives the replicas per datacenter, the local datacenter, a level, and the expected requirements.
 #[test]
 fn levels_over_shapes() {
     let table = include_str!("levels.txt");
@@ -250,7 +250,8 @@ fn following_wants_reaches_the_goal_with_the_fewest_acks() {
     }
 }
 
-/// Acks until `Met`, always taking the first datacenter (beginning with `first`) that is wanted and has a replica left.
+/// Counts the acks needed to meet the level if each comes from the first datacenter, starting at `first`, that the spec still
+/// wants and that has a replica left.
 fn acks_by_greed(spec: &QuorumSpec, shape: &[u8], first: usize) -> u16 {
     let mut tally = Tally::new(spec);
     while tally.verdict(spec) == Verdict::Pending {

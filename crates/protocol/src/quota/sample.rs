@@ -22,12 +22,12 @@ const UNIT: u64 = 1_024;
 /// A record's token, and a hash of its whole key that clients cannot predict.
 pub type SampleKey = (Token, u64);
 
-/// The sample.
+/// A random sample of a keyspace's records on one node, in which larger records are more likely to appear.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Sample {
     entries: BTreeMap<SampleKey, Entry>,
-    /// The level of new entries. No entry has a lower one.
+    /// New records are sampled with a probability of about their size divided by 2^level. No entry has a lower level.
     level: u8,
     /// The greatest size that an entry has had.
     bytes_max: u32,
@@ -60,7 +60,8 @@ impl Sample {
         self.may_contain(key) && self.entries.contains_key(&key)
     }
 
-    /// Notes that `key` has `bytes` now. If that is only presumed, `unverified` is the stored key to look up.
+    /// Records that the size of `key` is now `bytes`. If that size is only assumed, `unverified` is the stored key with which to
+    /// check it later.
     pub fn set(&mut self, key: SampleKey, bytes: u32, unverified: Option<&[u8]>, capacity: usize) {
         if self.entries.len() < capacity / 4 {
             self.level = 0;
@@ -140,7 +141,7 @@ impl Sample {
         hash % (1_u64 << self.level) < u64::from(self.bytes_max) + BIAS_BYTES
     }
 
-    /// Raises the level until at most `count` entries are left.
+    /// Halves the sampling probability repeatedly, until at most `count` entries are left.
     fn thin(&mut self, count: usize) {
         while self.entries.len() > count && self.level < LEVEL_MAX {
             self.level += 1;

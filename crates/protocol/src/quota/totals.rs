@@ -48,7 +48,7 @@ pub struct SizeTable {
     rows: BTreeMap<KeyspaceId, (u64, Share)>,
 }
 
-/// The figures of all nodes, and their totals.
+/// The keyspace sizes that each node has reported, and the totals computed from them.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Collector {
@@ -101,7 +101,7 @@ impl Collector {
         Self { nodes: BTreeMap::new(), totals: SizeTable::new(boot) }
     }
 
-    /// The cursor to send to `node`.
+    /// The cursor to send to `node`, so that it reports only the sizes that have changed since its last reply.
     pub fn cursor(&self, node: NodeIndex) -> SizeCursor {
         self.nodes.get(&node).map(|of| of.cursor).unwrap_or_default()
     }

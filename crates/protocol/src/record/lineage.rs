@@ -13,13 +13,13 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::time::WallTime;
 use crate::version::{Context, Dot, Timestamp};
 
-/// An encoded [`Origin`]: timestamp, incarnation and counter.
+/// The size of an encoded [`Origin`]: timestamp, incarnation and counter, 8 bytes each.
 pub(crate) const ORIGIN_BYTES: usize = 3 * 8;
 
-/// An encoded index into [`FieldOrigins::writes`].
+/// The size of an encoded index into [`FieldOrigins::writes`].
 pub(crate) const INDEX_BYTES: usize = 4;
 
-/// An encoded [`Dot`]: incarnation and counter.
+/// The size of an encoded [`Dot`]: incarnation and counter, 8 bytes each.
 const DOT_BYTES: usize = 2 * 8;
 
 /// The tag of [`ExpiryHistory::copy_of`] for an untyped write.
@@ -30,16 +30,16 @@ pub(crate) type Origin = (Timestamp, Dot);
 
 #[derive(Debug, Default)]
 pub(crate) struct Lineage {
-    /// The context that the cell was made from, sorted.
+    /// The causal context of the cell's write: the highest dot that it had seen of each incarnation, sorted.
     pub(crate) seen: Vec<Dot>,
     pub(crate) fields: FieldOrigins,
     pub(crate) history: ExpiryHistory,
 }
 
-/// The origin of each field of a hash or set.
+/// Records which write last set each field of a hash or set.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct FieldOrigins {
-    /// Encoded origins.
+    /// The encoded timestamps and dots of the writes that set the fields.
     pub(crate) writes: Bytes,
     /// An index into `writes` for each field. A missing index, or one past the end, means the cell itself.
     pub(crate) indices: Bytes,

@@ -19,7 +19,8 @@ use crate::version::{Dot, Timestamp};
 /// The maximum number of proposers whose last accept round is stored with a cell.
 pub const ROUNDS_MAX: usize = 8;
 
-/// Bytes of the state without its rounds: a time, a promise and a count.
+/// The encoded size of the Paxos state without its list of rounds: the accepted ballot's time (8 bytes), the promise (16) and the
+/// number of rounds (1).
 const HEAD_BYTES: usize = 3 * 8 + 1;
 
 /// Bytes of a round: time, incarnation and counter.
@@ -37,9 +38,9 @@ pub struct Term {
 /// One accept round, which may hold many changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RoundId {
-    /// Its term.
+    /// The Paxos ballot under which the round was proposed.
     pub term: Term,
-    /// The counter of its dot.
+    /// The counter of the dot that the round's cell was written with.
     pub counter: u64,
 }
 
@@ -59,7 +60,7 @@ impl Record {
         Self { paxos: Some(Box::new(paxos)), ..Self::empty(Conflict::Lww) }
     }
 
-    /// The cell of `round`: what an accept sends. See [`rounds`](Self::rounds) for `history`.
+    /// The record that a Paxos accept request sends to propose a cell in `round`. See [`rounds`](Self::rounds) for `history`.
     pub fn proposing(
         round: RoundId,
         cell: Cell,
@@ -86,13 +87,13 @@ impl Record {
         Some(RoundId { term: Term { time, incarnation }, counter })
     }
 
-    /// The promised term, if it is above the cell's term.
+    /// The promised Paxos ballot, if it is later than the one in which the stored value was accepted.
     #[inline]
     pub fn promise(&self) -> Option<Term> {
         self.paxos.as_ref()?.promise
     }
 
-    /// The greatest term.
+    /// The latest Paxos ballot that this record has promised or accepted.
     pub fn top_term(&self) -> Option<Term> {
         self.promise().or_else(|| Some(self.accepted()?.term))
     }
@@ -102,7 +103,7 @@ impl Record {
         self.paxos.as_ref().map_or(&[], |paxos| &paxos.rounds)
     }
 
-    /// Only the promise, if there is one.
+    /// A record with only this one's Paxos promise and no value. It is empty if there is no promise.
     #[must_use]
     pub fn promise_alone(&self) -> Self {
         self.promise().map_or_else(|| Self::empty(self.conflict), Self::promising)
@@ -126,12 +127,13 @@ impl Record {
         self.rank() >= other.rank() && self.top_term() >= other.top_term()
     }
 
-    /// Orders cells. The content decides only if a copied data directory has used a round twice.
+    /// The sort key that decides which of two serial records wins a merge. The later round wins. The cell's content breaks a tie,
+    /// which occurs only if a copied data directory has used a round twice.
     fn rank(&self) -> impl Ord + '_ {
         (self.is_serial(), self.accepted(), self.cells().next(), self.rounds())
     }
 
-    /// Reads the state that follows the entries.
+    /// Decodes the Paxos state, which follows the entries in the encoding of a serial record.
     pub(super) fn decode_paxos(&mut self, bytes: &mut Bytes) -> Result<(), RecordError> {
         let count = usize::from(bytes.get(HEAD_BYTES - 1).copied().unwrap_or(u8::MAX));
         if count > ROUNDS_MAX || bytes.len() < HEAD_BYTES + count * ROUND_BYTES {

@@ -22,17 +22,17 @@ enum Step {
     Put { replica: usize, session: Option<usize>, write: Write },
     /// A session reads one replica.
     Read { replica: usize, session: usize },
-    /// A replica's whole record is sent off.
+    /// A replica sends its whole record to another. The message stays in flight until a later step.
     Ship { from: usize, to: usize },
     /// Delivers a sent record, which may be delivered again later.
     Deliver { shipment: usize },
-    /// Some shipment is lost.
+    /// A record in flight is lost.
     Lose { shipment: usize },
     /// A replica's state becomes durable.
     Fsync { replica: usize },
     /// A replica loses its unsynced state and restarts with a new incarnation.
     Crash { replica: usize },
-    /// Its clock jumps.
+    /// A replica's clock jumps.
     Clock { replica: usize, micros: u64 },
 }
 
@@ -112,7 +112,7 @@ impl History {
         let replica = |index: usize| Replica {
             held: nothing.clone(),
             durable: nothing.clone(),
-            // Out of order on purpose: incarnations are random.
+            // Scramble the incarnations so that they do not follow the replicas' order, because real ones are random.
             incarnation: Incarnation((7 * index as u64 + 5) % 11),
             counter: 0,
             clock: 10,
@@ -414,12 +414,12 @@ fn check_laws(a: &Record, b: &Record, c: &Record) {
         let adds_nothing = join(theirs, ours) == *theirs;
         let is_covered = ours.is_covered_by(&theirs.version());
         assert!(adds_nothing || !is_covered, "{ours:?} in {theirs:?}");
-        // Two `lww` cells with the same dot are ordered by value. A version has no values, so the record must be sent.
+        // Exception: two `lww` cells with the same dot are ordered by their values, which a `RecordVersion` lacks.
         let is_twin = |(dot, cell): (Dot, &Cell)| {
             theirs.cells().any(|(other, its)| other == dot && its != cell)
         };
         let is_undecided = ours.conflict() == Conflict::Lww && ours.cells().any(is_twin);
-        // A version does not show which of two expiry times is later.
+        // Exception: a `RecordVersion` does not show which of two expiry times of one write is later.
         let is_outlived = |(dot, cell): (Dot, &Cell)| {
             theirs.cells().any(|(other, its)| other == dot && its.outlives(cell))
         };
@@ -458,7 +458,7 @@ fn put(conflict: Conflict, writes: &[(Dot, Cell)]) -> Record {
     record
 }
 
-/// Two incarnations, one with a floor; a value, an expiring value and a tombstone.
+/// A record with a value, an expiring value and a tombstone, from two incarnations of which one has a floor.
 fn sample() -> Record {
     let mut record =
         put(Conflict::Siblings, &[(dot(0xb, 2), value(3, "old")), (dot(0xa, 1), value(4, "hi"))]);

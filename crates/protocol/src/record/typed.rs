@@ -129,8 +129,9 @@ impl CellBody {
         }
     }
 
-    /// A native deletion in a `siblings` keyspace, from cluster version 3. It keeps its context, which decides whether it also
-    /// removes a concurrent change of expiry. In every other respect it is a [`Tombstone`](Self::Tombstone).
+    /// A delete made through Atoll's own API in a `siblings` keyspace, from cluster version 3. It stores its context, which
+    /// decides whether it also removes a concurrent change of expiry. In every other respect it is a
+    /// [`Tombstone`](Self::Tombstone).
     pub fn deletion_of(context: &Context) -> Self {
         if seeded_bug(Mutant::DeletionForgetsContext) {
             return Self::Tombstone;
@@ -164,8 +165,8 @@ impl CellBody {
         self.encoded_ledger().is_some()
     }
 
-    /// The latest timestamp that this body may be minted with. After it, the key may have forgotten an earlier attempt of one of
-    /// the body's requests.
+    /// The latest timestamp with which this body may be written: the earliest deadline of its request IDs. After that, the key
+    /// may have forgotten an earlier attempt of the same request, which would then be applied twice.
     pub fn mint_deadline(&self) -> Option<Timestamp> {
         OwnWrite::decode(&mut self.encoded_ledger()?.clone())?.deadline
     }
@@ -221,7 +222,8 @@ impl CellBody {
         }
     }
 
-    /// Attaches `lineage`, unless the body already has one. The bare context of a native deletion is replaced.
+    /// Attaches the merge metadata `lineage`, unless the body already has some. A deletion that stores only its context gets
+    /// `lineage` instead.
     pub(crate) fn or_lineage(self, lineage: &Lineage) -> Self {
         if matches!(&self, Self::Typed(typed) if !typed.lineage.is_empty() && !typed.is_native_deletion())
         {

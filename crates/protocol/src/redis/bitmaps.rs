@@ -16,7 +16,7 @@ use crate::topology::Right;
 struct Field {
     offset: usize,
     width: usize,
-    /// The least value: 0 if it is unsigned.
+    /// The lowest value that the field can hold, which is 0 if it is unsigned.
     min: i128,
 }
 
@@ -86,7 +86,7 @@ pub(super) fn bitpos(key: &mut Key, args: &[Bytes]) -> Outcome {
     let found = candidates
         .flat_map(|index| index * 8..index * 8 + 8)
         .find(|offset| bits.contains(offset) && bit(bytes, *offset) == wanted);
-    // Without an end, the string counts as padded with zeros.
+    // If the command gives no end position, a search for 0 treats the string as padded with zeros.
     let padding = (wanted == 0 && end.is_none() && !bits.is_empty()).then_some(bits.end);
     Ok(found.or(padding).map_or(Reply::Integer(-1), Reply::count))
 }

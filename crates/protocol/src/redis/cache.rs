@@ -8,7 +8,7 @@ use super::value::Value;
 use super::{ItemStatus, Key, Requirement, number};
 use crate::record::{Field, Range};
 
-/// The greatest expiration time that counts from now: 30 days in seconds. Greater ones are Unix times.
+/// The largest memcached expiration time that is relative to now: 30 days in seconds. Larger values are Unix timestamps.
 const RELATIVE_MAX: i64 = 30 * 24 * 60 * 60;
 
 /// One command.
@@ -31,7 +31,7 @@ pub enum CacheAction {
     Store(StoreMode, Bytes, u32),
     /// Deletes the value.
     Delete,
-    /// Changes an unsigned counter. It wraps at the top, and stops at zero.
+    /// Adds to an unsigned counter. An increment wraps around on overflow, and a decrement stops at zero.
     Count {
         /// The amount to add.
         delta: i128,
@@ -43,7 +43,7 @@ pub enum CacheAction {
 /// How a value is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StoreMode {
-    /// Always.
+    /// Whether or not the key exists.
     Set,
     /// Only if the key does not exist.
     Add,
@@ -96,7 +96,7 @@ impl CacheCommand {
                     (&self.action, self.exptime, key.exists())
                 {
                     key.touch(expiry(key, exptime));
-                    // A past time deletes the key, but its flags are still returned.
+                    // Reply with the new expiry. If a past expiry has deleted the key, reply with `found`, which has its flags.
                     if key.exists() {
                         return Ok(key.item(ItemStatus::Done, value));
                     }

@@ -14,7 +14,7 @@ use bytes::{BufMut, Bytes};
 
 use crate::record::ValueType;
 
-/// Bytes before each element.
+/// The size of the length prefix before each element.
 const LENGTH_BYTES: usize = 4;
 
 /// A name and its value, which is empty in sets and lists.
@@ -27,16 +27,16 @@ pub(super) struct Collection {
     stored: Bytes,
     /// The offset of each stored entry, and then the end. `None` without stored entries.
     offsets: Option<Arc<Vec<u32>>>,
-    /// Entries that edits have added. Their numbers follow those of the stored ones.
+    /// The entries that edits have added. They are numbered consecutively after the entries in `stored`.
     added: Vec<Entry>,
-    /// The numbers of unused items of `added`.
+    /// The entry numbers of the slots in `added` that can be reused.
     free: Vec<u32>,
-    /// The number of the entry at each position.
+    /// The current contents in order, as entry numbers that refer to `stored` or `added`.
     order: Vec<u32>,
     size: usize,
 }
 
-/// Adjacent entries.
+/// A part of the collection that is encoded in one step: a range of unchanged entries, or one added entry.
 pub(super) enum Run<'a> {
     /// Unchanged entries, by their stored positions.
     Stored(Range<usize>),
@@ -56,7 +56,7 @@ impl Collection {
         }
     }
 
-    /// `None` if the lengths are inconsistent. The order is not checked.
+    /// Finds the entries in `stored`; `None` if its length prefixes are inconsistent. Their sort order is not checked.
     pub(super) fn decode(value_type: ValueType, stored: &Bytes) -> Option<Self> {
         assert!(value_type.is_collection(), "a string has no elements");
         let is_paired = has_values(value_type);
@@ -176,7 +176,7 @@ impl Collection {
             insertions.is_sorted_by_key(|(position, _)| *position),
             "the entries are sorted"
         );
-        // Insert from the back, so that each number moves once.
+        // Insert from the back, so that each existing element of `order` is shifted only once.
         let mut end = self.order.len();
         self.order.resize(end + insertions.len(), 0);
         for (before, &(position, number)) in insertions.iter().enumerate().rev() {
@@ -287,7 +287,7 @@ fn consecutive(numbers: &[u32]) -> usize {
     const BLOCK: usize = 64;
     let first = numbers.first().copied().unwrap_or_default();
     let deviation = |index: usize, number: u32| number ^ first.wrapping_add(narrow(index));
-    // Whole blocks first: without an early exit, that loop is vectorized.
+    // Check whole blocks first. The loop over a block has no early exit, so the compiler can vectorize it.
     let is_consecutive = |(index, block): &(usize, &[u32; BLOCK])| {
         let start = first.wrapping_add(narrow(index * BLOCK));
         block

@@ -25,7 +25,7 @@ pub struct KeyEdit {
     pub action: EditAction,
     /// The TTL if the edit creates the key. An existing key keeps its expiry.
     pub ttl: Option<Duration>,
-    /// All attempts with this ID count once. The edit must consist of additions.
+    /// An ID that makes retries safe: all attempts with the same ID are applied only once. The edit must consist of additions.
     pub request: Option<RequestId>,
 }
 
@@ -63,7 +63,7 @@ pub struct Edited {
     pub sums: Vec<Bytes>,
     /// The version of a serial key after the edit.
     pub version: u64,
-    /// Whether this region had already counted the request ID.
+    /// Whether this region had already applied an attempt with the same request ID.
     pub is_repeat: bool,
     /// The acknowledgement of the write, which the node adds.
     pub acknowledged: Option<Acknowledged>,
@@ -144,7 +144,7 @@ impl KeyEdit {
         }
     }
 
-    /// Applies the edit, unless its request ID has been counted.
+    /// Applies the edit, unless an earlier attempt with the same request ID was applied.
     fn run_once(&self, key: &mut Key) -> Result<Edited, Failure> {
         if let (Some(id), Some(journal)) = (self.request, &mut key.journal) {
             if journal.is_repeat(id)? {
@@ -158,7 +158,7 @@ impl KeyEdit {
             }
             journal.request = Some(id);
         }
-        // A single change fails before it has any effect, and needs no copy to roll back to.
+        // Save a copy for rollback only if several fields change. A single change fails before it has any effect.
         let before: Option<Key> = (self.fields().len() > 1).then(|| key.clone());
         let sums: Result<Vec<Bytes>, Failure> = self.apply(key);
         if let Some(before) = before.filter(|_| sums.is_err()) {
@@ -185,7 +185,7 @@ impl KeyEdit {
                     sums.extend(edit.apply(key, Field::new(value_type, name))?);
                     was_emptied |= !key.exists();
                 }
-                // Replacing the last field must not remove the key's TTL.
+                // Removing the last field deleted the key and its TTL. Restore the TTL if the edit then added another field.
                 if existed && was_emptied && key.exists() {
                     key.restore_expiry(expires_at);
                 }
@@ -242,7 +242,7 @@ impl FieldEdit {
         }
     }
 
-    /// Returns the sum of an addition.
+    /// Applies the edit to `field`. For an addition, returns the field's new value.
     fn apply(&self, key: &mut Key, field: Field) -> Result<Option<Bytes>, Failure> {
         let outcome: Outcome<()> = match self {
             Self::Add(amount) => return add(key, field, amount).map(Some),

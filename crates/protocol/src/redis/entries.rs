@@ -50,7 +50,7 @@ impl End {
     }
 }
 
-/// An integer of at least `min`. Anything else gets the error `message`.
+/// Parses an integer of at least `min`. Any other input fails with the error `message`.
 pub(super) fn at_least(text: &[u8], min: usize, message: &str) -> Outcome<usize> {
     let count = number::integer(text).ok().and_then(|count| usize::try_from(count).ok());
     count.filter(|count| *count >= min).ok_or_else(|| Reply::error(message))
@@ -61,7 +61,7 @@ pub(super) fn pop_count(text: &[u8]) -> Outcome<usize> {
     at_least(text, 0, "value is out of range, must be positive")
 }
 
-/// An integer that can be negated.
+/// Parses a signed count, and rejects `i64::MIN`, which cannot be negated.
 pub(super) fn signed_count(text: &[u8]) -> Outcome<i64> {
     match number::integer(text)? {
         i64::MIN => Err(Reply::error(format_args!(

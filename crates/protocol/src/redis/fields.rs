@@ -22,11 +22,12 @@ use crate::record::{
 use crate::time::WallTime;
 use crate::version::Dot;
 
-/// The numbers of values for which origins may be [`unshared`]. Fewer indices cost little in a delta, and the origins of more
-/// could exceed 1 MiB.
+/// The collection sizes, in values, at which each value may get its own copy of the ID of the write that set it (see
+/// [`unshared`]). Smaller collections would save little replication traffic, and for larger ones the copies could exceed 1 MiB.
 const UNSHARED_VALUES: RangeInclusive<usize> = 256..=32_768;
 
-/// Origins are [`unshared`] only if they have at most this many values each on average. That adds at most 16 bytes per value.
+/// Write IDs are stored per value ([`unshared`]) only if each write set at most this many values on average. The copies then add
+/// at most 16 bytes per value.
 const UNSHARED_VALUES_PER_ORIGIN: usize = 3;
 
 /// The siblings of one type, merged.
@@ -215,11 +216,12 @@ fn alive_until(layers: &[Layer]) -> [Option<WallTime>; 2] {
     [current, carried]
 }
 
-/// The versions that no sibling has removed, sorted by field and origin. Each is from the layer in which it lives longest.
+/// The field values that no sibling has removed, sorted by field and then by write. If several siblings have a copy of one value,
+/// the copy that expires last is returned.
 fn surviving<'a>(layers: &'a [Layer], siblings: &[Lineage]) -> Vec<Version<'a>> {
     let identity = |version: &Version<'a>| (version.entry[0], version.origin);
     let mut all = Vec::from_iter(layers.iter().flat_map(Layer::versions));
-    // A stable sort merges sorted runs in linear time.
+    // Use the stable sort, because it merges the already sorted runs of the siblings in linear time.
     all.sort_by_key(identity);
     let survivor = |copies: &[Version<'a>]| {
         let version = *copies.iter().max_by_key(|copy| (copy.layer.end, !copy.layer.is_carried))?;
@@ -259,8 +261,9 @@ fn encode(value_type: ValueType, versions: &[Version<'_>]) -> (Bytes, FieldOrigi
     (data.into(), if is_dense { unshared(&origins) } else { origins })
 }
 
-/// The same origins, with a separate entry for each value. Shared entries are numbered in the order of their fields, so one new
-/// origin changes many indices, which then make up most of a delta between datacenters. Without sharing, the indices are consecutive.
+/// Gives each value its own entry in the list of writes, so that the indices are simply consecutive. Shared entries are numbered
+/// in field order, so one new write renumbers many of them. Those changes would make up most of the difference that is sent to
+/// other datacenters.
 fn unshared(shared: &FieldOrigins) -> FieldOrigins {
     let fields: usize = shared.indices.len() / INDEX_BYTES;
     let mut writes: Vec<u8> = Vec::with_capacity((fields + shared.hidden.len()) * ORIGIN_BYTES);

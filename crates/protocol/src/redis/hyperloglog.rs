@@ -62,7 +62,8 @@ pub(super) fn pfmerge(key: &mut Key, _: &[Bytes]) -> Outcome {
     key.replace_bytes(Sketch::of(key)?.encode()).map(|()| Reply::OK)
 }
 
-/// The register maxima of concurrent values; `None` unless `newest` and one of the others are HyperLogLogs.
+/// Merges concurrent HyperLogLogs by taking the maximum of each register. Returns `None` unless `newest` and at least one of
+/// `others` are valid HyperLogLogs.
 pub(super) fn union(newest: &[u8], others: impl Iterator<Item = Bytes>) -> Option<Bytes> {
     let mut others = others.filter_map(|bytes| Sketch::decode(&bytes).ok()).peekable();
     others.peek()?;
@@ -106,7 +107,7 @@ impl Sketch {
         }
     }
 
-    /// Returns whether a register has changed.
+    /// Adds `element` to the sketch, and returns whether a register has changed.
     fn add(&mut self, element: &[u8]) -> bool {
         let hash = murmur64a(element);
         let index = usize::try_from(hash % REGISTERS as u64).unwrap_or_default();
@@ -166,7 +167,7 @@ fn decode_sparse(mut body: &[u8]) -> Option<Vec<u8>> {
     (registers.len() == REGISTERS).then_some(registers)
 }
 
-/// `None` if the registers need the dense encoding.
+/// Encodes the registers in the sparse format; `None` if they need the dense one.
 fn encode_sparse(registers: &[u8]) -> Option<Vec<u8>> {
     let mut body = Vec::new();
     for run in registers.chunk_by(u8::eq) {

@@ -27,7 +27,8 @@ const EARLIER_BYTES_MAX: usize = 64 << 10;
 const NEW_CELL: u32 = u32::MAX;
 
 impl MergedFields {
-    /// The origins of `edited`, which was decoded from these fields. The new cell is the origin of those in `written`.
+    /// Determines which write set each field of `edited`, an edited copy of these fields. The fields in `written` are attributed
+    /// to the new cell.
     pub(super) fn origins_after(
         &self,
         edited: &Collection,
@@ -36,7 +37,7 @@ impl MergedFields {
         inherit(&self.origins, self.own, edited, written)
     }
 
-    /// The expired fields that a write of `written` at `now` carries along.
+    /// The expired fields that a write of `written` at `now` must keep a copy of, in case another region has extended their TTL.
     pub(super) fn expired_after(
         &self,
         value_type: ValueType,

@@ -27,9 +27,9 @@ const ACCOUNT_BYTES: usize = 48;
 pub(super) struct Journal {
     /// The key's counter and expiry metadata, as read before these operations.
     pub(super) ledger: Arc<Ledger>,
-    /// Its estimated size, including the additions of this round.
+    /// The estimated size of `ledger`, including the additions of the current batch of operations.
     pub(super) ledger_bytes: usize,
-    /// A lower bound for the timestamp of the round's write.
+    /// A lower bound for the timestamp of the write that will store these operations.
     pub(super) clock: WallTime,
     pub(super) is_changed: bool,
     pub(super) start: Start,
@@ -49,7 +49,7 @@ pub(super) enum Start {
     /// The value that was read.
     #[default]
     Stored,
-    /// This value, or none. Everything that was read is removed.
+    /// The whole key was overwritten with this value, or deleted if it is `None`. Nothing of the stored value remains.
     Replaced(Option<Value>),
 }
 
@@ -65,7 +65,7 @@ pub(super) struct Lifetime {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Change {
     pub(super) is_reset: bool,
-    /// The value that the reset has assigned; `None` for a removal.
+    /// The value that was last assigned to the field; `None` if the field was removed.
     pub(super) value: Option<Bytes>,
     pub(super) amounts: BTreeMap<Option<RequestId>, i128>,
     pub(super) range: Range,
@@ -120,7 +120,7 @@ impl Journal {
         *total = total.wrapping_add(amount);
     }
 
-    /// Whether the request was counted before. The error tells why it can be neither recognized nor counted.
+    /// Whether an earlier attempt with this request ID was applied. Fails if the ID is unknown and cannot be accepted either.
     pub(super) fn is_repeat(&mut self, id: RequestId) -> Result<bool, Failure> {
         if self.known().contains(&id) {
             return Ok(true);
@@ -172,7 +172,7 @@ impl Journal {
         self.known.get_or_insert_with(stored)
     }
 
-    /// Keeps the request IDs of an overwritten change, so that their retries do not count.
+    /// Keeps the request IDs of an overwritten change, so that retries of those requests are not applied again.
     fn cancel(&mut self, field: &Field, change: Change) {
         let amounts = change.amounts.into_iter();
         self.cancelled.extend(amounts.filter_map(|(id, sum)| Some((field.clone(), id?, sum))));

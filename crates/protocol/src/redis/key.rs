@@ -31,11 +31,11 @@ pub struct Key {
     pub(super) now: WallTime,
     /// The size of the replies so far.
     pub(super) replied: usize,
-    /// The error of a step that met one of Atoll's own limits. It aborts the enclosing script or transaction.
+    /// The error of a command that exceeded a limit which Redis does not have. It aborts the enclosing script or transaction.
     pub(super) refusal: Option<Reply>,
-    /// The limit that a write has last exceeded, as a native edit reports it.
+    /// The last limit that a write exceeded, in the form of the failure that a `KeyEdit` returns.
     pub(super) exceeded: Option<Box<Failure>>,
-    /// Present in a `Round`.
+    /// Records the change to each field. Present only in a keyspace with data types, where operations run in a `Round`.
     pub(super) journal: Option<Box<Journal>>,
     stored: CellBody,
     value: Option<Value>,
@@ -322,7 +322,7 @@ impl Key {
         self.replace(Value::String(bytes.into(), self.flags()))
     }
 
-    /// Returns whether there was a value.
+    /// Deletes the value, and returns whether there was one.
     pub(super) fn delete(&mut self) -> bool {
         let existed = self.value.take().is_some();
         debug_assert!(existed || self.expires_at.is_none(), "only a value expires");
@@ -360,7 +360,8 @@ impl Key {
         self.raise_version();
     }
 
-    /// Ends an operation. The default TTL comes last, so that a script or transaction can see that there is none and set its own.
+    /// Gives a new value the default TTL if it has no expiry. This runs at the end of an operation, so that a script or
+    /// transaction sees that the value has no TTL, and can set its own.
     pub(super) fn apply_default_ttl(&mut self) {
         if std::mem::take(&mut self.needs_default_ttl) && self.exists() {
             let default =

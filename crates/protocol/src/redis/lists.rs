@@ -164,7 +164,7 @@ fn take(key: &mut Key, end: End, count: usize) -> Outcome<Vec<Reply>> {
     key.remove(List, positions).map(|_| items)
 }
 
-/// The positions of `item` among the `scanned` elements at one end.
+/// The positions at which `item` occurs among the first `scanned` elements, starting at the end `from`.
 fn matches(
     list: &Collection,
     item: &[u8],
@@ -199,7 +199,7 @@ fn directed(count: i64) -> (End, usize) {
     )
 }
 
-/// Zero means no limit.
+/// Converts a count argument, in which 0 means no limit, to an upper bound.
 fn or_all(count: usize) -> usize {
     if count == 0 { usize::MAX } else { count }
 }

@@ -24,7 +24,7 @@ use crate::record::{Cell, CellBody, ExpiryHistory, Lineage, Origin, Record, Valu
 use crate::time::WallTime;
 use crate::version::Dot;
 
-/// A record as a Redis client sees it.
+/// The siblings of a record, merged into the single value that a Redis client sees.
 #[derive(Debug)]
 pub struct Merged<'a> {
     record: &'a Record,
@@ -39,9 +39,9 @@ pub struct Merged<'a> {
 /// What must be stored after operations have run on a [`Merged`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Update {
-    /// Nothing.
+    /// Nothing needs to be stored.
     None,
-    /// A later expiry of the existing cells.
+    /// The TTL of the existing cells must be extended to this time.
     Touch(WallTime),
     /// A put with the context of the record, and this expiry.
     Put(CellBody, Option<WallTime>),
@@ -113,7 +113,7 @@ impl<'a> Merged<'a> {
         Self { record, cell, origin: None, fields: None }
     }
 
-    /// Whether a concurrent value is not shown.
+    /// Whether the merge hides a concurrently written value from the client.
     pub fn hides_a_value(&self, now: WallTime) -> bool {
         let is_shown = |cell: &Cell| match type_of(cell) {
             Some(value_type) if cell.body.is_mergeable() => type_of(&self.cell)

@@ -26,7 +26,7 @@ pub fn parse<T: std::str::FromStr>(text: &[u8]) -> Option<T> {
     str::from_utf8(text).ok()?.parse().ok()
 }
 
-/// C's `%.{digits}g`.
+/// Formats `number` like C's `printf` with `%.{digits}g`.
 pub fn general(number: f64, digits: usize) -> String {
     assert!(digits > 0, "a number has a digit");
     let scientific = format!("{number:.*e}", digits - 1);
@@ -40,7 +40,7 @@ pub fn general(number: f64, digits: usize) -> String {
     }
 }
 
-/// A number that is not NaN. Infinity must be spelled out.
+/// Parses a float, and rejects NaN. Infinity is accepted only if it is spelled out, not as the result of an overflow.
 pub(super) fn float(text: &[u8]) -> Result<f64, Reply> {
     let is_valid = |number: &f64| {
         number.is_finite() || (number.is_infinite() && !text.iter().any(u8::is_ascii_digit))

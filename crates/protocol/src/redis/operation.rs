@@ -69,11 +69,12 @@ pub enum Step {
     Script(Box<Script>),
     /// A memcached command.
     Cache(Box<CacheCommand>),
-    /// Returns an item for its [`Stamp`]. It is decided like a write, which gives a missing key a version.
+    /// Returns the key's [`Stamp`] for `WATCH`. It goes through consensus like a write, so that even a missing key gets a
+    /// version.
     Watch,
-    /// Returns an item with the tagged value.
+    /// Returns the key's value, prefixed with its type tag.
     Dump,
-    /// Writes a tagged value with its expiry.
+    /// Writes a value that is prefixed with its type tag, and sets its expiry.
     Restore(Bytes, Option<WallTime>),
     /// A native edit. Only for nodes with `Feature::DataTypes`, and never in a transaction.
     Edit(Box<KeyEdit>),
@@ -196,7 +197,7 @@ impl Step {
             Self::Script(_) => return rules.require_scripts("eval"),
             Self::Cache(cache) => cache.requirement(),
             Self::Watch => (Requirement::Serial, "watch"),
-            // An edit reports its own failures when it runs.
+            // These steps need no check here. An edit reports its own failures when it runs.
             Self::Dump | Self::Edit(_) => return Ok(()),
             Self::Restore(tagged, _) => {
                 let (value_type, _) = ValueType::untag(tagged).ok_or_else(malformed)?;
@@ -240,7 +241,7 @@ impl Step {
             }
     }
 
-    /// False only for a script that declares no key.
+    /// Whether the step works on a key. This is false only for a script that declares none.
     pub fn needs_key(&self) -> bool {
         !matches!(self, Self::Script(script) if script.key.is_none())
     }

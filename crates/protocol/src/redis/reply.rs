@@ -25,9 +25,9 @@ pub enum Reply {
     Bulk(Bytes),
     /// A floating-point number, as text.
     Double(Bytes),
-    /// No string.
+    /// The null reply that stands for a missing string.
     Null,
-    /// No array.
+    /// The null reply that stands for a missing array.
     NullArray,
     /// An array.
     Array(Vec<Reply>),
@@ -54,7 +54,7 @@ pub struct Item {
     pub version: u64,
     /// Its expiry.
     pub expires_at: Option<WallTime>,
-    /// The seconds until then, or -1.
+    /// The seconds until the value expires, or -1 if it never does.
     pub ttl: i64,
 }
 
@@ -67,9 +67,9 @@ pub enum ItemStatus {
     NotFound,
     /// The condition of an `add`, `replace`, `append` or `prepend` does not hold.
     NotStored,
-    /// The key has another version.
+    /// The key's version differs from the command's CAS number.
     Exists,
-    /// The value is no counter.
+    /// The value to increment or decrement is not a number.
     NotNumeric,
     /// The value would exceed the size limit.
     TooLarge,
@@ -112,7 +112,7 @@ impl Reply {
         Self::error(format_args!("wrong number of arguments for '{command}' command"))
     }
 
-    /// A number of things.
+    /// An integer reply with `count`.
     pub fn count(count: usize) -> Self {
         Self::Integer(i64::try_from(count).unwrap_or(i64::MAX))
     }

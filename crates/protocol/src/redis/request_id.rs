@@ -13,7 +13,7 @@ use crate::time::WallTime;
 /// The number of bits below the creation time, which is in milliseconds.
 const TIME_SHIFT: u32 = 80;
 
-/// The bits of the version and the variant.
+/// The bits of a UUID that hold its version and variant fields.
 const MARKER_MASK: u128 = 0xf000_c000 << 48;
 
 /// Version 7, and the variant of RFC 9562.

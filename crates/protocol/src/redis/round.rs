@@ -193,7 +193,8 @@ pub fn replacement(
             let detail = "only strings, maps, sets and sorted sets can be merged; use a serial keyspace for lists";
             Failure::coded(ErrorCode::WrongType, detail)
         })?;
-        // A backfill loses to every concurrent write, and so must its expiry.
+        // A backfill (a put that restores a missing value) must lose to every concurrent write, so its expiry does not count as
+        // explicitly set.
         round.key.note(|journal| journal.lifetime.sets_expiry = !context.is_backfill());
     } else {
         round.key.delete();
@@ -206,13 +207,13 @@ pub fn replacement(
     Ok((round.into_body(), seen))
 }
 
-/// Whether a part of `cell` could survive beside a concurrent, newer put.
+/// Whether `cell` holds collection fields or counter additions, which could survive a merge with a newer concurrent put.
 fn has_edits(cell: &Cell) -> bool {
     type_of(cell).is_some_and(ValueType::is_collection)
         || cell.body.ledger().is_some_and(|of| of.counted(ValueType::PLAIN).next().is_some())
 }
 
-/// Cancels the additions to all fields that were reset, or are not of the type `kept`.
+/// Cancels the earlier additions to every field that `changes` assigns or removes, or whose type is not `kept`.
 fn reset_accounts(
     ledger: &mut Ledger,
     changes: &mut BTreeMap<Field, Change>,
@@ -222,7 +223,7 @@ fn reset_accounts(
         if Some(field.value_type) != kept.map(ValueType::without_flags) {
             account.reset();
         } else if let Some(change) = changes.get_mut(field) {
-            // The client has added to the value that was shown, so a clamped value becomes the new base.
+            // If the sum was out of range, the client added to the clamped value that it saw. Assign that value first.
             if !change.is_reset && account.is_clamped(field.value_type) {
                 (change.is_reset, change.value) = (true, Some(account.shown(field.value_type)));
             }

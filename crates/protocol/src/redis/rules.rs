@@ -12,11 +12,11 @@ use crate::topology::IfAbsent;
 /// How a database treats concurrent writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Kind {
-    /// A majority of all replicas orders them.
+    /// Writes are ordered by consensus among a majority of all replicas.
     Serial,
-    /// Each datacenter accepts them, and they are merged.
+    /// Each datacenter accepts writes on its own, and concurrent ones are merged.
     Available,
-    /// Each datacenter accepts them, and the last one wins.
+    /// Each datacenter accepts writes on its own, and the one with the latest timestamp wins.
     Lww,
     /// Like `Available`, and additions, sorted sets and HyperLogLogs are merged too.
     DataTypes,
@@ -25,15 +25,15 @@ pub enum Kind {
 /// The consistency guarantee that a command requires to behave as in Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Requirement {
-    /// Nothing.
+    /// The command works in every kind of database.
     Any,
-    /// Concurrent writes of different fields all survive.
+    /// The command needs concurrent writes of different fields to all survive.
     Fields,
-    /// A check whether the key or field exists.
+    /// The command's effect depends on whether the key or field exists.
     Existence,
-    /// One order of all writes.
+    /// The command needs all writes of the key to be applied in a single order.
     Serial,
-    /// One order of all writes, or the merge rules of data types.
+    /// The command needs either a serial database, or one with data types, which merges its concurrent effects.
     DataTypes,
 }
 
@@ -42,7 +42,7 @@ pub enum Requirement {
 pub struct Rules {
     /// The kind of the database.
     pub kind: Kind,
-    /// Whether one datacenter may check existence alone.
+    /// Whether commands such as `SET NX` may check for the key in the local datacenter only.
     pub if_absent: IfAbsent,
     /// The size limit of the value.
     pub bytes_max: usize,

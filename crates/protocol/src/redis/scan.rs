@@ -14,11 +14,11 @@ const PATTERN_BYTES_MAX: usize = KEY_BYTES_MAX;
 pub struct ScanOptions {
     /// Where to continue.
     pub cursor: u64,
-    /// `MATCH`.
+    /// The glob pattern of the `MATCH` option.
     pub pattern: Option<Bytes>,
     /// `COUNT`; 0 if it is not given.
     pub count: u64,
-    /// `TYPE`.
+    /// The type name of the `TYPE` option.
     pub type_name: Option<Bytes>,
 }
 
@@ -96,7 +96,7 @@ fn cursor(args: &[Bytes]) -> Outcome<u64> {
     args.first().and_then(parse).ok_or_else(|| Reply::error("invalid cursor"))
 }
 
-/// The pattern after its first item, if that matches `byte`.
+/// Matches `byte` against the first item of `pattern`. Returns the rest of the pattern, or `None` on a mismatch.
 fn match_byte(pattern: &[u8], byte: u8) -> Option<&[u8]> {
     let (is_negated, mut class) = match pattern {
         [] => return None,

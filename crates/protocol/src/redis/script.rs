@@ -14,9 +14,9 @@ use crate::topology::Right;
 pub struct Script {
     /// Its text.
     pub source: Bytes,
-    /// `KEYS[1]`.
+    /// The script's only key, which it sees as `KEYS[1]`.
     pub key: Option<Bytes>,
-    /// `ARGV`.
+    /// The script's arguments, which it sees as `ARGV`.
     pub args: Vec<Bytes>,
     /// Which commands it may call.
     pub right: Right,

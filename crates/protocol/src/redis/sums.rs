@@ -18,7 +18,8 @@ pub(super) fn difference(value_type: ValueType, old: Option<&Bytes>, new: &Bytes
 }
 
 impl Account {
-    /// The value of the field. A base that is not a number hides the additions.
+    /// The field's visible value: its assigned value plus the additions, clamped to its range. If the assigned value is not a
+    /// number, it is returned unchanged.
     pub(super) fn shown(&self, value_type: ValueType) -> Bytes {
         let Some((_, clamped)) = self.exact_and_clamped(value_type) else {
             return self.base.clone().unwrap_or_default();

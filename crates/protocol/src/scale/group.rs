@@ -16,15 +16,15 @@ const SERVERS_PER_SILENT: usize = 40;
 /// The servers of a datacenter.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Group {
-    /// By rack.
+    /// The servers of each rack, by rack name.
     pub racks: BTreeMap<Name, Vec<Server>>,
-    /// The load of servers that hand their data over. Without it, traffic would seem to rise while the others take it on.
+    /// The load of the servers that are being drained. If it were left out, demand would seem to rise as the others take it over.
     pub load_of_leaving: u64,
     /// The highest replication factor of any keyspace in this datacenter.
     pub replicas: usize,
     /// The condition that blocks scale-in, if any, such as a data move or a suspected node.
     pub unrest: Option<String>,
-    /// Bytes of all replicas.
+    /// The total size of the data on the datacenter's servers in bytes, counting every replica.
     pub data: u64,
     /// The copy rate of a new server, in bytes per second.
     pub copy_rate: u64,
@@ -63,8 +63,8 @@ impl Group {
         self.servers().filter(|server| server.kind != Kind::Coming)
     }
 
-    /// The rack of the silent servers, if the other racks can shrink without them. The silent servers must be few and in one
-    /// rack, and each rack must hold one replica, so that data moves only within racks.
+    /// The rack whose servers fail to report their load, if the other racks can still shrink. That requires such servers to be
+    /// few and in one rack, and each rack to hold one replica, so that data moves only within racks.
     pub fn degraded_rack(&self) -> Option<&Name> {
         let silent = |rack: &[Server]| rack.iter().filter(|server| server.told.is_none()).count();
         let mut racks = self.racks.iter().filter(|(_, servers)| silent(servers) > 0);

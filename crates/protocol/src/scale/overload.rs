@@ -16,14 +16,15 @@ use crate::ids::NodeIndex;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::time::MonoTime;
 
-/// How long the capacity of the disks is remembered. It changes with the mix of requests.
+/// How long the request rate that saturated the disks is remembered. It expires because it depends on the mix of requests.
 const REMEMBERED: Duration = Duration::from_hours(7 * 24);
 
 /// Scale-in is blocked while the request rate exceeds a third of the rate at which the disks were saturated, because one step may
 /// remove half of the servers.
 const SCALE_IN_DIVISOR: u64 = 3;
 
-/// A saturation is forgotten once the servers handle this multiple of its rate: the disks were only slow for a while.
+/// The rate that saturated the disks is forgotten once the servers handle this multiple of it, which shows that the disks were
+/// only temporarily slow.
 const RECOVERY_FACTOR: u64 = 2;
 
 /// What a datacenter's overloads have shown about its capacity.
@@ -112,7 +113,7 @@ mod tests {
         signals.values().map(|of| of.load(Duration::from_millis(25))).collect()
     }
 
-    /// Whether scale-in is blocked after `phases`. Each has its seconds, and the rate and bottleneck of all three nodes.
+    /// Whether scale-in is blocked after `phases`, each given as (seconds, request rate, bottleneck) for all three nodes.
     fn is_blocked_after(phases: &[(u64, u64, Option<Resource>)]) -> bool {
         let (mut overloads, mut signals) = (Overloads::default(), BTreeMap::new());
         let (mut now, nodes) = (MonoTime::ZERO, [0, 1, 2].map(NodeIndex));

@@ -1,4 +1,4 @@
-//! Merging by tables and against a naive model; cursors.
+//! Tests the merging of replicas' listings, with fixed cases and against a naive model, and the encoding of cursors.
 
 use std::collections::{BTreeMap, BTreeSet};
 

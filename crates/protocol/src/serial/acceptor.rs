@@ -1,4 +1,4 @@
-//! Whether a replica votes for a promise or a cell.
+//! The Paxos acceptor: decides how a replica votes on a prepare or accept request.
 //!
 //! Invariant: a vote is sent only after the joined record is synced, whatever the durability setting.
 

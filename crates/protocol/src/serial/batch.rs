@@ -1,4 +1,4 @@
-//! The changes of one round, and one run of them on a cell.
+//! The changes of a serial key that are decided in one Paxos round, and the result of applying them to the key's cell.
 //!
 //! Invariant: a [`Run`] is valid only for the cell that it started from.
 
@@ -28,7 +28,7 @@ struct Entry {
     operations: Vec<Operation>,
 }
 
-/// A computation that is too slow to run on a stripe.
+/// A batch of changes that is too slow to apply inline, where it would block the writes of other keys.
 #[derive(Debug)]
 pub struct Computation {
     pub(super) batch: Batch,
@@ -84,7 +84,7 @@ impl Batch {
         self.0.iter().any(|entry| lease::is_renewal(entry.change, &entry.value))
     }
 
-    /// Whether a run on `base` would hold up the other keys of a stripe.
+    /// Whether applying the changes to `base` is so slow that it would delay the other keys of the same stripe.
     pub(super) fn is_heavy(&self, base: &Cell) -> bool {
         let bytes: usize = self.operations().map(Operation::size).sum();
         bytes > 0

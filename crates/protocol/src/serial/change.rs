@@ -43,7 +43,7 @@ pub enum Precondition {
 /// The action of a change. Its value is passed separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Action {
-    /// Nothing; the cell is returned.
+    /// Changes nothing, and returns the key's current cell.
     Read,
     /// Writes the value, with a TTL or none.
     Put(Option<Duration>),
@@ -170,7 +170,7 @@ impl Precondition {
 }
 
 impl Action {
-    /// Whether its caller gets the cell.
+    /// Whether the reply to this action includes the key's cell.
     pub fn returns_cell(self) -> bool {
         matches!(self, Self::Read | Self::Touch(_))
     }

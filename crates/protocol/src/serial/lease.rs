@@ -20,10 +20,10 @@ use crate::time::MonoTime;
 /// How long a lease's stored value outlives the lease.
 const EXPIRY_MARGIN: Duration = Duration::from_secs(60);
 
-/// Renewals within one TTL.
+/// How many times the holder renews its lease within one TTL.
 const RENEWALS: u32 = 3;
 
-/// The longest pause between two reads of a contender, or before a retry.
+/// The longest pause before a retry, or between two reads by a client that is waiting for the lease.
 const POLL_MAX: Duration = Duration::from_millis(250);
 
 /// The TTL is divided by this to get the timeout of a renewal attempt, so that several attempts fit between 33% and 80% of the
@@ -76,7 +76,7 @@ pub struct LeaseMachine {
     ownership: Ownership,
     /// How long the last successful write took.
     latency: Duration,
-    /// Failed requests since that write.
+    /// The number of requests that have failed since the last successful write.
     failures: u32,
 }
 
@@ -107,7 +107,7 @@ impl LeaseMachine {
         }
     }
 
-    /// The value of its writes.
+    /// The value that this client writes to the key to acquire or renew the lease.
     pub fn value(&self) -> &Bytes {
         &self.value
     }
@@ -140,7 +140,7 @@ impl LeaseMachine {
         first.saturating_mul(1 + self.failures / 2).min(longest)
     }
 
-    /// Whether the key may have this machine's value, so that it must be released.
+    /// Whether the key may still hold this client's lease value, so that the lease must be released.
     pub fn needs_release(&self) -> bool {
         self.ownership != Ownership::No
     }

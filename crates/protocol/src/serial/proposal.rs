@@ -28,7 +28,7 @@ use crate::version::{Dot, Timestamp};
 /// The state of the proposer's own replica when it makes a prepare or accept request.
 #[derive(Clone, Copy, Debug)]
 pub struct Proposer<'a> {
-    /// Its record, with everything that this incarnation has offered.
+    /// The local record of the key, including every prepare and accept that this incarnation has sent.
     pub stored: &'a Record,
     /// Its clock.
     pub now: WallTime,
@@ -36,7 +36,7 @@ pub struct Proposer<'a> {
     pub dot: Dot,
     /// A purge has ended all terms (Paxos ballots) up to this timestamp, so the proposer needs a later one.
     pub floor: Timestamp,
-    /// The time of its purge frontier.
+    /// The timestamp of the local replica's purge frontier.
     pub purged: Timestamp,
 }
 
@@ -73,14 +73,14 @@ enum Stage {
     Idle,
     Preparing(Term),
     Prepared(Term),
-    /// A cell is offered that contains the attempt with this index.
+    /// An accept request is in flight, and its value includes the effects of the attempt with this index.
     Accepting(usize),
     Accepted(usize),
     Contended,
     Abandoned,
 }
 
-/// One run of all changes.
+/// The result of applying all of the proposal's changes once. A retry may apply them again as a new attempt.
 #[derive(Debug)]
 struct Attempt {
     /// The attempt's round; `None` if the attempt changed nothing.
@@ -97,9 +97,9 @@ pub struct Proposal {
     attempts: SmallVec<[Attempt; 1]>,
     /// The join of the records that came with votes.
     learned: Record,
-    /// Some replica refuses terms up to this time.
+    /// A replica has refused Paxos ballots up to this timestamp, so the next ballot must be later.
     refused: Timestamp,
-    /// The latest promise of another proposer that was waited for.
+    /// The timestamp of the latest competing Paxos ballot for which this proposer has paused. It does not pause for it again.
     yielded_to: Timestamp,
     /// Writes get versions above this one.
     version_floor: Timestamp,
@@ -147,7 +147,8 @@ impl Proposal {
         }
     }
 
-    /// The record to join into the local record and to send to all replicas; `None` if [`advance`](Self::advance) is due instead.
+    /// Builds the next prepare or accept request: a record to merge locally and to send to all replicas. Returns `None` if there
+    /// is nothing to send now, and the driver should continue with [`advance`](Self::advance).
     pub fn offer(&mut self, own: Proposer<'_>) -> Option<Record> {
         if self.stage == Stage::Abandoned {
             return None;
@@ -302,7 +303,8 @@ impl Proposal {
         Some(Record::proposing(round, cell, listed.into_iter().chain(others)))
     }
 
-    /// Whether an earlier attempt could have taken effect although `known` does not list it.
+    /// Whether an earlier attempt may have taken effect although the recent rounds in `known` do not include it. That is possible
+    /// if the list is full, or if the key may have been purged since.
     fn may_be_forgotten(&self, known: &Record, purged: Timestamp) -> bool {
         let Some(first) = self.attempts.iter().find_map(|attempt| attempt.round) else {
             return false;
@@ -311,7 +313,7 @@ impl Proposal {
         !reaches_back && (known.rounds().len() == ROUNDS_MAX || first.term.time <= purged)
     }
 
-    /// The run of the changes on `base`; `None` if the driver must compute it first.
+    /// Applies the changes to `base`. Returns `None` if that is too slow to do inline, so the driver must compute it first.
     fn run_changes(&mut self, base: Cell, own: Proposer<'_>) -> Option<Run> {
         // Run the changes at a time after the purge frontier, because other replicas may have purged values that expired by then.
         let earliest = WallTime::from_micros(own.purged.0.saturating_add(1));

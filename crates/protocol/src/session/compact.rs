@@ -19,7 +19,8 @@ const SHARED_BYTES_MAX: u8 = 127;
 /// Marks the first key of a keyspace. It is written in place of the length of the prefix shared with the previous key.
 const NEW_KEYSPACE: u8 = 0xff;
 
-/// Whether this version can hold `keys`. An empty session would be shorter than the HTTP API allows for a token.
+/// Whether `keys` can be encoded as a version 2 token. An empty session cannot, because its token would be shorter than the HTTP
+/// API accepts.
 pub(super) fn supports(keys: &Keys) -> bool {
     (1..=SESSION_KEYS_MAX).contains(&keys.len()) && !keys.values().any(Context::is_backfill)
 }

@@ -1,4 +1,4 @@
-//! The writes that admitted reads entitle a client to, even if its token bucket is empty.
+//! Write credit: each admitted read lets a rate-limited client make its follow-up write, even if its token bucket is empty.
 
 use crate::time::MonoTime;
 

@@ -18,7 +18,8 @@ use crate::time::MonoTime;
 pub use bucket::TokenBucket;
 use credit::Credit;
 
-/// A client loses a connection only to one with at least this many fewer, so two clients never evict each other in turn.
+/// At the connection limit, a client can take a connection only from one that has at least this many more. The margin keeps two
+/// clients from evicting each other in turn.
 pub const EVICTION_MARGIN: usize = 2;
 
 /// The requests in flight that a client may always have.
@@ -33,13 +34,13 @@ pub const SLOW_LOCAL: Duration = Duration::from_millis(200);
 /// A reply that needs another datacenter is slow after this time: `SLOW_LOCAL` plus two round trips of 300 ms.
 pub const SLOW_REMOTE: Duration = Duration::from_millis(800);
 
-/// An idle client may send the requests of this period at once.
+/// The burst size of a rate limit: an idle client may send this much time's worth of requests at once.
 const BURST: Duration = Duration::from_secs(1);
 
 /// The time for queues to drain after the cap is lowered. Refusals within it belong to the same overload.
 const DRAIN_TIME: Duration = Duration::from_millis(200);
 
-/// Without another overload, the cap doubles after each such period.
+/// The cap on each client's requests in flight doubles after each interval of this length without an overload.
 const DOUBLING_TIME: Duration = Duration::from_secs(5);
 
 const _: () = assert!(FLOOD_MIN / 2 > SHARE_MIN);
@@ -68,12 +69,12 @@ pub enum Step {
 /// The cap on the requests that each client has in flight.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Share {
-    /// When it was last lowered, and to what.
+    /// When the cap was last lowered, and its value at that time.
     lowered: Option<(MonoTime, usize)>,
 }
 
 impl RateLimiter {
-    /// A limiter with its full burst.
+    /// Creates a limiter whose token bucket is full.
     pub fn new(per_second: NonZeroU32) -> Self {
         Self { per_second, bucket: TokenBucket::default(), credit: Credit::default() }
     }
@@ -126,7 +127,8 @@ impl Share {
         cap.saturating_mul(2_usize.saturating_pow(u32::try_from(doublings).unwrap_or(u32::MAX)))
     }
 
-    /// Reacts to an overload. `active` returns the requests in flight of each recently active client. A lone client is not capped.
+    /// Lowers the cap to half of the busiest client's requests in flight. `active` returns that count for each recently active
+    /// client. If only one client is active, it is not capped.
     pub fn on_overload(&mut self, now: MonoTime, active: impl FnOnce() -> Vec<usize>) {
         if self.lowered.is_some_and(|(since, _)| now.since(since) < DRAIN_TIME) {
             return;
@@ -142,7 +144,7 @@ impl Share {
     }
 }
 
-/// Whether a client may hold `own` of a resource, if all clients then hold `total`. `holders` counts them.
+/// Whether a client may hold `own` units of a resource, if all clients then hold `total`. `holders` counts the clients.
 ///
 /// Held capacity cannot be revoked. A client within its equal share may therefore exceed `capacity` by half, which blocks the
 /// larger clients until they have released enough.
@@ -157,7 +159,8 @@ pub fn may_hold(
         || (total <= capacity + capacity / 2 && own <= capacity / 2 && own * holders() <= capacity)
 }
 
-/// At a connection limit, the holder that loses a connection to a client with `own` of them: the largest, if it has clearly more.
+/// Chooses the client that loses a connection when the limit is reached and a client with `own` connections opens another. That
+/// is the client with the most, if it has at least `EVICTION_MARGIN` more.
 pub fn eviction_victim<T>(
     own: usize,
     holders: impl Iterator<Item = T>,

@@ -65,7 +65,8 @@ fn the_write_of_an_admitted_read_is_admitted_and_charged() {
 
 #[test]
 fn credit_needs_reads_and_cannot_be_saved_up() {
-    // The burst is 10. Writes use their credit even while there are tokens.
+    // Each row is (reads, time of the writes, admitted writes). The token bucket alone admits 10 writes. The credit from reads
+    // does not add to that, because writes spend it even while tokens are left.
     for (reads, millis, expected) in [
         (0, 0, 10),
         (5, 2_000, 10),

@@ -28,10 +28,10 @@ const MARK: u32 = 0xA701_16D5;
 const RULE_SHIFT: u32 = 32;
 const KIND_SHIFT: u32 = 40;
 
-/// The kind of a serial keyspace.
+/// The value of the kind bits in the ID of a serial keyspace.
 const SERIAL: u64 = 1;
 
-/// First bit of the hash.
+/// The bit position in a keyspace ID at which the hash of its definition starts.
 const HASH_SHIFT: u32 = 42;
 
 /// The rule code for a one-byte prefix. Longer prefixes follow consecutively.

@@ -19,7 +19,7 @@ use crate::quorum::Level;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AcrossKeys {
-    /// Refused.
+    /// Commands with several keys are refused.
     #[default]
     Refuse,
     /// Allowed, and atomic for each key but not across keys.
@@ -30,7 +30,7 @@ pub enum AcrossKeys {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum IfAbsent {
-    /// Refused.
+    /// Commands that depend on whether a key exists are refused.
     #[default]
     Refuse,
     /// Allowed; only the caller's datacenter is checked, so two callers can both win.
@@ -40,29 +40,29 @@ pub enum IfAbsent {
 /// The Redis guarantees that an operator has relaxed. The default relaxes none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatabaseModes {
-    /// Writes of several keys.
+    /// Whether one command or transaction may write several keys.
     pub across_keys: AcrossKeys,
-    /// Conditions on existence.
+    /// Whether commands such as `SET NX` are allowed although the database is not serial.
     pub if_absent: IfAbsent,
-    /// The level of reads, if it is not that of writes.
+    /// The consistency level of reads, if it differs from that of writes.
     pub read_level: Option<Level>,
 }
 
-/// A keyspace with a number.
+/// A Redis database: a keyspace that Redis and memcached clients address by number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Database {
     /// The number that clients pass to `SELECT`.
     pub number: u16,
     /// The keyspace.
     pub keyspace: KeyspaceId,
-    /// Its modes.
+    /// The Redis guarantees that an operator has relaxed for this database.
     pub modes: DatabaseModes,
 }
 
 /// A change of the databases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DatabaseEdit {
-    /// Gives a keyspace a free number, or changes the modes of its number.
+    /// Assigns an unused database number to a keyspace, or changes the options of its existing database.
     Set(Database),
     /// Frees a number. The keyspace and its data stay.
     Remove(u16),

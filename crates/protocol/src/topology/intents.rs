@@ -77,7 +77,7 @@ pub(super) struct Intents {
     retiring: BTreeSet<NodeIndex>,
     shrinking: BTreeSet<DcIndex>,
     losses: Vec<Loss>,
-    /// The last epoch before the latest revert without a named epoch.
+    /// The epoch just before the latest revert of node capacities that named no target epoch.
     reverted: Option<Epoch>,
 }
 
@@ -115,7 +115,7 @@ impl Topology {
         self.intents.reverted.is_some() && self.intents.reverted == self.earlier_aims().next()
     }
 
-    /// Clears the retiring mark of a node that has a capacity again, or was removed.
+    /// Cancels the pending removal of a node, because it has a nonzero capacity again or has been removed.
     pub(super) fn end_retiring(&mut self, index: NodeIndex) {
         if self.intents.retiring.contains(&index) {
             Arc::make_mut(&mut self.intents).retiring.remove(&index);

@@ -55,7 +55,7 @@ impl Membership {
         self.members.push(member);
     }
 
-    /// Must be called after `members` was replaced.
+    /// Rebuilds `present`. Must be called after `members` was replaced.
     pub(super) fn reindex(&mut self) {
         let members = (0..=u16::MAX).map(NodeIndex).zip(&self.members);
         self.present =

@@ -104,7 +104,7 @@ pub use section_edit::SectionEdit;
 pub use settings::{KeyspaceSettings, Pipelines};
 pub use tables::Placement;
 
-/// The released name of [`DcPartition`].
+/// The name of [`DcPartition`] in earlier releases.
 #[deprecated(note = "renamed to `DcPartition`")]
 pub type Place = DcPartition;
 
@@ -138,7 +138,7 @@ pub struct Topology {
     network: Arc<Network>,
     policy: Arc<Policy>,
     finalization: Option<Box<Finalization>>,
-    /// `None` before cluster version 3.
+    /// The placement tables that are maintained for replication factors above 3. `None` before cluster version 3.
     agreed: Option<Arc<AgreedTables>>,
 }
 

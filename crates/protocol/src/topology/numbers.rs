@@ -12,7 +12,7 @@ use crate::ids::{DcIndex, Name, NodeIndex};
 use crate::limits::{DCS_MAX, NODE_NUMBERS_MAX, NODES_MAX};
 use crate::scale::Stage;
 
-/// What counts against the limits of nodes and datacenters.
+/// Whether removed nodes and empty datacenters count against the limits on nodes and datacenters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Counting {
     AllEver,

@@ -46,7 +46,7 @@ impl From<Topology> for RawTopology {
 }
 
 impl Topology {
-    /// The topology that its `serde` form decodes to.
+    /// A copy with only the nodes that hold data. It equals the result of serializing this topology and decoding it again.
     #[doc(hidden)]
     #[must_use]
     pub fn holders_only(&self) -> Self {

@@ -10,7 +10,7 @@ use super::{ClusterVersion, Node, Topology};
 use crate::ids::NodeIndex;
 use crate::mutants::{Mutant, seeded_bug};
 
-/// Nodes that fail together.
+/// A kind of failure domain: a set of nodes that can fail together.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Domain {
     Datacenter,
@@ -18,7 +18,7 @@ enum Domain {
 }
 
 impl Topology {
-    /// Voters among the `alive` nodes, if they tolerate more failures than the current ones.
+    /// Chooses new voters among the `alive` nodes; `None` unless they tolerate more failures than the current ones.
     pub(super) fn better_voters(&self, alive: &[NodeIndex]) -> Option<Vec<NodeIndex>> {
         if !self.spreads_voters() {
             return None;
@@ -42,7 +42,7 @@ impl Topology {
             .filter(|voters| self.tolerance(voters) > self.tolerance(self.voters()))
     }
 
-    /// Whether `chosen` are more than the current voters, and tolerate the loss of as many datacenters.
+    /// Whether `chosen` has more nodes than the current voters. From cluster version 2, it must also tolerate more failures.
     pub(super) fn improves_by_number(&self, chosen: &[NodeIndex]) -> bool {
         chosen.len() > self.voters().len()
             && (!self.spreads_voters() || self.tolerance(chosen) > self.tolerance(self.voters()))

@@ -19,7 +19,7 @@ const FORCED_STEP: u64 = 1_000_000;
 const FORCED_CHANCES: u64 = 1_000;
 
 impl Epoch {
-    /// Grows whenever voters are replaced by force ([`Topology::forced`]), and stays the same through all other changes.
+    /// A number that increases whenever voters are replaced by force ([`Topology::forced`]), and in no other topology change.
     pub fn era(self) -> u64 {
         self.0 / FORCED_STEP
     }
@@ -100,8 +100,8 @@ impl Topology {
                 || self.better_voters(alive).is_some())
     }
 
-    /// Chooses among the voters, the `alive` nodes, and those added since the last forced change, as far as their data directories
-    /// are known. Any other node may have been named as lost in that change.
+    /// Chooses voters from the current voters, the `alive` nodes, and the nodes added since the last forced change. Any other
+    /// node may have been declared lost in that change. Nodes whose data directory is unknown are excluded too.
     fn choose_voters_among(&self, alive: &[NodeIndex]) -> Vec<NodeIndex> {
         let may_vote = |node: &NodeIndex| {
             let Member { directory, added, .. } = self.member(*node);

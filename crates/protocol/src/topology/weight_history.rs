@@ -21,7 +21,7 @@ const AIMS_MAX: usize = 16;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Aims {
     copying: Copying,
-    /// In the order of their epochs.
+    /// The earlier sets of node capacities, oldest first.
     earlier: Vec<Aim>,
 }
 
@@ -90,7 +90,7 @@ impl Aims {
         self.earlier.iter().flat_map(|aim| aim.capacities.keys().copied()).collect()
     }
 
-    /// The encoding from cluster version 3.
+    /// Encodes this state in the format of cluster version 3 and later, which lists only nonzero capacities.
     pub(super) fn encode_sparse(&self) -> Result<Bytes, CodecError> {
         let earlier = self.earlier.iter().map(|aim| (aim.until, aim.indices, &aim.capacities));
         codec::encode_payload(&(self.copying, Vec::from_iter(earlier)))

@@ -77,7 +77,8 @@ impl Timestamp {
     }
 }
 
-/// The only entry in the context of a serial key. It tells clients that the timestamp is a version.
+/// A reserved incarnation that is the only entry in the context of a serial key. It tells clients that the context's timestamp is
+/// the key's version.
 const SERIAL: Incarnation = Incarnation(u64::from_le_bytes(*b"\0serial\0"));
 
 /// The versions of one key that a client has seen. Opaque to clients; see [`Context::encode`] for the encoding.
@@ -128,7 +129,7 @@ impl Context {
         self.is_backfill
     }
 
-    /// A copy for ordinary puts.
+    /// A copy of this context without the backfill flag, for use in ordinary puts.
     pub(crate) fn to_ordinary(&self) -> Self {
         Self { is_backfill: false, ..self.clone() }
     }

@@ -49,7 +49,7 @@ pub enum Codec {
     Zstd,
 }
 
-/// The meta part of a bundle.
+/// The header of a bundle (a batch of frames for another datacenter). It is sent as the meta part of the enclosing frame.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct BundleHeader {
@@ -64,7 +64,7 @@ pub struct BundleHeader {
     pub(super) has_bulk: bool,
 }
 
-/// The position of a body in a larger frame.
+/// Identifies the part of a large frame that a bundle carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Fragment {
     pub(super) frame: u64,

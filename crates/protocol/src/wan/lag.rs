@@ -61,7 +61,7 @@ impl ReplicaSets {
     }
 }
 
-/// Recent sizes of a backlog.
+/// Recent samples of the size of a replication backlog, from which the time to catch up is estimated.
 #[derive(Debug, Default)]
 pub struct DrainRate {
     samples: VecDeque<(MonoTime, u64)>,

@@ -14,7 +14,7 @@ const SILENCE_MAX: Duration = Duration::from_millis(1_500);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PeerProgress {
-    /// When the oldest frame of the class in question was queued that the peer has not received.
+    /// The time at which the oldest frame that the peer has not received was queued, within the traffic class being checked.
     pub undelivered_since: Option<MonoTime>,
     /// When anything last arrived from it.
     pub heard: MonoTime,

@@ -12,7 +12,7 @@ use crate::wire::PeerRequest;
 pub enum Class {
     /// Failure detection, topology changes and reports. Never delayed.
     Control,
-    /// A client waits for it.
+    /// A message that a client is waiting for.
     Request,
     /// Asynchronous replication and its acknowledgements.
     Replication,
@@ -39,7 +39,7 @@ pub enum Scope {
 pub struct Traffic {
     /// Its priority.
     pub class: Class,
-    /// Its compression context.
+    /// Whose data the frame contains, which decides what it may be compressed with.
     pub scope: Scope,
     /// If it is still queued at this time, it is discarded.
     pub expires: Option<MonoTime>,
@@ -63,7 +63,7 @@ impl Traffic {
         Self { class, scope, expires: None }
     }
 
-    /// The traffic of `request` and of its reply.
+    /// The priority, compression scope and expiry with which `request` and its reply are sent.
     pub fn of_request(request: &PeerRequest, deadline: MonoTime) -> Self {
         let keyspace = match request {
             PeerRequest::Read { keyspace, .. }

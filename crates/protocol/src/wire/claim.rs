@@ -26,7 +26,8 @@ pub struct ClusterClaim {
     pub is_isolated: bool,
     /// Its data directory; `None` for a release that sends no claim.
     pub directory: Option<DirectoryId>,
-    /// The founders' data directories. At epoch 1, only these distinguish a lagging member from a reinstalled one.
+    /// The data directories of the cluster's founding nodes. If a node still reports epoch 1, only its directory tells whether it
+    /// is a member that lags behind or was reinstalled.
     pub founders: Vec<DirectoryId>,
 }
 
@@ -39,7 +40,7 @@ pub enum ClusterMismatch {
         "it belongs to another cluster with the same name; if the cluster was rebuilt, start all its nodes or restart this client"
     )]
     OtherCluster,
-    /// The node may be about to found another cluster.
+    /// The node has not joined this cluster, and may be about to create another one with the same name.
     #[error("its data directory is new, and it has not joined the cluster that this client uses")]
     NotJoined,
     /// The node's release is too old to read the cluster's grants and owners.
@@ -100,7 +101,7 @@ impl ClusterClaim {
         self.ancestry.id.map(|(id, _)| id)
     }
 
-    /// Whether the node knows more of its cluster than the topology file.
+    /// Whether the node has a cluster ID or an epoch after the first, rather than just the contents of its topology file.
     pub fn is_established(&self) -> bool {
         self.id().is_some() || self.ancestry.epoch > Epoch(1)
     }

@@ -56,17 +56,18 @@ pub struct Extensions {
     pub trace: Option<TraceContext>,
     /// On a failure: its code.
     pub error_code: Option<ErrorCode>,
-    /// On a change: the topology epoch that it was planned for. Critical.
+    /// On a change: the topology epoch that it was planned for. A receiver that does not know this extension refuses the message.
     pub expected_epoch: Option<Epoch>,
     /// On a write: no client waits for it, so its acknowledgement may be batched.
     pub is_asynchronous: bool,
-    /// On a write: the payload is a delta to a record that the receiver may have. Critical.
+    /// On a write: the payload is the difference from a record that the receiver may have. A receiver that does not know this
+    /// extension refuses the message.
     pub is_delta: bool,
     /// On a hint: the replicas to forward it to. On the reply: those that have stored it.
     pub replicas: Option<Box<[NodeIndex]>>,
     /// On gossip: the sender's traffic to other datacenters.
     pub wan: Option<Box<WanGossip>>,
-    /// On gossip and on a reply to a client: other nodes are better coordinators than the sender.
+    /// On gossip and on a reply to a client: the sender is impaired, for example by a stalled disk, so others should coordinate.
     pub is_impaired: bool,
     /// On records of a serial keyspace: an upper bound for their versions, and for those that the sender has purged.
     pub version_max: Option<NonZeroU64>,
@@ -74,7 +75,7 @@ pub struct Extensions {
     pub purge_after_ms: Option<NonZeroU32>,
     /// On a read between nodes: the [stored digest](crate::get::batch::digest) of the record that the sender knows.
     pub stored_digest: Option<NonZeroU64>,
-    /// On gossip: the digest of the sender's silence report, which is omitted.
+    /// On gossip: the digest of the list of nodes that the sender has not heard from, sent in place of that list.
     pub silence_digest: Option<NonZeroU64>,
     /// On a request whose reply has a topology: the reply may be a [difference](crate::topology::difference) from this one.
     pub known_topology: Option<Box<KnownTopology>>,
@@ -84,7 +85,7 @@ pub struct Extensions {
     pub shed: Option<NonZeroU32>,
     /// On a client's request: it renews or releases a lease.
     pub is_renewal: bool,
-    /// On a client's request: it is the read or the write of an operation that has both, and is admitted as a whole.
+    /// On a client's request: it is one half of a read-then-write operation, which admission control treats as a unit.
     pub is_step: bool,
     /// On an acknowledgement or a vote: more operations with the same outcome. Only for nodes with [`Feature::GroupedAcks`].
     pub other_operations: Option<Box<[OperationId]>>,
@@ -98,7 +99,7 @@ pub struct WanGossip {
     pub demands: Vec<(DcIndex, u64)>,
     /// The unreachable nodes that it has a backlog for.
     pub waiting_for: Vec<NodeIndex>,
-    /// The nodes that it is delivering the backlog of an outage to.
+    /// The nodes to which it is delivering the writes that they missed during an outage.
     pub delivering_to: Vec<NodeIndex>,
 }
 

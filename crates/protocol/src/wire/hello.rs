@@ -24,7 +24,7 @@ pub struct Hello {
     pub index: Option<NodeIndex>,
     /// Whether the sender is founding a cluster, on a data directory that no older release has used.
     pub is_founding: bool,
-    /// Decides which of two clusters with one name stops serving.
+    /// Whether nodes were added to the sender's cluster. If two clusters have the same name, this decides which stops serving.
     pub growth: Growth,
 }
 
@@ -83,7 +83,7 @@ impl Hello {
         PeerRequest::Call(Call { method: Self::METHOD.to_owned(), params: to_json(self) })
     }
 
-    /// Whether the sender has founded a second cluster beside the running one of `peer`.
+    /// Whether the sender must stop serving, because it has created a second cluster beside the running one of `peer`.
     pub fn yields_to(&self, peer: &Self) -> bool {
         self.ancestry.conflicts_with(peer.ancestry)
             && (self.growth, peer.growth) == (Growth::None, Growth::GrownAndLive)
@@ -92,7 +92,8 @@ impl Hello {
     /// Checks that the sender may work with `peer`.
     ///
     /// # Errors
-    /// The cluster is compared first: the requirements of another cluster must not take a node out of service.
+    /// The nodes belong to different clusters, or one lacks a required feature. The cluster is compared first, so that the
+    /// requirements of another cluster cannot take a node out of service.
     pub fn check(&self, peer: &Self) -> Result<(), Incompatible> {
         if self.ancestry.conflicts_with(peer.ancestry) && !seeded_bug(Mutant::ClusterIdIgnored) {
             Err(Incompatible::OtherCluster)

@@ -33,7 +33,8 @@ pub enum Feature {
     Keyspaces = 8,
     /// Votes on edits that contain [`Edit::Scatter`](crate::topology::Edit::Scatter).
     Scatter = 9,
-    /// Operator commands that the nodes carry out: topologies with intents, internal edits, and questions about third nodes.
+    /// Operator commands that the nodes finish on their own: pending removals in the topology, internal edits, and asking a peer
+    /// whether it reaches a third node.
     Changes = 10,
     /// Topologies with gateway passwords.
     Passwords = 11,
@@ -41,7 +42,7 @@ pub enum Feature {
     Serial = 12,
     /// Redis databases, their operations, and records with typed cells.
     Redis = 13,
-    /// Bulk transfers between nodes, and batches of clients.
+    /// Bulk transfers between nodes, and batched requests from clients.
     Bulk = 14,
     /// Node summaries and login links for the web console.
     Console = 15,
@@ -51,11 +52,11 @@ pub enum Feature {
     Wan = 17,
     /// Health in gossip, and the handover of a stopping node.
     Health = 18,
-    /// Bulk pieces whose values stay compressed.
+    /// Bulk transfers that send values without decompressing them.
     PackedPieces = 19,
     /// All Redis commands on one key, and records whose expiry changes independently of their value.
     RedisExpiry = 20,
-    /// The pipeline mode of a Redis database.
+    /// The setting that decides whether a Redis database runs pipelined commands in order or concurrently.
     Pipelines = 21,
     /// Publish and subscribe.
     PubSub = 22,
@@ -71,7 +72,7 @@ pub enum Feature {
     Finalization = 28,
     /// Cluster version 3, and the messages that keep large clusters cheap, such as topology differences.
     LargeClusters = 29,
-    /// Checks of feed cursors against the history of starts, and the cancellation of long polls.
+    /// Checks of feed cursors against a node's restart history to detect rollbacks, and the cancellation of long polls.
     FeedHistory = 33,
     /// Published messages that are sent again until each recipient confirms them.
     PubSubResend = 34,
@@ -79,7 +80,7 @@ pub enum Feature {
     Quotas = 37,
     /// Cluster version 5, keyspaces with data types, and native edits.
     DataTypes = 38,
-    /// The node keeps the last record of a key from each sender, so that the sender can use it as the base of a delta.
+    /// The node keeps the last record of a key from each sender, so that the sender can send just the difference from it.
     SenderBases = 39,
     /// One notice may acknowledge several writes.
     GroupedAcks = 40,

@@ -12,9 +12,9 @@ use crate::keyspace::KeyspaceMap;
 pub struct ViewUpdate {
     /// The node that answers.
     pub answered_by: Name,
-    /// `None` if the client's keyspaces are current.
+    /// The current keyspaces; `None` if the client already has them.
     pub keyspaces: Option<KeyspaceMap>,
-    /// The update of the client's document.
+    /// The topology document, or its difference from the client's. Empty if the client's document is current.
     pub topology: Bytes,
 }
 

@@ -47,7 +47,7 @@ pub(crate) fn digests(seed: u64) -> String {
     let topology = TopologyFile::read(FOUNDER).unwrap();
     let mut history = History { topology, random: seed, digest: 0, applied: 0, refused: 0 };
     history.record_directory(NodeIndex(0));
-    // One datacenter after the other, which leaves most voters in the first.
+    // Add the datacenters one after the other, so that most voters stay in the first.
     for dc in DCS {
         history.propose(Edit::AddDc { dc: name(dc) });
         (0..history.pick([2, 3, 4])).for_each(|_| history.add_node(dc));
@@ -217,7 +217,8 @@ impl History {
         self.propose(edit);
     }
 
-    /// Applies `edit` with the additions of a proposer, to which some nodes seem down. Proposers of early releases add nothing.
+    /// Applies `edit` together with the extra edits that a proposing node adds, while random nodes appear to be down. A proposer
+    /// from an early release adds none.
     fn propose(&mut self, edit: Edit) {
         let alive = self.topology.node_indices().filter(|_| !self.next().is_multiple_of(8));
         let electorate = Edit::Internal(InternalEdit::Electorate(alive.collect()));
@@ -226,7 +227,8 @@ impl History {
         self.record(self.topology.after(&edits[..count]));
     }
 
-    /// Both releases must refuse the same edits, but their messages may differ.
+    /// Records the result of an edit. The text of a refusal is ignored: releases must refuse the same edits, but may word it
+    /// differently.
     fn record(&mut self, next: Result<Topology, Refusal>) {
         let Ok(next) = next else {
             self.refused += 1;

@@ -10,7 +10,7 @@
 
 mod history;
 
-/// Each seed is the life of one cluster.
+/// The number of random histories to test. Each seed generates all topology edits of one cluster.
 const SEEDS: u64 = 8;
 
 #[test]

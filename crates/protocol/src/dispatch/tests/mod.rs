@@ -1,4 +1,4 @@
-//! The decisions, in tables. The SDK's tests and the simulator run whole requests.
+//! Table-driven tests of routing and retry decisions. The SDK's tests and the simulator cover whole requests.
 
 mod cost;
 mod gates;

@@ -1,4 +1,4 @@
-//! The table of `retry.rs`, and its budget.
+//! Tests the retry policy for each kind of failure, and the retry budget.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The choice of a node, in tables.
+//! Table-driven tests of which node the SDK chooses for a request.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ const FAR: Location = Location::Other(Duration::from_millis(80), Holds::Replica)
 const REPLICA: Location = Location::Own(Holds::Replica);
 const NEIGHBOUR: Location = Location::Own(Holds::Nothing);
 
-/// Candidates, and which of them can be chosen.
+/// A test case: the candidate nodes, and the indices of those that may be chosen.
 type Row<'a> = (&'a [(Location, Condition)], &'a [u16]);
 
 const IDLE: Condition = Condition::Idle;
@@ -31,7 +31,7 @@ const fn open(inflight: usize, burst: usize) -> Condition {
     Condition::Up { rtt: Duration::from_millis(1), inflight, burst }
 }
 
-/// Every node that some random number chooses.
+/// The nodes that are chosen for at least one value of the random input.
 fn choices(candidates: &[(Location, Condition)]) -> Vec<u16> {
     let candidate = |(node, &(location, condition)): (u16, &(Location, Condition))| Candidate {
         node: NodeIndex(node),

@@ -91,9 +91,9 @@ pub fn digest(record: &[u8]) -> u64 {
     xxh3_64(record)
 }
 
-/// The replicas to read, beginning with the one that supplies the records. `None` if the gets of `plan` must run alone.
+/// The replicas to read, beginning with the one that supplies the records. `None` if the gets of `plan` cannot be batched.
 ///
-/// A key that differs takes a second round trip, so a batch never leaves `own_dc`.
+/// Batches use only replicas in `own_dc`, because a key on which replicas differ needs a second round trip.
 pub fn replicas(plan: &GetPlan, own_dc: DcIndex) -> Option<Vec<NodeIndex>> {
     assert!(plan.at_least.is_none() && plan.extension.is_none(), "sessions and touches run alone");
     debug_assert!(

@@ -24,7 +24,8 @@ use super::{BATCHES_IN_FLIGHT_MAX, Batch, Origin, Outbox, Publication, Recipient
 use crate::ids::NodeIndex;
 use crate::time::MonoTime;
 
-/// How long a recipient is called directly after a failure: longer than the 4 s in which a dead node's connection times out.
+/// How long after a failure a recipient gets its batches directly instead of through the relay. This is longer than the 4 s in
+/// which a dead node's connection times out.
 const DIRECT_FOR: Duration = Duration::from_secs(5);
 
 /// The maximum size to which a slow recipient's backlog is merged into one batch, so that it catches up. Merging copies the
@@ -56,7 +57,7 @@ pub struct Transmission {
     pub to: NodeIndex,
     /// Whether that node is the relay, which another one can replace.
     pub is_relayed: bool,
-    /// The parameters.
+    /// The batch's origin, sequence number and recipients, which are the parameters of the call.
     pub batch: Batch,
     /// The encoded messages.
     pub payload: Bytes,
@@ -88,7 +89,7 @@ enum Stage {
 #[derive(Debug, Default)]
 struct Lane {
     unconfirmed: BTreeMap<u64, Unconfirmed>,
-    /// The later chunks, which are not yet in a batch for this recipient.
+    /// The numbers of the chunks (groups of encoded messages) that wait to be put into a batch for this recipient.
     backlog: VecDeque<u64>,
     direct_until: MonoTime,
 }
@@ -97,7 +98,7 @@ struct Lane {
 struct Unconfirmed {
     chunks: Vec<u64>,
     bytes: usize,
-    /// `None` while the batch is left to the relay.
+    /// The state of the direct call that carries the batch; `None` while the relay is responsible for delivering it.
     direct: Option<Stage>,
 }
 
@@ -161,7 +162,7 @@ impl Sender {
         }
     }
 
-    /// Records that the connection of `sent` is full. Its successors wait until it has finished.
+    /// Records that the send queue for `sent` is full. Later batches wait until this call has finished.
     pub fn on_blocked(&mut self, sent: &Transmission) {
         if let Some(stage) = self.stage_of(sent) {
             *stage = Stage::Blocked;
@@ -243,7 +244,8 @@ impl Sender {
         Some(number)
     }
 
-    /// The nodes that still expect a batch from the relay. For those that have failed meanwhile, a direct call becomes due.
+    /// The recipients that still expect batch `number` from the relay. Those with a recent failure are left out, and are
+    /// scheduled to get the batch directly.
     fn relay_recipients(&mut self, now: MonoTime, number: u64) -> Vec<NodeIndex> {
         let mut nodes = Vec::new();
         for (node, lane) in &mut self.lanes {
@@ -322,7 +324,8 @@ impl Lane {
         self.unconfirmed.values().map(|batch| batch.bytes).sum()
     }
 
-    /// Forms a batch from the backlog, if the window has room. It must not overtake one that the relay may yet miss.
+    /// Forms a direct batch from the backlog, if the in-flight limits allow it. Forms none while a relayed batch is unconfirmed,
+    /// because the relay may still fail to deliver that one, and it must not be overtaken.
     fn form_batch(&mut self, all: &Chunks, sequence: &mut u64) -> Option<u64> {
         if self.unconfirmed.len() >= BATCHES_IN_FLIGHT_MAX as usize
             || self.window_bytes() >= IN_FLIGHT_BYTES_MAX

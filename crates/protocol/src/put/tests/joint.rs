@@ -87,7 +87,7 @@ fn a_level_is_met_among_old_and_new_owners() {
                     let is_met = joint.is_met(level, acked);
                     let what = || format!("{level}, {leaving} of {factor}, acked {acked:b}");
                     assert!(!is_met || joint.has(acked, needed), "{}", what());
-                    // Pairing is stricter than a joint quorum only if several owners change at once.
+                    // If at most one owner changes, the converse holds too: a quorum of both old and new owners is enough.
                     assert!(is_met || leaving > 1 || !joint.has(acked, needed), "{}", what());
                 }
             }

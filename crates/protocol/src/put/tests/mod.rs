@@ -416,7 +416,7 @@ impl<'a> Run<'a> {
     }
 }
 
-/// Every interleaving of the replicas' fates, with the re-relay timer between any two of them.
+/// Runs a put for every interleaving of the replicas' acks and failures (`fates`), firing the resend timer between any two.
 fn every_order(cluster: &Cluster, level: Level, fates: &[&[char]]) -> usize {
     let mut order = Vec::new();
     let mut runs = 0;

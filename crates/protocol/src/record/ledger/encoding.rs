@@ -13,7 +13,7 @@ use crate::version::{Dot, Timestamp};
 /// The types whose fields can be incremented, in the order of their tags.
 const TYPES: [ValueType; 3] = [ValueType::PLAIN, ValueType::Hash, ValueType::SortedSet];
 
-/// The ranges in the order of their tags.
+/// The numeric ranges that a counter can have. Each is encoded as its index in this array.
 const RANGES: [Range; 3] = [Range::Unsigned, Range::Signed, Range::Decimal];
 
 /// A variable-length number has this many bits in each byte, the least significant first.

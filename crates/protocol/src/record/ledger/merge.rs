@@ -62,7 +62,8 @@ impl Ledger {
         latest.filter(|_| !seeded_bug(Mutant::AdditionWritesExpiry))
     }
 
-    /// Like the value of a field, an expiry survives unless a sibling has seen its write and lacks it.
+    /// The expiry times that remain after merging `siblings`. One is dropped if a sibling has seen the write that set it but no
+    /// longer has it, or if it passed before the key was last created.
     fn surviving_expiries(
         &self,
         siblings: &[(&Cell, Self)],

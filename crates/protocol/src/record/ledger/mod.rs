@@ -65,18 +65,19 @@ pub(crate) struct Field {
 /// The additions to one field. Amounts have 17 decimal places, and wrap.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Account {
-    /// The field's assigned value, while additions count. The cell's data has the sum of both.
+    /// The value last assigned to the field, kept while the field has uncancelled additions. The cell's data holds this value
+    /// plus the additions.
     pub(crate) base: Option<Bytes>,
     pub(crate) range: Range,
     /// The amount that the cell itself adds.
     pub(crate) own: Option<i128>,
     /// The compacted sum of old per-writer totals (those from before `Eras::line`); `None` if all were cancelled.
     pub(crate) folded: Option<i128>,
-    /// Sorted by name.
+    /// The running totals of the field's writers and request IDs, sorted by their `TallyName`.
     tallies: Vec<Tally>,
 }
 
-/// The numbers that a field can show. It is set by the command that last added to the field.
+/// The range to which a counter's value is clamped. It is set by the command that last added to the field.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Range {
     /// A memcached counter.
@@ -139,7 +140,8 @@ impl Ledger {
         if own.sets_expiry {
             ledger.expiries = vec![(dot, cell.end())];
         }
-        // A cell belongs to its own lifetime, even if a slow clock has set an expiry before the creation.
+        // Keep the creation time before the cell's expiry, even if a slow clock set that expiry. A merge would otherwise treat
+        // the cell as left over from before the key was created.
         let last_moment = WallTime::from_micros(cell.end().as_micros().saturating_sub(1));
         ledger.created = ledger.created.min(last_moment);
         let name = TallyName { first: timestamp, writer: Writer::Actor(dot.incarnation) };
@@ -182,7 +184,7 @@ impl Ledger {
         self.accounts.values().map(|account| account.tallies.len()).sum()
     }
 
-    /// The fields of this type that have additions which count.
+    /// The fields of this type that have uncancelled additions.
     pub(crate) fn counted(
         &self,
         value_type: ValueType,
@@ -250,7 +252,7 @@ impl Account {
 }
 
 impl Tally {
-    /// What it contributes to its field; `None` if it is cancelled.
+    /// The amount that this running total adds to its field; `None` if all its additions were cancelled.
     fn amount(&self) -> Option<i128> {
         (self.added.count > self.cancelled.count)
             .then(|| self.added.total.wrapping_sub(self.cancelled.total))

@@ -108,7 +108,7 @@ proptest! {
         replicas.repair();
         for (replica, record) in replicas.stored.iter().enumerate() {
             prop_assert_eq!(describe(&replicas.shown(replica)), expected.first().map_or("none", String::as_str));
-            // Backups store these values, and a restore shows the newest.
+            // A backup stores the result of `portable`, and a restore shows its newest value, so that must match too.
             let newest = portable(record, at(replicas.clock)).into_iter().max_by_key(|(_, cell)| cell.timestamp);
             prop_assert_eq!(&Vec::from_iter(newest.map(|(_, cell)| describe(&cell))), &expected);
         }

@@ -27,14 +27,14 @@ struct Model {
     /// The added fields, as (event number, type, field). The event number also serves as the field's value.
     added: BTreeSet<(usize, ValueType, u8)>,
     removed: BTreeSet<usize>,
-    /// Event, type, the event that wrote the value, and the expiry.
+    /// The writes, as (event number, type, number of the event that wrote the value, expiry).
     writes: BTreeSet<(usize, ValueType, usize, u64)>,
     replaced: BTreeSet<usize>,
     /// Values that an event has replaced, and not only given another expiry.
     outdated: BTreeSet<usize>,
 }
 
-/// Type, values by field, and expiry. A string is field 0.
+/// The visible state of the key, as (type, values by field, expiry). A string is stored as field 0.
 type View = (ValueType, BTreeMap<u8, usize>, u64);
 
 impl Model {

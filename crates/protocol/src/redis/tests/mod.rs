@@ -66,7 +66,7 @@ impl Replicas {
         }
     }
 
-    /// Replicas that all have the result of `lines`.
+    /// Creates replicas that all hold the result of the semicolon-separated commands in `lines`.
     fn after(lines: &str) -> Self {
         let mut replicas = Self::new();
         replicas.run(0, lines);
@@ -112,13 +112,13 @@ impl Replicas {
         self.store(replica, Update::Put(CellBody::Value(value.to_owned().into()), None), &context);
     }
 
-    /// A native deletion from cluster version 3.
+    /// Deletes the key as Atoll's own API does from cluster version 3 on: the deletion stores its context.
     fn delete_with_context(&mut self, replica: usize) {
         let context = self.stored[replica].context(0);
         self.store(replica, Update::Put(CellBody::deletion_of(&context), None), &context);
     }
 
-    /// A native deletion before cluster version 3.
+    /// Deletes the key as Atoll's own API does before cluster version 3: with a plain tombstone.
     fn delete_natively(&mut self, replica: usize) {
         let context = self.stored[replica].context(0);
         self.store(replica, Update::Put(CellBody::Tombstone, None), &context);

@@ -1,4 +1,4 @@
-//! Operations as payloads.
+//! Tests the encoding of Redis operations as frame payloads.
 
 use super::*;
 use crate::codec;

@@ -50,7 +50,8 @@ const COOLDOWN_AFTER_IN: Duration = Duration::from_mins(30);
 /// A scale-in removes up to one in this many servers of a rack, and at least one. Six steps halve a large datacenter.
 const SCALE_IN_DIVISOR: usize = 8;
 
-/// Maximum scale-outs per hour. A steep rise takes three in its first minutes, before its trend is clear.
+/// The maximum number of scale-outs per hour. A steep rise in traffic needs three in its first minutes, before its trend is
+/// clear.
 const OUTS_MAX: usize = 6;
 
 /// The cap on extrapolated demand, as a percentage of current demand. Traffic that grows linearly to tenfold in half an hour
@@ -60,7 +61,7 @@ const TREND_PERCENT_MAX: u64 = 400;
 /// The maximum projected disk usage after a scale-in, in thousandths.
 const SCALE_IN_DISK_MAX: u64 = 600;
 
-/// The load that indicates a hot key on a server if the average load is at most half of it, in thousandths.
+/// A server with this load, in thousandths, is assumed to have a hot key if the average load is at most half as high.
 const HOT_KEY_LOAD: u64 = 900;
 
 /// A scaling decision.
@@ -285,9 +286,9 @@ fn servers_to_add(rules: &Rules, group: &Group, needed: u64) -> u16 {
     u16::try_from(per_rack).unwrap_or(u16::MAX)
 }
 
-/// Takes the largest step that passes all safety checks. Racks left uneven by failed or lost servers are evened out first.
+/// Removes as many servers as the safety checks allow. Racks left uneven by failed or lost servers are evened out first.
 ///
-/// A rack with a silent server keeps its size, because that server would have to take data over.
+/// A rack with an unresponsive server keeps its size, because that server would have to take over data.
 fn decide_scale_in(rules: &Rules, group: &Group, moment: &Moment<'_>) -> Decision {
     let stay = |what| Decision::Stay(Why::AtLeast(what));
     if group.servers().all(|server| server.kind != Kind::Elastic) {
@@ -331,7 +332,7 @@ fn elastic(rack: &[Server]) -> impl Iterator<Item = &Server> + Clone {
     rack.iter().rev().filter(|server| server.kind == Kind::Elastic)
 }
 
-/// The servers that `rack` loses if it keeps `level` autoscaled ones, and its minimum size.
+/// The servers to remove so that `rack` is left with `level` autoscaled ones, without going below its minimum size.
 fn surplus<'a>(
     rules: &Rules,
     rack: &'a [Server],
@@ -341,7 +342,7 @@ fn surplus<'a>(
     elastic(rack).take(elastic(rack).count().saturating_sub(level).min(above_minimum))
 }
 
-/// Why `left` servers are enough, or why the datacenter cannot shrink to them now.
+/// Checks whether the datacenter can shrink to `left` servers now. Both `Ok` and `Err` carry the reason.
 fn check_scale_in(
     rules: &Rules,
     group: &Group,

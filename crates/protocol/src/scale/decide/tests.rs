@@ -240,8 +240,8 @@ fn limits_hold_and_a_hot_key_is_named() {
 }
 
 proptest! {
-    /// Whatever happens: no rack grows beyond its limit, no datacenter has fewer servers than replicas, racks stay equal, and
-    /// no server leaves while one is silent.
+    /// For any input, no rack grows beyond its limit, no datacenter has fewer servers than replicas, racks stay equal in size,
+    /// and no server is removed while another fails to report its load.
     #[test]
     fn no_decision_breaks_a_promise(
         elastic in 0_usize..6,

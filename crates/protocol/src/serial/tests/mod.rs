@@ -54,7 +54,7 @@ impl Key {
         }
     }
 
-    /// Makes one offer as the proposer `by`, which runs on replica `by % 3`, and delivers it to the replicas in `to`.
+    /// Sends one prepare or accept request of the proposer `by`, which runs on replica `by % 3`, to the replicas in `to`.
     fn offer(&mut self, by: usize, proposal: &mut Proposal, to: &[usize]) -> Next {
         self.counter += 1;
         let dot = Dot { incarnation: Incarnation(by as u64 + 1), counter: self.counter };

@@ -75,7 +75,7 @@ impl Topology {
         self.table_state(table) == Some(TableState::Open)
     }
 
-    /// Whether a new cluster starts with `table` open.
+    /// Whether keyspaces in a new cluster may use this placement table without a vote.
     #[doc(hidden)]
     pub fn is_open_at_founding(&self, (dc, factor): TableId) -> bool {
         factor <= COMMON_FACTOR_MAX || self.dc(dc).is_some_and(|dc| dc.replication_factor == factor)
@@ -87,7 +87,7 @@ impl Topology {
         self.agreed.iter().flat_map(|agreed| agreed.0.keys().copied())
     }
 
-    /// Makes a client's copy plan moves as version 3 does, for the tables `in_use`.
+    /// Makes a client's copy of the topology plan moves by the rules of cluster version 3, for the placement tables `in_use`.
     #[doc(hidden)]
     #[must_use]
     pub fn planning_for(mut self, in_use: BTreeSet<TableId>) -> Self {
@@ -96,7 +96,8 @@ impl Topology {
         self
     }
 
-    /// Called when the cluster reaches version 3.
+    /// Initializes the set of maintained placement tables when the cluster reaches version 3. All possible tables are kept, but
+    /// new keyspaces may use only those that the topology is known to need.
     pub(super) fn start_agreeing_tables(&mut self) {
         let mut possible: BTreeSet<TableId> = self.owners.tables.keys().copied().collect();
         for dc in self.dc_indices() {

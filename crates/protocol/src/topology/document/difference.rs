@@ -69,7 +69,7 @@ pub fn apply(base: &Bytes, update: &Bytes) -> Result<Bytes, DocumentError> {
     }
 }
 
-/// `None` if the frame would be longer than `target`.
+/// Compresses `target` with `base` as zstd's prefix; `None` if the result would be longer than `target`.
 fn compress(base: &[u8], target: &[u8]) -> Option<Vec<u8>> {
     // Copy both into one buffer to make the result deterministic: zstd's output depends on whether they are adjacent in memory.
     let both = [base, target].concat();

@@ -116,7 +116,7 @@ type WithOwners = (Document, FactorChanges, Aims);
 /// The parts that precede the owners in version 5.
 type WithIntents = (((WithOwners, Scaling), KeyspaceChanges), Intents);
 
-/// The first part of a document of version 2 to 6.
+/// Decodes the fields that precede the partition owners in a document of version 2 to 6.
 fn decode_without_databases(
     version: u8,
     encoded: &[u8],
@@ -128,7 +128,7 @@ fn decode_without_databases(
     })
 }
 
-/// The first part of a document of version 2, 3 or 4.
+/// Decodes the fields that precede the partition owners in a document of version 2, 3 or 4.
 fn decode_released(
     version: u8,
     encoded: &[u8],

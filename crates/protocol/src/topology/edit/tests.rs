@@ -45,7 +45,7 @@ fn a_node_comes_moves_and_goes() {
     assert_eq!((gone.was_removed(&new), gone.nodes().len()), (Some(Epoch(4)), founders + 1));
     assert!(gone.after(&[Edit::Remove { node: new.clone() }]).unwrap().has_same_nodes(&gone));
 
-    // The name is free again, the number is not.
+    // A removed node's name can be used again, but the new node gets a new index.
     let back = gone.after(&[add("extra", &dc(), "h:1")]).unwrap();
     assert_eq!(usize::from(back.node_by_name(&new).unwrap().0.0), founders + 1);
     for topology in [&first, &second, &third, &gone, &back] {
@@ -109,7 +109,7 @@ fn clients_see_the_nodes_that_hold_data() {
     assert_eq!((seen.epoch(), seen.nodes()), (Epoch(2), founded().nodes()));
 }
 
-/// The rules by which clients of commit `3dc9da8` read a topology.
+/// The topology sent to clients must pass the validation of the first release (commit `3dc9da8`).
 #[test]
 fn the_first_release_can_read_what_clients_get() {
     let first = founded();

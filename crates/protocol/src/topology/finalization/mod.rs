@@ -41,7 +41,7 @@ pub struct Ancestry {
     pub id: Option<(ClusterId, Epoch)>,
 }
 
-/// The section of the topology document.
+/// The section of the topology document that stores the cluster version and ID.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Finalization {
     version: ClusterVersion,
@@ -54,7 +54,7 @@ pub(super) struct Finalization {
 impl ClusterVersion {
     /// Everything up to release 0.1.1: the version of a cluster that was never finalized.
     pub const V1: Self = Self(1);
-    /// The cluster has an ID, and spreads its voters.
+    /// The cluster has an ID, and redistributes its voters across datacenters and racks.
     pub const V2: Self = Self(2);
     /// The topology is compact: it has placement only for agreed replication factors, and placeholders for retired nodes.
     pub const V3: Self = Self(3);
@@ -86,7 +86,8 @@ impl fmt::Display for ClusterId {
 }
 
 impl Ancestry {
-    /// Whether the two certainly belong to different clusters. A topology without an ID can only precede the epoch that assigned one.
+    /// Whether the two topologies certainly belong to different clusters. Within one cluster, a topology without an ID must be
+    /// older than the epoch that assigned the ID.
     pub fn conflicts_with(self, other: Self) -> bool {
         match (self.id, other.id) {
             (Some((ours, _)), Some((theirs, _))) => ours != theirs,

@@ -344,7 +344,7 @@ impl Changed {
                 Stage::InUse => {
                     return Err(Refusal::new("the keyspace is in use", "drop it first"));
                 }
-                // An erased keyspace's grants must not count against the limit for ever.
+                // Clear everything else, so that an erased keyspace's grants stop counting against the limit on grants.
                 Stage::Dropped { .. } | Stage::Erased => {
                     *self = Self { stage: Stage::Erased, ..Self::default() };
                 }

@@ -19,7 +19,7 @@ fn change(topology: &Topology, edits: &[KeyspaceEdit]) -> Result<Topology, Refus
     topology.after(&edits.iter().map(edit).collect::<Vec<_>>())
 }
 
-/// `default`, and `carts` with a lifetime of a day.
+/// The keyspaces `default` and `carts`. The latter has a default TTL of one day.
 fn keyspaces(topology: &Topology) -> KeyspaceMap {
     let mut keyspaces = KeyspaceMap::new(topology);
     let ttl = Some(Duration::from_hours(24));

@@ -47,7 +47,7 @@ pub struct LinkChange {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct StoredLink {
-    /// The lower index first.
+    /// The two datacenters of the link, with the lower index first.
     between: (DcIndex, DcIndex),
     bytes_per_second_max: Option<u64>,
     compression: bool,

@@ -143,7 +143,7 @@ impl Topology {
 }
 
 fn row(from: &mut &[u8], length: usize) -> Option<Vec<NodeIndex>> {
-    // Checked before anything is allocated.
+    // Check the length against the remaining input first, so that a corrupt length cannot cause a large allocation.
     if from.remaining() < length * 2 {
         return None;
     }

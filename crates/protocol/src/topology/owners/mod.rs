@@ -48,7 +48,7 @@ pub struct Move {
 }
 
 impl Move {
-    /// The epoch in which it became joint; `None` while it is copied.
+    /// The epoch from which quorums include both the old and the new owners; `None` while the data is still being copied.
     pub fn joint(&self) -> Option<Epoch> {
         self.joint
     }
@@ -57,7 +57,7 @@ impl Move {
 /// The recorded owners and the pending moves.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Owners {
-    /// By datacenter and replication factor.
+    /// The current owners of all partitions, with one table per datacenter and replication factor.
     pub(super) tables: BTreeMap<(DcIndex, u8), Arc<Table>>,
     pub(super) moves: BTreeMap<DcPartition, Move>,
     /// Permanently lost owners. Their successors must copy from the remaining replicas.
@@ -157,7 +157,7 @@ impl Owners {
                     continue;
                 }
                 if next.iter().all(|node| row.contains(node)) {
-                    // Reordering the same owners moves no data.
+                    // Only the order of the owners changes, which moves no data, so apply it immediately.
                     Arc::make_mut(table).set_row(partition, next);
                     continue;
                 }
@@ -276,7 +276,8 @@ impl Topology {
     }
 
     /// Whether `node` may execute a request for `place` that was planned in the epoch `planned`, for a keyspace with this
-    /// replication factor. If the node has sealed the partition, `sealed` is the joint epoch before which it rejects plans.
+    /// replication factor. `sealed` is set if the node is handing the partition over, and has promised to reject requests planned
+    /// before that epoch.
     ///
     /// The coordinator's topology may be stale, but its quorum must be valid among the current owners:
     /// - a new owner serves only coordinators that know that the partition is joint;
@@ -373,7 +374,7 @@ impl Topology {
         }
     }
 
-    /// Ends the joint phase of these moves, by settling them or rolling them back.
+    /// Ends the joint phase of these moves, by either switching to the new owners or rolling back to the old ones.
     pub(super) fn end_moves(&mut self, joint: &[(DcPartition, Epoch)], end: MoveEnd) {
         let owners = Arc::make_mut(&mut self.owners);
         for (place, since) in joint {

@@ -15,14 +15,15 @@ use super::{ClusterVersion, Member, Node, Topology};
 use crate::ids::{DcIndex, Epoch, Name, NodeIndex};
 use crate::limits::{NODE_NUMBERS_MAX, NODES_MAX};
 
-/// How many removals keep their names, for messages and the audit log.
+/// How many of the most recently removed nodes keep their names in the topology, for messages and the audit log.
 const NAMED_MIN: usize = 128;
 
 /// The membership record of a placeholder. It is unambiguous, because no real node is added or removed in epoch 0.
 const PLACEHOLDER: Member =
     Member { directory: None, added: Some(Epoch(0)), removed: Some(Epoch(0)) };
 
-/// In the placeholder map: the index has a full entry. Any other byte is a placeholder's datacenter.
+/// In the output of `placeholder_map`, this byte marks a node with a full entry. Any other byte is the datacenter of a node that
+/// was removed long ago.
 const FULL_ENTRY: u8 = u8::MAX;
 
 impl Member {

@@ -27,7 +27,7 @@ const HEADROOM_BYTES: usize = 16 << 10;
 /// The longest node address: a DNS name of 253 bytes, a colon, and a five-digit port.
 const ADDRESS_BYTES_MAX: usize = 253 + 6;
 
-/// An encoded node index (`owners/encoding.rs`).
+/// The size of an encoded node index (`owners/encoding.rs`).
 const INDEX_BYTES: usize = 2;
 /// The encoded size of a move without its lists of new owners: datacenter (1 byte), partition (4), epoch (8) and list count (1).
 const MOVE_BYTES: usize = 14;
@@ -43,8 +43,8 @@ impl Topology {
         self.cluster_version() < ClusterVersion::V3 && document_bytes > RELEASED_BYTES_MAX
     }
 
-    /// Applies `edits` that a voter has accepted, possibly from a release that checks no size. No node can have stored a result
-    /// that is too large even for this release, so it becomes an epoch without changes.
+    /// Applies `edits` that a voter has accepted, possibly from an older release that does not check sizes. If the result is too
+    /// large even for this release, no node can have stored it, so the next epoch is returned without the edits.
     ///
     /// # Errors
     /// Those of [`Self::after`].

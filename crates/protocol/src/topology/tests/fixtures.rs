@@ -25,7 +25,7 @@ pub(crate) fn founded(nodes: u32, partitions: u32) -> Topology {
     first.after(&[directories, finalize(ClusterVersion::V2)]).unwrap()
 }
 
-/// The same at version 3, with the tables of a new cluster.
+/// Like `founded`, but at cluster version 3, and with only the placement tables that a new cluster has.
 pub(crate) fn compact(nodes: u32, partitions: u32) -> Topology {
     let edits = [finalize(ClusterVersion::V3), tables(TableEdit::DropClosed)];
     founded(nodes, partitions).after(&edits).unwrap()

@@ -8,26 +8,28 @@ use std::time::Duration;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::time::MonoTime;
 
-/// With fewer undelivered bytes, a delay comes from a fault and not from a queue.
+/// The minimum number of undelivered bytes that counts as a backlog. With fewer, a delay comes from a fault and not from a queue.
 const BYTES_MIN: usize = 16 * 1_024;
 
-/// A shorter wait may be jitter or a delayed receipt.
+/// The shortest predicted wait that counts as a backlog. A shorter one may be jitter or a delayed delivery receipt.
 const WAIT_MIN: Duration = Duration::from_millis(100);
 
-/// The time constant of the delivery rate, in seconds.
+/// The time constant of the moving average of the delivery rate, in seconds.
 const RATE_SECONDS: f64 = 0.4;
 
-/// The base time is measured again after this long, because the route may have changed.
+/// How long the shortest measured delivery time is remembered. It is then measured again, because the route may have changed.
 const BASE_LIFETIME: Duration = Duration::from_secs(5);
 
-/// A connection without a receipt for this long is stalled, which is left to failure detection.
+/// After this long without a delivery receipt, no backlog is reported: the connection is stalled, and failure detection handles
+/// it.
 const STALL_TIME: Duration = Duration::from_millis(600);
 
 /// The prediction is at most this multiple of the oldest request's wait. A link that was not full has a higher capacity than its
 /// delivery rate, so that rate alone would refuse harmless bursts.
 const GROWTH_MAX: u32 = 5;
 
-/// The part of a request's slack that it may spend in the queue. The rest is for retransmissions and the replicas' disks.
+/// The fraction of a request's spare time (its remaining time minus the delivery time without a queue) that it may spend in the
+/// queue. The rest is for retransmissions and the replicas' disks.
 const SLACK_SHARE: f64 = 0.55;
 
 /// A standing queue of requests on a connection.

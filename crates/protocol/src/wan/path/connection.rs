@@ -10,7 +10,8 @@ use super::flow::{ACK_DELAY, Flow, FlowKey, Queue};
 use crate::time::MonoTime;
 use crate::wan::{BODY_BYTES_MAX, Bundle, Channel, Class};
 
-/// Congestion windows in flight per channel: one on the wire, one behind a lost packet, and one for the window to grow.
+/// How many congestion windows of data a channel may have unconfirmed: one on the wire, one held up behind a lost packet, and one
+/// that lets the window grow.
 const WINDOWS_IN_FLIGHT: usize = 3;
 
 /// The lower bound for a bundle's size limit. Bundles of this size still compress well.
@@ -32,7 +33,7 @@ const _: () = assert!(RECEIPT_BYTES < BODY_BYTES_MIN && BODY_BYTES_MIN < WINDOW_
 /// How long the delivery receipt for a request waits for the reply, so that both travel in one packet.
 const RECEIPT_DELAY: Duration = Duration::from_millis(20);
 
-/// After this time without a receipt, an empty bundle asks for one. The `Link` contract allows the loss of frames.
+/// If the peer confirms no delivery for this long, an empty bundle asks it to. This is needed because a `Link` may lose frames.
 const RECEIPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
@@ -48,7 +49,7 @@ pub(super) struct Connection {
     receipts: BTreeMap<Channel, u64>,
     receipts_due: Option<MonoTime>,
     unconfirmed_bytes: usize,
-    /// Covers `Channel::Request`.
+    /// Measures the delivery rate and delay of `Channel::Request`.
     requests: DeliveryMeter,
 }
 
@@ -127,7 +128,7 @@ impl Connection {
         self.receipts_due.is_some()
     }
 
-    /// When an empty bundle is due, and the channel on which it asks for a receipt.
+    /// When the next empty bundle must be sent to carry or request a delivery receipt. For a request, also returns the channel.
     pub(super) fn next_timer(&self) -> Option<(MonoTime, Option<Channel>)> {
         let overdue = self
             .in_flight

@@ -14,7 +14,7 @@ use crate::wan::{Channel, Class, Scope, Traffic};
 /// Requests above this size have their own channel, so that smaller ones do not wait for them.
 const LARGE_BYTES: usize = 64 * 1_024;
 
-/// Frames without a payload up to this size need no flow control: their senders bound them.
+/// Frames without a payload bypass flow control up to this size, because their senders already limit how many there are.
 const SIGNAL_BYTES: usize = 512;
 
 /// How long a write that no client waits for is held for batching.
@@ -54,7 +54,7 @@ pub(super) struct Flow {
     bytes: usize,
     /// The unsent rest of the first frame, once it is fragmented.
     rest: Option<(Fragment, Bytes)>,
-    /// The sequence number of its last bundle, for round robin.
+    /// The sequence number of the last bundle sent from this queue. It is used to serve the queues in round-robin order.
     pub(super) served: u64,
 }
 
@@ -109,7 +109,7 @@ impl Flow {
         self.frames.push_back(Queued { frame, since: now, expires });
     }
 
-    /// Its frames and their bytes, including a frame that is partly sent.
+    /// The number of queued frames and their total bytes, including a frame that is partly sent.
     pub(super) fn size(&self) -> (usize, usize) {
         debug_assert_eq!(self.frames.is_empty(), self.bytes == 0, "every frame is counted once");
         (self.frames.len(), self.bytes)
@@ -120,7 +120,7 @@ impl Flow {
         self.frames.front().map(|queued| queued.since)
     }
 
-    /// When it has waited long enough for a batch.
+    /// When the batching delay of the oldest queued frame ends, so that it may be sent; `None` if the queue is empty.
     pub(super) fn ready_at(&self, queue: Queue) -> Option<MonoTime> {
         let delay = match queue {
             Queue::Ack if self.bytes < BATCH_BYTES => ACK_DELAY,

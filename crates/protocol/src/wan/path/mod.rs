@@ -28,20 +28,22 @@ pub use backlog::RequestBacklog;
 use connection::{BODY_BYTES_MIN, Connection, InFlight};
 use flow::{FlowKey, Queue};
 
-/// The bytes that a class sends for each byte of a lower class that waits.
+/// While two traffic classes are both waiting, the higher one sends this many bytes for each byte of the lower one.
 const PRIORITY_WEIGHT: usize = 8;
 
 /// Client requests may overdraw the bandwidth limit by this much sending time. Background traffic is delayed to make up for it.
 const REQUEST_DEBT_MAX: Duration = Duration::from_secs(1);
 
-/// A connection whose oldest queued write is this old takes no more. Later writes become hints, which merge the writes of a key.
+/// A connection accepts no more writes once its oldest queued write is this old. They are stored as hints instead, which combine
+/// repeated writes of a key.
 const QUEUE_DELAY_MAX: Duration = Duration::from_secs(2);
 
-/// The lowest bandwidth limit, in bytes per second, under which bundles are compressed in parallel. They are charged only when
-/// they are sent, and 16 of the largest overdraw this limit by 31 ms. One core can serve a lower limit.
+/// Bundles are compressed in parallel only if the bandwidth limit is at least this many bytes per second. They count against the
+/// limit only once they are sent, so 16 of the largest can exceed this one by 31 ms of traffic. For a lower limit, one core is
+/// enough.
 const PARALLEL_RATE_MIN: u64 = 64 << 20;
 
-/// The IP, UDP, QUIC and frame headers of a packet.
+/// The estimated size of the IP, UDP, QUIC and frame headers of a packet.
 const PACKET_HEADER_BYTES: usize = 64;
 /// The payload of a full packet at an MTU of 1,500 bytes.
 const PACKET_PAYLOAD_BYTES: usize = 1_400;
@@ -59,7 +61,7 @@ pub struct Path {
     /// Request bytes that may be sent before background traffic has its turn.
     background_waits_for: usize,
     sent_bytes: u64,
-    /// When the demand was last taken, and `sent_bytes` at that time.
+    /// When `take_demand` was last called, and `sent_bytes` at that time.
     demand_taken: (MonoTime, u64),
     was_throttled: bool,
 }
@@ -70,7 +72,7 @@ pub struct Path {
 pub struct Outgoing {
     /// Its connection.
     pub connection: u64,
-    /// Its compression context.
+    /// Whose data the bundle contains. Data of different keyspaces is never compressed together.
     pub scope: Scope,
     /// The bundle.
     pub bundle: Bundle,
@@ -78,7 +80,7 @@ pub struct Outgoing {
     since: MonoTime,
     /// The length of the body before compression.
     plain_bytes: usize,
-    /// Whether it already occupies its flow control window.
+    /// Whether `Path::reserve` has already counted the bundle as in flight.
     is_reserved: bool,
 }
 
@@ -240,7 +242,7 @@ impl Path {
     pub fn reserve(&mut self, now: MonoTime, outgoing: &mut Outgoing) {
         outgoing.is_reserved = true;
         let channel = outgoing.bundle.header.channel;
-        // This postpones the connection's next heartbeat.
+        // Charging zero bytes updates the connection's `last_sent`, which postpones its next heartbeat.
         self.charge(now, outgoing.connection, 0);
         self.count_in_flight(now, outgoing.connection, channel, outgoing.in_flight());
     }
@@ -287,7 +289,8 @@ impl Path {
             }
         }
         if class == Class::Replication && self.bucket.rate().is_some() {
-            // Under a limit, bulk data also waits for the replication of other connections.
+            // Under a bandwidth limit, bulk data also waits for the replication on other connections, so these bytes bring its
+            // turn closer on the connections that have no replication of their own queued.
             for (_, other) in
                 self.connections.iter_mut().filter(|(_, of)| of.queued_since(class).is_none())
             {
@@ -419,7 +422,7 @@ impl Path {
         oldest.is_some_and(|since| now.since(since) > QUEUE_DELAY_MAX)
     }
 
-    /// Whether `class` has reached its bound divided by `divisor`.
+    /// Whether the queued frames or bytes of `class` have reached 1/`divisor` of their limit.
     fn exceeds(&self, class: Class, divisor: usize) -> bool {
         let (frames_max, mebibytes_max) = match class {
             Class::Control => (32_768, 8),

@@ -43,7 +43,7 @@ impl Pair {
             .for_each(|_| self.sender.enqueue(self.now, 0, frame.clone(), traffic(class)).unwrap());
     }
 
-    /// The bundles that are sent 100 ms later.
+    /// Advances the time by 100 ms, and returns the bundles that are then sent.
     fn send(&mut self) -> Vec<(Class, Scope, Bundle)> {
         self.now = self.now.after(Duration::from_millis(100));
         std::iter::from_fn(|| {

@@ -20,10 +20,11 @@ const AUDIT_BYTES_MAX: usize = META_BYTES_MAX / 2;
 /// The most entries in each list of a merged traffic report. A client, a keyspace and a key take up to 1,000 bytes together.
 const TRAFFIC_ROWS_MAX: usize = 400;
 
-/// The period that all counts are scaled to. Rounding then changes a node's rate by under 0.001 per second.
+/// The nodes' request counts are scaled to this common period before they are added up. It is so long that rounding changes a
+/// node's rate by under 0.001 per second.
 const TRAFFIC_PERIOD: Duration = Duration::from_secs(1_000);
 
-/// Moves the newest `limit` records, as far as they fit, to the first page.
+/// Merges the nodes' audit pages into the first one, which keeps the newest `limit` records, or as many as fit in a message.
 pub fn merge_audit(replies: &mut [NodeReply<AuditPage>], limit: usize) {
     let pages = results(replies).map(|page| AuditPage {
         records: take(&mut page.records),
@@ -84,7 +85,8 @@ pub fn merge_traffic(replies: &mut [NodeReply<Traffic>]) {
     }
 }
 
-/// Sums up the links of each pair of datacenters at the first node that has one. Those of `coordinator` stay complete.
+/// Adds up the nodes' replication reports for each pair of datacenters, and stores each sum in the first reply that had such a
+/// report. The reply of `coordinator` is left unchanged.
 pub fn merge_replication(
     replies: &mut [NodeReply<Vec<ReplicationLink>>],
     coordinator: &Name,

@@ -25,7 +25,8 @@ use crate::limits::{META_BYTES_MAX, NODES_MAX};
 pub use lists::{HINT_TARGETS_MAX, shorten_hints, shorten_links, shorten_status};
 pub use merge::{merge_audit, merge_replication, merge_traffic};
 
-/// The most nodes whose reports are never summarized. With the longest names, their lists of peers take half of a message.
+/// Reports are summarized only in clusters with more nodes than this. At this size and with the longest names, the nodes' lists
+/// of peers fill half of a message.
 const SMALL_NODES_MAX: usize = 64;
 
 /// The call result that marks a reply as sent in the payload. It is not JSON, so no method can return it.

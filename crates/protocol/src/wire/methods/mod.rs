@@ -112,7 +112,7 @@ pub struct GetClusterIdentity {}
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ClusterIdentity {
-    /// The random IDs of the data directories that the node knows. A rebuilt cluster has none of them.
+    /// The random IDs of the data directories that the node knows. A cluster rebuilt under the same name has different ones.
     pub directories: BTreeSet<u64>,
     /// The features that all nodes support.
     pub features: Features,

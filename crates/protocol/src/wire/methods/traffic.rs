@@ -19,7 +19,7 @@ pub struct GetTraffic {}
 pub struct Traffic {
     /// The period that the counts cover.
     pub period: Duration,
-    /// By client name, or `admin/NAME`.
+    /// The request counts by client name. An admin appears as `admin/NAME`.
     pub clients: BTreeMap<String, RequestCounts>,
     /// Reads and writes by keyspace.
     pub keyspaces: BTreeMap<String, RequestCounts>,
@@ -56,7 +56,7 @@ pub struct KeyTraffic {
     pub keyspace: String,
     /// The key as printable text.
     pub key: String,
-    /// Their number, estimated from a sample.
+    /// The number of requests for the key, estimated from a sample.
     pub requests: u64,
 }
 

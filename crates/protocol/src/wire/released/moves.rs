@@ -47,8 +47,8 @@ pub enum MoveReply {
 pub struct MoveProgress {
     /// Partitions whose bulk copy is done. A few records may still be missing.
     pub copied: Vec<Partition>,
-    /// Partitions that are fully caught up with their sealed owners, each with the epoch in which
-    /// it became joint.
+    /// Partitions that were fully copied after their old owners began rejecting requests planned before the joint phase. Each is
+    /// paired with the epoch in which that phase began.
     pub complete: Vec<(Partition, Epoch)>,
 }
 
@@ -57,7 +57,7 @@ pub struct MoveProgress {
 pub struct KeyspaceProgress {
     /// The number of partitions left to copy for each changing keyspace.
     pub left: Vec<(KeyspaceId, u32)>,
-    /// Keyspaces that are fully caught up with every sealed replica, each with the epoch in which
-    /// it became joint.
+    /// Keyspaces that were fully copied after all their replicas began rejecting requests planned before the joint phase. Each is
+    /// paired with the epoch in which that phase began.
     pub complete: Vec<(KeyspaceId, Epoch)>,
 }

@@ -128,8 +128,8 @@ pub enum PeerRequest {
         /// When the first of these values would have expired.
         before: WallTime,
     },
-    /// Fetch the topology whose epoch this frame names from its sender; answered with [`PeerReply::Noted`] once it is stored. Only
-    /// for nodes with [`Feature::Keyspaces`](super::Feature::Keyspaces).
+    /// Asks the receiver to fetch the sender's topology, whose epoch is in the frame header. The reply is [`PeerReply::Noted`],
+    /// once it is stored. Only for nodes with [`Feature::Keyspaces`](super::Feature::Keyspaces).
     FetchTopology,
     /// Asks whether the receiver can reach this third node. This and the following variants require
     /// [`Feature::Changes`](super::Feature::Changes).
@@ -257,7 +257,7 @@ pub enum PeerNotice {
         keyspace: KeyspaceId,
         /// Key.
         key: Bytes,
-        /// Neighbours that the receiver forwards to; empty for a direct copy.
+        /// The other replicas in its datacenter to which the receiver forwards the record; empty if it is not a relay.
         relay_to: Vec<NodeIndex>,
     },
     /// Reports the outcome of an `Apply` or a `Hold`.
@@ -267,7 +267,7 @@ pub enum PeerNotice {
         /// The outcome at the sender.
         outcome: ApplyOutcome,
     },
-    /// Once a second to every connected peer.
+    /// Metadata digests and liveness information, sent to every connected peer once a second.
     Gossip(Gossip),
     /// Keep the record in the payload durably for `owner`, and tell `coordinator`.
     Hold {
@@ -299,10 +299,11 @@ pub enum PeerNotice {
         keyspace: KeyspaceId,
         /// Key.
         key: Bytes,
-        /// Neighbours that the receiver forwards to; empty for a direct copy.
+        /// The other replicas in its datacenter to which the receiver forwards the record; empty if it is not a relay.
         relay_to: Vec<NodeIndex>,
     },
-    /// The answer to an `Apply` of a serial key. With a vote for a promise, the payload is the replica's record, if it has a cell.
+    /// A Paxos vote, in answer to an `Apply` of a serial key. In the prepare phase, the payload is the replica's record if that
+    /// has a cell.
     Voted {
         /// The id of the `Apply` that this answers.
         operation: OperationId,

@@ -23,7 +23,7 @@ pub struct RedisRequest {
     pub key: Bytes,
     /// The greatest right that an operation needs.
     pub right: Right,
-    /// `None` takes the level of the database.
+    /// The consistency level; `None` selects the database's default.
     pub level: Option<Level>,
 }
 
@@ -41,7 +41,7 @@ pub enum TypedRead {
 /// A database with its keyspace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatabaseReport {
-    /// Its number and modes.
+    /// The database's number, and the Redis guarantees that an operator has relaxed for it.
     pub database: Database,
     /// The keyspace as it is now.
     pub keyspace: Keyspace,

@@ -21,7 +21,7 @@ pub const ROOTS_MAX: usize = 512;
 /// Maximum keys per request that fetches or carries records.
 pub const RECORDS_MAX: usize = 256;
 
-/// The total key size at which a page of holdings ends, in bytes.
+/// A page of keys and digests (`RepairReply::Holdings`) ends once its keys total this many bytes.
 pub const HOLDINGS_BYTES_MAX: usize = 128 * 1_024;
 
 /// The total record size at which a message ends, in bytes. A single record may exceed it.
@@ -97,14 +97,14 @@ pub enum RepairRequest {
         /// The receiver's stamp from before the comparison: an opaque number that becomes invalid if it loses records.
         incarnation: Incarnation,
     },
-    /// Asks the receiver to drop the dead versions among these.
+    /// Asks the receiver to purge these versions too, as far as they are deleted or expired.
     Forget {
         /// Versions that the sender has purged but the receiver still holds; at most
         /// [`RECORDS_MAX`] keys.
         purged: Vec<Purged>,
     },
-    /// Starts a comparison whose result the sender relies on. Older nodes reject this and the
-    /// following requests as invalid.
+    /// Starts a comparison, and asks for a stamp with which the sender can later confirm that the receiver lost no records during
+    /// it. Older nodes reject this and the following requests as invalid.
     Open {
         /// The placement group.
         sets: PlacementGroup,
@@ -210,7 +210,7 @@ pub enum RepairReply {
         /// Its purge frontiers of these trees.
         frontiers: Vec<KnownFrontier>,
     },
-    /// The partitions for which the stamp is still valid.
+    /// The reply to `Confirm`: the partitions in which the receiver has lost no records since it issued the stamp.
     Confirmed(Vec<Partition>),
     /// The key count of every leaf, in partition order.
     KeyCounts(Vec<u32>),

@@ -83,7 +83,7 @@ pub struct SpeculationStatus {
     pub sent: u64,
     /// Reads sent in place of unresponsive replicas, which are not charged.
     pub replaced: u64,
-    /// Reads of either kind that completed before an earlier read.
+    /// The reads in `sent` or `replaced` that completed before an earlier read of the same get.
     pub won: u64,
     /// Reads suppressed because the budget was exhausted.
     pub refused: u64,

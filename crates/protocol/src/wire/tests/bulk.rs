@@ -1,4 +1,4 @@
-//! Pieces and batches.
+//! Tests and samples of the messages for bulk transfers and batched client requests.
 
 use super::super::{
     BatchRequest, BatchedPut, Failure, Invalid, PutBody, RepairReply, RepairRequest, Reply,

@@ -1,4 +1,4 @@
-//! Samples of the messages for operator commands, and for stamped comparisons.
+//! Samples of the messages for operator commands, and of those that open and confirm a repair comparison.
 
 use super::super::{ChangeReport, Features, PeerReply, RepairReply, RepairRequest, Reply, Request};
 use super::{SECOND, bytes, name, purge};

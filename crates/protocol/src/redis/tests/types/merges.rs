@@ -41,7 +41,7 @@ fn concurrent_writes_merge_in_either_order() {
             assert!(values.eq(shown.is_visible(at(0)).then(|| shown.clone())));
             let length = record.value_bytes(at(0)).map(|bytes| bytes as usize);
             assert_eq!(length, shown.body.value().map(Bytes::len));
-            // Cells that copy the merge must merge to the same value again.
+            // Two replicas rewrite the merged value concurrently. Merging their copies must give the same value again.
             replicas.write(1, "expire k 20");
             replicas.write(2, "expire k 30");
             replicas.assert_converges_to(expected);

@@ -54,7 +54,7 @@ impl Replicas {
         Edited::from_payload(&encode_replies(self.round(replica, &[edit.into()])))
     }
 
-    /// Replicas that all have `before`, and then two concurrent writes.
+    /// Creates replicas that all hold the result of `before`, and then runs `older` and `newer` as concurrent writes.
     fn concurrent(before: &str, older: &str, newer: &str) -> Self {
         let mut replicas = Self::new();
         replicas.write(0, before);

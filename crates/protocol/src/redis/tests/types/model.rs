@@ -13,16 +13,17 @@ use crate::redis::tallied::Tallied;
 
 const NODES: usize = 3;
 
-/// How far a clock can be ahead, in milliseconds. Each step takes one.
+/// How far a node's clock can be ahead, in milliseconds. Each step of the model advances time by one millisecond.
 const SKEW_MAX: u64 = 10;
 
-/// The wait between an agreement and its sweep, in milliseconds.
+/// The delay between agreeing on a purge frontier and purging with it, in milliseconds.
 const PURGE_AFTER: u64 = 11;
 
-/// The most writes or effects before the end of a history, so that they fit [`Bits`].
+/// A history stops writing at this many writes or field changes, so that a set of them fits the 128 bits of [`Bits`].
 const EVENTS_MAX: usize = 120;
 
-/// The most effects on one field, so that their amounts stay below 2^64.
+/// The maximum number of additions and assignments per field. Their amounts grow as powers of 4, and must stay within the limit
+/// of 2^64 after conversion from fixed point.
 const AMOUNTS_MAX: u32 = 54;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -53,7 +54,8 @@ struct Node {
     skew: u64,
     settled: Timestamp,
     get: Option<Get>,
-    /// The frontier whose late writes it has fetched, and whether it may purge with it.
+    /// A purge in progress: the frontier for which this node has fetched the other replicas' writes, and whether it is still
+    /// allowed to purge.
     sweep: Option<(PurgeFrontier, bool)>,
     older_disk: Option<(Record, PurgeFrontier)>,
 }
@@ -68,13 +70,13 @@ struct World {
     requests: Vec<(RequestId, usize)>,
     agreed: Option<PurgeFrontier>,
     cut_off: Option<usize>,
-    /// The node that runs on an older disk.
+    /// The node whose disk was restored from an older copy, if any.
     stale: Option<usize>,
     actions: [(Action, u32); 8],
     delivered_per_mille: u32,
 }
 
-/// Zero, one or three times `weight`, so that histories differ in what is frequent.
+/// Randomly multiplies `weight` by 0, 1 or 3, so that different actions dominate in different histories.
 fn vary(random: &mut Prng, weight: u32) -> u32 {
     weight * [0, 1, 3][random.index(3)]
 }
@@ -120,7 +122,7 @@ impl World {
         }
     }
 
-    /// A get misses a write that was minted here and is not stored yet.
+    /// Reads the node's synced record. The read therefore misses a write that this node has made but not yet synced.
     fn get(&self, node: usize) -> Get {
         let Node { ref synced, settled, skew, .. } = self.nodes[node];
         Get { record: synced.clone(), settled, clock: self.now + skew, is_before_agreement: false }
@@ -140,7 +142,7 @@ impl World {
         }
     }
 
-    /// The operation for `action`, its effects, and the effects that it removes if it has seen them.
+    /// Returns the operation for `action`, the field changes that it makes, and the earlier ones that it removes if it sees them.
     fn plan(&mut self, action: Action) -> (Operation, Bits, Bits) {
         let field: usize = self.random.index(FIELDS.len());
         let of_field: Bits = self.oracle.of_field(field);
@@ -269,7 +271,7 @@ impl World {
         (node.record, node.life) = (node.synced.clone(), Incarnation(self.random.bits()));
     }
 
-    /// This also stands for a move to a new node.
+    /// Wipes the node's disk and refills it from the other replicas. This also models moving the partition to a new node.
     fn empty(&mut self, node: usize) {
         if self.stale.is_none() {
             self.nodes[node].synced = Record::empty(Conflict::Siblings);
@@ -353,7 +355,8 @@ impl World {
         }
     }
 
-    /// Purges the key, unless that would break the assumption in the header.
+    /// Purges the key on `node`, unless a write that all replicas have lost could outlast the purge. The model excludes that
+    /// case.
     fn purge(&mut self, node: usize) {
         let Self { oracle, nodes, messages, .. } = self;
         let frontier: &PurgeFrontier = &nodes[node].frontier;
@@ -421,12 +424,12 @@ impl World {
         }
     }
 
-    /// One purge round, with writes that straddle each of its steps. Uniform schedules rarely have those.
+    /// Runs one purge round with writes in progress across each of its steps, which uniformly random schedules rarely produce.
     fn race(&mut self) {
         if self.random.per_mille(800) {
             self.on_some(Self::write);
         } else {
-            // Only an idle key is purged.
+            // Sometimes let all writes finish instead, because a key is purged only if it is not being written.
             self.finish_writes();
             if self.is_whole() && self.has_room() && self.random.per_mille(500) {
                 let (node, record) = (self.random.index(NODES), self.gather());

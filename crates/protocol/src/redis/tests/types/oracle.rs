@@ -11,13 +11,13 @@ use crate::redis::tallied::Tallied;
 
 pub(super) const FIELDS: [&str; 2] = ["a", "b"];
 
-/// The number of the field that stands for the expiry.
+/// The oracle treats the key's expiry as an extra field with this index.
 pub(super) const EXPIRY: usize = FIELDS.len();
 
 /// A set of writes or effects, with a bit for each number.
 pub(super) type Bits = u128;
 
-/// An addition, an assignment or an expiry.
+/// One change that a write makes: an addition to a field, an assignment of a field, or a new expiry.
 #[derive(Clone, Copy)]
 pub(super) struct Effect {
     pub(super) field: usize,
@@ -26,9 +26,9 @@ pub(super) struct Effect {
 }
 
 pub(super) struct Write {
-    /// Its counter is the write's number plus one.
+    /// The write's dot. Its counter is the write's index in `Oracle::writes` plus one.
     pub(super) dot: Dot,
-    /// The write itself, and all that it has seen.
+    /// The set that contains this write and all writes in its causal past.
     pub(super) history: Bits,
     pub(super) effects: Bits,
     pub(super) must_remove: Bits,
@@ -53,7 +53,7 @@ pub(super) fn union(sets: impl Iterator<Item = Bits>) -> Bits {
 }
 
 impl Oracle {
-    /// Adds an effect, and returns its number. Without an amount, it gets the next one of its field.
+    /// Records a change of `field`, and returns its index. If `amount` is `None`, the field's nth change gets ±4^n.
     pub(super) fn push(&mut self, field: usize, amount: Option<i128>) -> usize {
         let number: u32 = self.of_field(field).count_ones();
         let next = || 4_i128.pow(number) * if number.is_multiple_of(3) { -1 } else { 1 };
@@ -78,7 +78,7 @@ impl Oracle {
         union(self.select(writes).map(|write| write.effects))
     }
 
-    /// The effects in a merge, including the assignments that newer ones hide.
+    /// The set of additions, assignments and expiries that `merged` contains, including assignments hidden by newer ones.
     pub(super) fn shown(&self, merged: &Tallied) -> Bits {
         let expiries = merged.ledger.expiries.iter().map(|(dot, _)| self.write(*dot).effects);
         let mut shown: Bits = union(expiries) & self.of_field(EXPIRY);
@@ -100,7 +100,8 @@ impl Oracle {
         shown
     }
 
-    /// Checks the merge of `record`. Returns it, and the effects that it may drop because they are from an earlier lifetime.
+    /// Checks the merge of `record` against the history. Returns the merge, and the changes that it is allowed to drop because
+    /// they were made before the key expired and was created again.
     pub(super) fn check(&self, record: &Record, latest_clock: WallTime) -> (Tallied, Bits) {
         let (merged, history) = (Tallied::new(record), self.history(record));
         let (shown, written) = (self.shown(&merged), self.effects_of(history));

@@ -34,7 +34,7 @@ enum Safeguard {
     OutwaitMessages,
 }
 
-/// The key at the owners.
+/// The state of the key on the partition's owners, which the model treats as one replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Key {
     Unwritten,
@@ -96,7 +96,7 @@ impl Model {
         }
         if state.key == Key::Value {
             next.push(State { has_message: true, ..state });
-            // A node becomes an owner only by a move that the other owners know of.
+            // Only an owner stores a hint here. A node is not yet an owner if the other owners do not know of its move.
             if role == Role::Owner && !is_ahead || !self.has(Safeguard::DelegateTouchHints) {
                 next.push(State { has_hint: true, ..state });
             }
@@ -112,7 +112,7 @@ impl Model {
     }
 
     fn changes(&self, state: State, next: &mut Vec<State>) {
-        // The node may be paused or cut off, so it keeps its messages.
+        // The node goes down or comes back. It keeps its pending messages, because it may only be paused or cut off.
         next.push(State { is_up: !state.is_up, ..state });
         for epoch in state.epoch + 1..PLACEMENTS {
             let looks_unchanged =
@@ -178,7 +178,7 @@ impl Model {
     }
 }
 
-/// Whether the key can reach `outcome`, with any sequence of roles.
+/// Whether the key can reach the state `outcome` without the safeguard `omitted`, for any sequence of the node's roles.
 fn reaches(omitted: Option<Safeguard>, outcome: Key) -> bool {
     let all = [Role::Unrelated, Role::Fallback, Role::Owner];
     (0..27_usize).any(|number| {

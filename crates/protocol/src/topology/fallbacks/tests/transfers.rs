@@ -55,8 +55,8 @@ fn refill_loses_touch(compares_when: Disk) -> bool {
     })
 }
 
-/// The factor is lowered so that only A remains, after A has sealed and copied the `awaited` replicas. Returns whether A can then
-/// lack a put at `ONE`.
+/// Models lowering the replication factor so that only replica A remains. Each `awaited` replica first stops accepting puts, and
+/// A then copies its data. Returns whether A can still lack a put that was acknowledged at `ONE`.
 fn factor_change_loses_put(awaited: Replicas) -> bool {
     let first: (Replicas, Replicas) = (0, 0);
     let states = reachable(first, |(stored, sealed), next| {

@@ -14,7 +14,7 @@ use super::super::{DcPartition, Handover, Move, Topology};
 use crate::ids::{Epoch, Name, NodeIndex};
 use crate::topology::{Addresses, Edit, Placement, TopologyFile};
 
-/// `eu-1` to `eu-3`, `new-1` and `new-2`.
+/// The indices of the model's nodes: the founders `eu-1` to `eu-3`, and the added nodes `new-1` and `new-2`.
 const NODES: [NodeIndex; 5] =
     [NodeIndex(0), NodeIndex(1), NodeIndex(2), NodeIndex(3), NodeIndex(4)];
 
@@ -38,11 +38,11 @@ enum Step {
     Seal(NodeIndex),
     /// A new owner copies an old owner's data.
     Copy(Handover),
-    /// A former owner clears its seal and drops its data.
+    /// A former owner deletes its data, and forgets the epoch before which it rejected requests.
     Drop(NodeIndex),
     /// A coordinator starts a request, planned in this epoch.
     Plan(Kind, Time),
-    /// A replica is read. If the coordinator has the record, the replica stores it.
+    /// A request reaches a replica. The replica stores the record if the coordinator has it, and reports whether it holds it.
     Ask(Kind, NodeIndex),
     /// A quorum has responded, and the client gets its reply.
     Answer(Kind),
@@ -90,7 +90,7 @@ impl Nodes {
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 struct Replica {
-    /// The epoch that it knows.
+    /// The latest epoch that the replica knows of.
     known: Time,
     /// The replica rejects requests planned before this epoch, in which the move became joint. 0 means that it rejects none.
     sealed: Time,
@@ -132,11 +132,12 @@ struct View {
     coming: Nodes,
     /// The permanently lost owners.
     lost: Nodes,
-    /// The required copies, if the partition is joint.
+    /// The data transfers between owners that must complete before the move ends. Empty outside the move's joint phase.
     copies: Vec<Handover>,
     /// Groups of nodes that each count as one replica once all their members have responded.
     seats: Vec<Nodes>,
-    /// The nodes that accept a request while in this epoch, indexed by their seal epoch and the request's plan epoch.
+    /// The nodes that accept a request while they are in this epoch. The first index is the node's `Replica::sealed`, and the
+    /// second is the epoch in which the request was planned.
     serving: Vec<Vec<Nodes>>,
 }
 
@@ -278,7 +279,7 @@ impl Model {
         let (time, View { copies, .. }) = (state.decided, self.view(state.decided));
         state.decided += 1;
         let Some(next) = self.views.get(usize::from(state.decided)) else { return false };
-        // A rollback does not require any copy to be complete.
+        // Only copies to owners of the next epoch must be complete, so a rollback requires none.
         let mut needed = copies.iter().filter(|copy| next.owners.has(copy.to));
         needed.all(|copy| {
             let Replica { known, copied, .. } = *state.replica(copy.to);

@@ -18,7 +18,7 @@ use crate::topology::{Edit, Node, Topology};
 /// The timeout for a requested server to start.
 const START_MAX: Duration = Duration::from_mins(10);
 
-/// The minimum start timeout under accelerated rules: a machine takes minutes to start in any cloud.
+/// The lower bound for the start timeout when the rules' speed-up factor shortens it. A cloud machine takes minutes to start.
 const START_MAX_LEAST: Duration = Duration::from_mins(5);
 
 /// The capacity (relative weight) of a new node, in hundredths.
@@ -65,7 +65,7 @@ fn due_changes(
             Stage::Joined(node) | Stage::Leaving(node) if !topology.has(node) => {
                 Some(vec![scale(dc, ScaleEdit::Release { request, at: now })])
             }
-            // The cluster has never heard from this node.
+            // Give up on a node that was added but has not contacted the cluster in time.
             Stage::Joined(node)
                 if is_late(agreed, server, now) && topology.member(node).directory.is_none() =>
             {
@@ -88,7 +88,7 @@ fn due_changes(
             {
                 Some(vec![Edit::Weigh { node: name_of(topology, node)?, capacity: 0 }])
             }
-            // A joined server may have been drained by an operator.
+            // Remove the node once it holds no data. This includes `Joined` servers, which an operator may have drained.
             Stage::Joined(node) | Stage::Leaving(node) if !topology.holds_data(node) => {
                 let remove = Edit::Remove { node: name_of(topology, node)? };
                 Some(vec![remove, scale(dc, ScaleEdit::Release { request, at: now })])

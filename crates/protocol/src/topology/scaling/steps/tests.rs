@@ -25,7 +25,7 @@ fn scale(edit: ScaleEdit) -> Edit {
     Edit::Scale { dc: eu(), edit }
 }
 
-/// A datacenter with rules, and a server asked for in each of `racks`.
+/// A datacenter with autoscaling rules, and one requested server in each of `racks`.
 fn with_orders(racks: &[&str]) -> Topology {
     let text = include_str!("../../../../../../topology/single-dc.toml");
     let founders = TopologyFile::parse(text).unwrap().check(Addresses::Optional).unwrap();
@@ -199,7 +199,7 @@ impl Machines {
     }
 }
 
-/// Some of the nodes that were added have started.
+/// Simulates the start of a random 80% of the added nodes, by recording their data directories.
 fn started(topology: Topology, prng: &mut Prng) -> Topology {
     let agreed = topology.scaling().of(&eu()).unwrap().clone();
     let nodes = agreed.servers.iter().filter_map(|server| server.stage.node());

@@ -10,7 +10,7 @@ use model::Step::{Deliver, Get, Move, OldDisk, Put, PutAndCrash, PutBackdated, R
 use model::Violation::{Diverged, Lost, Resurrected, SessionStuck, Unavailable};
 use model::{Model, Rule, Step, Violation};
 
-/// The longest counterexamples need three writes.
+/// The maximum number of writes in the histories that are searched. The longest counterexamples need three.
 const SEARCH_WRITES: usize = 3;
 
 fn run(rule: Rule, steps: &[Step]) -> Model {

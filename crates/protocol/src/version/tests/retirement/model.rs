@@ -12,22 +12,22 @@ const WRITES_MAX: usize = Writes::BITS as usize;
 /// frontier, and *stable* if every replica had it at the end of a purge round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Rule {
-    /// Atoll's rule: nothing is retired.
+    /// Incarnations are never removed. This is what Atoll does.
     Keep,
-    /// Records drop covered floors.
+    /// Records drop the entries of superseded writes that are below the purge frontier.
     DropCovered,
-    /// Records drop stable floors.
+    /// Records drop the entries of superseded writes that every replica had at the end of a purge round.
     DropStable,
     /// A put that has read its replica's record supersedes everything older than the last round. Replicas that took part in
     /// the round refuse older writes that arrive later.
     Cutoff,
     /// A restarted node continues its incarnation with higher counters.
     Reuse,
-    /// Contexts omit covered floors.
+    /// Contexts omit the entries of superseded writes that are below the purge frontier.
     OmitCovered,
-    /// Contexts omit stable floors.
+    /// Contexts omit the entries of superseded writes that every replica had at the end of a purge round.
     OmitStable,
-    /// Contexts omit all floors, and a replica refuses a context that it has not seen.
+    /// Contexts list only live writes, and a replica refuses a context with a write that it has not seen.
     OmitAll,
 }
 
@@ -41,13 +41,13 @@ pub(super) enum Step {
     PutAndCrash(usize),
     /// A put whose coordinator has a slow clock.
     PutBackdated(usize),
-    /// Receives the record that a put has sent, late or again.
+    /// The replica receives the record that the given put has sent, possibly late or for a second time.
     Deliver(usize, usize),
     /// Receives the other replica's record.
     Repair(usize),
-    /// Both replicas are repaired, store a frontier and apply the rule.
+    /// A purge round: both replicas are repaired, store a purge frontier and apply the rule under test.
     Round,
-    /// Is replaced by a complete copy, which has not adopted a frontier yet.
+    /// The replica is replaced by a new owner with a complete copy of its data, but no purge frontier yet.
     Move(usize),
     /// The replica restarts from an old disk image, taken at the given put, and reaches no peer that could detect the rollback.
     OldDisk(usize, usize),
@@ -79,7 +79,7 @@ struct Record {
 struct Replica {
     record: Record,
     frontier: Writes,
-    /// What the rule may retire since the last round.
+    /// The writes whose entries the rule under test may remove, as of the last purge round.
     retired: Writes,
 }
 
@@ -98,7 +98,7 @@ pub(super) struct Model {
     history: History,
 }
 
-/// What really happened. Only the checks read it.
+/// The true causal history of the writes. Only the checks read it; the replicas and the rule under test cannot.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct History {
     /// The causal past of each write.
@@ -221,7 +221,8 @@ impl Model {
         self.rule == Rule::OmitAll && !self.replicas[at].record.has_seen(self.context)
     }
 
-    /// Dates the next write before every cutoff that is later than all timestamps that its coordinator knows.
+    /// Simulates a slow clock under `Rule::Cutoff`. The next write is dated just after those that its coordinator knows, so it
+    /// falls below every existing cutoff that covers all of them.
     fn backdate(&mut self, at: usize) {
         let Replica { record, retired, .. } = self.replicas[at];
         if self.rule != Rule::Cutoff || retired | record.cutoff | self.context_cutoff != 0 {
@@ -242,7 +243,7 @@ impl Model {
         let mut put =
             Record { live: 1 << self.writes, floors: self.context, cutoff: self.context_cutoff };
         for shared in self.shared {
-            // A counter covers all lower counters of its incarnation.
+            // A context that covers a write also covers all earlier writes of the same incarnation, so supersede those too.
             if let Some(highest) = (self.context & shared).checked_ilog2() {
                 put.floors |= shared & ((1 << highest) - 1);
             }
