@@ -36,6 +36,8 @@ const THREADS_PER_READER: usize = 4;
 
 /// The number of request threads that share one copy of a histogram's counters. Recording is so brief that a few can share one.
 const THREADS_PER_HISTOGRAM_STRIPE: usize = 4;
+
+/// The fewest copies of a histogram's counters. At 256 bytes each, they take 1 KiB.
 const HISTOGRAM_STRIPES_MIN: usize = 4;
 
 /// A node's thread count and memory limit, from which the numbers of its queues, locks and workers are derived.
