@@ -44,7 +44,7 @@ fn fast_leaves_out_the_tests_and_nothing_else() {
             || described == "bindings/python/tests/install"
     };
     let mut full = plan(Scope::Full);
-    assert_eq!(full.iter().filter(|step| is_test(step)).count(), 17);
+    assert_eq!(full.iter().filter(|step| is_test(step)).count(), 18);
     full.retain(|step| !is_test(step));
     assert_eq!(full, [SOURCE_CHECKS.as_slice(), &FIRST_LINTS, &LINTS].concat());
 }
