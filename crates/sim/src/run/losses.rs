@@ -235,7 +235,7 @@ impl Replacer {
     }
 }
 
-/// Checks that the lost machines are replaced and that returning ones learn of their removal. Then adds the founders again.
+/// Checks that lost nodes are replaced, and learn of their removal if they return. Then adds them back with empty disks.
 pub(super) fn check_losses(world: &mut World, losses: &Losses, changes: &Changes) {
     let lost = std::mem::take(&mut *losses.lost.lock());
     if lost.is_empty() {

@@ -92,8 +92,8 @@ impl Cluster {
         for (here, there) in [(a, b), (b, a)] {
             let now = self.now;
             let node = self.nodes.get_mut(&here).unwrap();
-            // Unlike `Peers`, do not set the node up here: the detector must do so itself, in case it has marked the node down
-            // since.
+            // Unlike `Peers`, do not mark the peer as up here. The detector must do that itself on `Greeted`, because in a real
+            // node it may have marked the peer as down after the connection opened.
             node.heard.insert(there, now);
             self.feed(here, Input::Greeted(there));
         }

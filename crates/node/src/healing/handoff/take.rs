@@ -166,8 +166,8 @@ impl Handoff {
                 continue;
             }
             if inner.replica.is_refusing() {
-                // The disk is full, so the sender will deliver few records. Reserving this one for it would only keep others
-                // polling.
+                // This node's disk is full, so most deliveries will fail. Request the record without reserving its key for this
+                // sender, because a reservation would only make other senders of the key keep polling.
                 lacks.push(place);
                 continue;
             }

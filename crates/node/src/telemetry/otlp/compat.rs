@@ -1,4 +1,4 @@
-//! Released library functions that encode and send a single OTLP message. The node does not call them.
+//! Functions that encode and send one OTLP message, kept for API compatibility with earlier releases. The node does not use them.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Rejects requests at a node whose view of the cluster may be wrong.
 //!
-//! The topology of a removed node stays that of its removal, and profiles may still name it as a seed. A node with a new data directory
-//! knows only the founding file until it has heard from another one. Both send the client to another node.
+//! A removed node gets no more topology updates, but client profiles may still list it as a seed. A node with a new data
+//! directory knows only the initial topology file until it hears from a peer. Both direct the client to another node.
 
 use atoll_protocol::wire::{Class, Failure};
 
