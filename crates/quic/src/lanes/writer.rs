@@ -24,6 +24,7 @@ use bytes::{Bytes, BytesMut};
 use quinn::{SendStream, WriteError};
 
 use crate::close::CloseCode;
+use crate::congestion::{Profile, profile_of};
 use crate::lanes::gate::Gate;
 use crate::lanes::outbox::{Drain, RETAINED_FRAMES};
 use crate::lanes::{Link, open_lane, room_of};
@@ -76,6 +77,7 @@ pub(crate) async fn write_lanes(
     let mut chunks = Vec::new();
     let mut turn = 0;
     let mut policy = YieldPolicy::default();
+    let is_lan: bool = profile_of(&link.quinn) == Profile::Lan;
     loop {
         let queued: usize = tokio::select! {
             biased;
@@ -86,7 +88,10 @@ pub(crate) async fn write_lanes(
             tokio::task::yield_now().await;
         }
         outbox.take(&mut frames);
-        policy.on_burst(frames.len());
+        // A WAN writer keeps yielding, because a shared packet saves more there than the system call costs.
+        if is_lan {
+            policy.on_burst(frames.len());
+        }
         link.drained.wake();
         let room: usize = frames.iter().map(|frame| room_of(frame.encoded_len())).sum();
         encode(&mut frames, &mut chunks);
