@@ -15,6 +15,11 @@ use super::state::Waiting;
 use crate::history::{KeyId, LossKind, Purge};
 
 impl Recorder {
+    /// The number of sweep requests that were sent, including those that remove only some siblings of a key.
+    pub(crate) fn sweeps(&self) -> u64 {
+        self.state().purges.sweeps
+    }
+
     /// Called before `leader` sends a purge request to an owner.
     pub(super) fn on_purge_request(&self, leader: NodeIndex, request: &PurgeRequest) {
         match request {
@@ -49,6 +54,7 @@ impl Recorder {
                 }
             }
             PurgeRequest::Sweep { frontier, keys } => {
+                self.state().purges.sweeps += 1;
                 for key in keys {
                     let known = self
                         .state()

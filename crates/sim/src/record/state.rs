@@ -107,6 +107,8 @@ pub(super) struct Watched {
 /// The purge requests that were sent, and the hints that were pending when the last purge round began.
 #[derive(Default)]
 pub(super) struct Purges {
+    /// The number of `PurgeRequest::Sweep` messages.
+    pub(super) sweeps: u64,
     /// Keys that an owner was told to purge.
     pub(super) ordered: BTreeSet<(NodeIndex, KeyId)>,
     /// The hints for owners that were pending when the last purge round began with a `PurgeRequest::Cut`.

@@ -153,10 +153,10 @@ fn moved_in_two_cycles(world: &mut World) -> u64 {
 
 /// Checks that anti-entropy transfers nothing between equal replicas, and that its Merkle trees match the data (I3, I12).
 pub(super) fn check_repair(world: &mut World) {
-    let purged_before = world.purged();
+    let (purged_before, sweeps_before) = (world.purged(), world.recorder.sweeps());
     let mut moved = moved_in_two_cycles(world);
-    // Measure again if an expired value was purged meanwhile, because replicas differ briefly during a purge.
-    if moved > 0 && world.purged() > purged_before {
+    // Measure again if a key or one of its siblings was purged meanwhile, because replicas differ briefly during a purge.
+    if moved > 0 && (world.purged() > purged_before || world.recorder.sweeps() > sweeps_before) {
         moved = moved_in_two_cycles(world);
     }
     // Allow more cycles if there are serial or Redis keys, because `heal_without_reads` did not wait for those to converge.

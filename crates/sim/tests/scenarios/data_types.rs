@@ -1,7 +1,7 @@
 //! Counters that every datacenter can write (I65 to I69).
 
-use atoll_sim::plan::Release;
-use atoll_sim::run::Drill;
+use atoll_sim::plan::{Plan, Release, Tier};
+use atoll_sim::run::{Drill, Trace, run};
 
 use crate::builder::Scenario;
 use crate::trouble::{cut, kill, power_loss};
@@ -68,4 +68,13 @@ fn sums_survive_crashes_and_a_partition() {
         .seeds(1..=4)
         .run()
         .all_had(&["cut", "power loss", "addition acknowledged"]);
+}
+
+/// In this seed, anti-entropy compares two owners while only one of them has purged an expired sibling.
+#[test]
+#[ignore = "slow"]
+fn repair_ends_after_it_overlaps_the_purge_of_a_sibling() {
+    let plan = Plan::draw_with(1143, Tier::Messages, &["data_types"]);
+    let report = run(&plan, Trace::Hash);
+    assert!(report.violations.is_empty(), "{:?}", report.violations);
 }
