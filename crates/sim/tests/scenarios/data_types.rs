@@ -70,11 +70,21 @@ fn sums_survive_crashes_and_a_partition() {
         .all_had(&["cut", "power loss", "addition acknowledged"]);
 }
 
+fn check_seed(seed: u64) {
+    let report = run(&Plan::draw_with(seed, Tier::Messages, &["data_types"]), Trace::Hash);
+    assert!(report.violations.is_empty(), "{:?}", report.violations);
+}
+
 /// In this seed, anti-entropy compares two owners while only one of them has purged an expired sibling.
 #[test]
 #[ignore = "slow"]
 fn repair_ends_after_it_overlaps_the_purge_of_a_sibling() {
-    let plan = Plan::draw_with(1143, Tier::Messages, &["data_types"]);
-    let report = run(&plan, Trace::Hash);
-    assert!(report.violations.is_empty(), "{:?}", report.violations);
+    check_seed(1143);
+}
+
+/// In this seed, a node starts from a restored disk during a partition, and receives `ZINCRBY`.
+#[test]
+#[ignore = "slow"]
+fn a_node_accepts_additions_before_it_knows_the_releases_of_its_peers() {
+    check_seed(2045);
 }

@@ -113,7 +113,10 @@ impl Coordinator {
     pub fn redis_write(&self, call: RedisCall, answer: Answer<Vec<Reply>>) {
         if call.target.key.is_empty() {
             self.run_without_key(call, answer);
-        } else if !self.inner.cluster.all_know(Feature::RedisExpiry) {
+        } else if !self.inner.cluster.all_know(Feature::RedisExpiry)
+            && !call.target.has_data_types()
+        {
+            // Data types need a finalized upgrade, so their keyspaces work even before this node knows its peers' releases.
             self.write_during_upgrade(call, answer);
         } else if call.target.keyspace.id.is_serial()
             && call.operations.iter().all(Operation::is_deletion)
