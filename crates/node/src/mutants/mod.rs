@@ -400,6 +400,11 @@ background::mutants_with_background! {
     SiblingSumsShown = "sibling-sums-shown", "types Atoll design", "P3", Tests("scenarios", "data_types::both_sides"),
         "a read returns each region's partial sum instead of the total";
 
+    /// A replica that refuses a put from an earlier epoch gets no hint (`request/coordinator/running_put.rs`).
+    /// Circumstance: a delayed copy arrives after its partition was sealed for a move.
+    OutdatedPutLeavesNoHint = "outdated-put-leaves-no-hint", "Atoll 2027-01", "P7", Tests("atoll_node", "a_refused_put_leaves_a_hint"),
+        "a replica stays stale until the next anti-entropy cycle";
+
     /// All gets of a batch take the answer for its first key (`request/coordinator/batch`).
     /// Circumstance: pipelined gets.
     BatchMixesKeys = "batch-mixes-keys", "Atoll design", "P3", Cluster,

@@ -88,3 +88,10 @@ fn repair_ends_after_it_overlaps_the_purge_of_a_sibling() {
 fn a_node_accepts_additions_before_it_knows_the_releases_of_its_peers() {
     check_seed(2045);
 }
+
+/// In this seed, anti-entropy is paused, and a replica refuses a delayed copy because the topology has changed.
+#[test]
+#[ignore = "slow"]
+fn hints_deliver_an_addition_that_was_refused_during_a_move() {
+    check_seed(2061);
+}

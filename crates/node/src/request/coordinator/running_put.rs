@@ -338,17 +338,23 @@ impl RunningPut {
     }
 
     /// Schedules delivery to the replicas that missed the record. A hint stores only the key, so it requires the record to be
-    /// durable here. Otherwise anti-entropy compares the partition.
+    /// durable here. Otherwise anti-entropy compares the partition, as it does after a refusal by an overloaded or full replica.
     fn hint_missed_replicas(&self, run: &mut Run<PutOperation>) {
         let Some(own) = run.state.own else { return };
         let (handoff, stored) = (&self.coordinator.inner.handoff, &self.operation.target.stored);
         for (owner, miss) in run.state.missed.drain(..) {
-            if own == WriteOutcome::Durable && miss == Miss::Unheard {
+            if own == WriteOutcome::Durable && (miss == Miss::Unheard || self.is_outdated()) {
                 handoff.miss_at(owner, stored, run.state.stamp);
             } else {
                 handoff.compare_since(owner, stored, run.state.stamp);
             }
         }
+    }
+
+    /// Whether the topology has changed since the put was planned. A healthy replica may refuse the put for that reason.
+    fn is_outdated(&self) -> bool {
+        self.coordinator.inner.peers.latest_epoch() > self.operation.target.planned()
+            && !seeded_bug(Mutant::OutdatedPutLeavesNoHint)
     }
 
     fn acknowledged(&self, PutOutcome { acked, held }: PutOutcome) -> Acknowledged {

@@ -82,9 +82,13 @@ impl Joint {
     }
 
     fn put(&self) -> oneshot::Receiver<Result<u16, Failure>> {
+        self.put_at(Level::Quorum)
+    }
+
+    fn put_at(&self, level: Level) -> oneshot::Receiver<Result<u16, Failure>> {
         let (_, put) = requests(&self.deps, None);
         let context = Context::new(self.target.stored.token().0);
-        let put = Put { target: self.target.clone(), level: Level::Quorum, context, ..put };
+        let put = Put { target: self.target.clone(), level, context, ..put };
         let (sender, answered) = oneshot::channel();
         let answer = Box::new(|put: Result<wire::Acknowledged, _>| {
             drop(sender.send(put.map(|put| put.acked)));
@@ -177,6 +181,24 @@ async fn a_put_that_is_refused_for_its_old_plan_sends_the_same_record_again() {
             | (ApplyOutcome::Refused, Err(Failure::Unknown { .. })) => {}
             other => panic!("{other:?}"),
         }
+        joint.deps.tasks.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_refused_put_leaves_a_hint_only_if_the_topology_has_changed() {
+    for has_changed in [false, true] {
+        let folder = TempDir::new().unwrap();
+        let joint = Joint::new(&folder);
+        assert_eq!(joint.put_at(Level::One).await.unwrap(), Ok(1));
+        let apply = joint.sent(&joint.newcomer, joint.target.planned()).await;
+        joint.acknowledge(NEWCOMER, &apply, ApplyOutcome::Durable);
+        if has_changed {
+            assert!(joint.deps.peers.hear_epoch(joint.taken_back.epoch()));
+        }
+        joint.acknowledge(joint.leaver.0, &apply, ApplyOutcome::Refused);
+        let oldest_hint = joint.coordinator.inner.handoff.waits_since(joint.leaver.0);
+        assert_eq!(oldest_hint.is_some(), has_changed);
         joint.deps.tasks.stop().await;
     }
 }
