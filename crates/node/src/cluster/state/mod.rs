@@ -15,7 +15,7 @@ use arc_swap::ArcSwap;
 use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::keyspace::KeyspaceMap;
 use atoll_protocol::token::Partition;
-use atoll_protocol::topology::Topology;
+use atoll_protocol::topology::{ClusterVersion, Topology};
 use atoll_protocol::wire::{Feature, Features};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -165,6 +165,13 @@ impl Cluster {
     /// sent. A node that was added but has never started does not count.
     pub fn all_know(&self, feature: Feature) -> bool {
         self.common_features().has(feature)
+    }
+
+    /// Whether every node supports [`Feature::RedisExpiry`]. That feature is older than finalization, so a node of a finalized
+    /// cluster can use it before it has reached its peers.
+    pub(crate) fn supports_redis_expiry(&self) -> bool {
+        self.all_know(Feature::RedisExpiry)
+            || self.view.load().topology.cluster_version() >= ClusterVersion::V2
     }
 
     /// Whether some node runs a release without `feature`. If neither this nor [`all_know`](Self::all_know) holds, this node has

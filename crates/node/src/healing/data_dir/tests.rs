@@ -2,7 +2,7 @@
 
 use atoll_protocol::directory::Memory;
 use atoll_protocol::ids::DirectoryId;
-use atoll_protocol::topology::{DirectoryVersion, Edit};
+use atoll_protocol::topology::{ClusterVersion, DirectoryVersion, Edit, SectionEdit};
 use atoll_protocol::wire::{Feature, Features};
 use futures_util::FutureExt;
 use tempfile::TempDir;
@@ -105,6 +105,18 @@ async fn a_node_that_only_others_have_met_is_neither_old_nor_new_until_they_repo
     change(&deps, Edit::Remove { node: "eu-4".parse().unwrap() });
     assert!(directory.watch_features().now_or_never().is_none());
     assert_eq!(deps.cluster.common_features(), Features::OWN);
+}
+
+#[tokio::test]
+async fn a_finalized_cluster_has_all_redis_commands_before_any_peer_is_known() {
+    let folder = TempDir::new().unwrap();
+    let deps = first_of_three(&folder);
+    let version = DirectoryVersion { id: DirectoryId(1), generation: 0 };
+    change(&deps, Edit::Directories([0, 1, 2].map(|node| (NodeIndex(node), version)).into()));
+    deps.cluster.set_common(Features::NONE);
+    assert!(!deps.cluster.supports_redis_expiry());
+    change(&deps, SectionEdit::Finalize { version: ClusterVersion::V2 }.to_edit());
+    assert!(deps.cluster.supports_redis_expiry());
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use atoll_protocol::redis::{
 use atoll_protocol::serial::{Action, Change, is_settled, write_level};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Token;
-use atoll_protocol::wire::{Failure, Feature, Invalid};
+use atoll_protocol::wire::{Failure, Invalid};
 use bytes::Bytes;
 
 use super::{Answer, Coordinator, Found, Get, Scan, SerialChange, Target};
@@ -113,10 +113,7 @@ impl Coordinator {
     pub fn redis_write(&self, call: RedisCall, answer: Answer<Vec<Reply>>) {
         if call.target.key.is_empty() {
             self.run_without_key(call, answer);
-        } else if !self.inner.cluster.all_know(Feature::RedisExpiry)
-            && !call.target.has_data_types()
-        {
-            // Data types need a finalized upgrade, so their keyspaces work even before this node knows its peers' releases.
+        } else if !self.inner.cluster.supports_redis_expiry() {
             self.write_during_upgrade(call, answer);
         } else if call.target.keyspace.id.is_serial()
             && call.operations.iter().all(Operation::is_deletion)

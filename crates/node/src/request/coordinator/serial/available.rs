@@ -163,7 +163,7 @@ impl Coordinator {
     /// has not learned all features yet leaves such a change to another replica.
     fn readable_update(&self, merged: &Merged<'_>, key: &Key) -> Result<Update, Failure> {
         let cluster = &self.inner.cluster;
-        if cluster.all_know(Feature::RedisExpiry) {
+        if cluster.supports_redis_expiry() {
             return Ok(merged.update_as(key, LineageVersion::V2));
         }
         let older = merged.update_as(key, LineageVersion::V1);
