@@ -16,6 +16,7 @@
 //! number of replicas changes, and a write acknowledged by a quorum may be on any majority of the current replicas. A future
 //! replica therefore compares its data with all of them.
 
+mod comparison;
 mod decide;
 mod pass;
 mod share;
@@ -43,6 +44,7 @@ use crate::healing::repair::{MerkleTreeId, Urgency};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 
+use comparison::FinalComparison;
 use pass::Pass;
 use share::Role;
 
@@ -71,13 +73,14 @@ struct KeyspaceCopy {
 /// The worker that copies keyspaces, and runs the final comparison once they are joint.
 pub(super) struct KeyspaceCopier {
     moves: Moves,
+    comparison: FinalComparison,
     /// When this node saw each joint stage begin and end.
     heard: BTreeMap<(KeyspaceId, Epoch), (MonoTime, Option<MonoTime>)>,
 }
 
 impl KeyspaceCopier {
     pub(super) fn new(moves: Moves) -> Self {
-        Self { moves, heard: BTreeMap::new() }
+        Self { moves, comparison: FinalComparison::default(), heard: BTreeMap::new() }
     }
 
     /// Removes the seal of each keyspace whose joint phase ended more than `LEAVING_FOR` ago. A seal makes this node reject the
@@ -125,7 +128,8 @@ impl Worker for KeyspaceCopier {
                     let (heard, _) = *self.heard.entry((keyspace, since)).or_insert((now, None));
                     let is_complete = self.moves.inner.keyspace_copies.is_complete(keyspace, since);
                     if !is_complete && now.since(heard) >= SPREAD {
-                        self.moves.finish_keyspace((keyspace, since), shares).await;
+                        let comparison = &mut self.comparison;
+                        self.moves.finish_keyspace((keyspace, since), shares, comparison).await;
                     }
                     next_look = Next::Wait(POLL_INTERVAL / 4);
                 }
@@ -309,28 +313,30 @@ impl Moves {
     }
 
     /// Makes all current replicas reject outdated requests for the keyspace, and then runs the final comparison with each.
-    async fn finish_keyspace(&self, (keyspace, since): (KeyspaceId, Epoch), shares: &[Share]) {
+    /// It is not paced, because requests need both sets of replicas until it ends.
+    async fn finish_keyspace(
+        &self,
+        (keyspace, since): (KeyspaceId, Epoch),
+        shares: &[Share],
+        comparison: &mut FinalComparison,
+    ) {
         let _alone = self.inner.exclusive.lock().await;
-        let mut by_source = BTreeMap::<NodeIndex, Vec<MerkleTreeId>>::new();
-        for Share { tree, others, .. } in shares {
-            others.iter().for_each(|(of, _)| by_source.entry(*of).or_default().push(*tree));
-        }
         // Reject outdated requests locally too, because this node may itself be a current replica.
         if !self.seal_keyspace(keyspace, since) {
             return;
         }
-        let wanted = by_source.values().map(Vec::len).sum::<usize>();
-        let copies = by_source.into_iter().map(async |(from, trees)| {
+        comparison.resume(keyspace, since);
+        let copies = comparison.remaining(shares).into_iter().map(async |(from, trees)| {
             if !seeded_bug(Mutant::CopiedBeforeSeal)
                 && !self.has_sealed(from, (keyspace, since)).await
             {
                 return Copied::new();
             }
-            let trees = self.copy(from, trees, Urgency::Paced).await;
+            let trees = self.copy(from, trees, Urgency::Urgent).await;
             trees.into_iter().map(|tree| (tree, from)).collect()
         });
-        let done: usize = join_all(copies).await.iter().map(Copied::len).sum();
-        if done < wanted && !seeded_bug(Mutant::IncompleteCounts) {
+        comparison.record(join_all(copies).await.into_iter().flatten());
+        if !comparison.remaining(shares).is_empty() && !seeded_bug(Mutant::IncompleteCounts) {
             return;
         }
         let newcomer = shares.iter().filter(|share| share.role == Role::Newcomer);
