@@ -64,6 +64,8 @@ struct KeyspaceCopy {
     factors: Factors,
     /// The trees copied in the current pass.
     trees: BTreeSet<MerkleTreeId>,
+    /// The trees copied in the previous pass.
+    previous: BTreeSet<MerkleTreeId>,
     pass: Pass,
     step: StepSize,
     /// The joint epoch for which this node has completed the final comparison with all replicas.
@@ -152,6 +154,7 @@ impl KeyspaceCopies {
             copies.entry(*id).or_insert_with(|| KeyspaceCopy {
                 factors: next.factors.clone(),
                 trees: BTreeSet::new(),
+                previous: BTreeSet::new(),
                 pass: Pass::first(now),
                 step: StepSize::FACTORS,
                 complete: None,
@@ -182,7 +185,7 @@ impl KeyspaceCopies {
         self.note(keyspace, |copy| {
             copy.pass = copy.pass.after(now);
             if copy.pass.ended.is_none() {
-                copy.trees.clear();
+                copy.previous = std::mem::take(&mut copy.trees);
             }
         });
     }
@@ -194,9 +197,13 @@ impl KeyspaceCopies {
         trees.map(|tree| tree.partition).collect()
     }
 
-    /// Whether the last pass has ended, so that only recent writes remain to be copied.
-    fn is_copied(&self, keyspace: KeyspaceId) -> bool {
-        self.0.lock().get(&keyspace).is_some_and(|copy| copy.pass.ended.is_some())
+    /// The number of partitions that the joint phase must wait for. It is at least one unless the copy is recent.
+    fn awaited(&self, keyspace: KeyspaceId, shares: &[Share], now: MonoTime) -> usize {
+        let left: Vec<&Share> = self.left(keyspace, shares);
+        match self.0.lock().get(&keyspace).filter(|copy| copy.pass.is_recent(now)) {
+            Some(copy) => left.iter().filter(|share| !copy.previous.contains(&share.tree)).count(),
+            None => left.len().max(1),
+        }
     }
 
     /// The `shares` that this node still has to copy as a new replica.
@@ -226,9 +233,7 @@ impl Moves {
         );
         for (keyspace, next) in view.topology.factor_changes() {
             let Some(shares) = transfers.shares.get(&keyspace) else { continue };
-            // Report at least one remaining partition until the last pass has ended, because zero would start the joint phase.
-            let fewest = usize::from(!copies.is_copied(keyspace));
-            let left = copies.left(keyspace, shares).len().max(fewest);
+            let left = copies.awaited(keyspace, shares, self.inner.deps.env.mono());
             progress.left.push((keyspace, u32::try_from(left).unwrap_or(u32::MAX)));
             let since =
                 next.joint.filter(|since| is_decided && copies.is_complete(keyspace, *since));
