@@ -60,14 +60,19 @@ fn a_wiped_node_of_three_is_filled_again() {
 }
 
 /// P3: a wiped node that starts in isolation cannot tell whether its cluster is new. A read at `ONE` must either return a write
-/// that all nodes acknowledged, or fail.
+/// that all nodes acknowledged, or fail. The isolation outlasts `FOUNDING_WAIT`, during which the node serves nothing anyway.
 #[test]
 #[ignore = "slow"]
 fn a_wiped_node_that_reaches_no_node_answers_no_reads() {
     let scenario = Scenario::nodes(3).levels(&["ALL", "ONE"]).at(4_000, wipe(2));
-    let cut_off =
-        scenario.during(3_900..7_000, cut(&[2], &[0, 1])).during(3_900..7_000, cut(&[0, 1], &[2]));
-    cut_off.run().all_had(&["wipe", "cut"]);
+    let cut_off = scenario
+        .during(3_900..15_000, cut(&[2], &[0, 1]))
+        .during(3_900..15_000, cut(&[0, 1], &[2]));
+    cut_off
+        .lasting(16_000)
+        .adjusted(|plan| plan.workload.operations = 400)
+        .run()
+        .all_had(&["wipe", "cut"]);
 }
 
 /// P6, P7: an older copy of a disk has values that were since deleted and purged. They are neither kept nor resurrected.

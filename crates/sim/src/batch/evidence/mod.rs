@@ -12,7 +12,7 @@ mod tests;
 const WITNESSES: &[(&str, &str)] = &[
     ("ack-before-fsync", "I1/P1 a restart keeps what was durable"),
     ("table-not-synced", "I1/P1 a sound disk is refused"),
-    ("repair-never-sends", "I3 repair comes to rest"),
+    ("repair-never-sends", "I3/P7 replicas heal without reads"),
     ("read-failure-is-not-found", "I5b/P3 reads go forward"),
     ("siblings-unbounded", "I6/P9 sibling bound"),
     ("clean-marker-kept", "I7 counters go on where they were"),

@@ -42,6 +42,8 @@ const NEEDS: &[(&str, &[&str])] = &[
     ("lease-renewal-unnoticed", &[SERIAL]),
     ("peer-features-assumed", &[MIXED]),
     ("cluster-features-assumed", &[MIXED]),
+    ("settings-not-stored", &[MIXED, ALTERATIONS]),
+    ("segment-name-not-synced", &["kill_at_disk_call", "restart_storm", "dc_loss"]),
     ("hedge-budget-ignored", &[LOSSY_READS]),
     ("hashes-united", &[REDIS]),
     ("newest-hash-wins", &[REDIS]),

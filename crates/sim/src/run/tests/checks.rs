@@ -48,6 +48,17 @@ fn owners_that_stay_different_are_reported() {
 }
 
 #[test]
+fn repair_that_still_moves_records_is_reported() {
+    let mut world = started(&plan(2, 2));
+    write(&mut world, PUT);
+    rest::check_repair(&mut world);
+    assert_clean(&world);
+    world.empty_disk(1);
+    rest::check_repair(&mut world);
+    assert_reported("I3 repair comes to rest", &world);
+}
+
+#[test]
 fn a_lasting_suspicion_is_reported() {
     let mut world = started(&plan(2, 2));
     world.exec.pause(ProcessId(1));
