@@ -4,4 +4,3 @@ pub mod membership;
 pub mod state;
 pub mod net;
 pub mod clocks;
-pub(crate) mod size;

@@ -8,25 +8,25 @@
 use atoll_protocol::ids::NodeIndex;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::cluster::size::SMALL_NODES_MAX;
-
-/// The maximum length of a node list that a large cluster gossips to every peer. Up to this length, a digest would save no space.
-pub(crate) const LISTED_MAX: usize = 8;
-
-/// Chooses the peers (witnesses) that get this node's full silence report. `heard` lists the nodes that it hears, in order and
+/// Chooses up to `count` peers (witnesses) that get this node's full silence report. `heard` lists the nodes that it hears, in order and
 /// including `own`. The witnesses are evenly spaced in that list, which spreads them over the datacenters. Each `turn` selects
 /// different ones, so that even a report that no other node shares eventually reaches all nodes.
-pub(super) fn witnesses(own: NodeIndex, heard: &[NodeIndex], turn: usize) -> Vec<NodeIndex> {
-    let stride = heard.len().div_ceil(SMALL_NODES_MAX).max(1);
+pub(super) fn witnesses(
+    own: NodeIndex,
+    heard: &[NodeIndex],
+    count: usize,
+    turn: usize,
+) -> Vec<NodeIndex> {
+    let stride = heard.len().div_ceil(count).max(1);
     let next = heard.partition_point(|node| *node <= own) + turn % stride;
     heard.iter().cycle().skip(next).take(heard.len()).step_by(stride).copied().collect()
 }
 
 /// Truncates the list of nodes for which this node announces a hint backlog. One announcement is enough to defer repair with a
 /// target, and each node keeps a different sample.
-pub(super) fn sample(own: NodeIndex, targets: &mut Vec<NodeIndex>) {
+pub(super) fn sample(own: NodeIndex, targets: &mut Vec<NodeIndex>, count: usize) {
     targets.sort_by_cached_key(|node| xxh3_64_with_seed(&node.0.to_le_bytes(), own.0.into()));
-    targets.truncate(LISTED_MAX);
+    targets.truncate(count);
 }
 
 #[cfg(test)]
@@ -39,9 +39,9 @@ mod tests {
             let live = Vec::from_iter((0..nodes).filter(|node| node % 3 != 0).map(NodeIndex));
             let mut received = vec![0; usize::from(nodes)];
             for own in &live {
-                let mut chosen = witnesses(*own, &live, 7);
+                let mut chosen = witnesses(*own, &live, 16, 7);
                 chosen.retain(|node| node != own);
-                assert!(chosen.len() <= SMALL_NODES_MAX);
+                assert!(chosen.len() <= 16);
                 chosen.iter().for_each(|node| received[usize::from(node.0)] += 1);
             }
             let fewest = live.iter().map(|node| received[usize::from(node.0)]).min();

@@ -15,9 +15,8 @@ use atoll_protocol::wire::{Envelope, Extended, Extensions, Feature, PeerNotice, 
 use bytes::Bytes;
 
 use super::Membership;
-use super::abridge::{LISTED_MAX, sample, witnesses};
+use super::abridge::{sample, witnesses};
 use crate::cluster::net::{LinkId, silence_digest};
-use crate::cluster::size::{batching_pause, is_large};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 
@@ -86,9 +85,10 @@ impl Gossiper {
         let Membership { cluster, peers, boot, .. } = &self.membership;
         let view = cluster.view();
         let mut wan = peers.wan.announcements.own();
-        if is_large(&view.topology) {
-            sample(cluster.own(), &mut wan.waiting_for);
-            sample(cluster.own(), &mut wan.delivering_to);
+        let thresholds = self.membership.env.thresholds();
+        if thresholds.is_large(&view.topology) {
+            sample(cluster.own(), &mut wan.waiting_for, thresholds.listed_nodes_max);
+            sample(cluster.own(), &mut wan.delivering_to, thresholds.listed_nodes_max);
         }
         wan.demands = demands;
         let mut extensions = Extensions::NONE;
@@ -106,7 +106,8 @@ impl Gossiper {
 
     /// The peers that get the full list of `silent` nodes rather than its digest; `None` if all peers get the list.
     fn witnesses(&self, topology: &Topology, silent: &[NodeIndex]) -> Option<Vec<NodeIndex>> {
-        (silent.len() > LISTED_MAX && is_large(topology)).then(|| {
+        let thresholds = self.membership.env.thresholds();
+        (silent.len() > thresholds.listed_nodes_max && thresholds.is_large(topology)).then(|| {
             let heard = topology.node_indices().filter(|node| silent.binary_search(node).is_err());
             // Use the wall clock, so that all nodes rotate their recipients together and each receives equally many lists.
             let turn =
@@ -114,6 +115,7 @@ impl Gossiper {
             witnesses(
                 self.membership.cluster.own(),
                 &Vec::from_iter(heard),
+                thresholds.small_nodes_max,
                 turn.try_into().unwrap_or(0),
             )
         })
@@ -156,7 +158,8 @@ impl Worker for Gossiper {
         let [local, local_abridged] = self.notices(silent, demands);
         let [remote, remote_abridged] = self.notices(silent, Vec::new());
         self.remote.retain(|peer, _| topology.has(*peer));
-        self.rests_until = env.mono().after(batching_pause(topology.node_indices().count()));
+        self.rests_until =
+            env.mono().after(env.thresholds().batching_pause(topology.node_indices().count()));
         for peer in topology.node_indices().filter(|&peer| peer != cluster.own()) {
             let is_abridged = witnesses.as_ref().is_some_and(|all| !all.contains(&peer))
                 && peers.link_supports(peer, Feature::LargeClusters);

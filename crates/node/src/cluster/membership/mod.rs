@@ -37,7 +37,6 @@ use crate::runtime::workers::Workers;
 
 use gossip::Gossiper;
 
-pub(crate) use abridge::LISTED_MAX;
 pub use detector::Input;
 pub use suspicion::{Suspicion, Suspicions};
 pub use watch::{Detection, Inputs};

@@ -12,7 +12,7 @@ use proptest::prelude::*;
 use super::detector::{Detector, Effect, Input, OwnPlace};
 use super::suspicion::Suspicions;
 use crate::cluster::net::{HeardBy, LastContact, PeerHealth};
-use crate::cluster::size::SMALL_NODES_MAX;
+use crate::runtime::env::Thresholds;
 
 /// The simulation's time step, and the latency of every datagram.
 const STEP: Duration = Duration::from_millis(10);
@@ -73,7 +73,7 @@ impl Cluster {
         let mut seed = u64::from(node.0) * 1_000;
         self.wall += 1_000;
         let times = (self.now, WallTime::from_micros(self.wall));
-        let detector = Detector::new(&place, times, || {
+        let detector = Detector::new(&place, Thresholds::DEFAULT, times, || {
             seed += 1;
             seed
         });
@@ -193,7 +193,7 @@ impl Cluster {
         });
         match hearers.count() {
             0 => HeardBy::None,
-            1..SMALL_NODES_MAX => HeardBy::Few,
+            few if few < Thresholds::DEFAULT.small_nodes_max => HeardBy::Few,
             _ => HeardBy::Many,
         }
     }

@@ -83,7 +83,8 @@ impl Membership {
         let random = || self.env.random_u64();
         let mut topology = self.cluster.view().topology.clone();
         let times = (self.env.mono(), self.env.wall());
-        let mut detector = Detector::new(&self.place(&topology), times, random);
+        let mut detector =
+            Detector::new(&self.place(&topology), self.env.thresholds(), times, random);
         loop {
             let wake_at = detector.wake_at();
             let input = tokio::select! {

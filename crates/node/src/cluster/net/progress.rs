@@ -139,7 +139,7 @@ impl Peers {
     /// How many of the peers that this node hears report hearing `node`.
     pub(crate) fn heard_by(&self, node: NodeIndex, now: MonoTime) -> HeardBy {
         let is_heard = |peer| now.since(self.last_heard(peer)) <= QUIET_AFTER;
-        self.wan.announcements.heard_by(node, is_heard)
+        self.wan.announcements.heard_by(node, self.env.thresholds().small_nodes_max, is_heard)
     }
 
     /// Whether `peer` is in another datacenter and some node is about to deliver the writes that it missed during an outage.

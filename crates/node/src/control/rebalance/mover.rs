@@ -144,7 +144,7 @@ impl Observations {
     ) -> (Vec<Edit>, Duration) {
         let Self { planner, readiness } = self;
         let (topology, now) = (&view.topology, deps.env.mono());
-        readiness.observe(view, |node| deps.lives(node), now);
+        readiness.observe(view, deps.env.thresholds(), |node| deps.lives(node), now);
         for (&newcomer, progress) in &mut reported {
             let mut peers = topology
                 .node_indices()

@@ -16,9 +16,9 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{DcPartition, Topology};
 
 use super::stand_in::EmptyMove;
-use crate::cluster::size::is_large;
 use crate::cluster::state::View;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::env::Thresholds;
 
 /// The longest wait for all nodes to connect to a new owner, which allows several connection attempts. The wait is limited so
 /// that one broken link cannot stop a scale-out.
@@ -48,6 +48,7 @@ impl Readiness {
     pub(super) fn observe(
         &mut self,
         view: &View,
+        thresholds: Thresholds,
         lives: impl Fn(NodeIndex) -> bool,
         now: MonoTime,
     ) {
@@ -56,7 +57,8 @@ impl Readiness {
             down.map(|node| (node, *self.down_since.get(&node).unwrap_or(&now))).collect();
         self.unheard_since.retain(|node, _| !self.down_since.contains_key(node));
         self.factors = view.keyspaces.pairs(&view.topology);
-        self.connect_min = if is_large(&view.topology) { CONNECT_MIN } else { Duration::ZERO };
+        self.connect_min =
+            if thresholds.is_large(&view.topology) { CONNECT_MIN } else { Duration::ZERO };
         self.now = now;
     }
 

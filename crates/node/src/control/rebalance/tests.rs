@@ -24,6 +24,7 @@ use super::*;
 use crate::deps::tests::first_of_three;
 use crate::healing::data_dir::tests::serving;
 use crate::healing::repair::RepairPacing;
+use crate::runtime::env::Thresholds;
 use crate::store::replica::StoredKey;
 
 const NEWCOMER: NodeIndex = NodeIndex(3);
@@ -116,7 +117,7 @@ async fn a_dead_node_holds_only_the_moves_of_its_own_data() {
     let place = places.find(|place| !view.topology.handovers(*place, 3).is_empty()).unwrap();
     let mut readiness = Readiness::default();
     let mut missing = |seconds| {
-        readiness.observe(&view, |_| false, at(seconds));
+        readiness.observe(&view, Thresholds::DEFAULT, |_| false, at(seconds));
         [0, 1, NEWCOMER.0].map(|node| readiness.is_missing(&view, NodeIndex(node), place))
     };
     assert_eq!([missing(0), missing(59), missing(60)], [[true; 3], [true; 3], [true, false, true]]);
@@ -128,7 +129,7 @@ async fn a_broken_link_delays_a_new_owner_for_a_limited_time() {
     let view = first_of_three(&folder).cluster.view();
     let mut readiness = Readiness::default();
     let is_reached = |seconds| {
-        readiness.observe(&view, |_| true, at(seconds));
+        readiness.observe(&view, Thresholds::DEFAULT, |_| true, at(seconds));
         readiness.is_reached(NEWCOMER, || false)
     };
     assert_eq!([0, 29, 30].map(is_reached), [false, false, true]);
@@ -323,7 +324,7 @@ async fn a_dead_new_owner_is_skipped_only_if_the_old_one_has_sealed_and_has_no_k
     let (place, _) = view.topology.moves().next().unwrap();
     let mut readiness = Readiness::default();
     for seconds in [0, 600] {
-        readiness.observe(&view, |_| false, at(seconds));
+        readiness.observe(&view, Thresholds::DEFAULT, |_| false, at(seconds));
     }
     let joint = view.topology.after(&[Edit::Join(vec![place])]).unwrap();
     let moves = readiness.empty_moves(&joint);

@@ -44,7 +44,6 @@ use tokio::sync::Notify;
 
 use crate::cluster::clocks::Clocks;
 use crate::cluster::net::PeerLink;
-use crate::cluster::size::{batching_pause, is_large};
 use crate::deps::Deps;
 use crate::healing::repair::Repair;
 use crate::runtime::workers::{Next, Report, Worker};
@@ -393,12 +392,14 @@ impl Directory {
     }
 
     fn is_large(&self) -> bool {
-        is_large(&self.inner.deps.cluster.view().topology)
+        let deps = &self.inner.deps;
+        deps.env.thresholds().is_large(&deps.cluster.view().topology)
     }
 
     /// How long to collect further handshake messages before acting on one.
     fn batching_pause(&self) -> Duration {
-        batching_pause(self.inner.deps.cluster.view().topology.node_indices().count())
+        let deps = &self.inner.deps;
+        deps.env.thresholds().batching_pause(deps.cluster.view().topology.node_indices().count())
     }
 
     fn memory(&self) -> atoll_protocol::directory::Memory {

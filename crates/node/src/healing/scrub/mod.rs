@@ -6,7 +6,7 @@
 //!                      └────────────── later ◀──────────────────┴───────── more was lost than was gathered ◀─────┘
 //! ```
 //!
-//! 1. Files are checked one at a time, with pauses that enforce `bytes_per_second_max`. A cycle takes at least [`CYCLE_MIN`].
+//! 1. Files are checked one at a time, with pauses that enforce `bytes_per_second_max`. A cycle takes at least ten minutes.
 //! 2. Files that a read or tree hashing found damaged (`replica::Suspects`) are examined immediately.
 //! 3. A damaged file is repaired (`repair.rs`): its lost keys are fetched from all other replicas in every datacenter, and the
 //!    engine then rewrites the affected tables without it.
@@ -36,9 +36,6 @@ use crate::healing::repair::Repair;
 use crate::runtime::throttle::RateLimit;
 use crate::runtime::workers::{Next, Report, Worker};
 use crate::telemetry::conditions::ConditionKind;
-
-/// The minimum duration of a cycle, so that a small store is not read constantly.
-const CYCLE_MIN: Duration = Duration::from_secs(10 * 60);
 
 /// The maximum number of tracked damaged files. A disk with more should be replaced.
 const DAMAGED_FILES_MAX: usize = 1_024;
@@ -141,7 +138,8 @@ impl Scrub {
         cycle.next_step = now.after(self.inner.limit.pause(bytes, Duration::ZERO));
         cycle.position = next.unwrap_or_default();
         if next.is_none() {
-            cycle.next_step = cycle.next_step.max(cycle.began.after(CYCLE_MIN));
+            let cycle_min = self.inner.deps.env.thresholds().scrub_cycle_min;
+            cycle.next_step = cycle.next_step.max(cycle.began.after(cycle_min));
             cycle.began = cycle.next_step;
         }
         true

@@ -11,6 +11,7 @@
 mod real;
 mod time;
 mod sizing;
+mod thresholds;
 mod memory;
 mod io;
 
@@ -28,6 +29,7 @@ pub use memory::Memory;
 pub(crate) use real::runtime_threads;
 pub use real::{RealEnv, spare_processors, stop_at_panics};
 pub(crate) use sizing::Sizing;
+pub use thresholds::Thresholds;
 pub(crate) use time::PeerClocks;
 
 /// A boxed future, for the traits that the simulator replaces.
@@ -74,6 +76,10 @@ pub trait EnvBackend: Send + Sync + 'static {
     /// The protocol features that the node announces and uses. The simulator reduces them to model an older release.
     fn features(&self) -> Features {
         Features::OWN
+    }
+    /// The sizes at which the node switches code paths. Only the simulator changes them.
+    fn thresholds(&self) -> Thresholds {
+        Thresholds::DEFAULT
     }
 }
 
@@ -126,6 +132,11 @@ impl Env {
     /// Resolves after `span`.
     pub fn sleep(&self, span: Duration) -> BoxFuture<'static, ()> {
         self.backend.sleep_until(self.mono().after(span))
+    }
+
+    /// The sizes at which the node switches code paths.
+    pub(crate) fn thresholds(&self) -> Thresholds {
+        self.backend.thresholds()
     }
 
     /// A random number.

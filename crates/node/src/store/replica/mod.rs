@@ -246,6 +246,7 @@ impl Replica {
         let sizing = env.sizing();
         let count = sizing.stripes();
         let purge_index = PurgeIndex::new(partitions, engine.options().memtable_bytes_max);
+        let key_index = KeyIndex::new(partitions, env.thresholds().key_index_bytes_max);
         let sizes = sizes::Samples::new(env.machine_wall().as_micros(), partitions, count);
         let inner = Arc::new(Inner {
             env,
@@ -267,7 +268,7 @@ impl Replica {
             disk_reads: DiskReads::new(),
             batch_times: (0..count).map(|_| Arc::default()).collect(),
             lists: Arc::new(Semaphore::new(range::LISTS_MAX)),
-            key_index: KeyIndex::new(partitions),
+            key_index,
             sizes,
             watchers: watchers::Watchers::default(),
             ingesting: tokio::sync::Mutex::default(),

@@ -38,6 +38,7 @@ use super::suspicion::Suspicions;
 use super::swim::{Runtime, Swim};
 use crate::cluster::net::{HeardBy, LastContact, PeerHealth};
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::env::Thresholds;
 
 /// The interval between checks for disconnected and silent peers.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -91,6 +92,7 @@ pub(super) struct OwnPlace {
 /// The failure detector of one node.
 pub(super) struct Detector {
     own: NodeIndex,
+    thresholds: Thresholds,
     pools: BTreeMap<Pool, Swim>,
     /// The pending timers, keyed by due time and then by creation order.
     timers: BTreeMap<(MonoTime, u64), Timeout>,
@@ -135,11 +137,13 @@ impl Detector {
     /// Creates a detector and schedules its first timers.
     pub(super) fn new(
         place: &OwnPlace,
+        thresholds: Thresholds,
         (now, wall): (MonoTime, WallTime),
         random: impl FnMut() -> u64,
     ) -> Self {
         let mut detector = Self {
             own: place.own,
+            thresholds,
             pools: BTreeMap::new(),
             timers: BTreeMap::new(),
             timers_set: 0,

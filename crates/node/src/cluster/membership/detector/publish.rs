@@ -12,7 +12,6 @@ use super::super::suspicion::{Suspicion, Suspicions};
 use super::super::swim::Swim;
 use super::{Detector, Effect, Subject};
 use crate::cluster::net::PeerHealth;
-use crate::cluster::size::batching_pause;
 use crate::mutants::{Mutant, seeded_bug};
 
 impl Detector {
@@ -30,7 +29,8 @@ impl Detector {
 
     /// Schedules [`Self::publish`]. That visits every node, so a large cluster batches the changes.
     pub(super) fn note_change(&mut self, now: MonoTime) {
-        let earliest = self.published_at.after(batching_pause(self.subjects.len() + 1));
+        let earliest =
+            self.published_at.after(self.thresholds.batching_pause(self.subjects.len() + 1));
         self.publish_at.get_or_insert(earliest.max(now));
     }
 

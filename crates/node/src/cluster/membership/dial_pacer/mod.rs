@@ -18,7 +18,6 @@ use atoll_protocol::time::MonoTime;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
-use crate::cluster::size::SMALL_NODES_MAX;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::env::Env;
 
@@ -91,7 +90,7 @@ impl DialPacer {
 
     /// Whether the cluster is large.
     pub(super) fn is_active(&self) -> bool {
-        self.peers.load(Ordering::Relaxed) >= SMALL_NODES_MAX
+        self.peers.load(Ordering::Relaxed) >= self.env.thresholds().small_nodes_max
     }
 
     /// Starts `dial` once a slot is free, and runs it to its end.

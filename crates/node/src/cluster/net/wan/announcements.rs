@@ -11,8 +11,6 @@ use atoll_protocol::wire::{Extensions, WanGossip};
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::cluster::size::SMALL_NODES_MAX;
-
 /// The state of the hints that a node has accumulated while their target was unreachable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum OutageBacklog {
@@ -26,7 +24,7 @@ pub(crate) enum HeardBy {
     /// All peers report it as silent.
     None,
     Few,
-    /// At least `SMALL_NODES_MAX` peers hear the node, counting those whose silence report is unknown.
+    /// At least `Thresholds::small_nodes_max` peers hear the node, counting those whose silence report is unknown.
     Many,
 }
 
@@ -136,13 +134,18 @@ impl Announcements {
     }
 
     /// How many of the peers that `counts` accepts hear `node`. The function must take no lock of a peer.
-    pub(crate) fn heard_by(&self, node: NodeIndex, counts: impl Fn(NodeIndex) -> bool) -> HeardBy {
+    pub(crate) fn heard_by(
+        &self,
+        node: NodeIndex,
+        many: usize,
+        counts: impl Fn(NodeIndex) -> bool,
+    ) -> HeardBy {
         let received = self.received.lock();
         let [known, unknown] = [Some(true), None].map(|hears| {
-            received.senders(node, hears).filter(|peer| counts(*peer)).take(SMALL_NODES_MAX).count()
+            received.senders(node, hears).filter(|peer| counts(*peer)).take(many).count()
         });
         match known {
-            _ if known + unknown >= SMALL_NODES_MAX => HeardBy::Many,
+            _ if known + unknown >= many => HeardBy::Many,
             0 if unknown == 0 => HeardBy::None,
             _ => HeardBy::Few,
         }
@@ -202,14 +205,14 @@ mod tests {
         abridged.silence_digest = Some(silence_digest(&[dead]));
         (0..20).for_each(|peer| announcements.receive(NodeIndex(peer), &[], abridged.clone()));
         assert!(!announcements.is_heard(live, |_| true), "an unknown report makes no relay");
-        assert_eq!(announcements.heard_by(dead, |_| true), HeardBy::Many);
+        assert_eq!(announcements.heard_by(dead, 16, |_| true), HeardBy::Many);
 
         announcements.receive(witnessed, &[dead], Extensions::NONE);
         announcements.forget(witnessed);
         assert_eq!([live, dead].map(|node| announcements.hears(NodeIndex(0), node)), [true, false]);
-        assert_eq!(announcements.heard_by(dead, |_| true), HeardBy::None);
+        assert_eq!(announcements.heard_by(dead, 16, |_| true), HeardBy::None);
         announcements.receive(NodeIndex(0), &[], Extensions::NONE);
-        assert_eq!(announcements.heard_by(dead, |_| true), HeardBy::Few);
+        assert_eq!(announcements.heard_by(dead, 16, |_| true), HeardBy::Few);
 
         (0..20).for_each(|peer| announcements.forget(NodeIndex(peer)));
         assert!(announcements.received.lock().reports.is_empty());

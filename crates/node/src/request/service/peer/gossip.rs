@@ -5,9 +5,8 @@ use atoll_protocol::wire::{self, Envelope, Gossip};
 use bytes::Bytes;
 
 use super::PeerService;
-use crate::cluster::membership::{Input, LISTED_MAX};
+use crate::cluster::membership::Input;
 use crate::cluster::net::{Greeting, PeerLink};
-use crate::cluster::size::is_large;
 
 impl PeerService {
     /// Sends gossip on a new link immediately, rather than within a second. The peer learns this node's boot ID, so after a
@@ -16,7 +15,12 @@ impl PeerService {
         let view = self.parts.deps.cluster.view();
         // In a large cluster, truncate the list of silent nodes, since the peer's features are not known yet. It gets the rest
         // with the next round of gossip.
-        let listed = if is_large(&view.topology) { LISTED_MAX } else { usize::MAX };
+        let thresholds = self.parts.deps.env.thresholds();
+        let listed = if thresholds.is_large(&view.topology) {
+            thresholds.listed_nodes_max
+        } else {
+            usize::MAX
+        };
         let silent =
             self.parts.detection.suspicions().silent.iter().take(listed).copied().collect();
         let notice = view.gossip(self.parts.facts.boot, silent);

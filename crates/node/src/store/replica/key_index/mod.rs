@@ -25,11 +25,8 @@ use crate::runtime::workers::{Next, Report, Worker};
 
 use key_list::KeyList;
 
-/// The index's memory limit for one keyspace, which is enough for about 30,000 short keys.
-const KEYSPACE_BYTES_MAX: usize = 4 << 20;
-
-/// The index's memory limit for all keyspaces together.
-const BYTES_MAX: usize = 4 * KEYSPACE_BYTES_MAX;
+/// The index's memory limit for all keyspaces together, as a multiple of the limit for one.
+const FULL_KEYSPACES_MAX: usize = 4;
 
 /// The memory overhead of an entry, excluding its key. Most of it is spare capacity.
 const ENTRY_BYTES: usize = 80;
@@ -40,6 +37,8 @@ const PAGE_BYTES: usize = 256 << 10;
 pub(super) struct KeyIndex {
     partitions: Partitions,
     parts: Box<[Mutex<PartitionKeys>]>,
+    /// The memory limit for one keyspace.
+    bytes_max: usize,
 }
 
 #[derive(Default)]
@@ -59,8 +58,8 @@ pub(crate) struct KeyIndexer {
 }
 
 impl KeyIndex {
-    pub(super) fn new(partitions: Partitions) -> Self {
-        Self { partitions, parts: partitions.iter().map(|_| Mutex::default()).collect() }
+    pub(super) fn new(partitions: Partitions, bytes_max: usize) -> Self {
+        Self { partitions, parts: partitions.iter().map(|_| Mutex::default()).collect(), bytes_max }
     }
 
     /// Adds a stored key.
@@ -77,7 +76,8 @@ impl KeyIndex {
         }
         *bytes += ENTRY_BYTES + key.len();
         *total += ENTRY_BYTES + key.len();
-        if *bytes > KEYSPACE_BYTES_MAX / self.parts.len() || *total > BYTES_MAX / self.parts.len() {
+        let share = self.bytes_max / self.parts.len();
+        if *bytes > share || *total > FULL_KEYSPACES_MAX * share {
             *total -= *bytes;
             *indexed = None;
         }
