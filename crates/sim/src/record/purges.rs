@@ -11,7 +11,7 @@ use atoll_protocol::version::Dot;
 use atoll_protocol::wire::PurgeRequest;
 
 use super::Recorder;
-use super::state::Waiting;
+use super::state::{Cut, Waiting};
 use crate::history::{KeyId, LossKind, Purge};
 
 impl Recorder {
@@ -26,25 +26,26 @@ impl Recorder {
             // Ignore a request without partitions, which only checks whether the topology has changed.
             PurgeRequest::Cut { partitions } if partitions.is_empty() => {}
             PurgeRequest::Cut { partitions } => {
-                let cut = (leader, self.exec.now(), partitions.clone());
-                if self.state().purges.cut.replace(cut.clone()) == Some(cut) {
+                let at = self.exec.now();
+                let is_same = |cut: &Cut| cut.at == at && cut.partitions == *partitions;
+                if self.state().purges.cuts.get(&leader).is_some_and(is_same) {
                     return;
                 }
-                let waiting =
+                let hints =
                     self.hints_in(|_, partition| partitions.iter().any(|p| p.0 == partition));
-                self.state().purges.at_cut = waiting;
+                self.state()
+                    .purges
+                    .cuts
+                    .insert(leader, Cut { at, partitions: partitions.clone(), hints });
             }
             PurgeRequest::Adopt { frontiers, keyspaces, .. } => {
                 self.reach("owners agree on a purge frontier");
-                // Skip the check if another node began the latest purge round, because `at_cut` may then include later hints.
-                if self.state().purges.cut.as_ref().is_none_or(|(sender, ..)| *sender != leader) {
-                    return;
-                }
+                let at_cut = self.state().purges.cuts.get(&leader).map(|cut| cut.hints.clone());
+                let Some(at_cut) = at_cut else { return };
                 let is_meant = |keyspace, partition| {
                     keyspaces.contains(&keyspace) && frontiers.iter().any(|(p, _)| p.0 == partition)
                 };
                 let waiting = self.hints_in(is_meant);
-                let at_cut: BTreeSet<Waiting> = self.state().purges.at_cut.clone();
                 for (holder, target, key, _) in waiting.intersection(&at_cut).copied() {
                     let detail = format!(
                         "n{} has owners agree on a purge, while n{} keeps a hint for n{} since before",

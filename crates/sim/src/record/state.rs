@@ -104,17 +104,23 @@ pub(super) struct Watched {
     pub(super) open: BTreeSet<(KeyId, Dot, NodeIndex, MonoTime, DcIndex)>,
 }
 
-/// The purge requests that were sent, and the hints that were pending when the last purge round began.
+/// The purge requests that were sent, and the hints that were pending when each purge round began.
 #[derive(Default)]
 pub(super) struct Purges {
     /// The number of `PurgeRequest::Sweep` messages.
     pub(super) sweeps: u64,
     /// Keys that an owner was told to purge.
     pub(super) ordered: BTreeSet<(NodeIndex, KeyId)>,
-    /// The hints for owners that were pending when the last purge round began with a `PurgeRequest::Cut`.
-    pub(super) at_cut: BTreeSet<Waiting>,
-    /// The sender, time and partitions of the last `PurgeRequest::Cut`, which is sent to many nodes at the same instant.
-    pub(super) cut: Option<(NodeIndex, MonoTime, Vec<Partition>)>,
+    /// The start of each leader's latest purge round.
+    pub(super) cuts: BTreeMap<NodeIndex, Cut>,
+}
+
+/// A `PurgeRequest::Cut`, which is sent to many nodes at the same instant.
+pub(super) struct Cut {
+    pub(super) at: MonoTime,
+    pub(super) partitions: Vec<Partition>,
+    /// The hints for owners that were pending then.
+    pub(super) hints: BTreeSet<Waiting>,
 }
 
 /// A pending hint: holder, target, key and creation time. The time distinguishes a hint that was recreated after delivery.
