@@ -68,6 +68,9 @@ pub(crate) struct RunArgs {
     /// Run only this seed, in the current process
     #[arg(long, value_name = "S", conflicts_with_all = ["seeds", "from", "time", "verify_all"])]
     pub(crate) seed: Option<u64>,
+    /// Write the plan of --seed to this file instead of running it
+    #[arg(long, value_name = "FILE", requires = "seed")]
+    pub(crate) save: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) tracing: TraceArgs,
     /// Layer at which the network is simulated
@@ -191,6 +194,12 @@ pub(crate) struct MutantsArgs {
     /// Search only for these mutants
     #[arg(long, value_name = "NAME,…", value_delimiter = ',')]
     pub(crate) only: Vec<String>,
+    /// Search only for every tenth mutant, starting with number N (0 to 9)
+    #[arg(long, value_name = "N", conflicts_with = "only", value_parser = clap::value_parser!(u8).range(0..10))]
+    pub(crate) tenth: Option<u8>,
+    /// Save each random plan that finds a mutant in crates/sim/plans/mutants
+    #[arg(long)]
+    pub(crate) save: bool,
     /// Maximum number of seeds per mutant
     #[arg(long, value_name = "N", default_value_t = 20_000)]
     pub(crate) seeds: u64,

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use atoll_sim::batch::candidates::{Finder, arm, candidates};
+use atoll_sim::batch::candidates::{Candidate, Finder, arm, candidates};
 use atoll_sim::batch::own_tests::TestPrograms;
 use atoll_sim::batch::{
     Event, Failure, Job, Launch, Options, Process, Repeat, Stop, Summary, batch, describe_failure,
@@ -159,6 +159,9 @@ pub(crate) fn mutants(arguments: &MutantsArgs) -> Result<Verdict, Error> {
     if !arguments.only.is_empty() {
         candidates.retain(|candidate| arguments.only.iter().any(|name| name == candidate.name));
     }
+    if let Some(first) = arguments.tenth {
+        candidates = candidates.into_iter().skip(first.into()).step_by(10).collect();
+    }
     let method = hunt::Hunt {
         seeds: arguments.seeds,
         time: Some(arguments.time_per),
@@ -168,11 +171,7 @@ pub(crate) fn mutants(arguments: &MutantsArgs) -> Result<Verdict, Error> {
     for candidate in candidates {
         eprintln!("{}: {}", candidate.name, candidate.description);
         let row = match candidate.finder {
-            Finder::Cluster => {
-                let armed = workers(arguments.workers, Some(candidate.name))?;
-                let unarmed = workers(WorkerArgs { jobs: 1, ..arguments.workers }, None)?;
-                method.run(candidate, armed, unarmed, stopwatch())
-            }
+            Finder::Cluster => find_in_clusters(candidate, &method, arguments)?,
             Finder::Enumerator => {
                 arm(candidate.name).map_err(Error::Usage)?;
                 hunt::enumerate(candidate, &method, stopwatch())
@@ -199,6 +198,28 @@ pub(crate) fn mutants(arguments: &MutantsArgs) -> Result<Verdict, Error> {
     say(&hunt::table(&rows));
     let all_found = rows.iter().all(|row| row.found.is_some());
     Ok(if all_found { Verdict::Kept } else { Verdict::Violated })
+}
+
+/// Tries the saved plan of `candidate`, and then random plans.
+fn find_in_clusters(
+    candidate: Candidate,
+    method: &hunt::Hunt,
+    arguments: &MutantsArgs,
+) -> Result<hunt::Row, Error> {
+    let name = candidate.name;
+    let worker = |mutant| launch(arguments.workers.limit, mutant).map(Process::new);
+    if let Some(plan) = hunt::saved_plan(name)?.filter(|plan| plan.tier == method.tier) {
+        if let Some(row) = hunt::replay(candidate, plan, worker(Some(name))?, worker(None)?) {
+            return Ok(row);
+        }
+        eprintln!("  its saved plan does not find it; `--save` replaces that plan");
+    }
+    let armed = workers(arguments.workers, Some(name))?;
+    let row = method.run(candidate, armed, vec![worker(None)?], stopwatch());
+    if let Some((seeds, _)) = row.found.as_ref().filter(|_| arguments.save) {
+        hunt::save_plan(name, &Plan::draw_with(seeds - 1, method.tier, hunt::needs(name)))?;
+    }
+    Ok(row)
 }
 
 /// Carries out jobs until standard input ends.

@@ -43,8 +43,8 @@ fn execute(cli: Cli) -> Result<Verdict, Error> {
         candidates::arm(name).map_err(Error::Usage)?;
     }
     match cli.command {
-        Command::Run(arguments @ RunArgs { seed: Some(seed), tier, tracing, .. }) => {
-            Ok(single::run_seed((seed, tier.into()), arguments.needs(mutant), tracing.mode()))
+        Command::Run(arguments @ RunArgs { seed: Some(seed), .. }) => {
+            single::run_seed(seed, &arguments, mutant)
         }
         Command::Run(RunArgs { tracing: TraceArgs { trace: true }, .. }) => {
             Err(Error::Usage("`--trace` needs `--seed S`: a batch has too much to tell".to_owned()))

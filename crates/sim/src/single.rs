@@ -4,18 +4,26 @@ use std::path::Path;
 
 use atoll_sim::batch::{Job, Outcome, Process, Worker, describe_outcome, execute, invariants};
 use atoll_sim::enumerate;
-use atoll_sim::plan::{FailureFile, Plan, Tier};
+use atoll_sim::plan::{FailureFile, Plan};
 use atoll_sim::run::Trace;
 use atoll_sim::shrink::{ShrinkProgress, shrink as shrink_plan};
 
-use crate::args::{EnumerateArgs, Error, ShrinkArgs, Verdict, say};
+use crate::args::{EnumerateArgs, Error, RunArgs, ShrinkArgs, Verdict, say};
 use crate::commands;
 
-/// Runs one seed in this process.
-pub(crate) fn run_seed((seed, tier): (u64, Tier), needs: &[&str], trace: Trace) -> Verdict {
-    let plan = Plan::draw_with(seed, tier, needs);
+/// Runs one seed in this process, or saves its plan.
+pub(crate) fn run_seed(
+    seed: u64,
+    arguments: &RunArgs,
+    mutant: Option<&str>,
+) -> Result<Verdict, Error> {
+    let plan = Plan::draw_with(seed, arguments.tier.into(), arguments.needs(mutant));
     eprintln!("seed {seed}: {}", plan.summary());
-    run_plan(plan, trace)
+    if let Some(path) = &arguments.save {
+        plan.save(path)?;
+        return Ok(Verdict::Kept);
+    }
+    Ok(run_plan(plan, arguments.tracing.mode()))
 }
 
 /// Replays a plan file in this process.

@@ -96,14 +96,7 @@ impl FailureFile {
     /// # Errors
     /// [`FileError::Io`].
     pub fn save(&self, path: &Path) -> Result<(), FileError> {
-        let io_error = |source| FileError::Io { path: path.to_owned(), source };
-        let mut text = serde_json::to_string_pretty(self)
-            .map_err(|source| FileError::Json { path: path.to_owned(), source })?;
-        text.push('\n');
-        if let Some(folder) = path.parent() {
-            std::fs::create_dir_all(folder).map_err(io_error)?;
-        }
-        std::fs::write(path, text).map_err(io_error)
+        write(path, serde_json::to_string_pretty(self))
     }
 
     /// Detects whether `text` is a failure file or a bare plan, then parses it again so that errors have line numbers.
@@ -116,6 +109,25 @@ impl FailureFile {
             Ok(Self::new(plan, String::new(), Vec::new()))
         }
     }
+}
+
+impl Plan {
+    /// Writes the plan as one line of JSON, creating its directory if necessary.
+    ///
+    /// # Errors
+    /// [`FileError::Io`].
+    pub fn save(&self, path: &Path) -> Result<(), FileError> {
+        write(path, serde_json::to_string(self))
+    }
+}
+
+fn write(path: &Path, json: serde_json::Result<String>) -> Result<(), FileError> {
+    let io_error = |source| FileError::Io { path: path.to_owned(), source };
+    let text = json.map_err(|source| FileError::Json { path: path.to_owned(), source })?;
+    if let Some(folder) = path.parent() {
+        std::fs::create_dir_all(folder).map_err(io_error)?;
+    }
+    std::fs::write(path, text + "\n").map_err(io_error)
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! Tests the simulator itself: how many seeds until each seeded bug is found?
 //!
+//! A mutant's saved plan is tried first (`saved.rs`). If a changed schedule has voided it, random plans follow.
+//!
 //! 1. The search for a mutant (a *hunt*) is a batch that enables it in every worker and stops at the first failure. If the mutant
 //!    has an expected invariant (`evidence`), only a violation of that invariant counts.
 //! 2. The lowest failing seed is reported, so that the result does not depend on the number of workers. That seed is rerun
@@ -7,17 +9,24 @@
 //! 3. The result table shows which invariant detected each mutant, and how often its code was reached. A mutant that is reached
 //!    but not found needs a better checker. A mutant that is not reached needs better plans.
 
+mod saved;
+
 use std::time::Duration;
 
 use crate::enumerate;
 use crate::plan::{
     ALTERATIONS, BACKUPS, COLD_KEYS, ELASTIC, EMPTIED_FOUNDER, FEEDS, LOSSY_READS, LOST_NODE,
-    MIXED, MOVES, PUBSUB, PURGES, REDIS, SCANS, SERIAL, THREE_REGIONS, TOUCHES, Tier,
+    MIXED, MOVES, PUBSUB, PURGES, Plan, REDIS, SCANS, SERIAL, THREE_REGIONS, TOUCHES, Tier,
 };
 
 use super::candidates::{Candidate, reached};
 use super::evidence::expected_invariant;
-use super::{Event, Failure, Options, Repeat, Stop, Summary, Worker, batch, invariants_of_failure};
+use super::{
+    Event, Failure, Job, Options, Repeat, Stop, Summary, Worker, batch, invariants,
+    invariants_of_failure,
+};
+
+pub use saved::{save_plan, saved_plan};
 
 /// The number of crash images that the enumerator verifies between checks for a failure.
 const IMAGES_AT_ONCE: u64 = 20_000;
@@ -162,6 +171,27 @@ impl Hunt {
         }
         row
     }
+}
+
+/// Runs `plan` with and without `candidate`. Returns a row if only the first run fails, and does so as expected.
+pub fn replay<W: Worker>(
+    candidate: Candidate,
+    plan: Plan,
+    mut armed: W,
+    mut unarmed: W,
+) -> Option<Row> {
+    let job = Job::Plan(Box::new(plan));
+    let verdict = armed.execute(&job);
+    let violated = invariants(&verdict);
+    let expected = expected_invariant(candidate.name);
+    let is_found = violated.iter().any(|name| expected.is_none_or(|expected| name == expected));
+    (is_found && invariants(&unarmed.execute(&job)).is_empty()).then(|| Row {
+        candidate,
+        found: Some((0, format!("its saved plan: {}", violated.join(", ")))),
+        seeds: 0,
+        reached: verdict.map_or(0, |outcome| outcome.mutant_reached),
+        own_bug: None,
+    })
 }
 
 /// Searches for `candidate`, which must be enabled in this process, with the crash enumerator. Workloads count as seeds.
