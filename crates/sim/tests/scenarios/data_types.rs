@@ -1,7 +1,7 @@
 //! Counters that every datacenter can write (I65 to I69).
 
-use atoll_sim::plan::{Plan, Release, Tier};
-use atoll_sim::run::{Drill, Trace, run};
+use atoll_sim::plan::Release;
+use atoll_sim::run::Drill;
 
 use crate::builder::Scenario;
 use crate::trouble::{cut, kill, power_loss};
@@ -70,28 +70,23 @@ fn sums_survive_crashes_and_a_partition() {
         .all_had(&["cut", "power loss", "addition acknowledged"]);
 }
 
-fn check_seed(seed: u64) {
-    let report = run(&Plan::draw_with(seed, Tier::Messages, &["data_types"]), Trace::Hash);
-    assert!(report.violations.is_empty(), "{:?}", report.violations);
-}
-
-/// In this seed, anti-entropy compares two owners while only one of them has purged an expired sibling.
+/// In this plan, anti-entropy compares two owners while only one of them has purged an expired sibling.
 #[test]
 #[ignore = "slow"]
 fn repair_ends_after_it_overlaps_the_purge_of_a_sibling() {
-    check_seed(1143);
+    Scenario::drawn(include_str!("purged_sibling.json")).run();
 }
 
-/// In this seed, a node starts from a restored disk during a partition, and receives `ZINCRBY`.
+/// In this plan, a node starts from a restored disk during a partition, and receives `ZINCRBY`.
 #[test]
 #[ignore = "slow"]
 fn a_node_accepts_additions_before_it_knows_the_releases_of_its_peers() {
-    check_seed(2045);
+    Scenario::drawn(include_str!("unmet_peers.json")).run();
 }
 
-/// In this seed, anti-entropy is paused, and a replica refuses a delayed copy because the topology has changed.
+/// In this plan, anti-entropy is paused, and a replica refuses a delayed copy because the topology has changed.
 #[test]
 #[ignore = "slow"]
 fn hints_deliver_an_addition_that_was_refused_during_a_move() {
-    check_seed(2061);
+    Scenario::drawn(include_str!("refused_copy.json")).run();
 }
