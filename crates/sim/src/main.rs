@@ -14,6 +14,7 @@ mod args;
 use std::process::ExitCode;
 
 use atoll_sim::batch::candidates;
+use atoll_sim::plan::Plan;
 use clap::Parser;
 use mimalloc::MiMalloc;
 
@@ -41,6 +42,9 @@ fn execute(cli: Cli) -> Result<Verdict, Error> {
     let mutant = cli.mutant.as_deref();
     if let Some(name) = mutant {
         candidates::arm(name).map_err(Error::Usage)?;
+    }
+    if let Command::Run(arguments) = &cli.command {
+        Plan::check_kinds(arguments.needs(mutant)).map_err(Error::Usage)?;
     }
     match cli.command {
         Command::Run(arguments @ RunArgs { seed: Some(seed), .. }) => {

@@ -102,44 +102,51 @@ pub fn judge(history: &[Operation], disks: Disks) -> Option<String> {
 }
 
 pub(super) fn first_violation(history: &[Operation], disks: Disks) -> Option<(Verdict, String)> {
-    history.iter().find_map(|reader| {
-        let found = reader.found.as_ref()?;
-        let begun = || history.iter().filter(|it| it.begin <= reader.end);
-        let visible = || history.iter().filter(|it| it.is_visible_to(reader, disks));
-        let is_renewed = |field, expiry: &Operation| {
-            let has_field =
-                |it: &Operation| it.found.as_ref().is_some_and(|found| found.contains(&field));
-            expiry.found.is_some()
-                && visible()
-                    .any(|it| it.effect == Effect::Renew && it.begin > expiry.end && has_field(it))
-        };
-        let may_be_gone = |field| {
-            begun().any(|it| {
-                it.may_remove(field)
-                    || (matches!(it.effect, Effect::Expire(_)) && !is_renewed(field, it))
-            })
-        };
-        let lost = visible().filter_map(|it| match it.effect {
-            Effect::Add(field) if !found.contains(&field) && !may_be_gone(field) => {
-                Some((field, Verdict::Lost))
-            }
-            _ => None,
-        });
-        let surplus = found.iter().filter_map(|&field| {
-            if !begun().any(|it| [Effect::Add(field), Effect::Set(field)].contains(&it.effect)) {
-                return Some((field, Verdict::Unwritten));
-            }
-            visible().any(|it| it.may_remove(field)).then_some((field, Verdict::Returned))
-        });
-        let (field, verdict) = lost.chain(surplus).next()?;
-        let lines: String = begun().map(|it| format!("\n  {it:?}")).collect();
-        let words: &str = match verdict {
-            Verdict::Lost => "is lost",
-            Verdict::Unwritten => "was refused or never written",
-            Verdict::Returned => "has returned",
-        };
-        Some((verdict, format!("field {field} {words} in the answer at {}:{lines}", reader.end)))
-    })
+    history.iter().find_map(|reader| judge_answer(reader, history, disks))
+}
+
+/// Checks the fields that `reader` found against the operations in `history`.
+pub(super) fn judge_answer(
+    reader: &Operation,
+    history: &[Operation],
+    disks: Disks,
+) -> Option<(Verdict, String)> {
+    let found = reader.found.as_ref()?;
+    let begun = || history.iter().filter(|it| it.begin <= reader.end);
+    let visible = || history.iter().filter(|it| it.is_visible_to(reader, disks));
+    let is_renewed = |field, expiry: &Operation| {
+        let has_field =
+            |it: &Operation| it.found.as_ref().is_some_and(|found| found.contains(&field));
+        expiry.found.is_some()
+            && visible()
+                .any(|it| it.effect == Effect::Renew && it.begin > expiry.end && has_field(it))
+    };
+    let may_be_gone = |field| {
+        begun().any(|it| {
+            it.may_remove(field)
+                || (matches!(it.effect, Effect::Expire(_)) && !is_renewed(field, it))
+        })
+    };
+    let lost = visible().filter_map(|it| match it.effect {
+        Effect::Add(field) if !found.contains(&field) && !may_be_gone(field) => {
+            Some((field, Verdict::Lost))
+        }
+        _ => None,
+    });
+    let surplus = found.iter().filter_map(|&field| {
+        if !begun().any(|it| [Effect::Add(field), Effect::Set(field)].contains(&it.effect)) {
+            return Some((field, Verdict::Unwritten));
+        }
+        visible().any(|it| it.may_remove(field)).then_some((field, Verdict::Returned))
+    });
+    let (field, verdict) = lost.chain(surplus).next()?;
+    let lines: String = begun().map(|it| format!("\n  {it:?}")).collect();
+    let words: &str = match verdict {
+        Verdict::Lost => "is lost",
+        Verdict::Unwritten => "was refused or never written",
+        Verdict::Returned => "has returned",
+    };
+    Some((verdict, format!("field {field} {words} in the answer at {}:{lines}", reader.end)))
 }
 
 #[cfg(test)]

@@ -17,10 +17,38 @@ const EARLIER_PLACE_PER_MILLE: u32 = 600;
 /// The share of corruptions that choose a file uniformly instead of by size.
 const ANY_FILE_PER_MILLE: u32 = 500;
 
+/// The share of damaged store files that are tables rather than value files.
+const TABLE_PER_MILLE: u32 = 800;
+
 impl State {
     /// Flips up to `bits` bits in synced sectors, and describes the location of each.
     pub(super) fn rot(&mut self, bits: u32) -> Vec<String> {
         (0..bits).filter_map(|_| self.flip_one()).collect()
+    }
+
+    pub(super) fn damage_table(&mut self) -> Option<String> {
+        (0..ATTEMPTS).find_map(|_| {
+            let suffix = if self.prng.per_mille(TABLE_PER_MILLE) { ".sst" } else { ".vlog" };
+            // The files of the hint store are in a folder.
+            let named = self.volume.names.cached().iter();
+            let named = named.filter(|(name, file)| {
+                name.ends_with(suffix) && !name.contains('/') && self.length(**file) > 0
+            });
+            let files = Vec::from_iter(named.map(|(_, file)| *file));
+            let file = *self.prng.pick(&files)?;
+            let sector = self.prng.below(self.length(file)) / SECTOR_BYTES;
+            let place = self.flip_in(file, sector)?;
+            self.volume.damaged_tables.insert(file);
+            Some(place)
+        })
+    }
+
+    pub(super) fn damaged_tables(&self) -> Vec<String> {
+        let named = self.volume.names.cached();
+        let name_of = |damaged| {
+            named.iter().find(|(_, file)| *file == damaged).map(|(name, _)| name.to_string())
+        };
+        self.volume.damaged_tables.iter().filter_map(name_of).collect()
     }
 
     /// Writes `bytes` somewhere other than `offset` of `file`. Returns false if the disk has no other location.
@@ -64,21 +92,25 @@ impl State {
     fn flip_one(&mut self) -> Option<String> {
         for _ in 0..ATTEMPTS {
             let (file, sector) = self.any_sector()?;
-            let inode = self.volume.files.get(&file)?;
-            if !inode.is_synced(sector) {
-                continue;
+            if let Some(place) = self.flip_in(file, sector) {
+                return Some(place);
             }
-            let room = SECTOR_BYTES.min(inode.len() - sector * SECTOR_BYTES);
-            let (offset, bit) = (sector * SECTOR_BYTES + self.prng.below(room), self.prng.below(8));
-            let mut byte = [0];
-            let inode = self.volume.file_mut(file)?;
-            inode.read(offset, &mut byte);
-            inode.damage(offset, &byte.map(|byte| byte ^ (1 << bit)));
-            self.ledger.count("bit flip");
-            let name = self.volume.names.name_of(file);
-            return Some(format!("bit {bit} of byte {offset} of {name}"));
         }
         None
+    }
+
+    /// Flips a random bit of the sector, if that is synced.
+    fn flip_in(&mut self, file: FileNumber, sector: u64) -> Option<String> {
+        let inode = self.volume.files.get(&file).filter(|inode| inode.is_synced(sector))?;
+        let room = SECTOR_BYTES.min(inode.len() - sector * SECTOR_BYTES);
+        let (offset, bit) = (sector * SECTOR_BYTES + self.prng.below(room), self.prng.below(8));
+        let mut byte = [0];
+        let inode = self.volume.file_mut(file)?;
+        inode.read(offset, &mut byte);
+        inode.damage(offset, &byte.map(|byte| byte ^ (1 << bit)));
+        self.ledger.count("bit flip");
+        let name = self.volume.names.name_of(file);
+        Some(format!("bit {bit} of byte {offset} of {name}"))
     }
 
     /// Picks a random sector of a linked file. Files are weighted by size only half of the time, because the metadata file would

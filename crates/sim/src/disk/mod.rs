@@ -164,6 +164,16 @@ impl SimDisk {
         self.state.lock().rot(bits)
     }
 
+    /// Flips one bit in a table or value file of the store, and describes its location; `None` if there is no such file.
+    pub(crate) fn damage_table(&self) -> Option<String> {
+        self.state.lock().damage_table()
+    }
+
+    /// The names of the files that `damage_table` has hit, and that still exist.
+    pub(crate) fn damaged_tables(&self) -> Vec<String> {
+        self.state.lock().damaged_tables()
+    }
+
     /// How often each fault took effect since the disk was created. A crash does not reset the counts.
     pub fn injected(&self) -> BTreeMap<&'static str, u64> {
         self.state.lock().ledger.injected.clone()

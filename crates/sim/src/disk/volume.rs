@@ -26,6 +26,8 @@ pub(crate) struct Volume {
     pub(super) files: BTreeMap<FileNumber, Arc<Inode>>,
     pub(super) names: Names,
     pub(super) directories: BTreeSet<Arc<str>>,
+    /// The files that `State::damage_table` has hit.
+    pub(super) damaged_tables: BTreeSet<FileNumber>,
     next_file: FileNumber,
 }
 
@@ -108,6 +110,7 @@ impl Volume {
             files,
             names: Names::synced(names),
             directories: self.directories.clone(),
+            damaged_tables: self.damaged_tables.clone(),
             next_file: self.next_file,
         }
     }

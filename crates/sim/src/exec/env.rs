@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use atoll_node::runtime::env::{BoxFuture, EnvBackend};
+use atoll_node::runtime::env::{BoxFuture, EnvBackend, Thresholds};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wire::Features;
 
@@ -88,6 +88,10 @@ impl EnvBackend for SimEnv {
 
     fn parallelism(&self) -> usize {
         if self.exec.shared.state.lock().commit_time.is_some() { 1 } else { self.threads }
+    }
+
+    fn thresholds(&self) -> Thresholds {
+        self.exec.shared.state.lock().thresholds
     }
 
     fn features(&self) -> Features {

@@ -29,7 +29,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use atoll_node::runtime::env::BoxFuture;
+use atoll_node::runtime::env::{BoxFuture, Thresholds};
 use atoll_prng::Prng;
 use atoll_protocol::time::MonoTime;
 use parking_lot::Mutex;
@@ -65,6 +65,8 @@ struct State {
     poll_nanos: u64,
     /// The duration of each group commit, if disks are the bottleneck.
     commit_time: Option<Duration>,
+    /// The thresholds of all nodes.
+    thresholds: Thresholds,
     /// The name of the task that was polled last.
     polling: &'static str,
     /// The process whose CPU time is measured.
@@ -97,6 +99,7 @@ impl Exec {
             pick: Prng::stream(seed, "sched"),
             poll_nanos: POLL_COST_NANOS,
             commit_time: None,
+            thresholds: Thresholds::DEFAULT,
             polling: "",
             profile: None,
             ready: Vec::new(),
@@ -118,6 +121,11 @@ impl Exec {
     /// Makes each group commit take `time` longer. Nodes that start from now on have one stripe, so a commit holds one batch.
     pub(crate) fn set_commit_time(&self, time: Duration) {
         self.shared.state.lock().commit_time = Some(time);
+    }
+
+    /// Sets the thresholds of all nodes. Call it before any starts.
+    pub(crate) fn set_thresholds(&self, thresholds: Thresholds) {
+        self.shared.state.lock().thresholds = thresholds;
     }
 
     /// Measures the real CPU time of `process` from now on, and returns what was measured until now. The schedule is not affected.

@@ -5,11 +5,26 @@ use std::fmt::{self, Display, Formatter};
 use super::{DirectoryPart, DiskCalls, Fault, FaultKind, OldNode, Plan, Shape, Tier};
 
 impl Plan {
-    /// The schedule, one line for each old node and each fault.
+    /// The features, and one line for each old node, load and fault.
     pub fn schedule(&self) -> Vec<String> {
         let old_nodes = self.knobs.old_nodes.iter().map(ToString::to_string);
         let overload = self.knobs.overload.iter().map(ToString::to_string);
-        old_nodes.chain(overload).chain(self.faults.iter().map(ToString::to_string)).collect()
+        let flood = self.knobs.flood.iter().map(|flood| {
+            let (start, end) = (flood.during_ms.start, flood.during_ms.end);
+            format!(
+                "{:>9} for {:>9}  {}",
+                seconds(start),
+                seconds(end.saturating_sub(start)),
+                flood.overload()
+            )
+        });
+        let features = format!("  features: {}", self.features().join(" "));
+        std::iter::once(features)
+            .chain(old_nodes)
+            .chain(overload)
+            .chain(flood)
+            .chain(self.faults.iter().map(ToString::to_string))
+            .collect()
     }
 
     /// Cluster, workload and knobs that matter, in one line.
@@ -129,6 +144,7 @@ impl Display for FaultKind {
             Self::Churn { node, count } => write!(f, "add and remove {count} nodes at n{node}"),
             Self::DiskHang { node } => write!(f, "disk of n{node} hangs"),
             Self::BitRot { node, bits } => write!(f, "{bits} bits rot at n{node}"),
+            Self::TableDamage { node } => write!(f, "a bit flips in a table of n{node}"),
             Self::Misdirect { node } => write!(f, "misdirected write at n{node}"),
             Self::ClockJump { node, by_ms } => {
                 write!(f, "wall clock of n{node} jumps by {by_ms} ms")

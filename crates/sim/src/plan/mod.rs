@@ -6,6 +6,7 @@
 //! Times are milliseconds since the safety phase began. Nodes are numbered from 0 through the datacenters in order.
 
 mod check;
+mod contents;
 mod describe;
 mod draw;
 mod file;
@@ -19,14 +20,9 @@ mod witness;
 use serde::{Deserialize, Serialize};
 
 pub use check::{PlanError, Problem};
-pub use draw::{
-    ALTERATIONS, BACKUPS, COLD_KEYS, DATA_TYPES, ELASTIC, EMPTIED_FOUNDER, FEEDS, HINTS_ALONE,
-    LOSSY_READS, LOST_DC, LOST_MACHINES, LOST_NODE, MANY_CORES, MANY_PARTITIONS, MIXED, MOVES,
-    OVERLOAD, PUBSUB, PURGES, REDIS, REGROUPING, RETIRED_NODES, SCANS, SERIAL, SICK, THREE_REGIONS,
-    TOUCHES, WAN,
-};
+pub use draw::features::*;
 pub use file::{FailureFile, FileError};
-pub use overload::{Bottleneck, Overload};
+pub use overload::{Bottleneck, Flood, Overload};
 pub use release::{OldNode, Release};
 pub use wan::WanLinks;
 
@@ -139,6 +135,18 @@ pub struct Knobs {
     /// The number of cores that a node is sized for, in two of three starts. Otherwise it has four request threads.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cores: Option<u8>,
+    /// A load beyond the capacity, beside the faults.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub flood: Option<Flood>,
+    /// The number of nodes up to which a cluster counts as small, instead of 16.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub small_nodes_max: Option<u16>,
+    /// The key index's memory limit for one keyspace, instead of 4 MiB.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_index_bytes: Option<u64>,
+    /// How often one of the plan's faults recurs during each kind of work: refills, salvages, moves, purges and changes of voters.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub second_faults: Option<u8>,
 }
 
 /// The repair mechanisms that are enabled besides read repair.
@@ -244,8 +252,7 @@ pub struct DataFeatures {
     pub serial_clients: u32,
     /// The number of Redis clients. They are a subset of the serial clients, or use an available database if there are none.
     pub redis_clients: u32,
-    /// The number of clients that use counters in a keyspace with data types. They need the current release on all nodes, and no
-    /// other Redis database.
+    /// The number of clients that use counters in a keyspace with data types. They need `d5bae545` or later on all nodes.
     pub counter_clients: u32,
     /// The number of messages that each node publishes in one burst; 0 disables the publish and subscribe workload.
     pub publish_burst: u32,
@@ -254,6 +261,12 @@ pub struct DataFeatures {
     pub feeds: u32,
     /// The maximum number of other gets that a client sends in one packet with each checked get.
     pub pipelined_gets: u32,
+    /// The number of counters that get an addition with a new request ID at the end of the run.
+    pub final_additions: u32,
+    /// The quota of a keyspace that a client fills and empties, as a number of its values; 0 disables this workload.
+    pub quota_values: u32,
+    /// Whether scans, feeds and backups also read the serial keyspace, the Redis database and the counters.
+    pub reads_all_keyspaces: bool,
 }
 
 /// Weights of the kinds of operation.
@@ -398,6 +411,11 @@ pub enum FaultKind {
         node: u16,
         /// The number of bits.
         bits: u32,
+    },
+    /// One bit flips in a table or value file. Unlike after other corruption, the disk stays in use and the node must repair it.
+    TableDamage {
+        /// The node.
+        node: u16,
     },
     /// The next write lands somewhere else on the disk.
     Misdirect {

@@ -1,6 +1,7 @@
 //! A load beyond the capacity of the disks or of a link.
 
 use std::fmt::{self, Display, Formatter};
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
@@ -28,6 +29,18 @@ pub struct Overload {
     pub has_join: bool,
 }
 
+/// Twice the load that the cluster can handle, for a part of the safety phase and beside the plan's faults. Unlike in an
+/// [`Overload`], the throughput is not judged.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Flood {
+    /// The resource that limits the throughput meanwhile. A link must be limited by `knobs.wan`.
+    pub bottleneck: Bottleneck,
+    /// The period of the flood, in milliseconds.
+    pub during_ms: Range<u64>,
+}
+
 /// The resource that sets the capacity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
@@ -52,6 +65,18 @@ impl Overload {
     /// An overload without a join.
     pub fn new(bottleneck: Bottleneck, multiple: u64) -> Self {
         Self { bottleneck, multiple, has_join: false }
+    }
+}
+
+impl Flood {
+    /// A flood of `bottleneck`.
+    pub fn new(bottleneck: Bottleneck, during_ms: Range<u64>) -> Self {
+        Self { bottleneck, during_ms }
+    }
+
+    /// The load during the flood.
+    pub(crate) fn overload(&self) -> Overload {
+        Overload::new(self.bottleneck, 2)
     }
 }
 

@@ -46,6 +46,22 @@ impl Plan {
         self.faults.iter().any(|fault| matches!(fault.kind, FaultKind::Churn { .. }))
     }
 
+    /// Whether any fault may lose or corrupt stored data.
+    pub(crate) fn loses_data(&self) -> bool {
+        self.faults.iter().any(|fault| fault.kind.loses_data())
+    }
+
+    /// The fewest replicas that a keyspace with the founding factors has in the end. An incident loses some without a replacement.
+    pub(crate) fn final_replicas(&self) -> usize {
+        let replicas = self.shape.replicas();
+        let given_up = match self.workload.incident {
+            Some(Incident::LostNode) => 1,
+            Some(Incident::LostDc) => replicas.last().copied().unwrap_or(0),
+            _ => 0,
+        };
+        usize::from(replicas.iter().sum::<u8>() - given_up)
+    }
+
     /// How many machines can be lost while each key keeps a replica. Replication factor changes leave at least two replicas.
     pub(super) fn lost_machines_max(&self) -> u32 {
         let replicas: u32 = self.shape.replicas().into_iter().map(u32::from).sum();
@@ -62,14 +78,14 @@ impl Plan {
             + workload.lost_machines;
         let is_alone =
             others + workload.keyspaces + workload.data.keyspace_changes + workload.data.backups
-                == 0;
-        self.knobs.healers == Healers::All
-            && match incident {
-                Incident::LostNode => is_alone && shape.nodes() >= 2,
-                Incident::LostDc => is_alone && shape.dcs.len() >= 2,
-                Incident::EmptiedFounder => is_alone && shape.nodes() == 1,
-                Incident::Regrouping => shape.nodes() >= 3,
-            }
+                == 0
+                && self.knobs.healers == Healers::All;
+        match incident {
+            Incident::LostNode => is_alone && shape.nodes() >= 2,
+            Incident::LostDc => is_alone && shape.dcs.len() >= 2,
+            Incident::EmptiedFounder => is_alone && shape.nodes() == 1,
+            Incident::Regrouping => shape.nodes() >= 3,
+        }
     }
 }
 
@@ -96,6 +112,10 @@ impl Knobs {
             overload: None,
             applications: false,
             cores: None,
+            flood: None,
+            small_nodes_max: None,
+            key_index_bytes: None,
+            second_faults: None,
             audit: super::Audit::Off,
             drift_ppm: vec![0; usize::from(nodes)],
         }
@@ -161,6 +181,7 @@ impl FaultKind {
             Self::DiskHang { .. } => "disk_hang",
             Self::BitRot { .. } => "bit_rot",
             Self::Misdirect { .. } => "misdirect",
+            Self::TableDamage { .. } => "table_damage",
             Self::ClockJump { .. } => "clock_jump",
             Self::Churn { .. } => "churn",
         }
@@ -188,6 +209,7 @@ impl FaultKind {
             | Self::DiskStall { .. }
             | Self::DiskHang { .. }
             | Self::BitRot { .. }
+            | Self::TableDamage { .. }
             | Self::Misdirect { .. } => false,
         }
     }
@@ -200,6 +222,7 @@ impl FaultKind {
                 | Self::LosePart { .. }
                 | Self::Restore { .. }
                 | Self::BitRot { .. }
+                | Self::TableDamage { .. }
                 | Self::Misdirect { .. }
         )
     }
@@ -249,6 +272,7 @@ impl FaultKind {
             | Self::DiskHang { node }
             | Self::BitRot { node, .. }
             | Self::Misdirect { node }
+            | Self::TableDamage { node }
             | Self::Churn { node, .. }
             | Self::ClockJump { node, .. } => Target::Node(node),
             Self::Cut { from, to } | Self::Degrade { from, to, .. } => Target::Links { from, to },

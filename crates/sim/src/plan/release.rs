@@ -39,6 +39,9 @@ pub enum Release {
     /// `7df8fc9c`: cluster version 4.
     #[serde(rename = "7df8fc9c")]
     Ninth,
+    /// `d5bae545`: cluster version 5.
+    #[serde(rename = "d5bae545")]
+    Tenth,
     /// This build.
     #[serde(rename = "current")]
     Current,
@@ -61,6 +64,20 @@ pub struct OldNode {
 }
 
 impl Release {
+    /// All releases before the current one.
+    pub(crate) const OLDER: [Self; 10] = [
+        Self::First,
+        Self::Second,
+        Self::Third,
+        Self::Fourth,
+        Self::Fifth,
+        Self::Sixth,
+        Self::Seventh,
+        Self::Eighth,
+        Self::Ninth,
+        Self::Tenth,
+    ];
+
     /// The features that nodes of this release announce.
     pub(crate) fn features(self) -> Features {
         match self {
@@ -73,6 +90,7 @@ impl Release {
             Self::Seventh => Features(0x1dff_ffff),
             Self::Eighth => Features(0x6_3dff_ffff),
             Self::Ninth => Features(0x26_3dff_ffff),
+            Self::Tenth => Features(0x1e6_3dff_ffff),
             Self::Current => Features::OWN,
         }
     }
@@ -118,6 +136,7 @@ impl Display for Release {
             Self::Seventh => "297eb6ba",
             Self::Eighth => "c1c2ad13",
             Self::Ninth => "7df8fc9c",
+            Self::Tenth => "d5bae545",
             Self::Current => "the current release",
         })
     }

@@ -4,7 +4,7 @@
 //! the rollback, and it must be reachable when the copy starts. Without such a peer the rollback is undetectable: waiting for all
 //! peers at every restart would keep a node from serving whenever another one is down.
 
-use super::{FaultKind, Plan};
+use super::{Fault, FaultKind, Plan};
 
 /// How long a peer must stay reachable after a disk rollback to detect it. This covers the node's startup and the verification of
 /// its data directory.
@@ -19,11 +19,9 @@ impl Plan {
     pub fn has_witness(&self, number: usize) -> bool {
         let Some(restore) = self.faults.get(number) else { return false };
         let FaultKind::Restore { node, .. } = restore.kind else { return false };
-        let away = restore.at_ms..restore.at_ms + restore.for_ms + RETURN_MS;
         let disturbs = |witness: u16| {
             self.faults.iter().any(|fault| {
-                let end = fault.at_ms + fault.for_ms + RESTART_MS;
-                let is_meanwhile = fault.at_ms < away.end && away.start < end;
+                let is_meanwhile = overlaps(restore, fault.at_ms, fault.for_ms);
                 let is_between = match &fault.kind {
                     FaultKind::Cut { from, to } => {
                         (from.contains(&witness) && to.contains(&node))
@@ -39,6 +37,19 @@ impl Plan {
         };
         (0..self.shape.nodes()).any(|witness| witness != node && !disturbs(witness))
     }
+
+    /// Whether an additional fault at this time could keep a peer from detecting a rollback.
+    pub(crate) fn may_hide_rollback(&self, at_ms: u64, for_ms: u64) -> bool {
+        self.faults.iter().any(|restore| {
+            matches!(restore.kind, FaultKind::Restore { .. }) && overlaps(restore, at_ms, for_ms)
+        })
+    }
+}
+
+/// Whether a fault at this time falls in the period in which the witness of `restore` must be reachable.
+fn overlaps(restore: &Fault, at_ms: u64, for_ms: u64) -> bool {
+    at_ms < restore.at_ms + restore.for_ms + RETURN_MS
+        && restore.at_ms < at_ms + for_ms + RESTART_MS
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ use std::sync::Arc;
 use atoll_node::runtime::env::Env;
 use atoll_node::server::node::StartState;
 use atoll_node::store::replica::StoredKey;
-use atoll_protocol::ids::{Epoch, KeyspaceId, NodeIndex};
+use atoll_protocol::ids::{Epoch, KeyspaceId, Name, NodeIndex};
 use atoll_protocol::record::Record;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Partition;
@@ -38,6 +38,7 @@ use atoll_storage::Engine;
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::check::snapshots::{self, Snapshot};
 use crate::disk::SimDisk;
 use crate::exec::{Exec, ProcessId};
 use crate::history::{Key, KeyId, Op, OpId, Outcome, ValueId, Violation};
@@ -125,6 +126,23 @@ impl Recorder {
         self.exec.notes().note("complete", [id.0 as u64, code, 0, 0], || format!("{outcome:?}"));
         op.end = Some(now);
         op.outcome = outcome;
+    }
+
+    pub(crate) fn note_snapshot(&self, keyspace: &Name, snapshot: Snapshot) {
+        self.state().snapshots.entry(keyspace.clone()).or_default().push(snapshot);
+    }
+
+    /// Reports the first snapshot of `keyspace` in which `judge` finds fault with `key`.
+    pub(crate) fn check_snapshots(
+        &self,
+        keyspace: &Name,
+        key: &str,
+        judge: impl Fn(&Snapshot) -> Option<String>,
+    ) {
+        let found = self.state().snapshots.get(keyspace).into_iter().flatten().find_map(judge);
+        if let Some(detail) = found {
+            self.find(snapshots::INVARIANT, format!("{keyspace}/{key}: {detail}"));
+        }
     }
 
     /// Records that the run covered `situation`.

@@ -110,26 +110,39 @@ impl Recorder {
     /// Checks that `node`, a new owner of `key`, has no value whose tombstone all other owners have purged. A get would resurrect
     /// it.
     pub(super) fn check_purged_stays_gone(&self, key: KeyId, node: NodeIndex) {
-        if !self.state().history.purges.contains_key(&key) {
-            return;
+        if let Some(dot) = self.purged_value(key, node) {
+            let detail = format!("n{} becomes an owner with {dot}, which was purged", node.0);
+            self.find_for(key, "I8/P6 a new owner brings nothing back", detail);
         }
+    }
+
+    /// Checks that dropping damaged data has not uncovered a purged value at `node`.
+    pub(crate) fn check_salvage(&self, node: NodeIndex) {
+        let keys = Vec::from_iter(self.state().history.purges.keys().copied());
+        if let Some((key, dot)) =
+            keys.into_iter().find_map(|key| Some((key, self.purged_value(key, node)?)))
+        {
+            let detail = format!("after a salvage, n{} has {dot}, which was purged", node.0);
+            self.find_for(key, "I72/P6 a salvage brings nothing back", detail);
+        }
+    }
+
+    /// A visible value of `key` at its owner `node` that all other owners have purged.
+    fn purged_value(&self, key: KeyId, node: NodeIndex) -> Option<Dot> {
+        self.state().history.purges.get(&key)?;
         let owners = self.state().history.keys.get(key.0).map(|key| key.owners.clone());
         let read = |(owner, _)| Some((owner, self.read(owner, key)?.ok()?));
         let held: Option<BTreeMap<_, _>> = owners.into_iter().flatten().map(read).collect();
         // Skip the check if any owner is unreadable, because that owner may still have the tombstone.
-        let Some(mut held) = held else { return };
-        let Some(Some(record)) = held.remove(&node) else { return };
+        let mut held = held?;
+        let record = held.remove(&node)??;
         let (wall, now, state) = (self.wall(node), self.exec.now(), self.state());
         let back = record.cells().find(|(dot, cell)| {
             cell.is_visible(wall)
                 && state.history.is_purged(key, (Some(cell.timestamp), *dot), now)
                 && held.values().flatten().all(|other| !state.is_in(key, other, *dot))
         });
-        drop(state);
-        if let Some((dot, _)) = back {
-            let detail = format!("n{} becomes an owner with {dot}, which was purged", node.0);
-            self.find_for(key, "I8/P6 a new owner brings nothing back", detail);
-        }
+        back.map(|(dot, _)| dot)
     }
 
     /// Returns `purge` without the counters that earlier purges covered.
@@ -263,5 +276,7 @@ mod tests {
         world.recorder.note_purges(KEY, &[], vec![purge]);
         world.recorder.check_purged_stays_gone(KEY, owner);
         assert_reported("I8/P6 a new owner brings nothing back", &world);
+        world.recorder.check_salvage(owner);
+        assert_reported("I72/P6 a salvage brings nothing back", &world);
     }
 }

@@ -22,6 +22,7 @@ use super::seals::Seals;
 use super::traffic::Meter;
 use super::values::name_of;
 use crate::check::pubsub::MessageLog;
+use crate::check::snapshots::Snapshot;
 use crate::disk::SimDisk;
 use crate::history::{DotConflict, History, KeyId, OpKind, Outcome, Sighting};
 use crate::plan::Audit;
@@ -42,6 +43,8 @@ pub struct State {
     /// Keyspaces whose creation was acknowledged, as defined on the acknowledging node at that time.
     pub keyspaces_acked: Vec<Arc<Keyspace>>,
     pub(crate) pubsub: MessageLog,
+    /// What scans, feeds and backups have shown of the keyspaces whose keys are not in the history.
+    pub(crate) snapshots: BTreeMap<Name, Vec<Snapshot>>,
     /// The founders of a cluster that started with older releases, and whose upgrade must therefore stay reversible. The list is
     /// cleared when an operator tries to finalize the upgrade.
     pub(crate) reversible: Vec<NodeIndex>,

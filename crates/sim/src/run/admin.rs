@@ -52,6 +52,7 @@ impl Admin {
             + workload.data.counter_clients
             + workload.data.publish_burst
             + workload.data.feeds
+            + workload.data.quota_values
             == 0
             && !world.plan().has_churn()
             && world.plan().knobs.all_run_at_least(Release::Sixth);

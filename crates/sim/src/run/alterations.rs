@@ -116,7 +116,7 @@ pub(super) fn alter_keyspaces(world: &World, span: Duration) -> Altered {
         holdings: BTreeMap::new(),
     };
     let recreates =
-        count > 1 && count % 2 == 1 && world.plan().knobs.all_run_at_least(Release::Current);
+        count > 1 && count % 2 == 1 && world.plan().knobs.all_run_at_least(Release::Tenth);
     let mut recreation = define("recreated").filter(|_| recreates).map(|definition| Recreation {
         definition,
         recorder: world.recorder.clone(),

@@ -15,17 +15,14 @@ use atoll_protocol::wire::methods::CreateKeyspace;
 use atoll_protocol::wire::{Call, GetRequest, RedisRequest, Reply, Request};
 use bytes::Bytes;
 
-use super::epochs::RETRY_DELAY;
-use super::recovery::{Operator, wait_for};
+use super::recovery::{Operator, await_version, wait_for};
 use super::visitor::PATIENCE;
 use crate::world::World;
 
 pub(super) const KEYSPACE: &str = "counters";
-const DATABASE: u16 = 0;
 
-/// The deadline for creating the keyspace. It is long because the request cannot be repeated after a timeout, and may have to
-/// wait for other topology changes.
-const CREATION_DEADLINE: Duration = Duration::from_secs(30);
+/// Databases 0 and 1 belong to the Redis clients and the subscribers.
+const DATABASE: u16 = 2;
 
 /// A request that returns a number. A missing key or field is 0.
 #[derive(Clone, Debug)]
@@ -112,17 +109,9 @@ pub(super) fn creation() -> Request {
 /// Creates the keyspace and its Redis database, and waits until all nodes know them. On failure, records a violation and returns
 /// `None`.
 pub(super) fn create(world: &mut World) -> Option<KeyspaceId> {
-    // Wait for a cluster version that supports data types. A new cluster reaches it with its first topology change.
-    world.run_until(world.exec.now().after(PATIENCE), |world| {
-        world.has_one_topology()
-            && world.topologies().iter().all(|of| of.cluster_version() >= ClusterVersion::V5)
-    });
+    await_version(world, ClusterVersion::V5);
     let doing = Operator::start(world, 1, async move |mut operator: Operator| {
-        let request: Request = creation();
-        operator.admin.budget = CREATION_DEADLINE;
-        while !matches!(operator.ask(&request).await, Some((Reply::Call(_), _))) {
-            operator.admin.env.sleep(RETRY_DELAY).await;
-        }
+        operator.create_keyspace(&creation()).await;
         let Some(view) = operator.admin.view(0).await else { return };
         let Some(id) = view.keyspaces.by_name(&keyspace()).map(|of| of.id) else { return };
         let database = Database { number: DATABASE, keyspace: id, modes: DatabaseModes::default() };

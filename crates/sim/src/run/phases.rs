@@ -23,20 +23,23 @@ use crate::plan::Release;
 use crate::world::World;
 
 use super::alterations::{Altered, alter_keyspaces, check_altered};
-use super::backups::{Backups, check_backups, take_backups};
+use super::backups::{Backups, check_backups, read_typed, take_backups};
 use super::barrier::{Barrier, check_barrier, start_barrier};
 use super::churn::retire_nodes;
+use super::data_types;
 use super::epochs::{Changes, RETRY_DELAY, change_topology, check_topology};
 use super::factors::{change_factors, check_dropped, check_factors};
 use super::feeds::{Feeds, check_feeds, draw_rollback, start_feeds};
 use super::finalization::finish_upgrade;
+use super::flood::{end_flood, prepare_flood, start_flood};
 use super::keyspaces::{SharedLedger, check_keyspaces, create_keyspaces};
 use super::losses::{Losses, check_losses, lose_machines};
 use super::new_features::try_new_features;
 use super::pubsub::{check_pubsub, settle_pubsub, start_pubsub};
+use super::quotas::Tenant;
 use super::rest::{
-    check_belief, check_belief_stands, check_hints, check_repair, check_rest, check_written,
-    heal_without_reads, settle_audit,
+    check_belief, check_belief_stands, check_hints, check_repair, check_rest, check_salvages,
+    check_written, heal_without_reads, settle_audit,
 };
 use super::scaling::{begin_scaling, check_scaling};
 use super::scans::check_scans;
@@ -63,6 +66,7 @@ struct Done {
     losses: Losses,
     serial: Serial,
     counters: Option<Arc<Counters>>,
+    tenant: Option<Arc<Tenant>>,
     incident: Doing,
     feeds: Arc<Feeds>,
     barrier: Barrier,
@@ -70,6 +74,7 @@ struct Done {
 
 /// Runs all phases, from the first start to the last read.
 pub(super) fn execute(world: &mut World) {
+    prepare_flood(world);
     world.boot_all();
     let Some(keys) = warm_up(world) else {
         return world.recorder.find("liveness", "the cluster did not come up".to_owned());
@@ -83,18 +88,21 @@ pub(super) fn execute(world: &mut World) {
     if !end_incident(world, &done.incident) {
         return;
     }
-    liveness(world, (&keys, done), &resting);
+    liveness(world, &keys, done, &resting);
     let loses_power =
         world.plan().knobs.periodic_ms.is_none() && world.plan().seed.is_multiple_of(2);
     if loses_power {
         world.kill_all();
         world.recorder.reach("power loss of all nodes at the end");
-        liveness(world, (&keys, done), &resting);
+        liveness(world, &keys, done, &resting);
     }
     finish_upgrade(world);
     check_health(world);
     write_finals(world, &keys);
     world.recorder.note_engines();
+    if let Some(counters) = &done.counters {
+        counters.check_request_ids(world);
+    }
     draw_rollback(world);
 }
 
@@ -113,7 +121,10 @@ pub(super) fn warm_up(world: &mut World) -> Option<Vec<KeyId>> {
     let knobs = &world.plan().knobs;
     let needed = [
         (world.plan().workload.lww_keys > 0).then_some(LWW),
-        (knobs.wan.is_some() || knobs.overload.is_some() || knobs.applications)
+        (knobs.wan.is_some()
+            || knobs.overload.is_some()
+            || knobs.flood.is_some()
+            || knobs.applications)
             .then_some(clients::LOAD_KEYSPACE),
     ];
     let (mut client, owner) = new_client(world, READ_DEADLINE)?;
@@ -233,6 +244,7 @@ pub(super) fn stop_clients(world: &mut World, control: &Control) {
 /// Runs the clients and administrators under faults, and returns the administrators' logs.
 fn safety(world: &mut World, keys: &[KeyId]) -> Done {
     let workload = world.plan().workload.clone();
+    let tenant = Tenant::create(world);
     start_pubsub(world);
     let counters = Counters::start(world);
     let serial = start_serial(world);
@@ -251,34 +263,56 @@ fn safety(world: &mut World, keys: &[KeyId]) -> Done {
         clients::start_scanner(client, control.clone(), draw, span);
     }
     let altered = alter_keyspaces(world, span);
-    let backups = take_backups(world, span);
+    let typed = Vec::from_iter(
+        serial.keyspace().into_iter().chain(counters.as_ref().map(|_| data_types::keyspace())),
+    );
+    let mut backups = Vec::from_iter(take_backups(world, span));
+    backups.extend(typed.iter().filter_map(|name| read_typed(world, name.clone(), span)));
+    if let Some(tenant) = &tenant {
+        tenant.clone().start(world, span);
+    }
     let losses = lose_machines(world, &control, span);
     let incident = begin_incident(world, span);
-    let feeds = start_feeds(world, &serial, span);
+    let feeds = start_feeds(world, &serial, &typed, span);
     let barrier = start_barrier(world, keys, span);
     try_new_features(world, span);
     let load = start_load(world);
+    let flood = start_flood(world);
     world.schedule_faults();
     let end = world.exec.now().after(span);
     world.run_until(end, |_| false);
     stop_clients(world, &control);
+    if let Some(flood) = flood {
+        end_flood(world, &flood);
+    }
     if let Some(load) = load {
         check_drains(world, &load);
     }
-    Done { ledger, changes, altered, backups, losses, serial, counters, incident, feeds, barrier }
+    Done {
+        ledger,
+        changes,
+        altered,
+        backups,
+        losses,
+        serial,
+        counters,
+        tenant,
+        incident,
+        feeds,
+        barrier,
+    }
 }
 
 /// Checks that the healed cluster recovers and that every key can be read.
 fn liveness(
     world: &mut World,
-    (
-        keys,
-        Done {
-            ledger, changes, altered, backups, losses, serial, counters, feeds, barrier, ..
-        },
-    ): (&[KeyId], &Done),
+    keys: &[KeyId],
+    done: &Done,
     resting: &[BTreeMap<&'static str, usize>],
 ) {
+    let Done {
+        ledger, changes, altered, backups, losses, serial, counters, feeds, barrier, ..
+    } = done;
     world.heal();
     let healed = world.exec.now();
     check_losses(world, losses, changes);
@@ -288,6 +322,7 @@ fn liveness(
         world.recorder.find("I13 liveness", format!("not every node came back: {missing}"));
         return;
     }
+    check_salvages(world);
     check_scans(world, keys);
     resume_moves(world);
     check_altered(world, altered);
@@ -298,6 +333,9 @@ fn liveness(
     check_dropped(world, keys);
     check_belief(world);
     check_barrier(world, barrier);
+    if let Some(tenant) = &done.tenant {
+        tenant.clone().check(world);
+    }
     heal_without_reads(world, keys);
     for round in 0..2 {
         if !read_all(world, keys) {

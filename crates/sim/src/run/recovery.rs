@@ -4,10 +4,11 @@
 //! accepted once: the nodes must finish the rest. [`check_health`] runs in every run, after everything else has ended.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use atoll_protocol::change::{Change, Reason, Rejection, Removal};
 use atoll_protocol::ids::Name;
-use atoll_protocol::topology::Topology;
+use atoll_protocol::topology::{ClusterVersion, Topology};
 use atoll_protocol::wire::{Reply, Request};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -24,6 +25,10 @@ pub(super) const RECOVERABLE: &str = "I33 documented commands restore health";
 
 /// The codes of the status conditions that a healthy cluster must not report.
 const UNHEALTHY: [&str; 2] = ["replicas-differ", "data-lost"];
+
+/// The deadline for creating a keyspace with settings. It is long because the request cannot be repeated after a timeout, and may
+/// have to wait for other topology changes.
+const CREATION_DEADLINE: Duration = Duration::from_secs(30);
 
 /// The operator's current step; `None` when finished.
 pub(super) type Doing = Arc<Mutex<Option<String>>>;
@@ -63,8 +68,13 @@ impl Operator {
 
     /// Sends `request` to a random one of the operator's nodes, and returns the reply.
     pub(super) async fn ask(&mut self, request: &Request) -> Option<(Reply, Bytes)> {
-        let seat = self.admin.prng.index(self.seats);
+        let seat = self.seat();
         self.admin.ask(seat, request, Bytes::new()).await
+    }
+
+    /// A random one of the operator's nodes.
+    pub(super) fn seat(&mut self) -> usize {
+        self.admin.prng.index(self.seats)
     }
 
     /// Sends a command once. The error contains the rejection, if any.
@@ -80,6 +90,14 @@ impl Operator {
     /// Retries a command until it is accepted.
     pub(super) async fn insist(&mut self, change: &Change) {
         while self.command(change).await.is_err() {
+            self.admin.env.sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// Retries a `keyspace.create` call until it succeeds.
+    pub(super) async fn create_keyspace(&mut self, request: &Request) {
+        self.admin.budget = CREATION_DEADLINE;
+        while !matches!(self.ask(request).await, Some((Reply::Call(_), _))) {
             self.admin.env.sleep(RETRY_DELAY).await;
         }
     }
@@ -132,6 +150,14 @@ impl Operator {
 pub(super) fn has_majority(topology: &Topology, lost: &[Name]) -> bool {
     let voters = topology.voters().iter().filter_map(|voter| topology.node(*voter));
     voters.filter(|voter| !lost.contains(&voter.name)).count() >= topology.votes_needed()
+}
+
+/// Waits until all nodes have `version`. A new cluster reaches its version with its first topology change.
+pub(super) fn await_version(world: &mut World, version: ClusterVersion) {
+    world.run_until(world.exec.now().after(PATIENCE), |world| {
+        world.has_one_topology()
+            && world.topologies().iter().all(|of| of.cluster_version() >= version)
+    });
 }
 
 /// Waits for an operator to finish. On timeout, records a finding and returns false.

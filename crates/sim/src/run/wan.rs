@@ -77,6 +77,7 @@ fn congested_from(plan: &Plan, links: &WanLinks) -> Option<u64> {
     let deadline = Duration::from_millis(workload.deadline_ms).min(READ_DEADLINE);
     // With older releases, which have no flow control, the links count as congested from the start.
     let has_room = plan.knobs.all_run_at_least(Release::Sixth)
+        && plan.knobs.flood.is_none()
         && workload.value_bytes <= SMALL_VALUE_BYTES
         && has_time(deadline, queued_round_trip);
     if has_room { links.slow_ms.clone().next() } else { Some(0) }

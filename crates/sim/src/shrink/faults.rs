@@ -99,6 +99,7 @@ fn softer_kinds(kind: &FaultKind) -> Vec<FaultKind> {
         | FaultKind::DiskStall { .. }
         | FaultKind::DiskHang { .. }
         | FaultKind::BitRot { .. }
+        | FaultKind::TableDamage { .. }
         | FaultKind::ClockJump { .. }
         | FaultKind::KillAtDiskCall { .. }
         | FaultKind::Stop { .. }

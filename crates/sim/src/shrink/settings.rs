@@ -28,7 +28,20 @@ type Simplification = fn(&mut Plan);
 
 /// Resets every setting that the failure does not depend on.
 pub(super) fn simplify(search: &mut impl Attempts) {
-    let changes: [(&str, Simplification); 22] = [
+    let changes: [(&str, Simplification); 35] = [
+        ("no flood", |plan| plan.knobs.flood = None),
+        ("no limited links", |plan| plan.knobs.wan = None),
+        ("no second faults", |plan| plan.knobs.second_faults = None),
+        ("no code for large clusters", |plan| plan.knobs.small_nodes_max = None),
+        ("no full key index", |plan| plan.knobs.key_index_bytes = None),
+        ("no feeds", |plan| plan.workload.data.feeds = 0),
+        ("no subscribers", |plan| plan.workload.data.publish_burst = 0),
+        ("no quota", |plan| plan.workload.data.quota_values = 0),
+        ("no final additions", |plan| plan.workload.data.final_additions = 0),
+        ("no counters", |plan| plan.workload.data.counter_clients = 0),
+        ("no Redis clients", |plan| plan.workload.data.redis_clients = 0),
+        ("no serial clients", |plan| plan.workload.data.serial_clients = 0),
+        ("no readers of other keyspaces", |plan| plan.workload.data.reads_all_keyspaces = false),
         ("no incident", |plan| plan.workload.incident = None),
         ("no sessions", |plan| plan.workload.sessions = 0),
         ("no hot key", |plan| plan.workload.hot_per_mille = 0),

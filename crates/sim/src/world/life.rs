@@ -36,7 +36,7 @@ impl World {
             self.boot_after(number, Duration::from_micros((spacing_us * number) as u64));
         }
         self.watch_verdicts();
-        self.watch_moves();
+        self.watch_work();
     }
 
     pub(super) fn boot_after(&mut self, number: usize, delay: Duration) {
@@ -49,6 +49,7 @@ impl World {
     }
 
     pub(super) fn boot(&mut self, number: usize) {
+        self.note_salvages();
         let Some(member) = self.nodes.get_mut(number) else { return };
         member.boot_pending = false;
         if member.life.is_some() || !member.is_there() {
@@ -242,7 +243,7 @@ impl World {
             let how = LossKind::Unnoticed;
             self.recorder.state().history.forgettings.push(Forgetting { node, at, how });
             self.recorder.reach("start on a damaged disk");
-        } else {
+        } else if member.damaged_files == 0 {
             self.recorder.check_kept(member.own.0);
         }
         self.start_channel_clients(number);
@@ -252,7 +253,8 @@ impl World {
         let Some(member) = self.nodes.get_mut(number) else { return };
         self.exec.notes().note("no start", [number as u64, 0, 0, 0], || error.to_string());
         member.failed_starts += 1;
-        let (attempts, is_damaged) = (member.failed_starts, member.is_damaged());
+        let (attempts, is_damaged) =
+            (member.failed_starts, member.is_damaged() || member.damaged_files > 0);
         let is_halted = member.disk.is_halted();
         self.kill(number, if is_halted { Loss::PowerLost } else { Loss::ProcessKilled });
         if is_halted {

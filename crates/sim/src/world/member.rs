@@ -51,6 +51,8 @@ pub(super) struct Member {
     pub(super) life: Option<(Owner, Node)>,
     pub(super) stop: Stop,
     pub(super) health: DiskHealth,
+    /// The number of damaged tables and value files at the last check.
+    pub(super) damaged_files: usize,
     pub(super) age: DiskAge,
     /// Start attempts since the last one that succeeded.
     pub(super) failed_starts: u32,
@@ -86,6 +88,7 @@ impl Member {
             life: None,
             stop: Stop::No,
             health: DiskHealth::Sound,
+            damaged_files: 0,
             age: DiskAge::Latest,
             failed_starts: 0,
             boot_pending: false,

@@ -28,6 +28,7 @@ mod scripts;
 mod strikes;
 mod nemesis;
 mod refills;
+mod salvages;
 mod speculation;
 mod upgrades;
 mod verdicts;
@@ -44,11 +45,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_node::runtime::env::Env;
-use atoll_node::server::node::Node;
 use atoll_node::telemetry::counters::Counter;
 use atoll_prng::Prng;
 use atoll_protocol::identity::{Identity, Role};
-use atoll_protocol::ids::{DcIndex, Epoch, Name, NodeIndex};
+use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::topology::Topology;
@@ -70,6 +70,7 @@ use member::{ClonedNode, Member, Stop};
 use observations::Observations;
 use pubsub::Channels;
 use shape::client_identity;
+use strikes::Strikes;
 use tiers::Carrier;
 
 /// The number of client machines that are assigned to datacenters in advance. A plan has 8 clients, and each phase adds a few
@@ -96,8 +97,8 @@ enum Command {
     End(usize),
     /// Sample the failure detectors.
     Look,
-    /// Check whether a move has reached a step at which a fault should begin.
-    CheckMoves,
+    /// Check whether work is in progress during which a fault should recur.
+    CheckWork,
     /// Start a node that was added to the topology.
     Join(ProcessId),
     /// Terminate a node's machine.
@@ -137,10 +138,7 @@ pub struct World {
     observations: Observations,
     channels: Channels,
     clones: Vec<ClonedNode>,
-    /// The last epoch in which partitions entered the joint phase of a move. Each newer one triggers an extra fault.
-    struck: Epoch,
-    /// An extra fault is injected during a move once this many bulk transfers have been sent.
-    strike_at_transfers: u64,
+    strikes: Strikes,
 }
 
 impl World {
@@ -151,6 +149,7 @@ impl World {
     pub fn new(plan: &Plan, trace: Trace) -> Result<Self, String> {
         let topology = shape::topology(&plan.shape)?;
         let exec = Exec::new(plan.seed, trace);
+        exec.set_thresholds(start::thresholds(plan));
         let is_large = plan.shape.nodes() > SMALL_NODES_MAX;
         if is_large {
             exec.set_cores(plan.shape.nodes());
@@ -192,8 +191,7 @@ impl World {
             observations: Observations::default(),
             channels: Channels::default(),
             clones: Vec::new(),
-            struck: Epoch(0),
-            strike_at_transfers: 1,
+            strikes: Strikes::default(),
         })
     }
 
@@ -338,17 +336,25 @@ impl World {
 
     /// The number of records that the running nodes have fetched and sent for anti-entropy, since each started.
     pub fn repaired(&self) -> u64 {
-        let moved = |node: &Node| {
-            let counters = node.counters();
-            counters.get(Counter::RecordsFetched) + counters.get(Counter::RecordsSent)
-        };
-        self.nodes.iter().filter_map(|member| Some(moved(&member.life.as_ref()?.1))).sum()
+        self.total(Counter::RecordsFetched) + self.total(Counter::RecordsSent)
     }
 
     /// The number of keys that the running nodes have purged, since each started.
     pub fn purged(&self) -> u64 {
+        self.total(Counter::KeysPurged)
+    }
+
+    /// The number of writes that the running nodes have refused as overloaded, since each started.
+    pub(crate) fn shed(&self) -> u64 {
+        [Counter::WritesShed, Counter::RemoteRequestsShed, Counter::DiskRequestsShed]
+            .map(|of| self.total(of))
+            .iter()
+            .sum()
+    }
+
+    fn total(&self, counter: Counter) -> u64 {
         let lives = self.nodes.iter().filter_map(|member| member.life.as_ref());
-        lives.map(|(_, node)| node.counters().get(Counter::KeysPurged)).sum()
+        lives.map(|(_, node)| node.counters().get(counter)).sum()
     }
 
     /// The latest decision of each running autoscaler.
@@ -400,7 +406,7 @@ impl World {
             Command::Begin(fault) => self.begin(fault),
             Command::End(fault) => self.end(fault),
             Command::Look => self.look(),
-            Command::CheckMoves => self.strike_moves(),
+            Command::CheckWork => self.strike_work(),
             Command::Join(process) => self.on_join(process),
             Command::Retire(process) => self.on_retire(process),
             Command::Lose { node, how } => self.on_lose(node, how),

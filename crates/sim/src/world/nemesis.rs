@@ -12,6 +12,7 @@ use crate::plan::{DiskCalls, FaultKind, Release};
 impl World {
     /// Schedules every fault of the plan, relative to now.
     pub fn schedule_faults(&self) {
+        self.strikes.began.set(Some(self.exec.now()));
         self.schedule_upgrades();
         for (number, fault) in self.plan.faults.iter().enumerate() {
             self.later(Duration::from_millis(fault.at_ms), Command::Begin(number));
@@ -128,6 +129,7 @@ impl World {
             | FaultKind::DiskFull { .. }
             | FaultKind::DiskStall { .. }
             | FaultKind::BitRot { .. }
+            | FaultKind::TableDamage { .. }
             | FaultKind::Misdirect { .. } => self.begin_disk_fault(kind),
             FaultKind::DiskHang { node } => {
                 self.with(*node, "disk hang", |world, process| {
@@ -220,6 +222,7 @@ impl World {
             FaultKind::BitRot { node, bits } => self.damage(*node, |disk| {
                 disk.rot(*bits);
             }),
+            FaultKind::TableDamage { node } => self.damage_table(usize::from(*node)),
             FaultKind::Misdirect { node } => {
                 self.damage(*node, crate::disk::SimDisk::misdirect_next_write)
             }

@@ -2,6 +2,7 @@
 //!
 //! Planned faults are recorded when they start. Their effects, such as a node being down or refilling, are sampled.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use atoll_protocol::directory::ServingState;
@@ -61,7 +62,7 @@ impl World {
                     && !node.is_removed()
                     && !node.is_clock_disputed()
             });
-            serves && member.stop == Stop::No && !member.is_damaged()
+            serves && member.stop == Stop::No && !member.is_damaged() && member.damaged_files == 0
         };
         for member in self.nodes.iter().filter(|member| !is_serving(member)) {
             let is_dead = !member.is_up() && member.stop != Stop::UnderWay;
@@ -79,6 +80,15 @@ impl World {
         {
             self.note_outage(Affected::Node(member.own.0), LOOK);
         }
+    }
+
+    /// Records that all nodes are overloaded during this part of the safety phase, which begins now.
+    pub(crate) fn note_overload(&self, ms: &Range<u64>) {
+        let [from, to] =
+            [ms.start, ms.end].map(|ms| self.exec.now().after(Duration::from_millis(ms)));
+        let outages =
+            self.nodes.iter().map(|member| Outage { of: Affected::Node(member.own.0), from, to });
+        self.recorder.state().history.outages.extend(outages);
     }
 
     /// Records an outage that starts now, or extends an ongoing outage.

@@ -9,7 +9,7 @@ use atoll_node::healing::handoff::HandoffLimits;
 use atoll_node::healing::purge::PurgePacing;
 use atoll_node::healing::repair::RepairPacing;
 use atoll_node::request::service::ProcessFacts;
-use atoll_node::runtime::env::Env;
+use atoll_node::runtime::env::{Env, Thresholds};
 use atoll_node::runtime::throttle::RateLimit;
 use atoll_node::server::config::Durability;
 use atoll_node::server::node::{
@@ -27,7 +27,7 @@ use super::scripts::BoundedAddition;
 use super::{World, shape};
 use crate::disk::SimDisk;
 use crate::exec::Owner;
-use crate::plan::{Audit, Healers, Knobs, Plan, Release};
+use crate::plan::{Audit, FaultKind, Healers, Knobs, Plan, Release};
 use crate::record::TapTransport;
 
 /// The write rate limit of background work. A unit of work is a few hundred KiB, so pauses last milliseconds.
@@ -150,6 +150,23 @@ impl World {
         }
         node
     }
+}
+
+/// The sizes at which the plan's nodes switch code paths.
+pub(super) fn thresholds(Plan { knobs, faults, seed, .. }: &Plan) -> Thresholds {
+    let mut thresholds = Thresholds::DEFAULT;
+    if let Some(nodes) = knobs.small_nodes_max {
+        thresholds.small_nodes_max = nodes.into();
+        // One or two silent peers are then enough to abridge gossip.
+        thresholds.listed_nodes_max = usize::from(seed % 3 == 0);
+    }
+    if let Some(bytes) = knobs.key_index_bytes {
+        thresholds.key_index_bytes_max = usize::try_from(bytes).unwrap_or(usize::MAX);
+    }
+    if faults.iter().any(|fault| matches!(fault.kind, FaultKind::TableDamage { .. })) {
+        thresholds.scrub_cycle_min = REPAIR_CYCLE;
+    }
+    thresholds
 }
 
 fn open_meta(disk: &SimDisk, name: &str) -> Result<Meta, MetaError> {

@@ -227,7 +227,7 @@ fn of_frame<M: DeserializeOwned>(
             // The payload is a delta, so it must not be checked as if it were a record.
             DELTA => payload = &[],
             SILENCE_DIGEST => oldest = Release::Eighth,
-            OTHER_OPERATIONS => oldest = Release::Current,
+            OTHER_OPERATIONS => oldest = Release::Tenth,
             0..CRITICAL | EXPECTED_EPOCH => {}
             _ => return None,
         }
@@ -309,6 +309,7 @@ fn of_section_edit(json: &str) -> Release {
             Release::Eighth
         }
         Ok(SectionEdit::Finalize { version: ClusterVersion::V4 }) => Release::Ninth,
+        Ok(SectionEdit::Finalize { version: ClusterVersion::V5 }) => Release::Tenth,
         _ => Release::Current,
     }
 }
@@ -339,6 +340,7 @@ fn of_document(document: &[u8]) -> Release {
             Release::Eighth
         }
         (FINALIZATION_SECTION, [4, 0, 0, 0, ..]) => Release::Ninth,
+        (FINALIZATION_SECTION, [5, 0, 0, 0, ..]) => Release::Tenth,
         _ => Release::Current,
     });
     match document.first() {
@@ -354,6 +356,7 @@ fn of_record(record: &[u8]) -> Release {
     match record {
         [] | [1, 0 | 1, ..] => Release::First,
         [1 | 2, 0..=2, ..] => Release::Third,
+        [3, 0..=2, ..] => Release::Tenth,
         _ => Release::Current,
     }
 }

@@ -34,9 +34,12 @@ fn documents_and_records_need_the_release_of_their_version() {
         documents,
         [Release::Second, Release::Third, Release::Third, Release::Sixth, Release::Current]
     );
-    let records =
-        [[1, 1], [1, 2], [2, 0], [3, 0]].map(|head| required_by(&frame(&PeerReply::Record, &head)));
-    assert_eq!(records, [Release::First, Release::Third, Release::Third, Release::Current]);
+    let records = [[1, 1], [1, 2], [2, 0], [3, 0], [4, 0]]
+        .map(|head| required_by(&frame(&PeerReply::Record, &head)));
+    assert_eq!(
+        records,
+        [Release::First, Release::Third, Release::Third, Release::Tenth, Release::Current]
+    );
 }
 
 #[test]
@@ -76,7 +79,7 @@ fn the_hello_is_a_probe_but_each_cluster_version_needs_its_release() {
         (ClusterVersion::V2, Release::Seventh),
         (ClusterVersion::V3, Release::Eighth),
         (ClusterVersion::V4, Release::Ninth),
-        (ClusterVersion::V5, Release::Current),
+        (ClusterVersion::V5, Release::Tenth),
     ] {
         let edit = SectionEdit::Finalize { version }.to_edit();
         assert_eq!((finalized_by(&edit), release.cluster_version()), (Some(version), version));
@@ -87,7 +90,8 @@ fn the_hello_is_a_probe_but_each_cluster_version_needs_its_release() {
         (13, 2, Release::Seventh),
         (13, 3, Release::Eighth),
         (13, 4, Release::Ninth),
-        (13, 5, Release::Current),
+        (13, 5, Release::Tenth),
+        (13, 6, Release::Current),
         (14, 2, Release::Eighth),
         (17, 2, Release::Current),
     ] {

@@ -95,6 +95,7 @@ impl Plan {
         check.range("safety_ms", self.safety_ms, 1..=SAFETY_MS_MAX);
         check.faults(self);
         check.overload(self);
+        check.flood(self);
         if check.problems.is_empty() { Ok(()) } else { Err(PlanError { problems: check.problems }) }
     }
 }
@@ -121,13 +122,8 @@ impl Check {
         let Some(overload) = plan.knobs.overload else { return };
         self.range("knobs.overload.multiple", overload.multiple, 2..=10);
         self.range("safety_ms", plan.safety_ms, Overload::SPAN_MS_MIN..=SAFETY_MS_MAX);
-        let (field, found, allowed, dcs) = match overload.bottleneck {
-            Bottleneck::Disk { sync_ms } => ("disk.sync_ms", sync_ms, 10..=500, 1),
-            Bottleneck::Link { bytes_per_second } => {
-                ("link.bytes_per_second", bytes_per_second, 10_000..=10_000_000, 2)
-            }
-        };
-        self.range(&format!("knobs.overload.bottleneck.{field}"), found, allowed);
+        self.bottleneck("knobs.overload", overload.bottleneck);
+        let dcs = if matches!(overload.bottleneck, Bottleneck::Link { .. }) { 2 } else { 1 };
         if plan.shape.replicas() != vec![3; dcs] || usize::from(plan.shape.nodes()) != 3 * dcs {
             let what = format!("this overload needs {dcs} of them, with 3 nodes and replicas each");
             self.refuse("shape.dcs", what);
@@ -135,6 +131,29 @@ impl Check {
         if !plan.faults.is_empty() {
             self.refuse("faults", "an overload has no faults; remove them or `knobs.overload`");
         }
+    }
+
+    fn flood(&mut self, plan: &Plan) {
+        let Some(flood) = &plan.knobs.flood else { return };
+        self.bottleneck("knobs.flood", flood.bottleneck);
+        self.range(
+            "knobs.flood.during_ms.end",
+            flood.during_ms.end,
+            flood.during_ms.start..=plan.safety_ms,
+        );
+        if matches!(flood.bottleneck, Bottleneck::Link { .. }) && plan.knobs.wan.is_none() {
+            self.refuse("knobs.flood.bottleneck", "no link is limited; add `knobs.wan`");
+        }
+    }
+
+    fn bottleneck(&mut self, of: &str, bottleneck: Bottleneck) {
+        let (field, found, allowed) = match bottleneck {
+            Bottleneck::Disk { sync_ms } => ("disk.sync_ms", sync_ms, 10..=500),
+            Bottleneck::Link { bytes_per_second } => {
+                ("link.bytes_per_second", bytes_per_second, 10_000..=10_000_000)
+            }
+        };
+        self.range(&format!("{of}.bottleneck.{field}"), found, allowed);
     }
 
     fn shape(&mut self, shape: &Shape) {
@@ -180,6 +199,9 @@ impl Check {
             // The first start must not be smaller than later ones, because the check for leaked tasks compares with it.
             self.range("knobs.cores", u64::from(cores), 5..=255);
         }
+        if let Some(nodes) = knobs.small_nodes_max {
+            self.range("knobs.small_nodes_max", nodes, 2..=NODES_MAX as u64);
+        }
         if let Some(wan) = &knobs.wan {
             self.range("knobs.wan.bytes_per_second", wan.bytes_per_second, 10_000..=1_000_000_000);
             self.range("knobs.wan.load_percent", wan.load_percent, 1..=90);
@@ -223,6 +245,9 @@ impl Check {
         self.range("workload.clients", workload.clients, 1..=CLIENTS_MAX);
         self.range("workload.data.counter_clients", workload.data.counter_clients, 0..=CLIENTS_MAX);
         self.range("workload.data.redis_clients", workload.data.redis_clients, 0..=CLIENTS_MAX);
+        if workload.data.quota_values > 0 {
+            self.range("workload.data.quota_values", workload.data.quota_values, 4..=20);
+        }
         self.range("workload.data.feeds", workload.data.feeds, 0..=16);
         self.range("workload.data.publish_burst", workload.data.publish_burst, 0..=100);
         self.range("workload.data.serial_clients", workload.data.serial_clients, 0..=CLIENTS_MAX);
@@ -304,6 +329,7 @@ impl Check {
             | FaultKind::DiskStall { .. }
             | FaultKind::DiskHang { .. }
             | FaultKind::Misdirect { .. }
+            | FaultKind::TableDamage { .. }
             | FaultKind::ClockJump { .. } => {}
         }
     }

@@ -1,115 +1,96 @@
-//! Scans, touches, backups, changes of keyspaces, and keys that are rarely used.
+//! What clients do besides plain gets and puts: other kinds of keyspace, readers, and patterns of access.
 
 use atoll_prng::Prng;
 
+use super::features::{
+    BACKUPS, COLD_KEYS, DATA_TYPES, FEEDS, HINTS_ALONE, LOSSY_READS, PUBSUB, PURGES, QUOTAS, REDIS,
+    REQUEST_IDS, SCANS, SERIAL, SLOPPY, TOUCHES,
+};
+use super::selection::Selection;
 use super::workload::small;
-use super::{PURGE_AFTER_MS, Share};
-use crate::plan::{Healers, Incident, Knobs, Plan};
+use crate::plan::{Mix, Plan};
 
-/// The `--with` name for plans in which a client scans while the others write.
-pub const SCANS: &str = "scans";
+/// The range of the purge delay, in milliseconds.
+const PURGE_AFTER_MS: (u64, u64) = (1_000, 4_000);
 
-/// The `--with` name for plans in which values expire, and clients extend their TTLs.
-pub const TOUCHES: &str = "touches";
+/// Among the runs with purges, the share whose clients mostly delete and rewrite keys.
+const RECREATES_PER_MILLE: u32 = 400;
 
-/// The `--with` name for plans that alter, drop and restore one keyspace, erase another, and may recreate a third.
-pub const ALTERATIONS: &str = "alterations";
-
-/// The `--with` name for plans that back up and restore a keyspace, and prune the repository.
-pub const BACKUPS: &str = "backups";
-
-/// The `--with` name for plans in which consumers follow change feeds. They are generated only on request.
-pub const FEEDS: &str = "feeds";
-
-/// The `--with` name for plans in which additional clients add to counters. They are generated only on request.
-pub const DATA_TYPES: &str = "data_types";
-
-/// The number of clients that use counters: enough for a reset to race with two concurrent additions.
-const COUNTER_CLIENTS: u32 = 3;
-
-/// The `--with` name for plans with many rarely used keys, some of which share a leaf of a Merkle tree.
-pub const COLD_KEYS: &str = "cold_keys";
-
-/// The share of runs with each of these features.
-const COLD_KEYS_PER_MILLE: u32 = 150;
-const SCANS_PER_MILLE: u32 = 300;
-const TOUCHES_PER_MILLE: u32 = 200;
-const BACKUPS_PER_MILLE: u32 = 150;
-const ALTERATIONS_PER_MILLE: u32 = 150;
+/// The maximum request deadline without anti-entropy. Hints are then created early, some while an earlier one is being delivered.
+const HINTS_ALONE_DEADLINE_MS: u64 = 600;
 
 impl Plan {
-    /// May switch the workload to many keys that are rarely used, to expose bugs in anti-entropy and purge frontiers. A workload
-    /// with few keys hides them: the next write or read repairs whatever a replica lacks, and no two keys share a Merkle tree
-    /// leaf.
-    pub(super) fn draw_cold_keys(&mut self, share: Share) {
-        let mut prng = Prng::stream(self.seed, "plan/cold");
+    pub(super) fn draw_data(&mut self, chosen: &Selection) {
+        self.draw_keyspaces(chosen);
+        self.draw_readers(chosen);
+        self.draw_purges(chosen);
+        self.workload.sloppy_per_mille = self.count(chosen, SLOPPY, 100..=1_000);
+        if let Some(mut prng) = self.details(chosen, TOUCHES) {
+            self.workload.data.touch_per_mille = small(&mut prng, 100, 700);
+            self.workload.ttl_per_mille = small(&mut prng, 300, 900);
+        }
+        if let Some(mut prng) = self.details(chosen, COLD_KEYS) {
+            self.draw_cold_keys(&mut prng);
+        }
         let workload = &mut self.workload;
-        if share.draws(&mut prng, COLD_KEYS_PER_MILLE)
-            || workload.incident == Some(Incident::Regrouping)
-        {
-            (workload.keys, workload.lww_keys) =
-                (small(&mut prng, 15, 30), small(&mut prng, 15, 30));
-            (workload.data.groups, workload.hot_per_mille) = (small(&mut prng, 1, 3), 0);
-            // About two operations for each key, spread over the run.
-            workload.operations = 2 * (workload.keys + workload.lww_keys);
-            workload.think_ms =
-                2 * self.safety_ms * u64::from(workload.clients) / u64::from(workload.operations);
-            (workload.mix.get, workload.mix.blind) = (1, workload.mix.blind.max(5));
+        if chosen.has(HINTS_ALONE) {
+            workload.deadline_ms = workload.deadline_ms.min(HINTS_ALONE_DEADLINE_MS);
+        }
+        if chosen.has(LOSSY_READS) {
+            workload.levels = vec!["QUORUM".to_owned()];
+            workload.mix = Mix { get: 20, modify: 1, follow: 0, blind: 0, delete: 0 };
+            (workload.clients, workload.operations, workload.think_ms) = (8, 800, 5);
         }
     }
 
-    /// Adds backups only if no acknowledged write can be lost, and the disks have space for the restored copies.
-    pub(super) fn draw_backups(&mut self, share: Share) {
-        let (mut prng, ample) =
-            (Prng::stream(self.seed, "plan/backups"), Knobs::plain(0).disk_bytes);
-        if share == Share::All {
-            self.faults.retain(|fault| !fault.kind.loses_data());
-            (self.knobs.periodic_ms, self.knobs.disk_bytes) = (None, ample);
-            (self.workload.lost_machines, self.workload.incident) = (0, None);
-        }
-        let is_durable = self.faults.iter().all(|fault| !fault.kind.loses_data())
-            && self.knobs.periodic_ms.is_none()
-            && (self.workload.lost_machines, self.workload.incident) == (0, None);
-        if is_durable && self.knobs.disk_bytes >= ample && share.draws(&mut prng, BACKUPS_PER_MILLE)
-        {
-            self.workload.data.backups = small(&mut prng, 2, 5);
-        }
+    fn draw_keyspaces(&mut self, chosen: &Selection) {
+        let (serial, redis) = (self.count(chosen, SERIAL, 2..=6), self.count(chosen, REDIS, 2..=6));
+        self.workload.data.serial_clients = serial;
+        // One client of a serial keyspace stays native.
+        self.workload.data.redis_clients = if serial > 0 { redis.min(serial - 1) } else { redis };
+        // Three clients are enough for a reset to race with two concurrent additions.
+        self.workload.data.counter_clients = self.count(chosen, DATA_TYPES, 3..=3);
+        self.workload.data.final_additions = self.count(chosen, REQUEST_IDS, 1..=4);
+        self.workload.data.publish_burst = self.count(chosen, PUBSUB, 2..=8);
+        self.workload.data.quota_values = self.count(chosen, QUOTAS, 4..=12);
     }
 
-    /// Adds clients of counters. Plans with older releases or another Redis database get none.
-    pub(super) fn draw_data_types(&mut self, share: Share) {
-        let data = &mut self.workload.data;
-        let has_database: bool = data.redis_clients + data.publish_burst > 0;
-        if share == Share::All && !has_database && self.knobs.old_nodes.is_empty() {
-            data.counter_clients = COUNTER_CLIENTS;
-            // Halve the purge delay: a counter's per-writer totals are merged only after three delays, which must fit in the run.
-            self.knobs.purge_after_ms =
-                self.knobs.purge_after_ms.map(|ms| (ms / 2).max(PURGE_AFTER_MS.0));
-        }
-    }
-
-    pub(super) fn draw_data(&mut self, share: &impl Fn(&str) -> Share) {
-        let mut prng = Prng::stream(self.seed, "plan/scans");
-        if share(SCANS).draws(&mut prng, SCANS_PER_MILLE) {
+    fn draw_readers(&mut self, chosen: &Selection) {
+        if let Some(mut prng) = self.details(chosen, SCANS) {
             self.workload.data.scans = small(&mut prng, 4, 24);
             self.workload.data.groups = small(&mut prng, 0, 2);
         }
+        self.workload.data.feeds = self.count(chosen, FEEDS, 2..=2);
+        self.workload.data.backups = self.count(chosen, BACKUPS, 2..=5);
+        self.workload.data.reads_all_keyspaces = chosen.has_any(&[SERIAL, REDIS, DATA_TYPES]);
         // Only some plans have pipelined gets, because their read repairs would hide other bugs.
         let mut prng = Prng::stream(self.seed, "plan/pipelines");
         if prng.below(4) == 0 {
             self.workload.data.pipelined_gets = small(&mut prng, 2, 5);
         }
-        // Touches need anti-entropy: a failed touch may have reached some replicas, and leaves no hint for the others.
-        let has_repair = self.knobs.healers != Healers::Hints;
-        let mut prng = Prng::stream(self.seed, "plan/touches");
-        if has_repair && share(TOUCHES).draws(&mut prng, TOUCHES_PER_MILLE) {
-            self.workload.data.touch_per_mille = small(&mut prng, 100, 700);
-            self.workload.ttl_per_mille = small(&mut prng, 300, 900);
+    }
+
+    fn draw_purges(&mut self, chosen: &Selection) {
+        let Some(mut prng) = self.details(chosen, PURGES) else { return };
+        // A counter's per-writer totals are merged only after three delays, which must fit in the run.
+        let longest = if chosen.has(DATA_TYPES) { PURGE_AFTER_MS.1 / 2 } else { PURGE_AFTER_MS.1 };
+        self.knobs.purge_after_ms = Some(prng.between(PURGE_AFTER_MS.0, longest));
+        if prng.per_mille(RECREATES_PER_MILLE) {
+            self.workload.keys = self.workload.keys.clamp(1, 4);
+            self.workload.mix = Mix { get: 2, modify: 3, follow: 1, blind: 2, delete: 4 };
         }
-        let is_kept = self.faults.iter().all(|fault| !fault.kind.loses_data());
-        let mut prng = Prng::stream(self.seed, "plan/alterations");
-        if is_kept && share(ALTERATIONS).draws(&mut prng, ALTERATIONS_PER_MILLE) {
-            self.workload.data.keyspace_changes = small(&mut prng, 2, 10);
-        }
+    }
+
+    /// Switches to many keys that are rarely used, to expose bugs in anti-entropy and purge frontiers. A workload with few keys
+    /// hides them: the next write or read repairs whatever a replica lacks, and no two keys share a Merkle tree leaf.
+    fn draw_cold_keys(&mut self, prng: &mut Prng) {
+        let workload = &mut self.workload;
+        (workload.keys, workload.lww_keys) = (small(prng, 15, 30), small(prng, 15, 30));
+        (workload.data.groups, workload.hot_per_mille) = (small(prng, 1, 3), 0);
+        // A few operations for each key, spread over the run.
+        workload.operations = small(prng, 2, 4) * (workload.keys + workload.lww_keys);
+        workload.think_ms =
+            2 * self.safety_ms * u64::from(workload.clients) / u64::from(workload.operations);
+        (workload.mix.get, workload.mix.blind) = (1, workload.mix.blind.max(5));
     }
 }

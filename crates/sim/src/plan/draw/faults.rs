@@ -1,4 +1,4 @@
-//! Draws the faults of a run, each kind with its own probability.
+//! Draws the faults of a run: for each chosen class, one kind and possibly more.
 //!
 //! A kind models a real failure and expands to one or more basic faults (`network.rs`, `processes.rs`, `storage.rs`).
 
@@ -6,13 +6,21 @@ use atoll_prng::Prng;
 
 use crate::plan::{Fault, FaultKind, Plan};
 
+use super::features::{
+    BAD_LINKS, CLOCK_STEPS, CLONE, CORRUPTION, DISK_ERRORS, DISK_FULL, DISK_STALL, EMPTY_DISKS,
+    LOSSY_READS, MAJORITY_LOSS, NEW_KEYSPACES, PARTITIONS, PERIODIC, POWER_CUTS, RESTARTS, RESTORE,
+    RETIRED_NODES, STALLS, TABLE_DAMAGE,
+};
 use super::scene::Scene;
-use super::{Share, network, processes, storage};
+use super::selection::Selection;
+use super::{network, processes, storage};
 
 /// A kind of failure and its generator.
 struct FaultChoice {
+    /// The feature that it belongs to.
+    class: &'static str,
     name: &'static str,
-    /// The probability that a run includes it, as a percentage of the base rate.
+    /// Its weight within the class, and its probability as a further kind, as a percentage of the base rate.
     percent: u32,
     /// The maximum number of injections in one run.
     times_max: u64,
@@ -20,45 +28,51 @@ struct FaultChoice {
 }
 
 const fn trouble(
+    class: &'static str,
     name: &'static str,
     percent: u32,
     times_max: u64,
     strike: fn(&Scene<'_>, &mut Prng) -> Vec<Fault>,
 ) -> FaultChoice {
-    FaultChoice { name, percent, times_max, strike }
+    FaultChoice { class, name, percent, times_max, strike }
 }
 
-const TROUBLES: [FaultChoice; 30] = [
-    trouble("kill", 150, 4, processes::kill),
-    trouble("kill_at_disk_call", 120, 4, processes::kill_at_disk_call),
-    trouble("kill_during_recovery", 80, 2, processes::kill_during_recovery),
-    trouble("stop", 60, 2, processes::stop),
-    trouble("rolling_restart", 60, 1, processes::rolling_restart),
-    trouble("restart_storm", 60, 1, processes::restart_storm),
-    trouble("dc_loss", 60, 1, processes::dc_loss),
-    trouble("pause", 100, 3, processes::pause),
-    trouble("slow", 80, 3, processes::slow),
-    trouble("isolate_one", 120, 3, network::isolate_one),
-    trouble("one_way", 120, 3, network::one_way),
-    trouble("partial_partition", 120, 3, network::partial_partition),
-    trouble("split", 80, 2, network::split),
-    trouble("dc_split", 120, 2, network::dc_split),
-    trouble("swizzle_clog", 60, 1, network::swizzle_clog),
-    trouble("flaky", 100, 2, network::flaky),
-    trouble("bad_link", 100, 3, network::bad_link),
-    trouble("clog", 60, 2, network::clog),
-    trouble("wipe", 100, 2, storage::wipe),
-    trouble("lose_part", 80, 2, storage::lose_part),
-    trouble("restore", 100, 2, storage::restore),
-    trouble("disk_errors", 100, 2, storage::disk_errors),
-    trouble("disk_full", 60, 2, storage::disk_full),
-    trouble("disk_stall", 80, 2, storage::disk_stall),
-    trouble("bit_rot", 80, 2, storage::bit_rot),
-    trouble("misdirect", 60, 2, storage::misdirect),
-    trouble("clock_jump", 100, 3, processes::clock_jump),
-    trouble("clock_days", 80, 2, processes::clock_days),
-    trouble("corrected_clocks", 40, 1, processes::corrected_clocks),
-    trouble("suspend", 40, 2, processes::suspend),
+const TROUBLES: [FaultChoice; 35] = [
+    trouble(RESTARTS, "kill", 150, 4, processes::kill),
+    trouble(POWER_CUTS, "kill_at_disk_call", 120, 4, processes::kill_at_disk_call),
+    trouble(POWER_CUTS, "kill_during_recovery", 80, 2, processes::kill_during_recovery),
+    trouble(RESTARTS, "stop", 60, 2, processes::stop),
+    trouble(RESTARTS, "rolling_restart", 60, 1, processes::rolling_restart),
+    trouble(RESTARTS, "restart_storm", 60, 1, processes::restart_storm),
+    trouble(RESTARTS, "dc_loss", 60, 1, processes::dc_loss),
+    trouble(STALLS, "pause", 100, 3, processes::pause),
+    trouble(STALLS, "slow", 80, 3, processes::slow),
+    trouble(PARTITIONS, "isolate_one", 120, 3, network::isolate_one),
+    trouble(PARTITIONS, "one_way", 120, 3, network::one_way),
+    trouble(PARTITIONS, "partial_partition", 120, 3, network::partial_partition),
+    trouble(PARTITIONS, "split", 80, 2, network::split),
+    trouble(PARTITIONS, "dc_split", 120, 2, network::dc_split),
+    trouble(PARTITIONS, "swizzle_clog", 60, 1, network::swizzle_clog),
+    trouble(BAD_LINKS, "flaky", 100, 2, network::flaky),
+    trouble(BAD_LINKS, "bad_link", 100, 3, network::bad_link),
+    trouble(BAD_LINKS, "clog", 60, 2, network::clog),
+    trouble(EMPTY_DISKS, "wipe", 100, 2, storage::wipe),
+    trouble(EMPTY_DISKS, "lose_part", 80, 2, storage::lose_part),
+    trouble(RESTORE, "restore", 100, 2, storage::restore),
+    trouble(DISK_ERRORS, "disk_errors", 100, 2, storage::disk_errors),
+    trouble(DISK_FULL, "disk_full", 60, 2, storage::disk_full),
+    trouble(DISK_STALL, "disk_stall", 80, 2, storage::disk_stall),
+    trouble(CORRUPTION, "bit_rot", 80, 2, storage::bit_rot),
+    trouble(CORRUPTION, "misdirect", 60, 2, storage::misdirect),
+    trouble(CLOCK_STEPS, "clock_jump", 100, 3, processes::clock_jump),
+    trouble(CLOCK_STEPS, "clock_days", 80, 2, processes::clock_days),
+    trouble(CLOCK_STEPS, "corrected_clocks", 40, 1, processes::corrected_clocks),
+    trouble(STALLS, "suspend", 40, 2, processes::suspend),
+    trouble(TABLE_DAMAGE, "table_damage", 100, 3, storage::table_damage),
+    trouble(MAJORITY_LOSS, "majority_loss", 100, 1, storage::wipe_two),
+    trouble(CLONE, "clone", 100, 1, storage::clone),
+    trouble(LOSSY_READS, "lossy_reads", 100, 1, network::lossy),
+    trouble(RETIRED_NODES, "retired_nodes", 100, 1, processes::churn),
 ];
 
 /// The names of all kinds.
@@ -66,21 +80,36 @@ pub(super) fn names() -> impl Iterator<Item = &'static str> {
     TROUBLES.iter().map(|trouble| trouble.name)
 }
 
-/// The faults of the otherwise complete `plan`, in order of time.
-pub(super) fn draw(plan: &Plan, share: impl Fn(&str) -> Share) -> Vec<Fault> {
-    let scene = Scene::draw(&mut Prng::stream(plan.seed, "plan/faults"), plan);
-    let mut faults: Vec<Fault> = TROUBLES
-        .iter()
-        .flat_map(|trouble| strikes(trouble, &scene, share(trouble.name)))
-        .filter_map(|fault| gentle(fault, plan))
-        .collect();
-    faults.sort_by_key(|fault| fault.at_ms);
-    faults
+/// The feature that the kind `name` belongs to.
+pub(super) fn class_of(name: &str) -> Option<&'static str> {
+    TROUBLES.iter().find(|trouble| trouble.name == name).map(|trouble| trouble.class)
 }
 
-fn strikes(trouble: &FaultChoice, scene: &Scene<'_>, share: Share) -> Vec<Fault> {
+impl Plan {
+    pub(super) fn draw_faults(&mut self, chosen: &Selection) {
+        let scene = Scene::draw(&mut Prng::stream(self.seed, "plan/faults"), self, chosen);
+        let kinds = TROUBLES.iter().filter(|trouble| chosen.has(trouble.class));
+        let mut faults = Vec::from_iter(kinds.flat_map(|trouble| strikes(trouble, &scene, chosen)));
+        if chosen.has(NEW_KEYSPACES) && chosen.has(PARTITIONS) {
+            faults.extend(network::apart(&scene, &mut Prng::stream(self.seed, "plan/apart")));
+        }
+        self.faults.extend(faults);
+        for fault in &mut self.faults {
+            // With periodic durability, a power loss may lose acknowledged writes, which would prove nothing.
+            if let FaultKind::Kill { power, .. } = &mut fault.kind {
+                *power &= !chosen.has(PERIODIC);
+            }
+        }
+    }
+}
+
+fn strikes(trouble: &FaultChoice, scene: &Scene<'_>, chosen: &Selection) -> Vec<Fault> {
     let mut prng = Prng::stream(scene.plan.seed, &format!("plan/faults/{}", trouble.name));
-    if !share.draws(&mut prng, scene.kinds_per_mille * trouble.percent / 100) {
+    let is_drawn = prng.per_mille(scene.kinds_per_mille * trouble.percent / 100);
+    if !is_drawn
+        && !chosen.has(trouble.name)
+        && first_kind(trouble.class, scene.plan) != Some(trouble.name)
+    {
         return Vec::new();
     }
     (0..prng.between(1, trouble.times_max))
@@ -88,31 +117,11 @@ fn strikes(trouble: &FaultChoice, scene: &Scene<'_>, share: Share) -> Vec<Fault>
         .collect()
 }
 
-/// With periodic durability, power losses and sync failures are excluded: both may lose acknowledged writes.
-fn gentle(mut fault: Fault, plan: &Plan) -> Option<Fault> {
-    if plan.knobs.periodic_ms.is_none() {
-        return Some(fault);
-    }
-    match &mut fault.kind {
-        FaultKind::Kill { power, .. } => *power = false,
-        FaultKind::KillAtDiskCall { .. } | FaultKind::DiskErrors { .. } => return None,
-        FaultKind::Stop { .. }
-        | FaultKind::Wipe { .. }
-        | FaultKind::LosePart { .. }
-        | FaultKind::Restore { .. }
-        | FaultKind::Clone { .. }
-        | FaultKind::Pause { .. }
-        | FaultKind::Suspend { .. }
-        | FaultKind::Slow { .. }
-        | FaultKind::Cut { .. }
-        | FaultKind::Degrade { .. }
-        | FaultKind::DiskFull { .. }
-        | FaultKind::DiskStall { .. }
-        | FaultKind::DiskHang { .. }
-        | FaultKind::BitRot { .. }
-        | FaultKind::Misdirect { .. }
-        | FaultKind::Churn { .. }
-        | FaultKind::ClockJump { .. } => {}
-    }
-    Some(fault)
+/// The kind of `class` that the plan has in any case.
+fn first_kind(class: &str, plan: &Plan) -> Option<&'static str> {
+    let weights = TROUBLES.map(|trouble| {
+        let is_possible = trouble.name != "dc_split" || plan.shape.dcs.len() > 1;
+        if trouble.class == class && is_possible { trouble.percent } else { 0 }
+    });
+    names().nth(Prng::stream(plan.seed, &format!("plan/classes/{class}")).weighted(&weights))
 }

@@ -2,7 +2,12 @@
 
 use atoll_prng::Prng;
 
-use crate::plan::{Audit, Knobs};
+use super::features::{
+    FULL_INDEXES, HINTS_ALONE, LARGE_CLUSTER, MANY_CORES, PERIODIC, SECOND_FAULTS, SKEWED_CLOCKS,
+    TABLE_DAMAGE, TINY_DISKS,
+};
+use super::selection::Selection;
+use crate::plan::{Audit, Healers, Knobs, Shape};
 
 /// The maximum sync interval with `periodic` durability. Longer ones would differ only in how much a crash may lose.
 const PERIODIC_MS_MAX: u64 = 200;
@@ -19,7 +24,45 @@ const TINY_DISK_BYTES: (u64, u64) = (4 << 20, 16 << 20);
 /// The size range of a tiny cache. It holds only a few blocks and values, which forces constant eviction.
 const CACHE_BYTES: (u64, u64) = (1 << 10, 16 << 10);
 
-pub(super) fn draw(prng: &mut Prng, nodes: u16) -> Knobs {
+/// The cores of a large machine.
+const CORES: u8 = 64;
+
+/// The key index's room in each partition if it is to fill up: from none to a few keys.
+const INDEX_BYTES_MAX: u64 = 400;
+
+/// The largest memtable with which a run writes several tables. The purge index has the same size.
+const SMALL_MEMTABLE_BYTES_MAX: u64 = 4 << 10;
+
+/// How often faults recur during each kind of work.
+const SECOND_FAULTS_MAX: u8 = 3;
+
+pub(super) fn draw(prng: &mut Prng, shape: &Shape, chosen: &Selection) -> Knobs {
+    let nodes = shape.nodes();
+    let storage = draw_storage(prng, nodes);
+    // Every number is drawn even if it is not used, so that one feature does not change the others.
+    let mut between = |features: &[&str], low, high| {
+        Some(prng.between(low, high)).filter(|_| chosen.has_any(features))
+    };
+    let small_memtable = between(&[FULL_INDEXES, TABLE_DAMAGE], 1 << 10, SMALL_MEMTABLE_BYTES_MAX);
+    let small_nodes_max = between(&[LARGE_CLUSTER], 2, u64::from(nodes.max(3) - 1));
+    Knobs {
+        periodic_ms: between(&[PERIODIC], 10, PERIODIC_MS_MAX),
+        memtable_bytes: small_memtable.unwrap_or(storage.memtable_bytes),
+        disk_bytes: between(&[TINY_DISKS], TINY_DISK_BYTES.0, TINY_DISK_BYTES.1)
+            .unwrap_or(storage.disk_bytes),
+        key_index_bytes: between(&[FULL_INDEXES], 0, INDEX_BYTES_MAX * u64::from(shape.partitions)),
+        small_nodes_max: small_nodes_max.and_then(|nodes| nodes.try_into().ok()),
+        cores: chosen.has(MANY_CORES).then_some(CORES),
+        second_faults: chosen.has(SECOND_FAULTS).then_some(SECOND_FAULTS_MAX),
+        healers: if chosen.has(HINTS_ALONE) { Healers::Hints } else { Healers::All },
+        audit: Audit::On,
+        drift_ppm: drifts(prng, nodes),
+        skew_ms: skews(prng, nodes, chosen),
+        ..storage
+    }
+}
+
+fn draw_storage(prng: &mut Prng, nodes: u16) -> Knobs {
     let plain = Knobs::plain(nodes);
     let memtable_bytes = match prng.weighted(&[2, 6, 3]) {
         0 => plain.memtable_bytes,
@@ -32,7 +75,6 @@ pub(super) fn draw(prng: &mut Prng, nodes: u16) -> Knobs {
         _ => prng.between(1 << 10, 16 << 10),
     };
     let drawn = Knobs {
-        periodic_ms: prng.per_mille(100).then(|| prng.between(10, PERIODIC_MS_MAX)),
         memtable_bytes,
         segment_bytes,
         block_bytes: 128 << prng.below(6),
@@ -47,27 +89,13 @@ pub(super) fn draw(prng: &mut Prng, nodes: u16) -> Knobs {
             prng.between(8 << 10, 128 << 10)
         },
         l0_trigger: prng.between(1, 8),
-        disk_bytes: if prng.per_mille(70) {
-            prng.between(TINY_DISK_BYTES.0, TINY_DISK_BYTES.1)
-        } else {
-            plain.disk_bytes
-        },
-        old_nodes: Vec::new(),
-        wan: None,
-        overload: None,
-        applications: false,
-        cores: None,
-        audit: Audit::On,
-        healers: plain.healers,
-        purge_after_ms: plain.purge_after_ms,
-        skew_ms: skews(prng, nodes),
-        drift_ppm: drifts(prng, nodes),
         separation_bytes: separation_bytes(prng, plain.separation_bytes),
         cache_bytes: match prng.weighted(&[3, 3, 4]) {
             0 => 0,
             1 => prng.between(CACHE_BYTES.0, CACHE_BYTES.1),
             _ => plain.cache_bytes,
         },
+        ..Knobs::plain(nodes)
     };
     if drawn.separation_bytes < plain.separation_bytes { narrow(drawn, prng) } else { drawn }
 }
@@ -90,12 +118,8 @@ fn separation_bytes(prng: &mut Prng, plain: u64) -> u64 {
     }
 }
 
-fn skews(prng: &mut Prng, nodes: u16) -> Vec<i64> {
-    let most = match prng.weighted(&[4, 3, 3]) {
-        0 => 0,
-        1 => 50,
-        _ => SKEW_MS_MAX,
-    };
+fn skews(prng: &mut Prng, nodes: u16, chosen: &Selection) -> Vec<i64> {
+    let most = if chosen.has(SKEWED_CLOCKS) { SKEW_MS_MAX } else { 50 * prng.below(2) };
     (0..nodes).map(|_| either_sign(prng, most)).collect()
 }
 

@@ -1,11 +1,8 @@
-//! Plans with nodes of older releases. They are drawn only on request.
+//! Plans with nodes of older releases.
 
 use atoll_prng::Prng;
 
 use crate::plan::{DataFeatures, Fault, FaultKind, Healers, OldNode, Plan, Release};
-
-/// The `--with` name for plans in which nodes run different releases, and are upgraded when they restart.
-pub const MIXED: &str = "mixed";
 
 /// Share of the founders that start with an older release. At least one always does.
 const OLD_PER_MILLE: u32 = 600;
@@ -16,25 +13,17 @@ const UPGRADED_PER_MILLE: u32 = 600;
 /// Share of the upgraded nodes that are rolled back.
 const ROLLED_BACK_PER_MILLE: u32 = 400;
 
-/// The seed modulo this number selects the releases that old nodes may run. It is odd so that each selection occurs with both
-/// even seeds, whose runs end with a power loss, and odd seeds.
-const RELEASE_CYCLE: u64 = 9;
-
 impl Plan {
     pub(super) fn draw_mixed(&mut self) {
         let mut prng = Prng::stream(self.seed, "plan/mixed");
-        let mut releases =
-            vec![Release::First, Release::Second, Release::Third, Release::Fourth, Release::Fifth];
+        let mut releases = Release::OLDER.to_vec();
         releases.retain(|release| *release >= self.oldest_release());
-        // Drop a random number of the oldest releases. If all were kept, nearly every large cluster would have a node with the
-        // oldest release, and be limited to its features.
-        releases.drain(..prng.index(releases.len()));
-        match self.seed % RELEASE_CYCLE {
-            1 | 7 => releases = vec![Release::Sixth],
-            4 => releases = vec![Release::Sixth, Release::Seventh],
-            2 | 5 => releases = vec![Release::Seventh],
-            _ => {}
+        // Keep a random range of releases. If all were kept, nearly every large cluster would have a node with the oldest one,
+        // and be limited to its features. Few workloads permit the first release, so those that do prefer it.
+        if releases.first() != Some(&Release::First) || prng.per_mille(500) {
+            releases.drain(..prng.index(releases.len()));
         }
+        releases.truncate(1 + prng.index(3));
         let may_restart = self.knobs.healers == Healers::All && !self.has_clone();
         let always_old = prng.below(self.shape.nodes().into());
         for node in 0..self.shape.nodes() {
@@ -49,7 +38,6 @@ impl Plan {
             self.faults.extend(upgrade_ms.map(restart));
         }
         self.draw_rollbacks();
-        self.faults.sort_by_key(|fault| fault.at_ms);
     }
 
     fn draw_rollbacks(&mut self) {
@@ -79,8 +67,16 @@ impl Plan {
     fn oldest_release(&self) -> Release {
         let workload = &self.workload;
         let data = workload.data;
-        if data.serial_clients + data.redis_clients + data.publish_burst + data.feeds + data.backups
-            > 0
+        if data.counter_clients > 0 {
+            return Release::Tenth;
+        }
+        if data.quota_values > 0 {
+            return Release::Ninth;
+        }
+        if data.feeds + data.publish_burst > 0 {
+            return Release::Sixth;
+        }
+        if data.serial_clients + data.redis_clients + data.backups > 0
             || workload.incident.is_some()
             || self.has_churn()
         {
@@ -91,8 +87,7 @@ impl Plan {
             + workload.elastic
             + workload.lost_machines;
         // A replaced or cloned data directory requires the second release, because the first does not detect it.
-        let replaces_disks =
-            self.has_clone() || self.faults.iter().any(|fault| fault.kind.loses_data());
+        let replaces_disks = self.has_clone() || self.loses_data();
         if changes > 0
             || replaces_disks
             || data != DataFeatures::default()

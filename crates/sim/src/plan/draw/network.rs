@@ -118,6 +118,27 @@ pub(super) fn clog(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     kinds.into_iter().filter_map(|kind| scene.fault(at_ms, for_ms, kind)).collect()
 }
 
+/// All links lose a fifth of their frames throughout, which exhausts the budget for speculative reads.
+pub(super) fn lossy(scene: &Scene<'_>, _: &mut Prng) -> Vec<Fault> {
+    let all = Vec::from_iter(0..scene.nodes());
+    let kind = FaultKind::Degrade {
+        from: all.clone(),
+        to: all,
+        loss_per_mille: 200,
+        duplicate_per_mille: 0,
+        jitter_ms: 0,
+        bytes_per_second: 0,
+    };
+    Vec::from_iter(scene.fault(0, scene.plan.safety_ms, kind))
+}
+
+/// The run begins with a partition between the administrators that create keyspaces with the same names.
+pub(super) fn apart(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
+    let (ours, theirs): (Vec<u16>, Vec<u16>) =
+        (0..scene.nodes()).partition(|node| *node < scene.nodes() / 2);
+    both_ways(scene, (0, prng.between(2_000, 8_000)), &ours, &theirs)
+}
+
 fn degrade(scene: &Scene<'_>, prng: &mut Prng, from: Vec<u16>, to: Vec<u16>) -> Vec<Fault> {
     let mut some = |of_1_000: u32, most: u64| {
         let amount = skewed(prng, 1, most);

@@ -1,13 +1,16 @@
-//! Plans with a load beyond the capacity, and no faults. They are drawn only on request.
+//! Background loads: links that are nearly full, and more requests than the cluster can handle.
 
 use atoll_prng::Prng;
 
+use super::features::{OVERLOAD, WAN};
+use super::selection::Selection;
 use crate::plan::{
-    Bottleneck, DataFeatures, DcShape, Healers, Knobs, Overload, Plan, Shape, Workload,
+    Bottleneck, DataFeatures, DcShape, Flood, Healers, Knobs, Overload, Plan, Shape, WanLinks,
+    Workload,
 };
 
-/// The `--with` name for plans in which clients send several times as many requests as the cluster can handle.
-pub const OVERLOAD: &str = "overload";
+/// The range of a flood's duration, in milliseconds. Nodes begin to shed within two seconds.
+const FLOOD_MS: (u64, u64) = (2_500, 4_000);
 
 /// In one of this many seeds, the bottleneck is the disks instead of a link. Such runs have a higher throughput, so they take
 /// longer to simulate.
@@ -17,7 +20,26 @@ const DISK_CYCLE: u64 = 4;
 const JOIN_PER_MILLE: u32 = 250;
 
 impl Plan {
-    pub(super) fn draw_overload(&mut self) {
+    pub(super) fn draw_loads(&mut self, chosen: &Selection) {
+        if let Some(mut prng) = self.details(chosen, WAN) {
+            let start = prng.between(0, self.safety_ms);
+            let slow_ms = start..prng.between(start, self.safety_ms);
+            self.knobs.wan =
+                Some(WanLinks::new(prng.between(100_000, 200_000), prng.between(20, 60), slow_ms));
+        }
+        if let Some(mut prng) = self.details(chosen, OVERLOAD) {
+            let bottleneck = match &self.knobs.wan {
+                Some(wan) => Bottleneck::Link { bytes_per_second: wan.bytes_per_second },
+                None => Bottleneck::Disk { sync_ms: prng.between(400, 500) },
+            };
+            let for_ms = prng.between(FLOOD_MS.0, FLOOD_MS.1);
+            let start = prng.between(0, self.safety_ms - for_ms);
+            self.knobs.flood = Some(Flood::new(bottleneck, start..start + for_ms));
+        }
+    }
+
+    /// Makes this a plan without faults, whose throughput is measured.
+    pub(super) fn draw_measured_overload(&mut self) {
         let mut prng = Prng::stream(self.seed, "plan/overload");
         let bottleneck = match self.seed % DISK_CYCLE {
             0 => Bottleneck::Disk { sync_ms: prng.between(170, 210) },

@@ -13,6 +13,9 @@ const POWER_PER_MILLE: u32 = 600;
 /// The maximum ordinary clock jump: ten minutes.
 const JUMP_MS_MAX: u64 = 600_000;
 
+/// The maximum correction of all clocks: two hours, as with a wrong time zone.
+const CORRECTION_MS_MAX: u64 = 7_200_000;
+
 /// The range of a large clock jump, one to thirty days. It models a clock that was set by hand or has lost its battery.
 const DAYS_MS: (u64, u64) = (86_400_000, 30 * 86_400_000);
 
@@ -32,8 +35,9 @@ pub(super) fn kill_at_disk_call(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault
 pub(super) fn kill_during_recovery(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     let node = scene.node(prng);
     let power = prng.per_mille(POWER_PER_MILLE);
-    let mut at_ms = scene.begin(prng);
     let mut down_ms = skewed(prng, 20, 2_000);
+    // Leave time for the restart.
+    let mut at_ms = scene.begin(prng).min(scene.plan.safety_ms - down_ms - 20);
     let mut faults = Vec::from_iter(scene.fault(at_ms, down_ms, FaultKind::Kill { node, power }));
     for _ in 0..prng.between(1, 2) {
         // Start the fault either during the restart, or just before it so that the first disk call is counted.
@@ -137,9 +141,10 @@ pub(super) fn clock_days(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
 
 /// All wall clocks step by the same amount, one after another, as when time synchronization is repaired.
 pub(super) fn corrected_clocks(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
-    let by_ms = either_sign(prng, JUMP_MS_MAX);
+    let most = if prng.per_mille(500) { JUMP_MS_MAX } else { CORRECTION_MS_MAX };
+    let by_ms = either_sign(prng, most);
     let at_ms = scene.begin(prng);
-    let within_ms = prng.between(0, 6_000);
+    let within_ms = prng.between(0, 6_000).min(scene.plan.safety_ms - at_ms);
     let step = |node| {
         scene.fault(at_ms + prng.between(0, within_ms), 0, FaultKind::ClockJump { node, by_ms })
     };
@@ -150,6 +155,13 @@ pub(super) fn suspend(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
     let kind = FaultKind::Suspend { node: scene.node(prng), frozen: false };
     let at_ms = scene.begin(prng);
     Vec::from_iter(scene.fault(at_ms, skewed(prng, 500, 15_000), kind))
+}
+
+pub(super) fn churn(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
+    // Usually retire 1,200 nodes, because a topology replaces retired nodes with placeholders only beyond 1,024 nodes.
+    let count = if prng.per_mille(250) { 300 } else { 1_200 };
+    let kind = FaultKind::Churn { node: scene.node(prng), count };
+    Vec::from_iter(scene.fault(scene.begin(prng), 0, kind))
 }
 
 fn calls(prng: &mut Prng, most: u64) -> u32 {

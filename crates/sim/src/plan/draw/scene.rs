@@ -2,16 +2,12 @@
 
 use atoll_prng::Prng;
 
+use super::features::MAJORITY_LOSS;
+use super::selection::Selection;
 use crate::plan::{Fault, FaultKind, Plan, Tier};
 
 /// Fault intensities: the probability per mille of each fault kind, and the weight with which that intensity is drawn.
 const STORMS: [(u32, u32); 5] = [(0, 1), (80, 4), (150, 6), (250, 4), (450, 2)];
-
-/// The share of runs that may exceed the fault budget, which limits disk failures and data loss.
-const EXCESS_PER_MILLE: u32 = 100;
-
-/// The smallest replica count of which one replica is a minority.
-const REPLICAS_MIN: u32 = 3;
 
 /// Where and when faults may occur.
 #[derive(Debug)]
@@ -19,28 +15,25 @@ pub(super) struct Scene<'a> {
     pub(super) plan: &'a Plan,
     /// The base probability that the run includes a fault kind.
     pub(super) kinds_per_mille: u32,
-    /// Nodes whose disks may lose data.
-    forgetful: Vec<u16>,
-    /// Nodes whose disks may fail.
-    ailing: Vec<u16>,
+    /// The only node whose disk may fail or lose data; `None` if all may.
+    ailing: Option<u16>,
+    /// The node whose tables may be damaged. It may be the one from which the other is refilled.
+    pub(super) damaged: u16,
 }
 
 impl<'a> Scene<'a> {
-    pub(super) fn draw(prng: &mut Prng, plan: &'a Plan) -> Self {
+    pub(super) fn draw(prng: &mut Prng, plan: &'a Plan, chosen: &Selection) -> Self {
         let weights = STORMS.map(|(_, weight)| weight);
         let kinds_per_mille =
             STORMS.get(prng.weighted(&weights)).map_or(0, |&(per_mille, _)| per_mille);
         let nodes = plan.shape.nodes();
-        let one = u16::try_from(prng.below(u64::from(nodes))).unwrap_or(0);
-        let replicas: u32 = plan.shape.replicas().into_iter().map(u32::from).sum();
-        let (forgetful, ailing) = if prng.per_mille(EXCESS_PER_MILLE) {
-            ((0..nodes).collect(), (0..nodes).collect())
-        } else if replicas >= REPLICAS_MIN {
-            (vec![one], vec![one])
-        } else {
-            (Vec::new(), vec![one])
-        };
-        Self { plan, kinds_per_mille, forgetful, ailing }
+        let [one, damaged] = [(); 2].map(|()| u16::try_from(prng.below(nodes.into())).unwrap_or(0));
+        Self {
+            plan,
+            kinds_per_mille,
+            ailing: Some(one).filter(|_| !chosen.has(MAJORITY_LOSS)),
+            damaged,
+        }
     }
 
     pub(super) fn nodes(&self) -> u16 {
@@ -60,14 +53,9 @@ impl<'a> Scene<'a> {
         u16::try_from(prng.below(u64::from(self.nodes()))).unwrap_or(0)
     }
 
-    /// A node whose disk may lose data.
-    pub(super) fn forgetful(&self, prng: &mut Prng) -> Option<u16> {
-        prng.pick(&self.forgetful).copied()
-    }
-
-    /// A node whose disk may fail.
-    pub(super) fn ailing(&self, prng: &mut Prng) -> Option<u16> {
-        prng.pick(&self.ailing).copied()
+    /// A node whose disk may fail or lose data.
+    pub(super) fn ailing(&self, prng: &mut Prng) -> u16 {
+        self.ailing.unwrap_or_else(|| self.node(prng))
     }
 
     /// Every node but `node`.

@@ -2,6 +2,11 @@
 
 use atoll_prng::Prng;
 
+use super::features::{
+    BACKUPS, ELASTIC, EMPTIED_FOUNDER, LARGE_DC, LOST_DC, LOST_MACHINES, LOST_NODE, MOVES, SICK,
+    THREE_REGIONS,
+};
+use super::selection::Selection;
 use crate::plan::{DcShape, Shape, Tier};
 
 /// Clusters to choose from.
@@ -35,7 +40,45 @@ const MESSAGES: [u32; 7] = [35, 7, 7, 15, 18, 14, 4];
 /// The weights of [`LAYOUTS`] on the QUIC tier. Encryption is expensive, so nearly all clusters have at most three nodes.
 const QUIC: [u32; 7] = [40, 15, 20, 2, 12, 11, 0];
 
-pub(super) fn draw(prng: &mut Prng, tier: Tier) -> Shape {
+/// The maximum round-trip time in plans with many partitions. Moves, and the scans of older releases, need round trips for each
+/// partition, and must still end within the time limits of a run.
+const MANY_PARTITIONS_RTT_MS_MAX: u64 = 10;
+
+/// Draws a cluster. Some features prescribe it.
+pub(super) fn draw(prng: &mut Prng, tier: Tier, chosen: &Selection) -> Shape {
+    let mut shape = draw_any(prng, tier);
+    let racked = |nodes| DcShape { nodes, racks: 3, replication_factor: 3 };
+    if chosen.has(SICK) {
+        let nodes = if prng.per_mille(300) { 4 } else { 3 };
+        shape.dcs = vec![racked(nodes); 1 + prng.weighted(&[7, 2, 1])];
+        shape.rtt_ms = prng.between(10, 80);
+    }
+    if chosen.has(THREE_REGIONS) {
+        shape.dcs = vec![racked(3); 3];
+    } else if chosen.has(LARGE_DC) {
+        shape.dcs = vec![racked(9)];
+    } else if chosen.has(EMPTIED_FOUNDER) {
+        shape.dcs = vec![DcShape { nodes: 1, racks: 1, replication_factor: 1 }];
+    }
+    shape
+}
+
+/// Raises the number of partitions; less so if data moves or is copied.
+pub(super) fn add_partitions(shape: &mut Shape, prng: &mut Prng, chosen: &Selection) {
+    let copies_data = chosen.has_any(&[
+        MOVES,
+        ELASTIC,
+        LOST_MACHINES,
+        LOST_NODE,
+        LOST_DC,
+        EMPTIED_FOUNDER,
+        BACKUPS,
+    ]);
+    shape.partitions = 256 << prng.below(if copies_data { 3 } else { 5 });
+    shape.rtt_ms = shape.rtt_ms.min(MANY_PARTITIONS_RTT_MS_MAX);
+}
+
+fn draw_any(prng: &mut Prng, tier: Tier) -> Shape {
     let (weights, nodes_max) = match tier {
         Tier::Messages => (MESSAGES, 4),
         Tier::Quic => (QUIC, 1),

@@ -1,12 +1,8 @@
-//! Plans in which one node at a time is faulty ("sick"), and applications must not notice. They are drawn only on request.
+//! Plans in which one node at a time is faulty ("sick"), and applications must not notice.
 
 use atoll_prng::Prng;
 
-use super::knobs::either_sign;
-use crate::plan::{DataFeatures, DcShape, Fault, FaultKind, Knobs, Plan, Workload};
-
-/// The `--with` name for plans in which applications use the SDK while one node at a time is faulty.
-pub const SICK: &str = "sick";
+use crate::plan::{Fault, FaultKind, Plan};
 
 /// The time between two faults, in which the nodes reconnect and stop avoiding each other.
 const RECOVERY_MS: u64 = 9_000;
@@ -20,32 +16,9 @@ const CORRECTION_MS: i64 = 600_000;
 impl Plan {
     pub(super) fn draw_sick(&mut self) {
         let mut prng = Prng::stream(self.seed, "plan/sick");
-        let nodes = if prng.per_mille(300) { 4 } else { 3 };
-        self.shape.dcs =
-            vec![DcShape { nodes, racks: 3, replication_factor: 3 }; 1 + prng.weighted(&[7, 2, 1])];
-        self.shape.rtt_ms = prng.between(10, 80);
-        let count = self.shape.nodes();
-        self.knobs = Knobs {
-            applications: true,
-            purge_after_ms: self.knobs.purge_after_ms,
-            cache_bytes: self.knobs.cache_bytes,
-            memtable_bytes: self.knobs.memtable_bytes.max(16 << 10),
-            skew_ms: (0..count).map(|_| either_sign(&mut prng, 50)).collect(),
-            ..Knobs::plain(count)
-        };
-        self.workload = Workload {
-            levels: vec!["LOCAL_QUORUM".to_owned(), "QUORUM".to_owned()],
-            operations: self.workload.operations.min(50),
-            keyspaces: 0,
-            topology_changes: 0,
-            factor_changes: 0,
-            elastic: 0,
-            lost_machines: 0,
-            incident: None,
-            data: DataFeatures { serial_clients: 2, redis_clients: 1, ..DataFeatures::default() },
-            ..self.workload.clone()
-        };
-        self.faults.clear();
+        self.knobs.applications = true;
+        self.workload.levels = vec!["LOCAL_QUORUM".to_owned(), "QUORUM".to_owned()];
+        self.workload.operations = self.workload.operations.min(50);
         let mut at_ms = prng.between(1_000, 3_000);
         for _ in 0..prng.between(1, 2) {
             let for_ms = prng.between(500, 8_000);

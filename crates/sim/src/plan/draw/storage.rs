@@ -7,17 +7,23 @@ use crate::plan::{DirectoryPart, DiskCalls, Fault, FaultKind};
 use super::scene::{Scene, skewed};
 
 pub(super) fn wipe(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
-    let Some(node) = scene.forgetful(prng) else {
-        return Vec::new();
-    };
+    let node = scene.ailing(prng);
     let at_ms = scene.begin(prng);
     Vec::from_iter(scene.fault(at_ms, skewed(prng, 50, 5_000), FaultKind::Wipe { node }))
 }
 
+/// Empties the disks of two nodes, or of the only one.
+pub(super) fn wipe_two(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
+    let nodes = scene.shuffled(prng).into_iter().take(2);
+    nodes
+        .filter_map(|node| {
+            scene.fault(scene.begin(prng), skewed(prng, 50, 5_000), FaultKind::Wipe { node })
+        })
+        .collect()
+}
+
 pub(super) fn lose_part(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
-    let Some(node) = scene.forgetful(prng) else {
-        return Vec::new();
-    };
+    let node = scene.ailing(prng);
     let is_store = prng.per_mille(500);
     let part = if is_store { DirectoryPart::Store } else { DirectoryPart::Metadata };
     let at_ms = scene.begin(prng);
@@ -26,9 +32,7 @@ pub(super) fn lose_part(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
 
 /// Restores an old disk snapshot. Seconds stand in for days, because the workload writes, deletes and purges in between.
 pub(super) fn restore(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
-    let Some(node) = scene.forgetful(prng) else {
-        return Vec::new();
-    };
+    let node = scene.ailing(prng);
     let kind = FaultKind::Restore { node, stopped: prng.per_mille(500) };
     let at_ms = scene.begin(prng);
     Vec::from_iter(scene.fault(at_ms, prng.between(200, 8_000), kind))
@@ -36,9 +40,7 @@ pub(super) fn restore(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
 
 /// Makes 1%, 10% or all of one kind of disk call fail on one node, for up to four seconds.
 pub(super) fn disk_errors(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
-    let Some(node) = scene.ailing(prng) else {
-        return Vec::new();
-    };
+    let node = scene.ailing(prng);
     let calls = match prng.weighted(&[3, 3, 3, 1]) {
         0 => DiskCalls::Read,
         1 => DiskCalls::Write,
@@ -70,18 +72,27 @@ pub(super) fn disk_stall(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
 }
 
 pub(super) fn bit_rot(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
-    let Some(node) = scene.forgetful(prng) else {
-        return Vec::new();
-    };
+    let node = scene.ailing(prng);
     let bits = u32::try_from(skewed(prng, 1, 40)).unwrap_or(1);
     let at_ms = scene.begin(prng);
     Vec::from_iter(scene.fault(at_ms, 0, FaultKind::BitRot { node, bits }))
 }
 
 pub(super) fn misdirect(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
-    let Some(node) = scene.forgetful(prng) else {
-        return Vec::new();
-    };
+    let node = scene.ailing(prng);
     let at_ms = scene.begin(prng);
     Vec::from_iter(scene.fault(at_ms, 0, FaultKind::Misdirect { node }))
+}
+
+pub(super) fn table_damage(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
+    let kind = FaultKind::TableDamage { node: scene.damaged };
+    // A node has no tables until its first flush.
+    let at_ms = prng.between(scene.plan.safety_ms / 4, scene.plan.safety_ms - 1);
+    Vec::from_iter(scene.fault(at_ms, 0, kind))
+}
+
+pub(super) fn clone(scene: &Scene<'_>, prng: &mut Prng) -> Vec<Fault> {
+    let kind = FaultKind::Clone { node: scene.node(prng) };
+    let at_ms = prng.between(0, scene.plan.safety_ms / 2);
+    Vec::from_iter(scene.fault(at_ms, prng.between(1_000, 10_000), kind))
 }

@@ -1,6 +1,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::plan::{FaultKind, MIXED, Plan, Release, Tier};
+use super::exclusions::{EXCLUSIONS, Reason};
+use super::{faults, pairs};
+use crate::plan::{FaultKind, MIXED, Plan, Release, SERIAL, STALLS, Tier};
 
 /// The number of plans to sample. It is large enough that the proportions measured below are accurate to a few per cent.
 const SEEDS: u64 = 2_000;
@@ -14,10 +16,76 @@ fn share(plans: &[Plan], holds: impl Fn(&Plan) -> bool) -> f64 {
 }
 
 fn disks_at_fault(plan: &Plan) -> usize {
-    let at_fault =
-        |kind: &FaultKind| kind.loses_data() || matches!(kind, FaultKind::DiskErrors { .. });
+    let at_fault = |kind: &FaultKind| match kind {
+        FaultKind::TableDamage { .. } => false,
+        FaultKind::DiskErrors { .. } => true,
+        _ => kind.loses_data(),
+    };
     let faults = plan.faults.iter().filter(|fault| at_fault(&fault.kind));
     faults.flat_map(|fault| fault.kind.nodes()).collect::<BTreeSet<_>>().len()
+}
+
+/// Whether requesting `feature` leaves the other features of `plan` as they are.
+fn is_comparable(plan: &Plan, feature: &str) -> bool {
+    let features = plan.features();
+    let mut excluded = super::exclusions::among(|name| name == feature || features.contains(&name));
+    !pairs::COMPLETING.contains(&plan.seed)
+        && excluded.all(|(one, other, _)| one != feature && other != feature)
+}
+
+#[test]
+fn the_plans_of_ci_have_every_permitted_pair() {
+    let mut missing = pairs::permitted();
+    for seed in 0..pairs::COMPLETING.end {
+        let features = Plan::draw(seed, Tier::Messages).features();
+        missing.retain(|pair| !pair.iter().all(|name| features.contains(name)));
+    }
+    assert!(
+        missing.is_empty(),
+        "draw these more often, or exclude them with a reason: {missing:?}"
+    );
+}
+
+#[test]
+fn no_requested_name_is_ignored() {
+    for name in Plan::kinds() {
+        let feature = faults::class_of(name).unwrap_or(name);
+        for (seed, tier) in (0..10).zip([Tier::Messages, Tier::Quic].into_iter().cycle()) {
+            assert!(
+                Plan::draw_with(seed, tier, &[name]).features().contains(&feature),
+                "{name}, seed {seed}"
+            );
+        }
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn every_permitted_pair_can_be_requested() {
+    for (seed, pair) in (0..).zip(pairs::permitted()) {
+        let features = Plan::draw_with(seed, Tier::Messages, &pair).features();
+        assert!(pair.iter().all(|name| features.contains(name)), "{pair:?}, seed {seed}");
+    }
+}
+
+#[test]
+fn an_excluded_pair_is_refused_with_its_reason() {
+    let error = Plan::check_kinds(&[SERIAL, "restore"]).unwrap_err();
+    assert!(error.contains("`serial` excludes `restore`: a copy of a data directory"), "{error}");
+    assert_eq!(Plan::check_kinds(&["cereal"]), Err("there is no feature `cereal`".to_owned()));
+}
+
+#[test]
+fn a_pair_that_is_excluded_for_a_bug_has_its_plan() {
+    for (left, right, reason) in EXCLUSIONS {
+        let Reason::OpenBug(name) = reason else { continue };
+        let path = format!("{}/plans/open/{name}.json", env!("CARGO_MANIFEST_DIR"));
+        let features = crate::plan::FailureFile::load(path.as_ref()).unwrap().plan.features();
+        for names in [left.to_vec(), right.concat()] {
+            assert!(names.iter().any(|name| features.contains(name)), "{name} lacks {names:?}");
+        }
+        assert_eq!(Plan::check_kinds(&[left[0], right[0][0]]), Ok(()));
+    }
 }
 
 #[test]
@@ -35,6 +103,9 @@ fn every_plan_can_be_run_and_is_drawn_again_alike() {
 fn mixed_plans_only_add_old_nodes_and_their_restarts() {
     let mut releases = BTreeSet::new();
     for plain in plans(Tier::Messages) {
+        if !is_comparable(&plain, MIXED) || !plain.knobs.old_nodes.is_empty() {
+            continue;
+        }
         let mut mixed = Plan::draw_with(plain.seed, Tier::Messages, &[MIXED]);
         assert_eq!(mixed.check(), Ok(()));
         assert!(!mixed.knobs.old_nodes.is_empty());
@@ -51,19 +122,7 @@ fn mixed_plans_only_add_old_nodes_and_their_restarts() {
         }
         assert_eq!(mixed, plain);
     }
-    assert_eq!(
-        releases,
-        [
-            Release::First,
-            Release::Second,
-            Release::Third,
-            Release::Fourth,
-            Release::Fifth,
-            Release::Sixth,
-            Release::Seventh
-        ]
-        .into()
-    );
+    assert_eq!(releases, Release::OLDER.into());
 }
 
 #[test]
@@ -125,6 +184,11 @@ fn a_run_takes_part_in_some_kinds_and_all_runs_in_all() {
 #[test]
 fn one_kind_more_does_not_shift_the_others() {
     for seed in 0..300 {
+        // A request adds the whole class of faults.
+        let usual = Plan::draw(seed, Tier::Messages);
+        if !is_comparable(&usual, STALLS) || !usual.features().contains(&STALLS) {
+            continue;
+        }
         let plans = [&[][..], &["pause"]].map(|needs| {
             let mut plan = Plan::draw_with(seed, Tier::Messages, needs);
             plan.faults.retain(|fault| !matches!(fault.kind, FaultKind::Pause { .. }));

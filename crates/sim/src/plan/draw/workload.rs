@@ -46,7 +46,7 @@ pub(super) fn draw(prng: &mut Prng, tier: Tier, shape: &Shape, safety_ms: u64) -
         value_bytes: value_bytes(prng),
         oversize_per_mille: if prng.per_mille(200) { small(prng, 5, 40) } else { 0 },
         ttl_per_mille: if prng.per_mille(250) { small(prng, 20, 250) } else { 0 },
-        keyspaces: if prng.per_mille(200) { small(prng, 1, 3) } else { 0 },
+        keyspaces: 0,
         topology_changes: 0,
         newcomers: 1,
         factor_changes: 0,

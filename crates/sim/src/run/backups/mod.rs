@@ -6,6 +6,7 @@
 //!
 //! A second repository tests partial backups and retention (`schedule.rs`). In runs with feeds, a third has a change log (`follow.rs`).
 
+mod typed;
 mod follow;
 mod schedule;
 mod writer;
@@ -37,12 +38,15 @@ use super::admin::Admin;
 use super::keyspaces::wanted;
 use super::visitor::PATIENCE;
 use crate::check::backups::{INVARIANT, judge};
+use crate::exec::Owner;
 use crate::record::Recorder;
 use crate::world::World;
 use follow::Journal;
 use machine::{Machine, STORE_TIMEOUT, WithoutChanges};
 use schedule::Schedule;
 use writer::{LONG_TTL, Writer};
+
+pub(super) use typed::read_typed;
 
 /// The pause before a failed step is repeated.
 const RETRY_DELAY: Duration = Duration::from_millis(300);
@@ -59,8 +63,8 @@ const KILL_WITHIN_MS: u64 = 1_000;
 /// The average number of application writes per backup.
 const WRITES_PER_BACKUP: u32 = 8;
 
-/// The operator, if the run has one.
-pub(super) type Backups = Option<Arc<Operator>>;
+/// The operators of a run.
+pub(super) type Backups = Vec<Arc<Operator>>;
 
 pub(super) struct Operator {
     machine: Arc<Machine>,
@@ -74,29 +78,9 @@ pub(super) struct Operator {
 }
 
 /// Starts the backups of the workload, spread over `span`.
-pub(super) fn take_backups(world: &World, span: Duration) -> Backups {
+pub(super) fn take_backups(world: &World, span: Duration) -> Option<Arc<Operator>> {
     let count = Some(world.plan().workload.data.backups).filter(|count| *count > 0)?;
-    let (admin, owner) = Admin::new(world)?;
-    let (machine, name) = (Machine::new(admin, world.members().len()), Name::new("archive").ok()?);
-    let operator = Arc::new(Operator {
-        keyspace: wanted(
-            &world.topology,
-            name.clone(),
-            (Conflict::Siblings, DEFAULT_RECORD_BYTES_MAX),
-        ),
-        writer: Writer { machine: machine.clone(), keyspace: name, written: Mutex::default() },
-        cluster: Cluster::new(machine.clone(), machine.clone(), Level::Quorum, RETRY_FOR).ok()?,
-        repository: Repository::new(
-            Arc::new(WithoutChanges(machine.store())),
-            machine.clone(),
-            Key::parse(&"5e".repeat(32)),
-            STORE_TIMEOUT,
-        ),
-        recorder: world.recorder.clone(),
-        last_error: Mutex::default(),
-        is_done: AtomicBool::new(false),
-        machine,
-    });
+    let (operator, owner) = Operator::new(world)?;
     let (running, purge_wait) = (
         operator.clone(),
         world.plan().knobs.purge_after_ms.map_or(Duration::ZERO, |_| PURGE_WAIT),
@@ -134,12 +118,12 @@ pub(super) fn take_backups(world: &World, span: Duration) -> Backups {
     Some(operator)
 }
 
-/// Lets the operator finish, now that everything has healed.
+/// Lets the operators finish, now that everything has healed.
 pub(super) fn check_backups(world: &mut World, backups: &Backups) {
-    let Some(operator) = backups else { return };
-    operator.machine.is_healed.store(true, Ordering::Relaxed);
-    let end = world.exec.now().after(4 * PATIENCE);
-    if !world.run_until(end, |_| operator.is_done.load(Ordering::Relaxed)) {
+    backups.iter().for_each(|operator| operator.machine.is_healed.store(true, Ordering::Relaxed));
+    let unfinished = || backups.iter().find(|operator| !operator.is_done.load(Ordering::Relaxed));
+    world.run_until(world.exec.now().after(4 * PATIENCE), |_| unfinished().is_none());
+    if let Some(operator) = unfinished() {
         world.recorder.find(
             "I13 liveness",
             format!("a backup or restore does not end: {:?}", operator.last_error.lock()),
@@ -148,6 +132,33 @@ pub(super) fn check_backups(world: &mut World, backups: &Backups) {
 }
 
 impl Operator {
+    fn new(world: &World) -> Option<(Arc<Self>, Owner)> {
+        let (admin, owner) = Admin::new(world)?;
+        let (machine, name) =
+            (Machine::new(admin, world.members().len()), Name::new("archive").ok()?);
+        let operator = Arc::new(Self {
+            keyspace: wanted(
+                &world.topology,
+                name.clone(),
+                (Conflict::Siblings, DEFAULT_RECORD_BYTES_MAX),
+            ),
+            writer: Writer { machine: machine.clone(), keyspace: name, written: Mutex::default() },
+            cluster: Cluster::new(machine.clone(), machine.clone(), Level::Quorum, RETRY_FOR)
+                .ok()?,
+            repository: Repository::new(
+                Arc::new(WithoutChanges(machine.store())),
+                machine.clone(),
+                Key::parse(&"5e".repeat(32)),
+                STORE_TIMEOUT,
+            ),
+            recorder: world.recorder.clone(),
+            last_error: Mutex::default(),
+            is_done: AtomicBool::new(false),
+            machine,
+        });
+        Some((operator, owner))
+    }
+
     async fn create_keyspace(&self, name: &Name, conflict: Conflict) {
         // Only the original keyspace gets explicit replication factors. Later ones use the defaults, because the datacenters may
         // have changed.
@@ -274,23 +285,28 @@ impl Operator {
         }
     }
 
-    /// Repeats the restore until the keyspace `name` exists, and checks its values.
+    /// Restores the archive as `name`, and checks its values.
     async fn restore(&self, manifest: &Manifest, name: &str) {
         let Ok(name) = Name::new(name) else { return };
+        self.restore_as(manifest, &name).await;
+        let source = format!("backup {}", manifest.id);
+        self.check_values(&self.writer, &name, &(manifest.started..manifest.finished), &source)
+            .await;
+        self.recorder.reach("backup restored");
+    }
+
+    /// Repeats the restore until the keyspace `name` exists.
+    async fn restore_as(&self, manifest: &Manifest, name: &Name) {
         let options = RestoreOptions { rename: Some(name.clone()), ..RestoreOptions::default() };
         while self
             .run(atoll_backup::restore(&self.cluster, &self.repository, manifest, &options))
             .await
             .is_none()
-            && self.look(&name).await.is_none()
+            && self.look(name).await.is_none()
         {
             self.recorder.reach("restore repeated");
             self.pause().await;
         }
-        let source = format!("backup {}", manifest.id);
-        self.check_values(&self.writer, &name, &(manifest.started..manifest.finished), &source)
-            .await;
-        self.recorder.reach("backup restored");
     }
 
     /// Checks the restored keyspace `name` against the history of `writer`, for a backup `source` that ran `during` this time.

@@ -13,10 +13,9 @@ use bytes::Bytes;
 
 use super::steps::{FOUNDER, command, grow, name, pause, require, switch_off};
 use crate::exec::ProcessId;
+use crate::run::quotas::BOUNDED;
 use crate::run::recovery::Operator;
 use crate::world::World;
-
-const BOUNDED: &str = "I63 a quota stops growth and nothing else";
 
 const FLOODED: &str = "flooded";
 const OTHER: &str = "other";

@@ -42,7 +42,12 @@ pub(super) struct Feeds {
 }
 
 /// Starts the consumers, if the plan has any.
-pub(super) fn start_feeds(world: &World, serial: &Serial, span: Duration) -> Arc<Feeds> {
+pub(super) fn start_feeds(
+    world: &World,
+    serial: &Serial,
+    typed: &[Name],
+    span: Duration,
+) -> Arc<Feeds> {
     let feeds = Arc::<Feeds>::default();
     let workload = &world.plan().workload;
     if workload.data.feeds == 0 {
@@ -51,13 +56,22 @@ pub(super) fn start_feeds(world: &World, serial: &Serial, span: Duration) -> Arc
     let ordinary = [(DEFAULT_KEYSPACE_NAME, workload.keys), (LWW, workload.lww_keys)];
     let used =
         ordinary.into_iter().filter(|(_, keys)| *keys > 0).flat_map(|(name, _)| Name::new(name));
-    let keyspaces: Vec<Name> = serial.keyspace().map_or_else(|| used.collect(), |name| vec![name]);
+    let keyspaces: Vec<Name> = match serial.keyspace() {
+        _ if workload.data.reads_all_keyspaces => typed.iter().cloned().chain(used).collect(),
+        Some(name) => vec![name],
+        None => used.collect(),
+    };
     for keyspace in &keyspaces {
         change_retention(world, keyspace.clone(), span);
     }
-    for keyspace in keyspaces.iter().cycle().take(workload.data.feeds as usize) {
-        let Some((mut consumer, owner)) = Consumer::new(world, keyspace.clone(), serial.clone())
-        else {
+    for keyspace in keyspaces.iter().cycle().take(keyspaces.len().max(workload.data.feeds as usize))
+    {
+        let serial = if serial.keyspace().as_ref() == Some(keyspace) {
+            serial.clone()
+        } else {
+            Serial::None
+        };
+        let Some((mut consumer, owner)) = Consumer::new(world, keyspace.clone(), serial) else {
             continue;
         };
         let shared = feeds.clone();

@@ -7,6 +7,8 @@ use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::version::Context;
 
 use super::consumer::Consumer;
+use crate::check::fields::Reach;
+use crate::check::snapshots::Snapshot;
 use crate::history::{Key, KeyId, Op, OpKind, Outcome, ReadCell};
 use crate::record::name_of;
 use crate::run::serial::Serial;
@@ -49,6 +51,15 @@ impl Consumer {
                     workload.note_feed(self.number, &key, state, began..self.exec.now());
                 }
             }
+        } else if self
+            .recorder
+            .state()
+            .history
+            .keys
+            .iter()
+            .all(|key| key.keyspace != self.request.keyspace)
+        {
+            return self.note_snapshot(began);
         }
         let named = self.topology.dc_indices().filter(|dc| {
             self.topology.dc(*dc).is_some_and(|dc| mark.datacenters.contains(&dc.name))
@@ -65,6 +76,22 @@ impl Consumer {
             let copies = history.feed_copies.entry(KeyId(id)).or_default();
             copies.extend(claims.iter().map(|&(level, local)| Op { level, local, ..get.clone() }));
         }
+    }
+
+    /// Records the copy of a Redis database or of counters.
+    fn note_snapshot(&self, began: MonoTime) {
+        let newest = |state: &FeedState| Some((state.key.clone(), state.values.last()?.1.clone()));
+        let snapshot = Snapshot {
+            source: "a feed",
+            during: began.as_nanos()..self.exec.now().as_nanos(),
+            reach: if self.level == Level::Quorum {
+                Reach::Quorum
+            } else {
+                Reach::Local(self.coordinator().1)
+            },
+            values: self.copy.values().filter_map(newest).collect(),
+        };
+        self.recorder.note_snapshot(&self.request.keyspace, snapshot);
     }
 
     fn as_get(

@@ -8,17 +8,16 @@
 
 mod operator;
 mod throughput;
-mod load;
 
 use std::ops::Range;
 use std::time::Duration;
 
 use atoll_protocol::time::MonoTime;
 
+use super::load::{DEADLINE, Load};
 use super::{phases, rest};
 use crate::plan::{Bottleneck, Overload};
 use crate::world::World;
-use load::{DEADLINE, Load};
 use throughput::Periods;
 
 /// How long the normal load is measured, before and after the overload.

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use atoll_protocol::time::MonoTime;
 
-use super::load::{Load, Tally};
 use crate::plan::Overload;
 use crate::record::Recorder;
+use crate::run::load::{Load, Tally};
 
 const AT_CAPACITY: &str = "I57 an overloaded cluster works at its capacity";
 const SPARED: &str = "I57 an overload spares a light client";

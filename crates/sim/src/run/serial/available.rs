@@ -78,7 +78,7 @@ impl Collections {
 
     /// Waits until the replicas of each key store the same record, or none, without a read.
     pub(super) fn check_convergence(&self, world: &mut World) {
-        let replicas: usize = world.plan().shape.replicas().into_iter().map(usize::from).sum();
+        let replicas = world.plan().final_replicas();
         let end = world.exec.now().after(HEALING);
         for key in 0..self.keys {
             let stored = StoredKey::new(self.keyspace, key.to_string().as_bytes());
@@ -111,6 +111,19 @@ impl Collections {
             if let Some(detail) = judge(history, disks) {
                 world.recorder.find(INVARIANT, format!("key {key}: {detail}"));
             }
+            let name = key.to_string();
+            world.recorder.check_snapshots(&keyspace(), &name, |snapshot| {
+                let texts = if self.is_string(*key) {
+                    Vec::from_iter(snapshot.value(&name))
+                } else {
+                    snapshot.elements(&name)
+                };
+                snapshot.judge_fields(
+                    texts.iter().map(|text| number(text).cast_unsigned()).collect(),
+                    history,
+                    disks,
+                )
+            });
             let was_written =
                 history.iter().any(|it| matches!(it.effect, Effect::Add(_)) && it.found.is_some());
             if was_written

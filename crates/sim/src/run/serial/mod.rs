@@ -181,6 +181,10 @@ fn check_keys(world: &mut World, workload: &Arc<Workload>) {
             world.recorder.find(INVARIANT, format!("key {key}: {detail}"));
             continue;
         }
+        let name = workload::key_name(key);
+        world.recorder.check_snapshots(&keyspace(), &name, |snapshot| {
+            snapshot.judge_serial(snapshot.value(&name).map(|text| client::number(&text)), &history)
+        });
         let room = OPERATIONS_MAX.saturating_sub(history.len()).max(1);
         for reads in workload.feed_reads(key) {
             if let Some(detail) =
@@ -192,10 +196,14 @@ fn check_keys(world: &mut World, workload: &Arc<Workload>) {
     }
 }
 
-/// Varies the keyspace's replication factors, except in runs with machine losses: losing one of two replicas leaves no majority.
+/// Varies the keyspace's replication factors, except in runs that lose data: losing one of two replicas leaves no majority.
 fn change_factors(world: &World, keyspace: KeyspaceId, span: Duration) {
     let workload = &world.plan().workload;
-    let count = if workload.lost_machines == 0 { workload.factor_changes } else { 0 };
+    let count = if workload.lost_machines == 0 && !world.plan().loses_data() {
+        workload.factor_changes
+    } else {
+        0
+    };
     let topology = world.topology.clone();
     SerialClient::spawn(world, |SerialClient { mut admin, recorder, node, .. }| async move {
         let end = admin.env.mono().after(span / 2);

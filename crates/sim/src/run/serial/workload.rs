@@ -211,6 +211,6 @@ impl Workload {
     }
 }
 
-fn key_name(key: usize) -> String {
+pub(super) fn key_name(key: usize) -> String {
     format!("key-{key}")
 }

@@ -10,9 +10,10 @@ use atoll_protocol::wire::Reply;
 use bytes::Bytes;
 
 use crate::check::fields::{Disks, Effect, Operation, Reach};
+use crate::check::snapshots::Snapshot;
 use crate::check::sums::{self, ADDITIONS_MAX, MERGED, ONCE, WINDOW, additions_in, amount_of};
 use crate::record::Recorder;
-use crate::run::data_types::{Query, request_id};
+use crate::run::data_types::{Query, keyspace, request_id};
 
 /// A TTL of ten years, which no wrong clock reaches.
 const LONG_TTL_SECONDS: u32 = 315_360_000;
@@ -71,6 +72,15 @@ impl Usage {
         }
     }
 
+    /// The counter's value in `snapshot`; `None` if that is not a number.
+    fn sum_in(self, snapshot: &Snapshot) -> Option<i64> {
+        let text = match self {
+            Self::Cart | Self::Score => snapshot.elements(&self.key()).pop(),
+            Self::Total | Self::Stock | Self::Limiter => snapshot.value(&self.key()),
+        };
+        text.map_or(Some(0), |text| String::from_utf8_lossy(&text).parse().ok())
+    }
+
     fn resets(self) -> &'static [&'static str] {
         match self {
             Self::Stock => &["del", "set 0"],
@@ -90,7 +100,7 @@ impl Usage {
         })
     }
 
-    fn native_addition(self, number: u64, request: Option<RequestId>) -> Query {
+    pub(super) fn native_addition(self, number: u64, request: Option<RequestId>) -> Query {
         let amount: i64 = amount_of(number);
         let fields = vec![(Bytes::from_static(b"n"), FieldEdit::Add(amount.to_string().into()))];
         let action: EditAction = match self {
@@ -178,6 +188,12 @@ impl Counter {
         if let Some((invariant, detail)) = sums::judge(&self.history, disks) {
             recorder.find(invariant, format!("{usage:?}: {detail}"));
         }
+        recorder.check_snapshots(&keyspace(), &usage.key(), |snapshot| {
+            match usage.sum_in(snapshot).and_then(additions_in) {
+                Some(found) => snapshot.judge_fields(found, &self.history, disks),
+                None => Some(format!("no additions have the sum in {snapshot:?}")),
+            }
+        });
         let is_acked = |number: u64| {
             self.history.iter().any(|it| it.effect == Effect::Add(number) && it.found.is_some())
         };

@@ -3,6 +3,7 @@
 //! They all use the same counter at the same times (*beats*), so that their writes are concurrent. They return to it later, when
 //! it may have been through a purge round or a move.
 
+mod request_ids;
 mod counter;
 #[cfg(test)]
 mod tests;
@@ -23,7 +24,6 @@ use super::client::SerialClient;
 use super::{fetch_cluster, run_to_end};
 use crate::check::fields::{Disks, Effect, Operation, Reach};
 use crate::check::sums::MERGED;
-use crate::plan::Incident;
 use crate::run::data_types::{Query, create, stored};
 use crate::run::epochs::RETRY_DELAY;
 use crate::run::rest::{HEALING, await_equal_copies};
@@ -109,14 +109,7 @@ impl Counters {
     }
 
     fn converged_record(&self, world: &mut World, usage: Usage) -> Option<Record> {
-        let shape = &world.plan().shape;
-        // Expect fewer copies if machines were lost without a replacement, because their replicas may be gone.
-        let given_up: u8 = match world.plan().workload.incident {
-            Some(Incident::LostNode) => 1,
-            Some(Incident::LostDc) => shape.replicas().pop().unwrap_or(0),
-            _ => 0,
-        };
-        let replicas: usize = replicas_of(world) - usize::from(given_up);
+        let replicas = world.plan().final_replicas();
         let (key, end) = (stored(self.keyspace, &usage.key()), world.exec.now().after(HEALING));
         await_equal_copies(world, &key, replicas, end).unwrap_or_else(|copies| {
             world.recorder.find(MERGED, format!("{usage:?}: {copies}"));

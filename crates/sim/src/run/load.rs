@@ -28,12 +28,14 @@ const PAUSE_MICROS: (u64, u64) = (1_000, 15_000);
 #[derive(Clone)]
 pub(super) struct Load {
     exec: Exec,
+    process: ProcessId,
     state: Arc<Mutex<State>>,
 }
 
 #[derive(Default)]
 struct State {
     per_second: u64,
+    keys: Option<u64>,
     /// When each put was sent, and its outcome, by request ID from 1.
     puts: Vec<(MonoTime, Outcome)>,
 }
@@ -67,7 +69,7 @@ impl Load {
         let (owner, env) = world.exec.start_process(add_process());
         let dial = world.dialler_as(name, owner, &env)?;
         let nodes = usize::from(world.plan().shape.dcs.first()?.nodes);
-        let load = Self { exec: world.exec.clone(), state: Arc::default() };
+        let load = Self { exec: world.exec.clone(), process: owner.process, state: Arc::default() };
         let this = load.clone();
         let send = async move {
             let mut links: Vec<Arc<dyn Link>> = Vec::new();
@@ -105,6 +107,15 @@ impl Load {
         self.state.lock().per_second = per_second;
     }
 
+    pub(super) fn stop(&self) {
+        self.exec.kill(self.process);
+    }
+
+    /// Overwrites this many keys in turn, instead of writing new ones.
+    pub(super) fn limit_keys(&self, keys: u64) {
+        self.state.lock().keys = Some(keys);
+    }
+
     pub(super) fn tally(&self, period: &Range<MonoTime>) -> Tally {
         let mut tally = Tally::default();
         for (_, outcome) in self.state.lock().puts.iter().filter(|(at, _)| period.contains(at)) {
@@ -123,12 +134,12 @@ impl Load {
     }
 
     fn next_put(&self, name: &str, value: Vec<u8>) -> Option<Frame> {
-        let puts = &mut self.state.lock().puts;
+        let State { puts, keys, .. } = &mut *self.state.lock();
         puts.push((self.exec.now(), Outcome::Unknown));
         let request = puts.len() as u64;
         let put = Request::Put(PutRequest {
             keyspace: Name::new(LOAD_KEYSPACE).ok()?,
-            key: format!("{name}-{request}").into(),
+            key: format!("{name}-{}", keys.map_or(request, |keys| request % keys)).into(),
             level: Level::Quorum,
             context: None,
             body: PutBody::Value,

@@ -1,0 +1,132 @@
+//! What scans, feeds and backups show of a serial keyspace, a Redis database or counters.
+//!
+//! A snapshot counts as a read of every key that lasts as long as the scan, the pass or the backup. Collections and counters are
+//! then judged by `fields.rs`. Serial keys have a weaker rule than their gets, because scans and backups are not linearizable.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use atoll_protocol::record::TAG_BYTES;
+use atoll_protocol::redis::elements_of;
+use atoll_protocol::serial::{Action, Outcome, Version};
+use bytes::Bytes;
+
+use super::fields::{self, Effect, Reach};
+use super::serial::{self, Told};
+
+pub(crate) const INVARIANT: &str = "I73/P3 scans, feeds and backups show every kind of keyspace";
+
+/// The contents of one keyspace.
+#[derive(Clone, Debug)]
+pub(crate) struct Snapshot {
+    /// What produced it, for reports.
+    pub(crate) source: &'static str,
+    /// Its start and end, in nanoseconds.
+    pub(crate) during: Range<u64>,
+    pub(crate) reach: Reach,
+    /// The newest value of each key, with its type tag.
+    pub(crate) values: BTreeMap<Bytes, Bytes>,
+}
+
+impl Snapshot {
+    /// The value of `key`, without its tag.
+    pub(crate) fn value(&self, key: &str) -> Option<Bytes> {
+        Some(self.values.get(key.as_bytes())?.slice(TAG_BYTES..))
+    }
+
+    /// The elements of the collection at `key`; none if the key is missing.
+    pub(crate) fn elements(&self, key: &str) -> Vec<Bytes> {
+        self.value(key)
+            .map(|data| elements_of(data).expect("a node encoded it"))
+            .unwrap_or_default()
+    }
+
+    /// Describes why a key with this `history` cannot have had the fields `found`.
+    pub(crate) fn judge_fields(
+        &self,
+        found: BTreeSet<u64>,
+        history: &[fields::Operation],
+        disks: fields::Disks,
+    ) -> Option<String> {
+        let Range { start: begin, end } = self.during;
+        let read = fields::Operation {
+            begin,
+            end,
+            reach: self.reach,
+            effect: Effect::Read,
+            found: Some(found),
+        };
+        let (_, detail) = fields::judge_answer(&read, history, disks)?;
+        Some(format!("{} shows {read:?}: {detail}", self.source))
+    }
+
+    /// Describes why a serial key with this `history` cannot have had the value `found`. It must stem from the last write that was
+    /// seen before the snapshot, from a later one, or from one whose outcome was still unknown.
+    pub(crate) fn judge_serial(
+        &self,
+        found: Option<i64>,
+        history: &[serial::Operation],
+    ) -> Option<String> {
+        let is_past =
+            |it: &serial::Operation| it.end < self.during.start && it.told != Told::Unknown;
+        let floor = history.iter().filter(|it| is_past(it)).filter_map(version_of).max();
+        let explains = |it: &serial::Operation| {
+            let is_current = !is_past(it) || version_of(it).is_some_and(|own| Some(own) >= floor);
+            match (it.change.action, found) {
+                (Action::Put(Some(_)), None) => true,
+                (Action::Delete, None) => is_current,
+                (Action::Put(_), Some(value)) => is_current && value == it.value,
+                (Action::Add(_), Some(value)) => {
+                    let has_sum =
+                        matches!(it.told, Told::Outcome(Outcome::Sum(_, sum)) if sum == value);
+                    !is_past(it) || (is_current && has_sum)
+                }
+                _ => false,
+            }
+        };
+        let is_possible = (found, floor) == (None, None)
+            || history.iter().any(|it| it.begin <= self.during.end && explains(it));
+        (!is_possible).then(|| {
+            format!("{} shows {found:?} during {:?}: {history:#?}", self.source, self.during)
+        })
+    }
+}
+
+fn version_of(operation: &serial::Operation) -> Option<Version> {
+    match operation.told {
+        Told::Outcome(Outcome::Applied(version) | Outcome::Sum(version, _))
+        | Told::Read(Some((version, _))) => Some(version),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use atoll_protocol::serial::Change;
+
+    use super::*;
+
+    #[test]
+    fn a_serial_key_shows_its_last_write_or_an_undecided_one() {
+        let put = |at: u64, told| serial::Operation {
+            begin: at,
+            end: at,
+            change: Change::always(Action::Put(None)),
+            value: at.cast_signed(),
+            told,
+        };
+        let applied = |at| put(at, Told::Outcome(Outcome::Applied(Version(at))));
+        let history = [applied(1), applied(2), put(3, Told::Unknown), applied(5), applied(7)];
+        let snapshot = Snapshot {
+            source: "a scan",
+            during: 4..6,
+            reach: Reach::Quorum,
+            values: BTreeMap::new(),
+        };
+        let possible = (0..9)
+            .map(Some)
+            .chain([None])
+            .filter(|found| snapshot.judge_serial(*found, &history).is_none());
+        assert_eq!(Vec::from_iter(possible), [Some(2), Some(3), Some(5)]);
+    }
+}

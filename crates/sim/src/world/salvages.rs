@@ -1,0 +1,48 @@
+//! Damaged tables and value files, which a node must repair from other replicas while its disk stays in use.
+//!
+//! The damage counts as a detected loss: it excuses only writes that no other replica had. When the file is gone, the recorder
+//! checks what the salvage has left.
+
+use super::World;
+use crate::history::{Forgetting, LossKind};
+
+impl World {
+    /// Flips one bit in a file of the node's store, if it has any.
+    pub(crate) fn damage_table(&mut self, number: usize) {
+        let Some(member) = self.nodes.get(number) else { return };
+        if let Some(place) = member.disk.damage_table() {
+            self.exec.notes().note("damage", [number as u64, 0, 0, 0], || place);
+            self.count("damaged table");
+            if self.recorder.sweeps() > 0 {
+                self.recorder.reach("table damaged after a purge");
+            }
+            self.note_salvages();
+        }
+    }
+
+    /// The damaged files that still exist, each with its node's number.
+    pub(crate) fn damaged_files(&self) -> Vec<(usize, String)> {
+        let present = self.nodes.iter().enumerate().filter(|(_, member)| member.is_there());
+        present
+            .flat_map(|(number, member)| {
+                member.disk.damaged_tables().into_iter().map(move |name| (number, name))
+            })
+            .collect()
+    }
+
+    /// Records the files that were damaged or salvaged since the last call.
+    pub(super) fn note_salvages(&mut self) {
+        for member in &mut self.nodes {
+            let (node, damaged) = (member.own.0, member.disk.damaged_tables().len());
+            let before = std::mem::replace(&mut member.damaged_files, damaged);
+            if damaged != before {
+                let forgetting = Forgetting { node, at: self.exec.now(), how: LossKind::Replaced };
+                self.recorder.state().history.forgettings.push(forgetting);
+            }
+            if damaged < before && member.is_up() {
+                self.recorder.reach("damaged file salvaged");
+                self.recorder.check_salvage(node);
+            }
+        }
+    }
+}
