@@ -92,7 +92,7 @@ pub(crate) struct WorkerArgs {
     /// Number of worker processes
     #[arg(long, value_name = "J", default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=256))]
     pub(crate) jobs: u16,
-    /// Wall-clock time limit of each run
+    /// CPU time limit of each run; the wall-clock limit is 15 times as long
     #[arg(long, value_name = "SPAN", default_value = "2m", value_parser = humantime::parse_duration)]
     pub(crate) limit: Duration,
 }
@@ -126,7 +126,7 @@ pub(crate) struct ShrinkArgs {
     /// Maximum number of runs
     #[arg(long, value_name = "N", default_value_t = 1_000)]
     pub(crate) runs: u32,
-    /// Wall-clock time limit of each run
+    /// CPU time limit of each run; the wall-clock limit is 15 times as long
     #[arg(long, value_name = "SPAN", default_value = "2m", value_parser = humantime::parse_duration)]
     pub(crate) limit: Duration,
 }

@@ -2,6 +2,8 @@
 //!
 //! A job and its outcome are one line of JSON each. If the process exits, or exceeds the time limit and is killed, that is the
 //! job's verdict and the next job gets a new process.
+//!
+//! The limit is CPU time, so that a verdict does not depend on the load of the machine. Without `/proc` it is wall-clock time.
 
 use std::collections::VecDeque;
 use std::ffi::OsString;
@@ -17,6 +19,12 @@ use super::{Job, RunFailure, Verdict};
 
 /// The bytes kept from the end of a worker's standard error: enough for a panic with its backtrace.
 const SAID_BYTES_MAX: usize = 8 * 1_024;
+
+/// A deadlocked job uses no CPU time, and ends after this multiple of its limit in wall-clock time: 30 minutes by default.
+const DEADLOCK_FACTOR: u32 = 15;
+
+/// How often the CPU time of a running job is read.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Executes jobs in worker processes.
 pub trait Worker {
@@ -37,7 +45,7 @@ pub struct Launch {
     pub program: PathBuf,
     /// Its arguments.
     pub arguments: Vec<OsString>,
-    /// The time limit of one job.
+    /// The CPU time limit of one job.
     pub limit: Duration,
 }
 
@@ -56,6 +64,14 @@ struct Live {
     jobs: Option<ChildStdin>,
     answers: Receiver<String>,
     said: Option<JoinHandle<String>>,
+}
+
+/// Why a job has no reply.
+enum NoReply {
+    /// It exceeded this limit.
+    Exceeded(Duration),
+    /// The process closed its output.
+    Closed,
 }
 
 impl Process {
@@ -81,14 +97,14 @@ impl Process {
     }
 
     /// Sends the job and waits for the reply. After an `Err` the process is unusable.
-    fn ask(live: &mut Live, job: &Job, limit: Duration) -> Result<Verdict, RecvTimeoutError> {
+    fn ask(live: &mut Live, job: &Job, limit: Duration) -> Result<Verdict, NoReply> {
         let line = serde_json::to_string(job).unwrap_or_default() + "\n";
         let Some(jobs) = live.jobs.as_mut() else {
-            return Err(RecvTimeoutError::Disconnected);
+            return Err(NoReply::Closed);
         };
         // Ignore write errors: if the process has died, reading the reply fails too.
         let _ = jobs.write_all(line.as_bytes()).and_then(|()| jobs.flush());
-        let answer = live.answers.recv_timeout(limit)?;
+        let answer = live.reply(limit)?;
         Ok(serde_json::from_str(&answer).map_err(|error| {
             let how = format!("its answer is no outcome ({error}): {answer}");
             RunFailure::Died { how, said: String::new() }
@@ -110,11 +126,11 @@ impl Worker for Process {
                 self.live = Some(live);
                 verdict
             }
-            Err(RecvTimeoutError::Timeout) => {
+            Err(NoReply::Exceeded(limit)) => {
                 let (_, said) = live.end();
-                Err(RunFailure::Hung { limit: self.launch.limit, said })
+                Err(RunFailure::Hung { limit, said })
             }
-            Err(RecvTimeoutError::Disconnected) => {
+            Err(NoReply::Closed) => {
                 // The process has closed its output and is about to exit. Wait for it, to get its own exit status.
                 drop(live.jobs.take());
                 let how = live.child.wait().map_or_else(|e| e.to_string(), |s| s.to_string());
@@ -142,6 +158,26 @@ impl Drop for Process {
 }
 
 impl Live {
+    /// Waits for the reply to the job that was just sent.
+    fn reply(&self, limit: Duration) -> Result<String, NoReply> {
+        let before = cpu_time(self.child.id());
+        let wall_limit = limit.saturating_mul(DEADLOCK_FACTOR);
+        let interval = POLL_INTERVAL.min(limit);
+        let mut waited = Duration::ZERO;
+        while waited < wall_limit {
+            match self.answers.recv_timeout(interval) {
+                Ok(answer) => return Ok(answer),
+                Err(RecvTimeoutError::Disconnected) => return Err(NoReply::Closed),
+                Err(RecvTimeoutError::Timeout) => waited += interval,
+            }
+            let used = before.and_then(|before| cpu_time(self.child.id())?.checked_sub(before));
+            if used.unwrap_or(waited) >= limit {
+                return Err(NoReply::Exceeded(limit));
+            }
+        }
+        Err(NoReply::Exceeded(wall_limit))
+    }
+
     /// Kills the process, and returns its exit status and the tail of its standard error.
     fn end(&mut self) -> (String, String) {
         drop(self.jobs.take());
@@ -151,6 +187,15 @@ impl Live {
         let said = self.said.take().and_then(|said| said.join().ok()).unwrap_or_default();
         (how, said)
     }
+}
+
+/// The user and system time of all threads of a process.
+fn cpu_time(process: u32) -> Option<Duration> {
+    let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
+    // These are fields 14 and 15. Field 2 is a name in parentheses, which may contain spaces.
+    let times = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
+    let ticks = times.map(|field| field.parse::<u64>().ok()).sum::<Option<u64>>()?;
+    Some(Duration::from_millis(ticks * 1_000 / rustix::param::clock_ticks_per_second()))
 }
 
 /// Forwards lines until the process closes its output.
@@ -218,7 +263,23 @@ mod tests {
     #[test]
     fn a_run_without_end_is_ended() {
         let mut worker = shell("read job; exec sleep 60");
+        worker.launch.limit = Duration::from_millis(40);
         assert!(matches!(worker.execute(&JOB), Err(RunFailure::Hung { .. })));
+    }
+
+    #[test]
+    fn a_busy_run_ends_at_the_cpu_limit() {
+        let mut worker = shell("read job; while :; do :; done");
+        let hung = RunFailure::Hung { limit: worker.launch.limit, said: String::new() };
+        assert_eq!(worker.execute(&JOB), Err(hung));
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn waiting_does_not_count_towards_the_limit() {
+        let answer = serde_json::to_string(&Outcome::default()).unwrap();
+        let mut worker = shell(&format!("read job; sleep 1; echo '{answer}'"));
+        assert_eq!(worker.execute(&JOB), Ok(Outcome::default()));
     }
 
     #[test]
