@@ -1,6 +1,6 @@
 //! Runs the tests that must fail with a mutant which random plans do not find.
 //!
-//! The test programs are those of `cargo test --workspace`, so nothing is compiled after that command. A mutant counts as found
+//! The test programs are those of `cargo xtask test --slow`, so nothing is compiled after that command. A mutant counts as found
 //! if one of its tests fails with it and passes without it. The remaining tests are not run. Slow tests are included, with all their seeds.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,6 +10,13 @@ use std::process::{Command, Output, Stdio};
 use serde::Deserialize;
 
 use super::evidence::expected_invariant;
+
+/// Names a file of cargo's JSON messages. Its programs are used, and cargo is not called.
+const PROGRAMS_VARIABLE: &str = "ATOLL_TEST_PROGRAMS";
+
+/// The option of cargo that optimizes the node and the simulator.
+const OPTIMIZED: &str =
+    concat!("--config=", env!("CARGO_MANIFEST_DIR"), "/../../.cargo/optimized.toml");
 
 /// The test programs of the workspace by target name, each with the folder that it runs in.
 #[derive(Debug)]
@@ -39,25 +46,29 @@ struct Profile {
 }
 
 impl TestPrograms {
-    /// Builds all tests of the workspace.
+    /// Builds the unit tests and the optimized integration tests, unless `ATOLL_TEST_PROGRAMS` names a list of built ones.
     ///
     /// # Errors
-    /// Cargo cannot be started, or the build fails.
+    /// The list cannot be read, cargo cannot be started, or the build fails.
     pub fn build() -> Result<Self, String> {
-        let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-        cargo.args(["test", "--workspace", "--no-run", "--quiet"]);
-        let built = cargo.arg("--message-format=json").stderr(Stdio::inherit()).output();
-        let built = built.map_err(|error| format!("cannot start cargo: {error}"))?;
-        if !built.status.success() {
-            return Err("the tests do not build".to_owned());
-        }
-        let text = String::from_utf8_lossy(&built.stdout);
+        let messages = match std::env::var_os(PROGRAMS_VARIABLE) {
+            Some(path) => std::fs::read_to_string(&path).map_err(|error| {
+                format!("cannot read {} ({PROGRAMS_VARIABLE}): {error}", path.display())
+            })?,
+            // Unit tests alone do not replace the optimized programs in `target/debug`, such as this one.
+            None => [compile(["--lib", "--bins"])?, compile([OPTIMIZED, "--test=*"])?].concat(),
+        };
+        Ok(Self::parse(&messages))
+    }
+
+    /// Reads cargo's JSON messages. The last program of each target is used.
+    fn parse(text: &str) -> Self {
         let artifacts = text.lines().filter_map(|line| serde_json::from_str::<Artifact>(line).ok());
         let programs = artifacts.filter(|artifact| artifact.profile.test).filter_map(|artifact| {
             let folder = artifact.manifest_path.parent()?.to_owned();
             Some((artifact.target.name, (artifact.executable, folder)))
         });
-        Ok(Self { programs: programs.collect(), passing: BTreeSet::new() })
+        Self { programs: programs.collect(), passing: BTreeSet::new() }
     }
 
     /// The first test of `target` that matches `filter` and fails with `mutant`; `None` if there is none. If the mutant has an
@@ -119,10 +130,41 @@ impl TestPrograms {
     }
 }
 
+/// Builds the tests that `selection` names, and returns cargo's JSON messages.
+fn compile(selection: [&str; 2]) -> Result<String, String> {
+    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    cargo.args(["test", "--workspace", "--no-run", "--quiet"]).args(selection);
+    cargo.arg("--message-format=json-render-diagnostics").stderr(Stdio::inherit());
+    let built = cargo.output().map_err(|error| format!("cannot start cargo: {error}"))?;
+    if !built.status.success() {
+        return Err("the tests do not build".to_owned());
+    }
+    Ok(String::from_utf8_lossy(&built.stdout).into_owned())
+}
+
 /// Whether a failed scenario lists a violation of `invariant`.
 fn reports(output: &Output, invariant: &str) -> bool {
     let field = format!("invariant: {invariant:?}");
     [&output.stdout, &output.stderr]
         .iter()
         .any(|text| String::from_utf8_lossy(text).contains(&field))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::TestPrograms;
+
+    #[test]
+    fn the_last_test_program_of_a_target_is_used() {
+        let built = [("/plain", true), ("/optimized", true), ("/no-test", false)];
+        let messages = built.map(|(executable, test)| {
+            let message = serde_json::json!({
+                "manifest_path": "/sim/Cargo.toml", "target": { "name": "scenarios" },
+                "executable": executable, "profile": { "test": test },
+            });
+            message.to_string()
+        });
+        let programs = TestPrograms::parse(&messages.join("\n")).programs;
+        assert_eq!(programs["scenarios"], ("/optimized".into(), "/sim".into()));
+    }
 }
