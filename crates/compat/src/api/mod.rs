@@ -34,6 +34,9 @@ const FACADE: &str = "atolldb::";
 const RUSTDOCFLAGS: &str =
     "-Zunstable-options --output-format=json --document-hidden-items --cap-lints=allow";
 
+/// Names a directory with the current JSON, so that rustdoc need not run. CI writes it when it lints the documentation.
+const JSON_VARIABLE: &str = "ATOLL_RUSTDOC_JSON";
+
 /// Runs rustdoc on the published crates of the workspace at `root`.
 pub(crate) fn document(root: &Path) -> Result<Docs> {
     let metadata = metadata(root)?;
@@ -41,6 +44,9 @@ pub(crate) fn document(root: &Path) -> Result<Docs> {
     let targets = published.flat_map(|package| array(&package["targets"]));
     let libraries = targets.filter(|target| target["kind"][0] == "lib");
     let names = Vec::from_iter(libraries.map(|target| text(&target["name"])));
+    if let Some(directory) = std::env::var_os(JSON_VARIABLE) {
+        return Docs::read(Path::new(&directory), &names);
+    }
     let mut doc = cargo();
     // Selecting fewer packages could change the features of dependencies and rebuild them, so the wrapper skips the others.
     doc.args(["doc", "--quiet", "--workspace", "--lib", "--no-deps"]).current_dir(root);
