@@ -7,7 +7,7 @@ use crate::process::{cargo, exit_code};
 use crate::target_dir;
 
 /// Selecting the workspace gives dependencies the features of the test build, so that they are not compiled again.
-const BUILD: [&str; 5] =
+pub(crate) const BUILD: [&str; 5] =
     ["build", "--workspace", "--bin=atoll", "--bin=loadgen", "--bin=atoll-compat"];
 
 /// Returns the exit code.

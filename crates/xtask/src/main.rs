@@ -3,6 +3,7 @@
 //! - `ci [--fast | --all]` runs what CI runs.
 //! - `compat` and `upgrade-test` check compatibility with the last release.
 //! - `dist` makes packages.
+//! - `features` checks that all builds share their dependencies.
 //! - `lint-scripts` lints Python and shell scripts.
 //! - `monitoring` makes the alerts and the dashboard.
 //! - `sim …` runs the deterministic simulator.
@@ -19,6 +20,7 @@ mod test;
 mod ci;
 mod compat;
 mod dist;
+mod features;
 mod scripts;
 mod sim;
 mod slow;
@@ -31,16 +33,18 @@ mod monitoring;
 mod process;
 mod repository;
 mod source;
+mod timing;
 
 const USAGE: &str = "\
 usage: cargo xtask COMMAND
 
   ci [--fast | --all]    everything that CI checks; --fast leaves out tests and simulation, --all adds packages,
-                         Terraform deployments, the upgrade test, all seeded bugs and Porcupine on a cluster
+                         Terraform deployments, the upgrade test, more seeds, all seeded bugs and Porcupine on a cluster
   compat [--record]      compare the public interfaces with those of the last release; see --help
   dist [--out DIR]       build the Debian package, the archive and the container file, in target/dist
   dist --pgo             the same with profile-guided optimization; needs llvm-profdata and builds twice
   dist --binary PATH     the same from a program that is built, and those beside it
+  features               check that tests enable no additional features of dependencies
   lint-scripts           ruff, mypy and shellcheck
   monitoring             rebuild monitoring/ from the figures
   monitoring --short DIR the same below DIR, with alerts that take seconds, for tests
@@ -50,6 +54,7 @@ usage: cargo xtask COMMAND
   sim enumerate | sim mutants                crash images; seeded bugs that must be found
   test [FILTER]          quick unit tests of the changed crates; with FILTER also slow ones, and black-box tests
   test --slow [FILTER]   the tests that `cargo test --workspace` leaves out, with an optimized node
+  test --slow --part P   one part of them: models, scenarios, components, black-box or exclusive
   tidy                   check the project's own rules
   timezones SOURCE_DIR   rebuild data/time-zones.tsv (SOURCE_DIR: usually /usr/share/zoneinfo)
   upgrade-test           upgrade a cluster of the last release under load; see --help
@@ -75,7 +80,8 @@ fn main() -> ExitCode {
         ["monitoring", arguments @ ..] => monitoring::run(&root, arguments).unwrap_or_else(refuse),
         ["sim", arguments @ ..] => sim::run(&root, arguments).unwrap_or_else(refuse),
         ["test"] => test::run(&root, None),
-        ["test", "--slow", filters @ ..] => slow::run(&root, filters),
+        ["test", "--slow", arguments @ ..] => slow::run(&root, arguments).unwrap_or_else(refuse),
+        ["features"] => ExitCode::from(features::check(&root)),
         ["test", filter] => test::run(&root, Some(filter)),
         ["lint-scripts"] => ExitCode::from(scripts::lint(&root)),
         ["tidy"] => tidy::run(&root),

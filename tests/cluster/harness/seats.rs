@@ -1,6 +1,7 @@
 //! How many clusters run at once.
 //!
 //! Most tests wait for timers, and take one seat. A test that compares latencies or saturates the CPU takes all seats.
+//! List it in `crates/xtask/src/slow/part.rs` too, so that it runs after the others instead of holding them up.
 
 use std::sync::LazyLock;
 

@@ -1,15 +1,48 @@
-//! The plan is data: its order and its scope are checked here, running it is not.
+//! Checks the order and the scope of the plan, and runs lanes of stub commands.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 
+use super::lanes::{Lane, Outcome, Priority, Runner, Step};
 use super::tiers::not_run;
-use super::{FIRST_LINTS, LINTS, SOURCE_CHECKS, Scope, Stage, Step, quick_stage, slow_stage};
+use super::{Part, Scope, conclude, plan, report, tenth};
+use crate::timing::{self, Times};
 
-fn plan(scope: Scope) -> Vec<Step> {
-    let steps = |stage: Stage| {
-        [stage.beside_build, stage.before, vec![Step::Cargo(stage.tests)], stage.beside]
-    };
-    [quick_stage(scope), slow_stage(scope)].map(steps).concat().concat()
+/// For each step, all steps that have ended when it starts. Panics if the plan cannot finish.
+fn predecessors(scope: Scope) -> BTreeMap<&'static str, BTreeSet<&'static str>> {
+    let mut pending = Vec::new();
+    for lane in plan::lanes(scope, 0) {
+        let mut previous = None;
+        for mut step in lane.steps {
+            step.after.extend(previous.replace(step.name));
+            pending.push(step);
+        }
+    }
+    let mut ended = BTreeMap::<_, BTreeSet<_>>::new();
+    while !pending.is_empty() {
+        let is_ready = |step: &Step| step.after.iter().all(|name| ended.contains_key(name));
+        let step = pending.remove(pending.iter().position(is_ready).expect("no step can start"));
+        let earlier = step.after.iter().flat_map(|name| &ended[name]).chain(&step.after);
+        assert_eq!(ended.insert(step.name, earlier.copied().collect()), None, "{}", step.name);
+    }
+    ended
+}
+
+/// The names of the steps that `scope` has and `other` lacks.
+fn added(scope: Scope, other: Scope) -> String {
+    let other = predecessors(other);
+    Vec::from_iter(predecessors(scope).into_keys().filter(|name| !other.contains_key(name)))
+        .join(" ")
+}
+
+fn run(test: &str, lanes: Vec<Vec<Step>>) -> Vec<Outcome> {
+    let folder = std::env::temp_dir().join(format!("atoll-ci-{test}-{}", std::process::id()));
+    std::fs::create_dir_all(&folder).unwrap();
+    let lanes = lanes.into_iter().map(|steps| Lane { priority: Priority::Normal, steps });
+    let runner = Runner { root: &folder, logs: &folder, variables: &[], started: timing::now() };
+    let outcomes = runner.run(&Vec::from_iter(lanes));
+    std::fs::remove_dir_all(&folder).unwrap();
+    outcomes
 }
 
 #[test]
@@ -34,78 +67,130 @@ fn ci_permits_only_the_listed_skips() {
 
 #[test]
 fn fast_leaves_out_the_tests_and_nothing_else() {
-    let is_test = |step: &Step| {
-        let described = step.describe();
-        described.contains("cargo test")
-            || described.contains("slow")
-            || described.starts_with("cargo xtask sim")
-            || described == "cargo xtask compat"
-            || described == "terraform/tests/run quick"
-            || described == "bindings/python/tests/install"
-    };
-    let mut full = plan(Scope::Full);
-    assert_eq!(full.iter().filter(|step| is_test(step)).count(), 18);
-    full.retain(|step| !is_test(step));
-    assert_eq!(full, [SOURCE_CHECKS.as_slice(), &FIRST_LINTS, &LINTS].concat());
+    assert_eq!(added(Scope::WithoutTests, Scope::Full), "");
+    assert_eq!(
+        added(Scope::Full, Scope::WithoutTests),
+        "black-box build compat components crash-images exclusive models mutants optimized-build \
+         programs python-package quic-seeds quick-tier rivals scenarios seeds terraform tools"
+    );
 }
 
 #[test]
-fn slow_checks_come_before_the_tests_and_only_if_asked_for() {
-    let full = plan(Scope::Full);
-    let mut all = plan(Scope::All);
-    assert_eq!(all.last(), full.last());
-    assert_eq!(all.len(), full.len() + 9);
-    all.retain(|step| {
-        !matches!(
-            step.describe().as_str(),
-            "cargo xtask dist"
-                | "tests/packages/ten-steps.sh"
-                | "packaging/tests/run"
-                | "terraform/tests/run full"
-                | "monitoring/tests/run full"
-                | "cargo xtask upgrade-test"
-                | "tests/linearizability/run target/debug/atoll"
-                | "cargo xtask sim mutants"
-                | "tests/arm/run"
-        )
-    });
-    assert_eq!(all, full);
+fn slow_checks_run_only_if_asked_for() {
+    assert_eq!(added(Scope::Full, Scope::All), "");
+    assert_eq!(
+        added(Scope::All, Scope::Full),
+        "arm data-type-seeds deployments dist feed-seeds html-docs live-monitoring mixed-seeds \
+         more-quic-seeds more-seeds overload-seeds packaging porcupine redis-seeds serial-seeds \
+         sick-seeds ten-steps upgrade-test"
+    );
 }
 
 #[test]
 fn every_step_says_what_it_runs() {
-    let described: Vec<String> = plan(Scope::Full).into_iter().map(Step::describe).collect();
-    let expected = [
+    let steps = Vec::from_iter(plan::lanes(Scope::Full, 7).into_iter().flat_map(|lane| lane.steps));
+    let runs = |command: &str| steps.iter().any(|step| step.line.contains(command));
+    for command in [
         "cargo fmt --all --check",
-        "cargo xtask tidy",
-        "cargo tree: one set of features",
-        "cargo xtask lint-scripts",
-        "cargo test --workspace --no-run",
+        "\" tidy",
+        "\" features",
+        "\" lint-scripts",
         "bindings/python/tests/install",
-        "cargo xtask compat",
+        "atoll-compat\" compat",
         "cargo test --workspace --no-fail-fast",
         "monitoring/tests/run quick",
         "tests/linearizability/run quick",
-        "cd benches/rivals && cargo test -p engines --no-default-features",
+        "cargo test -p engines",
         "terraform/tests/run quick",
-        "build the slow tier",
-        "cargo xtask sim run --seeds 1000",
-        "cargo xtask sim run --tier quic --seeds 100",
-        "cargo xtask sim run --with serial --seeds 200",
-        "cargo xtask sim run --with redis,serial --seeds 100",
-        "cargo xtask sim run --with mixed --seeds 200",
-        "cargo xtask sim run --with sick --seeds 100",
-        "cargo xtask sim run --with feeds --seeds 100",
-        "cargo xtask sim run --with data_types --seeds 100",
-        "cargo xtask sim run --with overload --from 1 --seeds 2",
-        "cargo xtask test --slow",
-        "cargo xtask sim enumerate --images 30000",
-        "cargo clippy --workspace --all-targets -- -D warnings",
-        "RUSTDOCFLAGS='-D warnings -A rustdoc::private_intra_doc_links -A rustdoc::invalid_html_tags' cargo doc --workspace --no-deps --keep-going",
-        "cd benches/rivals && cargo clippy --all-targets --no-default-features",
-        "cd fuzz && cargo clippy --all-targets --no-default-features",
-        "cd bindings/python && cargo clippy --no-default-features",
+        "run --seeds 600",
+        "run --tier quic --seeds 40",
+        "enumerate --images 30000",
+        "mutants --tenth 7",
+        "cargo clippy --workspace --all-targets --keep-going -- -D warnings",
+        "RUSTDOCFLAGS='-D warnings",
         "cargo deny check --hide-inclusion-graph bans licenses sources",
+    ] {
+        assert!(runs(command), "{command}");
+    }
+    for folder in ["benches/rivals", "fuzz", "bindings/python"] {
+        assert!(runs(&format!("cd {folder} && CARGO_TARGET_DIR=\"$TARGET_DIR\" cargo clippy")));
+    }
+    assert!(Part::ALL.iter().all(|part| runs(&format!("test --slow --part {}", part.name()))));
+}
+
+#[test]
+fn no_build_or_other_normal_step_runs_beside_tests_with_timeouts() {
+    for scope in [Scope::Full, Scope::All] {
+        let before = predecessors(scope);
+        let lanes =
+            plan::lanes(scope, 0).into_iter().filter(|lane| lane.priority == Priority::Normal);
+        let normal = Vec::from_iter(lanes.flat_map(|lane| lane.steps).map(|step| step.name));
+        for test in
+            [plan::QUICK, "compat", "rivals", "black-box", "exclusive", "components", "mutants"]
+        {
+            assert!(normal.contains(&test) && before[test].contains("tools"), "{test}");
+            for other in normal.iter().filter(|other| **other != test) {
+                assert!(
+                    before[test].contains(other) || before[other].contains(test),
+                    "{test}, {other}"
+                );
+            }
+        }
+        assert!(before["optimized-build"].is_superset(&[plan::QUICK, "programs", "compat"].into()));
+    }
+}
+
+#[test]
+fn a_failure_skips_only_the_steps_that_need_it() {
+    let first =
+        vec![Step::new("a", "echo out; echo err >&2; touch a; exit 3"), Step::new("b", "true")];
+    let second = vec![
+        Step::new("c", "test -f a").after("a"),
+        Step::new("d", "true").needs("a"),
+        Step::new("e", "true").needs("d"),
+        Step::new("f", "true").needs("b"),
     ];
-    assert_eq!(described, expected);
+    let mut outcomes = run("failure", vec![second, first]);
+    outcomes.sort_by_key(|step| step.name);
+    let statuses = Vec::from_iter(outcomes.iter().map(Outcome::status));
+    assert_eq!(statuses, ["FAILED", "ok", "ok", "skipped", "skipped", "ok"]);
+    assert_eq!(report::failures(&outcomes), ["ci: a failed:", "  | out", "  | err"]);
+    assert!(!conclude(&outcomes, Scope::WithoutTests));
+}
+
+#[test]
+fn a_run_passes_only_if_all_tests_ran() {
+    let passes = |quick: &str, slow: &str| {
+        let echo = |name, text| Step::new(name, format!("echo {text}"));
+        let steps = vec![echo(plan::QUICK, quick), echo("exclusive", slow)];
+        conclude(&run("tiers", vec![steps]), Scope::Full)
+    };
+    assert!(passes("test a ... ignored", "test a ... ok"));
+    assert!(!passes("test a ... ignored", "test b ... ok"));
+    assert!(!passes("", ""));
+}
+
+#[test]
+fn cpu_time_includes_children() {
+    let busy = Step::new("busy", "sh -c 'i=0; while [ $i -lt 50000 ]; do i=$((i + 1)); done'");
+    assert!(run("cpu", vec![vec![busy]])[0].finished.as_ref().unwrap().times.cpu > 0.0);
+}
+
+#[test]
+fn the_total_includes_the_setup() {
+    let setup = report::setup("30 0m1.000s 0m0.500s\n1m20.000s 0m8,500s");
+    assert_eq!(report::steps(&[], setup, 90.0)[2], "ci: 2.0 minutes, 1.5 CPU-minutes");
+}
+
+#[test]
+fn the_twenty_slowest_tests_are_listed() {
+    let line = |n: i32| format!("{}  target t{n}", Times { wall: 1.0, cpu: n.into() });
+    let output = Vec::from_iter((0..30).map(line)).join("\nother output\n");
+    let listed = report::slowest("heading", &output, |times| times.cpu);
+    assert_eq!(listed[1..], Vec::from_iter((10..30).rev().map(line)));
+}
+
+#[test]
+fn the_mutants_rotate_with_the_commit_or_else_the_day() {
+    assert_eq!([tenth("0000000cff\n", 7), tenth("", 17), tenth("HEAD\n", 18)], [2, 7, 8]);
 }

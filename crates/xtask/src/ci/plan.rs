@@ -1,0 +1,184 @@
+//! The steps of CI and their lanes (decision 0039).
+//!
+//! Invariants:
+//! - Both builds write `target/debug/atoll` and `atoll-sim`. Nothing uses these during the optimized build, or builds them after it.
+//! - Tests with real timeouts run in the main lane, with only idle lanes beside them.
+//! - After the optimized build, tests do not call cargo, because the lints hold its lock.
+//!
+//! In a command, `$XTASK` is this program, and `$TARGET_DIR` is cargo's target directory.
+
+use super::Scope;
+use super::lanes::{Lane, Priority, Step};
+use crate::compat;
+use crate::slow::{self, Part};
+
+pub(super) const QUICK: &str = "quick-tier";
+const TOOLS: &str = "tools";
+const BUILD: &str = "build";
+const OPTIMIZED: &str = "optimized-build";
+
+/// Links that lead nowhere, and whatever else rustdoc warns of. But links to private items help readers of the sources, and
+/// comments of arguments are help texts, which may say `<TIME>`.
+const RUSTDOC_LINTS: &str =
+    "-D warnings -A rustdoc::private_intra_doc_links -A rustdoc::invalid_html_tags";
+
+/// The format that `crates/compat` reads.
+const RUSTDOC_JSON: &str = "-Zunstable-options --output-format=json --document-hidden-items";
+
+const DOC: &str = "cargo doc --workspace --no-deps --keep-going";
+
+/// Cargo's messages about the first build.
+const QUICK_PROGRAMS: &str = r#""$TARGET_DIR/ci/quick.json""#;
+
+/// The same, followed by those about the optimized build.
+const SLOW_PROGRAMS: &str = r#""$TARGET_DIR/ci/slow.json""#;
+
+/// The additional simulations of `--all`.
+const BATCHES: [(&str, &str); 9] = [
+    ("more-seeds", "run --seeds 1000"),
+    ("more-quic-seeds", "run --tier quic --seeds 100"),
+    ("serial-seeds", "run --with serial --seeds 200"),
+    ("redis-seeds", "run --with redis,serial --seeds 100"),
+    ("mixed-seeds", "run --with mixed --seeds 200"),
+    ("sick-seeds", "run --with sick --seeds 100"),
+    ("feed-seeds", "run --with feeds --seeds 100"),
+    ("data-type-seeds", "run --with data_types --seeds 100"),
+    ("overload-seeds", "run --with overload --from 1 --seeds 2"),
+];
+
+/// The lanes of `scope`. `tenth` selects the mutants.
+pub(super) fn lanes(scope: Scope, tenth: u64) -> Vec<Lane> {
+    let normal = |steps| Lane { priority: Priority::Normal, steps };
+    let idle = |steps| Lane { priority: Priority::Idle, steps };
+    if scope == Scope::WithoutTests {
+        return vec![normal([source_checks(), first_lints(), lints()].concat())];
+    }
+    // Only `.ci/run` sets the variable.
+    let tools = Step::new(TOOLS, r#"[ -z "$ATOLL_CI_CACHE" ] || .ci/install "$ATOLL_CI_CACHE""#);
+    // Its providers have a start timeout, so it cannot be idle. It uses the core that is free while the node is optimized.
+    let terraform = Step::new("terraform", "terraform/tests/run quick").after("rivals");
+    let first_lints = first_lints().into_iter().map(|step| step.after("programs"));
+    let lints = lints().into_iter().map(|step| step.after(OPTIMIZED));
+    vec![
+        normal([unoptimized(scope), optimized(scope, tenth)].concat()),
+        normal([vec![tools], source_checks(), vec![terraform]].concat()),
+        idle(first_lints.chain(lints).collect()),
+        idle(vec![
+            slow_tests(Part::Models, QUICK_PROGRAMS).needs(BUILD).after("rustdoc"),
+            slow_tests(Part::Scenarios, SLOW_PROGRAMS).needs(OPTIMIZED),
+        ]),
+        // Plain seeds come last, because they are short and keep two cores busy until the end.
+        idle(vec![
+            simulator("crash-images", "enumerate --images 30000"),
+            simulator("quic-seeds", "run --tier quic --seeds 40"),
+            simulator("seeds", "run --seeds 600"),
+        ]),
+    ]
+}
+
+/// The first half of the main lane.
+fn unoptimized(scope: Scope) -> Vec<Step> {
+    let mut steps = Vec::new();
+    if scope == Scope::All {
+        steps.extend([
+            Step::new("dist", r#""$XTASK" dist"#).after(TOOLS),
+            Step::new("ten-steps", "tests/packages/ten-steps.sh").needs("dist"),
+            Step::new("packaging", "packaging/tests/run").needs("dist"),
+            Step::new("deployments", "terraform/tests/run full"),
+            Step::new("live-monitoring", "monitoring/tests/run full"),
+            Step::new("html-docs", format!("RUSTDOCFLAGS='{RUSTDOC_LINTS}' {DOC}")),
+        ]);
+    }
+    let checker = r#""$TARGET_DIR/debug/atoll-compat""#;
+    // If a lint has failed, some JSON is missing or stale, and the checker runs rustdoc itself.
+    let reuse =
+        r#"[ ! -f "$TARGET_DIR/ci/documented" ] || export ATOLL_RUSTDOC_JSON="$TARGET_DIR/doc""#;
+    steps.extend([
+        Step::new(BUILD, format!("cargo {} >{QUICK_PROGRAMS}", slow::BUILD.join(" "))),
+        Step::new("python-package", "bindings/python/tests/install").after("scripts"),
+        Step::new("programs", format!("cargo {}", compat::BUILD.join(" "))),
+        Step::new(QUICK, "cargo test --workspace --no-fail-fast").needs(BUILD),
+        Step::new("compat", format!("{reuse}; {checker} compat"))
+            .needs("programs")
+            .after("rustdoc"),
+    ]);
+    if scope == Scope::All {
+        steps.push(Step::new("upgrade-test", format!("{checker} upgrade-test")).needs("programs"));
+    }
+    steps.push(other_workspace("rivals", "benches/rivals", "test -p engines"));
+    steps
+}
+
+/// The second half of the main lane. The tests that mostly wait come first, while the idle lanes have work.
+fn optimized(scope: Scope, tenth: u64) -> Vec<Step> {
+    let build =
+        format!("cargo {} --config=.cargo/optimized.toml '--test=*'", slow::BUILD.join(" "));
+    let build = format!("cp {QUICK_PROGRAMS} {SLOW_PROGRAMS} && {build} >>{SLOW_PROGRAMS}");
+    let mut steps = vec![Step::new(OPTIMIZED, build).needs(BUILD)];
+    for part in [Part::BlackBox, Part::Exclusive, Part::Components] {
+        steps.push(slow_tests(part, SLOW_PROGRAMS).needs(OPTIMIZED).after("terraform"));
+    }
+    if scope == Scope::All {
+        let porcupine = r#"tests/linearizability/run "$TARGET_DIR/debug/atoll""#;
+        steps.push(Step::new("porcupine", porcupine).needs(OPTIMIZED));
+        // This could starve the idle seeds for longer than their deadlock timeout.
+        steps.push(simulator("mutants", "mutants").after("seeds").after("cargo-deny"));
+        steps.extend(BATCHES.map(|(name, arguments)| simulator(name, arguments)));
+        steps.push(Step::new("arm", "tests/arm/run").needs(OPTIMIZED));
+    } else {
+        steps.push(simulator("mutants", &format!("mutants --tenth {tenth}")));
+    }
+    steps
+}
+
+/// Checks that compile nothing.
+fn source_checks() -> Vec<Step> {
+    vec![
+        Step::new("format", "cargo fmt --all --check"),
+        Step::new("tidy", r#""$XTASK" tidy"#),
+        Step::new("features", r#""$XTASK" features"#),
+        Step::new("scripts", r#""$XTASK" lint-scripts"#),
+    ]
+}
+
+/// The lints beside the quick tier. Rustdoc comes last, so that the tests get cargo's lock first.
+fn first_lints() -> Vec<Step> {
+    let wrapper = r#"RUSTDOC="$PWD/crates/compat/rustdoc-json""#;
+    let doc = format!("{wrapper} RUSTDOCFLAGS='{RUSTDOC_LINTS} {RUSTDOC_JSON}' {DOC}");
+    vec![
+        Step::new("monitoring", "monitoring/tests/run quick"),
+        Step::new("linearizability", "tests/linearizability/run quick"),
+        Step::new("rustdoc", format!(r#"{doc} && touch "$TARGET_DIR/ci/documented""#)),
+    ]
+}
+
+/// The lints beside the slow tier.
+fn lints() -> Vec<Step> {
+    let deny = "if cargo deny --version >/dev/null 2>&1; \
+                then cargo deny check --hide-inclusion-graph bans licenses sources; \
+                else .ci/skip 'cargo deny' 'it needs `cargo install cargo-deny`'; fi";
+    vec![
+        Step::new("clippy", "cargo clippy --workspace --all-targets --keep-going -- -D warnings"),
+        other_workspace("clippy-rivals", "benches/rivals", "clippy --all-targets"),
+        other_workspace("clippy-fuzz", "fuzz", "clippy --all-targets"),
+        other_workspace("clippy-python", "bindings/python", "clippy"),
+        Step::new("cargo-deny", deny),
+    ]
+}
+
+fn slow_tests(part: Part, programs: &str) -> Step {
+    let name = part.name();
+    Step::new(name, format!(r#"ATOLL_TEST_PROGRAMS={programs} "$XTASK" test --slow --part {name}"#))
+}
+
+fn simulator(name: &'static str, arguments: &str) -> Step {
+    let line =
+        format!(r#"ATOLL_TEST_PROGRAMS={SLOW_PROGRAMS} "$TARGET_DIR/debug/atoll-sim" {arguments}"#);
+    Step::new(name, line).needs(OPTIMIZED)
+}
+
+/// Cargo in another workspace, with the target directory of this one. Default features need a C++ compiler, and are off.
+fn other_workspace(name: &'static str, folder: &str, arguments: &str) -> Step {
+    let cargo = r#"CARGO_TARGET_DIR="$TARGET_DIR" cargo"#;
+    Step::new(name, format!("cd {folder} && {cargo} {arguments} --no-default-features"))
+}
