@@ -173,3 +173,11 @@ fn an_audit_write_that_failed_on_a_full_disk_is_retried() {
 fn the_link_of_a_dead_process_does_not_outrank_its_successor() {
     Scenario::drawn(include_str!("overtaking_handshake.json")).run().all_had(&["power loss"]);
 }
+
+/// A node's report from the time of its isolation reaches another datacenter after its later gossip. If that replaces the newer
+/// report, the receiver suspects all its peers until the next refresh (I9).
+#[test]
+#[ignore = "slow"]
+fn overtaken_gossip_brings_back_no_suspicion() {
+    Scenario::drawn(include_str!("overtaken_gossip.json")).run();
+}

@@ -29,6 +29,10 @@ const SHARING_PERIOD: Duration = Duration::from_millis(200);
 /// How many times changed gossip is sent to a peer in another datacenter. The repeats make it retry a failed fetch of the change.
 const REPEATS: u32 = 4;
 
+/// How many times a changed report is sent while the peer cannot tell it from the previous one by its sequence number. That one may
+/// still be in flight; these repeats last for three idle timeouts of a connection.
+const UNORDERED_REPEATS: u32 = 13;
+
 /// The longest time without gossip for a remote peer.
 const REFRESH_PERIOD: Duration = Duration::from_secs(10);
 
@@ -48,6 +52,8 @@ struct Sent {
     sequence: u64,
     at: MonoTime,
     repeats: u32,
+    /// Whether a different report was sent with the same sequence number and epoch.
+    is_unordered: bool,
 }
 
 impl Gossiper {
@@ -129,13 +135,18 @@ impl Gossiper {
         let now = env.mono();
         let mut repeats = 1;
         if let Some(sent) = self.remote.get(&peer).filter(|sent| sent.content == content) {
-            let is_fresh = sent.repeats < REPEATS || sent.sequence != sequence;
+            let repeats_min = if sent.is_unordered { UNORDERED_REPEATS } else { REPEATS };
+            let is_fresh = sent.repeats < repeats_min || sent.sequence != sequence;
             if now.since(sent.at) < if is_fresh { GOSSIP_PERIOD } else { REFRESH_PERIOD } {
                 return false;
             }
             repeats = sent.repeats.saturating_add(1);
         }
-        self.remote.insert(peer, Sent { content, sequence, at: now, repeats });
+        let is_unordered = self.remote.get(&peer).is_some_and(|sent| {
+            (sent.content.1, sent.sequence) == (epoch, sequence)
+                && (sent.is_unordered || report_in(&sent.content.0) != report_in(notice))
+        });
+        self.remote.insert(peer, Sent { content, sequence, at: now, repeats, is_unordered });
         true
     }
 }
@@ -191,4 +202,11 @@ impl Worker for Gossiper {
         }
         self.rests_until.since(self.membership.env.mono())
     }
+}
+
+/// What gossip says about silent and impaired nodes.
+fn report_in(notice: &Extended<PeerNotice>) -> impl PartialEq {
+    let silent =
+        if let PeerNotice::Gossip(gossip) = &notice.message { Some(&gossip.silent) } else { None };
+    (silent, notice.extensions.silence_digest, notice.extensions.is_impaired)
 }

@@ -1,10 +1,10 @@
 //! Gossip on a peer link: the first message, and what this node does with the gossip that it receives.
 
-use atoll_protocol::ids::Epoch;
 use atoll_protocol::wire::{self, Envelope, Gossip};
 use bytes::Bytes;
 
 use super::PeerService;
+use super::gossip_order::Stamp;
 use crate::cluster::membership::Input;
 use crate::cluster::net::{Greeting, PeerLink};
 
@@ -32,19 +32,21 @@ impl PeerService {
     }
 
     /// Compares a peer's digests with ours; on a difference exchanges keyspaces with it.
-    pub(super) fn on_gossip(&self, from: &PeerLink, epoch: Epoch, gossip: Gossip) {
+    pub(super) fn on_gossip(&self, from: &PeerLink, stamp: Stamp, gossip: Gossip) {
         let (view, peer) = (self.parts.deps.cluster.view(), from.peer);
         if self.parts.deps.peers.learn_boot(peer, from.id, gossip.boot) == Greeting::First {
             self.parts.detection.tell(Input::Greeted(peer));
         }
-        let is_same_epoch = epoch == view.topology.epoch();
+        let is_same_epoch = stamp.epoch == view.topology.epoch();
         if is_same_epoch && gossip.topology != view.founding_digest() {
             tracing::error!(
                 peer = %view.label(peer),
                 "other nodes hold data in the peer's topology; compare the files that both nodes were founded with"
             );
         }
-        self.parts.detection.tell(Input::Silence { from: peer, silent: gossip.silent });
+        if self.gossip_order.accept(peer, gossip.boot, stamp) {
+            self.parts.detection.tell(Input::Silence { from: peer, silent: gossip.silent });
+        }
         if gossip.keyspaces == view.keyspaces_digest() {
             return;
         }

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::directory::Verdict;
-use atoll_protocol::ids::Epoch;
-use atoll_protocol::wire::{Feature, Gossip, Introduction, PeerReply, PeerRequest};
+use atoll_protocol::wire::{Extensions, Feature, Gossip, Introduction, PeerReply, PeerRequest};
 
 use super::PeerService;
+use super::gossip_order::Stamp;
 use crate::cluster::net::{Admission, LinkClose, PeerLink};
 
 /// The time that a rejected process gets to read the reason before its connection is closed.
@@ -15,14 +15,25 @@ const REJECT_DELAY: Duration = Duration::from_millis(500);
 
 impl PeerService {
     /// Handles a peer's gossip, after checking that no other process is connected under the same name.
-    pub(super) fn hear_gossip(self: &Arc<Self>, from: &PeerLink, epoch: Epoch, gossip: Gossip) {
-        if self.parts.deps.peers.is_alone(from, gossip.boot) {
-            return self.on_gossip(from, epoch, gossip);
+    pub(super) fn hear_gossip(
+        self: &Arc<Self>,
+        from: &PeerLink,
+        stamp: Stamp,
+        gossip: Gossip,
+        extensions: Extensions,
+    ) {
+        let peers = &self.parts.deps.peers;
+        if self.gossip_order.accept(from.peer, gossip.boot, stamp) {
+            peers.hear_health(from.peer, &extensions);
+            peers.wan.announcements.receive(from.peer, &gossip.silent, extensions);
+        }
+        if peers.is_alone(from, gossip.boot) {
+            return self.on_gossip(from, stamp, gossip);
         }
         let (service, from) = (self.clone(), from.clone());
         self.parts.deps.tasks.spawn("identity-contest", async move {
             match service.parts.deps.peers.admit(&from, gossip.boot).await {
-                Admission::Admitted => service.on_gossip(&from, epoch, gossip),
+                Admission::Admitted => service.on_gossip(&from, stamp, gossip),
                 Admission::Refused { rival } => service.reject_duplicate(&from, &rival).await,
             }
         });

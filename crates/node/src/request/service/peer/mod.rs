@@ -2,6 +2,7 @@
 
 mod introductions;
 mod gossip;
+mod gossip_order;
 mod read;
 mod range;
 mod serial;
@@ -50,6 +51,7 @@ use crate::store::replica::ReplicaError;
 use apply::Incoming;
 use asker::Asker;
 use cancelled::Cancelled;
+use gossip_order::{GossipOrder, Stamp};
 use read::answer_read;
 
 /// Serves other nodes.
@@ -60,6 +62,7 @@ pub(super) struct PeerService {
     puts: Arc<PutRouter>,
     pubsub: Arc<PubSub>,
     cancelled: Cancelled,
+    gossip_order: GossipOrder,
     recent: ReceivedRecords,
 }
 
@@ -78,6 +81,7 @@ impl PeerService {
             puts,
             pubsub,
             cancelled: Cancelled::default(),
+            gossip_order: GossipOrder::default(),
             recent: ReceivedRecords::default(),
         }
     }
@@ -89,7 +93,8 @@ impl PeerService {
                     // In a notice, the request ID carries the sequence number of the sender's store
                     // (`Peers::envelope_of_notice`).
                     self.parts.deps.peers.note_sequence(from, frame.request);
-                    self.on_notice(from, frame.epoch, notice, frame.payload);
+                    let stamp = Stamp { epoch: frame.epoch, sequence: frame.request };
+                    self.on_notice(from, stamp, notice, frame.payload);
                 }
                 Err(error) => {
                     tracing::warn!(peer = %self.parts.deps.cluster.view().label(from.peer), %error, "malformed notice dropped")
@@ -195,7 +200,7 @@ impl PeerService {
     fn on_notice(
         self: &Arc<Self>,
         from: &PeerLink,
-        epoch: Epoch,
+        stamp @ Stamp { epoch, .. }: Stamp,
         notice: Extended<PeerNotice>,
         payload: Bytes,
     ) {
@@ -248,12 +253,7 @@ impl PeerService {
                     operations.on_voted(from.peer, operation, vote, payload.clone());
                 }
             }
-            PeerNotice::Gossip(gossip) => {
-                self.parts.deps.peers.hear_health(from.peer, &extensions);
-                let announcements = &self.parts.deps.peers.wan.announcements;
-                announcements.receive(from.peer, &gossip.silent, extensions);
-                self.hear_gossip(from, epoch, gossip);
-            }
+            PeerNotice::Gossip(gossip) => self.hear_gossip(from, stamp, gossip, extensions),
             PeerNotice::Cancel { request } => self.cancelled.note(from.id, request),
         }
     }
