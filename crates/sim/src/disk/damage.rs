@@ -35,7 +35,10 @@ impl State {
                 name.ends_with(suffix) && !name.contains('/') && self.length(**file) > 0
             });
             let files = Vec::from_iter(named.map(|(_, file)| *file));
-            let file = *self.prng.pick(&files)?;
+            // Prefer newer files, whose entries hide those of older ones.
+            let file = *files.get(
+                self.prng.index(files.len().max(1)).max(self.prng.index(files.len().max(1))),
+            )?;
             let sector = self.prng.below(self.length(file)) / SECTOR_BYTES;
             let place = self.flip_in(file, sector)?;
             self.volume.damaged_tables.insert(file);

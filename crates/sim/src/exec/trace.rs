@@ -40,12 +40,14 @@ impl Notes {
         if self.trace == Trace::Print {
             let micros = self.now.load(Ordering::Relaxed) / 1_000;
             let [a, b, c, d] = numbers;
-            eprintln!(
+            // Standard error is not buffered, so each part of the line would be a system call.
+            let line = format!(
                 "{:>6}.{:06} {kind:<10} {a} {b} {c} {d}  {}",
                 micros / 1_000_000,
                 micros % 1_000_000,
                 words()
             );
+            eprintln!("{line}");
         }
     }
 

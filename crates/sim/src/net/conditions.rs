@@ -123,6 +123,11 @@ impl Conditions {
         })
     }
 
+    pub(super) fn is_lossy(&self, from: ProcessId, to: ProcessId) -> bool {
+        self.effects(from, to)
+            .any(|effect| matches!(effect, Effect::Degrade { loss_per_mille: 1.., .. }))
+    }
+
     /// Smoothed round-trip time as a connection would measure it.
     pub(super) fn rtt(&self, a: ProcessId, b: ProcessId) -> Duration {
         if self.is_local(a, b) { Duration::from_micros(500) } else { self.rtt }

@@ -185,6 +185,12 @@ impl Net {
         conditions.is_troubled(a, b) || conditions.is_troubled(b, a)
     }
 
+    /// Whether frames between two processes may be lost, in either direction.
+    pub(crate) fn is_lossy(&self, a: ProcessId, b: ProcessId) -> bool {
+        let conditions = self.shared.conditions.lock();
+        conditions.is_lossy(a, b) || conditions.is_lossy(b, a)
+    }
+
     /// Counts of the injected network faults, by kind.
     pub fn injected(&self) -> BTreeMap<&'static str, u64> {
         self.shared.conditions.lock().injected.clone()

@@ -8,8 +8,8 @@ use super::draw::features::{
     FULL_INDEXES, HINTS_ALONE, LARGE_CLUSTER, LARGE_DC, LOSSY_READS, LOST_DC, LOST_MACHINES,
     LOST_NODE, MAJORITY_LOSS, MANY_CORES, MANY_PARTITIONS, MIXED, MOVES, NEW_KEYSPACES, OVERLOAD,
     PARTITIONS, PERIODIC, POWER_CUTS, PUBSUB, PURGES, QUOTAS, REDIS, REGROUPING, REQUEST_IDS,
-    RESTARTS, RESTORE, RETIRED_NODES, SCANS, SECOND_FAULTS, SERIAL, SICK, SKEWED_CLOCKS, SLOPPY,
-    STALLS, TABLE_DAMAGE, THREE_REGIONS, TINY_DISKS, TOUCHES, WAN,
+    RESTARTS, RESTORE, RETIRED_NODES, SCANS, SECOND_FAULTS, SERIAL, SICK, SICK_DISK, SKEWED_CLOCKS,
+    SLOPPY, STALLS, TABLE_DAMAGE, THREE_REGIONS, TINY_DISKS, TOUCHES, WAN,
 };
 use super::{Fault, FaultKind, Healers, Incident, Knobs, Plan};
 
@@ -65,6 +65,14 @@ impl Plan {
             (MANY_PARTITIONS, shape.partitions >= 256),
             (MAJORITY_LOSS, emptied.len() >= usize::from(shape.nodes()).min(2)),
             (SICK, knobs.applications),
+            (
+                SICK_DISK,
+                knobs.applications
+                    && self
+                        .faults
+                        .iter()
+                        .any(|fault| matches!(class_of(fault), DISK_FULL | DISK_STALL)),
+            ),
             (HINTS_ALONE, knobs.healers == Healers::Hints),
             (MANY_CORES, knobs.cores.is_some()),
             (OVERLOAD, knobs.overload.is_some() || knobs.flood.is_some()),

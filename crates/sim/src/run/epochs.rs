@@ -58,6 +58,10 @@ pub(super) fn change_topology(world: &World, control: &Control, count: u32) -> C
         return changes;
     }
     bring_newcomers(world, control, &changes);
+    // Applications must tolerate one faulty node at a time, and a member that never starts would be a second.
+    if world.plan().knobs.applications {
+        return changes;
+    }
     for seat in [0, world.members().len() - 1] {
         let Some((mut admin, owner)) = Admin::new(world) else { break };
         let (told, control, recorder) = (changes.clone(), control.clone(), world.recorder.clone());
@@ -321,7 +325,12 @@ fn remove_all(world: &mut World, topology: &Topology, changes: &Changes) {
         *done.lock() && world.has_one_topology() && know
     };
     if !world.run_until(end, is_over) {
-        let detail = format!("removed: {}, newcomers: {:?}", done.lock(), world.newcomers());
+        let detail = format!(
+            "removed: {}, newcomers: {:?}; {}",
+            done.lock(),
+            world.newcomers(),
+            world.describe_down()
+        );
         world.recorder.find("I13 changes of the topology end", detail);
     }
     world.retire_newcomers();

@@ -143,6 +143,13 @@ fn prepare(world: &World, number: usize) -> (Lost, Order) {
     (lost, Box::new(world.join(&successor)))
 }
 
+impl Losses {
+    /// Whether the administrator has not removed the lost nodes yet.
+    pub(super) fn is_pending(&self) -> bool {
+        self.waits_for.lock().is_some()
+    }
+}
+
 impl Replacer {
     fn new(world: &World, lost: &[Lost]) -> Option<(Self, Owner)> {
         let (admin, owner) = Admin::new(world)?;
@@ -243,7 +250,11 @@ pub(super) fn check_losses(world: &mut World, losses: &Losses, changes: &Changes
     }
     let end = world.exec.now().after(PATIENCE);
     if !world.run_until(end, |_| losses.waits_for.lock().is_none()) {
-        let detail = format!("the administrator waits for {:?}", losses.waits_for.lock());
+        let detail = format!(
+            "the administrator waits for {:?}; {}",
+            losses.waits_for.lock(),
+            world.describe_down()
+        );
         return world.recorder.find("I18 a lost machine is replaced", detail);
     }
     let end = world.exec.now().after(PATIENCE);

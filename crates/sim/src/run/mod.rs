@@ -33,6 +33,7 @@ mod factors;
 mod incidents;
 mod recovery;
 mod losses;
+mod salvages;
 mod scaling;
 mod scans;
 mod admin;

@@ -38,9 +38,10 @@ use super::new_features::try_new_features;
 use super::pubsub::{check_pubsub, settle_pubsub, start_pubsub};
 use super::quotas::Tenant;
 use super::rest::{
-    check_belief, check_belief_stands, check_hints, check_repair, check_rest, check_salvages,
-    check_written, heal_without_reads, settle_audit,
+    check_belief, check_belief_stands, check_hints, check_repair, check_rest, check_written,
+    heal_without_reads, settle_audit,
 };
+use super::salvages::{check_salvages, damage_at_rest};
 use super::scaling::{begin_scaling, check_scaling};
 use super::scans::check_scans;
 use super::serial::{Counters, Serial, check_serial, start_serial};
@@ -89,6 +90,9 @@ pub(super) fn execute(world: &mut World) {
         return;
     }
     liveness(world, &keys, done, &resting);
+    if done.losses.is_pending() {
+        return;
+    }
     let loses_power =
         world.plan().knobs.periodic_ms.is_none() && world.plan().seed.is_multiple_of(2);
     if loses_power {
@@ -103,6 +107,7 @@ pub(super) fn execute(world: &mut World) {
     if let Some(counters) = &done.counters {
         counters.check_request_ids(world);
     }
+    damage_at_rest(world);
     draw_rollback(world);
 }
 
@@ -316,6 +321,10 @@ fn liveness(
     world.heal();
     let healed = world.exec.now();
     check_losses(world, losses, changes);
+    // That was reported, and each later check would wait in vain.
+    if losses.is_pending() {
+        return;
+    }
     let end = world.exec.now().after(PATIENCE);
     if !world.run_until(end, World::is_connected) {
         let missing = world.describe_down();

@@ -165,7 +165,10 @@ pub(super) fn wait_for(world: &mut World, doing: &Doing) -> bool {
     let end = world.exec.now().after(PATIENCE);
     let is_done = world.run_until(end, |_| doing.lock().is_none());
     if !is_done {
-        world.recorder.find(RECOVERABLE, format!("the operator is stuck at {:?}", doing.lock()));
+        world.recorder.find(
+            RECOVERABLE,
+            format!("the operator is stuck at {:?}; {}", doing.lock(), world.describe_down()),
+        );
     }
     is_done
 }
@@ -191,7 +194,7 @@ pub(super) fn wait_until_settled(world: &mut World) -> bool {
         let Some(left) = left else { return true };
         let now = world.exec.now();
         if now >= end {
-            world.recorder.find(RECOVERABLE, left);
+            world.recorder.find(RECOVERABLE, format!("{left}; {}", world.describe_down()));
             return false;
         }
         world.run_until(now.after(RETRY_DELAY), |_| false);

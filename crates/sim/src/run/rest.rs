@@ -55,17 +55,6 @@ pub(super) fn await_equal_copies(
     }
 }
 
-/// Once all replicas are back, every damaged file is found and repaired (I71).
-pub(super) fn check_salvages(world: &mut World) {
-    let end = world.exec.now().after(HEALING);
-    while let files @ [_, ..] = world.damaged_files().as_slice() {
-        if world.exec.now() >= end {
-            return world.recorder.find("I71/P8 damaged files are repaired", format!("{files:?}"));
-        }
-        world.run_until(world.exec.now().after(HEALING_STEP), |_| false);
-    }
-}
-
 /// The time allowed for all suspicions to clear after reconnection. A suspicion still in flight then is refuted within seconds.
 const BELIEF: Duration = Duration::from_secs(20);
 

@@ -89,9 +89,12 @@ pub(super) fn check_drains(world: &mut World, load: &Load) {
     // drain, and a node that lost its disk must also fetch everything that was written.
     let limit = HEALING + Duration::from_millis(world.plan().safety_ms) * 4;
     let end = world.exec.now().after(limit);
+    // A lost machine that returns after its removal never connects.
+    let is_back =
+        if world.plan().workload.lost_machines > 0 { World::all_up } else { World::is_connected };
     // Skip the check if any node started with an older release, because those have no flow control.
     while world.plan().knobs.all_run_at_least(Release::Sixth)
-        && !(world.is_connected() && world.hinted() == 0 && world.reported_lag() < DRAINED_LAG)
+        && !(is_back(world) && world.hinted() == 0 && world.reported_lag() < DRAINED_LAG)
     {
         if world.exec.now() >= end {
             let detail = format!(

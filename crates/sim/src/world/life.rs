@@ -113,7 +113,7 @@ impl World {
     }
 
     /// Begins a clean stop. `Command::Stopped` reports its completion.
-    pub(super) fn stop(&mut self, number: usize) {
+    pub(crate) fn stop(&mut self, number: usize) {
         self.judge_speculation_of(number);
         self.note_incarnation(number);
         let Some(member) = self.nodes.get_mut(number) else { return };

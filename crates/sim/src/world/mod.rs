@@ -218,6 +218,16 @@ impl World {
         is_done(self)
     }
 
+    /// Runs `steps`, and keeps only their findings. If a loss of data in them stayed in the history, it would excuse writes that
+    /// were lost earlier.
+    pub(crate) fn outside_history(&mut self, steps: impl FnOnce(&mut Self)) {
+        let before = self.recorder.state().history.clone();
+        steps(self);
+        self.note_salvages();
+        let history = &mut self.recorder.state().history;
+        history.findings = std::mem::replace(history, before).findings;
+    }
+
     /// Whether every node runs.
     pub fn all_up(&self) -> bool {
         self.present().all(|member| member.life.is_some() && member.stop == Stop::No)
@@ -267,10 +277,15 @@ impl World {
 
     /// Describes each node's state, peer count and failed starts, for failure messages.
     pub fn describe_down(&self) -> String {
-        let down = self.present().enumerate().map(|(number, member)| {
+        let down = self.present().map(|member| {
             let peers = self.peers_of(member);
-            let state = if member.is_up() { "up" } else { "down" };
-            format!("node {number} {state}, {peers} peers, {} failed starts", member.failed_starts)
+            let state = member.life.as_ref().map_or("down".to_owned(), |(_, node)| {
+let (standing, topology) = (node.replica().standing(), node.topology());
+let voters = Vec::from_iter(topology.voters().iter().map(|voter| voter.0));
+format!("{standing:?} in epoch {} with voters {voters:?}", topology.epoch())
+});
+let (number, starts, damaged) = (member.own.0.0, member.failed_starts, member.damaged_files);
+            format!("node {number} {state}, {peers} peers, {starts} failed starts, {damaged} damaged files")
         });
         down.collect::<Vec<_>>().join("; ")
     }

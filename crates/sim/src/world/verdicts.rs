@@ -186,13 +186,22 @@ impl World {
             let node = member.own.0;
             for other in &self.nodes {
                 let is_refused = usize::from(other.own.0.0) >= known;
-                if is_refused
-                    || (node < other.own.0 && self.net.is_troubled(member.process, other.process))
-                {
+                if is_refused || (node < other.own.0 && self.is_troubled(member, other)) {
                     observed.troubled.insert(pair(node, other.own.0), now);
                 }
             }
         }
+    }
+
+    /// Whether a fault may keep two nodes from hearing each other. A little loss does so only while they connect, because the
+    /// message tier does not retransmit a lost handshake.
+    fn is_troubled(&self, one: &Member, other: &Member) -> bool {
+        let lacks_a_link = |member: &Member| {
+            self.admitted_links(member.process) + 1 < self.present().filter(|of| of.is_up()).count()
+        };
+        self.net.is_troubled(one.process, other.process)
+            || (self.net.is_lossy(one.process, other.process)
+                && (lacks_a_link(one) || lacks_a_link(other)))
     }
 
     fn compare(

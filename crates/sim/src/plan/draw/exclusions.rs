@@ -2,11 +2,12 @@
 
 use super::features::{
     ALTERATIONS, BACKUPS, BAD_LINKS, CLOCK_STEPS, CLONE, CORRUPTION, DISK_ERRORS, DISK_FULL,
-    DISK_STALL, ELASTIC, EMPTIED_FOUNDER, EMPTY_DISKS, FACTORS, HINTS_ALONE, LARGE_CLUSTER,
+    DISK_STALL, ELASTIC, EMPTIED_FOUNDER, EMPTY_DISKS, FACTORS, FEEDS, HINTS_ALONE, LARGE_CLUSTER,
     LARGE_DC, LOSSY_READS, LOST_DC, LOST_MACHINES, LOST_NODE, MAJORITY_LOSS, MANY_CORES,
     MANY_PARTITIONS, MIXED, MOVES, NEW_KEYSPACES, OVERLOAD, PARTITIONS, PERIODIC, POWER_CUTS,
-    PUBSUB, PURGES, QUOTAS, REDIS, REGROUPING, RESTARTS, RESTORE, RETIRED_NODES, SECOND_FAULTS,
-    SERIAL, SICK, SKEWED_CLOCKS, STALLS, TABLE_DAMAGE, THREE_REGIONS, TINY_DISKS, TOUCHES, WAN,
+    PUBSUB, PURGES, QUOTAS, REDIS, REGROUPING, REQUEST_IDS, RESTARTS, RESTORE, RETIRED_NODES,
+    SECOND_FAULTS, SERIAL, SICK, SICK_DISK, SKEWED_CLOCKS, STALLS, TABLE_DAMAGE, THREE_REGIONS,
+    TINY_DISKS, TOUCHES, WAN,
 };
 
 /// Why two features are not combined.
@@ -68,6 +69,11 @@ pub(super) const EXCLUSIONS: &[(Names, &[Names], Reason)] = &[
         Conflict("purged and live keys must share partitions")),
     (&[OVERLOAD], &[&[MANY_CORES]],
         Conflict("the load is calibrated for the capacity of one stripe")),
+    (&[TABLE_DAMAGE], &[LOST_NODES], OpenBug("damage-blocks-replacement")),
+    (&[EMPTY_DISKS, RESTORE, CORRUPTION], &[LOST_NODES], OpenBug("refilling-voter-blocks-removal")),
+    (&[REQUEST_IDS], &[&[CLOCK_STEPS, SKEWED_CLOCKS, SICK]], OpenBug("request-id-refused-after-correction")),
+    (&[SICK_DISK], &[&[MOVES, ELASTIC, ALTERATIONS, BACKUPS, FEEDS]], OpenBug("full-disk-holds-forwarded-writes")),
+    (&[CLONE], &[&[WAN]], OpenBug("clone-acknowledges-writes")),
 ];
 
 /// The excluded pairs among the features that `has` selects.

@@ -21,7 +21,9 @@ macro_rules! features {
 
 features! {
     /// Applications use the SDK while one node at a time is faulty, and must not notice.
-    SICK = "sick", 40, [SERIAL, REDIS];
+    SICK = "sick", 30, [SERIAL, REDIS];
+    /// The faulty node of [`SICK`] has a full or hung disk.
+    SICK_DISK = "sick_disk", 15, [SICK, SERIAL, REDIS];
     /// A cluster grows from one node, and that node then gets an empty disk.
     EMPTIED_FOUNDER = "emptied_founder", 25, [];
     /// Three datacenters of three nodes each. A quorum then spans datacenters, and survives the loss of one.

@@ -86,7 +86,7 @@ impl Plan {
             shape::add_partitions(&mut self.shape, &mut prng, chosen);
         }
         if chosen.has(SICK) {
-            self.draw_sick();
+            self.draw_sick(chosen);
         }
         self.draw_data(chosen);
         self.draw_changes(chosen);

@@ -12,7 +12,7 @@ use super::features::{
     BACKUPS, BAD_LINKS, CLONE, CORRUPTION, ELASTIC, EMPTIED_FOUNDER, EMPTY_DISKS, FEATURES,
     Feature, LARGE_CLUSTER, LARGE_DC, LOSSY_READS, LOST_DC, LOST_MACHINES, LOST_NODE,
     MAJORITY_LOSS, MANY_PARTITIONS, MOVES, OVERLOAD, PARTITIONS, PUBSUB, PURGES, QUOTAS, REDIS,
-    RESTORE, RETIRED_NODES, SERIAL, SICK, TABLE_DAMAGE, THREE_REGIONS, WAN,
+    RESTORE, RETIRED_NODES, SERIAL, SICK, SICK_DISK, TABLE_DAMAGE, THREE_REGIONS, WAN,
 };
 use super::{faults, shape};
 use crate::plan::{Shape, Tier};
@@ -25,11 +25,19 @@ const DENSITIES: [u32; 4] = [40, 90, 120, 150];
 const SHAPES_MAX: usize = 20_000;
 
 /// The features that come with their own cluster.
-const SHAPING: [&str; 4] = [SICK, EMPTIED_FOUNDER, THREE_REGIONS, LARGE_DC];
+const SHAPING: [&str; 5] = [SICK, SICK_DISK, EMPTIED_FOUNDER, THREE_REGIONS, LARGE_DC];
 
 /// The features that only a request adds on the QUIC tier, where every packet is really encrypted.
-const COSTLY: [&str; 7] =
-    [THREE_REGIONS, LARGE_DC, SICK, MANY_PARTITIONS, RETIRED_NODES, OVERLOAD, LOSSY_READS];
+const COSTLY: [&str; 8] = [
+    THREE_REGIONS,
+    LARGE_DC,
+    SICK,
+    SICK_DISK,
+    MANY_PARTITIONS,
+    RETIRED_NODES,
+    OVERLOAD,
+    LOSSY_READS,
+];
 
 /// The features of one plan, and the kinds of fault that were requested by name.
 #[derive(Clone, Debug, Default)]

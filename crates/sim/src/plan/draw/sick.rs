@@ -2,6 +2,8 @@
 
 use atoll_prng::Prng;
 
+use super::features::SICK_DISK;
+use super::selection::Selection;
 use crate::plan::{Fault, FaultKind, Plan};
 
 /// The time between two faults, in which the nodes reconnect and stop avoiding each other.
@@ -14,7 +16,7 @@ const CLOCK_STEP_MS: i64 = 7_200_000;
 const CORRECTION_MS: i64 = 600_000;
 
 impl Plan {
-    pub(super) fn draw_sick(&mut self) {
+    pub(super) fn draw_sick(&mut self, chosen: &Selection) {
         let mut prng = Prng::stream(self.seed, "plan/sick");
         self.knobs.applications = true;
         self.workload.levels = vec!["LOCAL_QUORUM".to_owned(), "QUORUM".to_owned()];
@@ -22,7 +24,7 @@ impl Plan {
         let mut at_ms = prng.between(1_000, 3_000);
         for _ in 0..prng.between(1, 2) {
             let for_ms = prng.between(500, 8_000);
-            self.add_sickness(&mut prng, at_ms, for_ms);
+            self.add_sickness(&mut prng, chosen, at_ms, for_ms);
             self.safety_ms = at_ms + for_ms + 3_000;
             at_ms += for_ms + RECOVERY_MS;
         }
@@ -57,18 +59,19 @@ impl Plan {
         }
     }
 
-    fn add_sickness(&mut self, prng: &mut Prng, at_ms: u64, for_ms: u64) {
+    fn add_sickness(&mut self, prng: &mut Prng, chosen: &Selection, at_ms: u64, for_ms: u64) {
         let nodes = self.shape.nodes();
         let node = u16::try_from(prng.below(nodes.into())).unwrap_or(0);
         let others = Vec::from_iter((0..nodes).filter(|other| *other != node));
+        let hits_disk = chosen.has(SICK_DISK) && self.faults.is_empty();
         let mut add = |at_ms, kind| self.faults.push(Fault { at_ms, for_ms, kind });
-        match prng.below(7) {
+        match prng.below(5) {
+            0 | 1 if hits_disk => add(at_ms, FaultKind::DiskHang { node }),
+            _ if hits_disk => add(at_ms, FaultKind::DiskFull { node }),
             0 => add(at_ms, FaultKind::Kill { node, power: prng.per_mille(500) }),
             1 => add(at_ms, FaultKind::Stop { node }),
             2 => add(at_ms, FaultKind::Pause { node }),
-            3 => add(at_ms, FaultKind::DiskHang { node }),
-            4 => add(at_ms, FaultKind::DiskFull { node }),
-            5 => {
+            3 => {
                 add(at_ms, FaultKind::Cut { from: vec![node], to: others.clone() });
                 add(at_ms, FaultKind::Cut { from: others, to: vec![node] });
             }

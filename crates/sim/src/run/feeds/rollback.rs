@@ -41,12 +41,7 @@ pub(in crate::run) fn draw_rollback(world: &mut World) {
         && topologies.len() == founders
         && topologies.iter().all(|topology| topology.cluster_version() >= ClusterVersion::V3);
     if is_eligible && Prng::stream(plan.seed, "rollback").per_mille(ROLLBACKS_PER_MILLE) {
-        // Save the history and restore it afterwards, keeping the new findings. If the rollback stayed in the history as data
-        // loss, it would excuse writes that were lost earlier.
-        let before = world.recorder.state().history.clone();
-        roll_back(world);
-        let history = &mut world.recorder.state().history;
-        history.findings = std::mem::replace(history, before).findings;
+        world.outside_history(|world| _ = roll_back(world));
     }
 }
 

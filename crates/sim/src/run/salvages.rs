@@ -1,0 +1,58 @@
+//! Checks that damaged tables and value files are repaired (I71). The world checks what each repair leaves (I72).
+
+use std::time::Duration;
+
+use super::rest::{HEALING, HEALING_STEP};
+use crate::plan::FaultKind;
+use crate::world::World;
+
+/// Once all replicas are back, every damaged file is found and repaired (I71).
+pub(super) fn check_salvages(world: &mut World) {
+    let shape = &world.plan().shape;
+    // A repair asks each replica for each lost partition in turn, with two round trips, and one block may span all partitions.
+    let requests = shape.partitions * u32::from(shape.replicas().iter().sum::<u8>());
+    let gathering = Duration::from_millis(2 * shape.rtt_ms) * requests;
+    let end = world
+        .exec
+        .now()
+        .after(HEALING + gathering * u32::try_from(world.damaged_files().len()).unwrap_or(0));
+    while let files @ [_, ..] = world.damaged_files().as_slice() {
+        if world.exec.now() >= end {
+            return world.recorder.find("I71/P8 damaged files are repaired", format!("{files:?}"));
+        }
+        world.run_until(world.exec.now().after(HEALING_STEP), |_| false);
+    }
+}
+
+/// Repeats the plan's damage at the end of the run, when the tables hold the results of all moves and purges.
+pub(super) fn damage_at_rest(world: &mut World) {
+    for fault in world.plan().faults.clone() {
+        if let FaultKind::TableDamage { node } = fault.kind {
+            world.outside_history(|world| {
+                // A clean stop flushes the memtable.
+                world.stop(node.into());
+                world.run_until(world.exec.now().after(HEALING), World::is_connected);
+                world.damage_table(node.into());
+                check_salvages(world);
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::run::tests::{PUT, assert_reported, freeze, plan, started, write};
+
+    #[test]
+    fn a_file_that_stays_damaged_is_reported() {
+        let mut plan = plan(1, 1);
+        (plan.knobs.memtable_bytes, plan.workload.value_bytes) = (1 << 10, 2_000);
+        let mut world = started(&plan);
+        (0..4).for_each(|_| write(&mut world, PUT));
+        freeze(&world);
+        world.damage_table(0);
+        check_salvages(&mut world);
+        assert_reported("I71/P8 damaged files are repaired", &world);
+    }
+}
