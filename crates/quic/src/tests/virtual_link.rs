@@ -1,12 +1,15 @@
-//! Two sockets joined by a bottleneck in each direction, and an executor, all in virtual time.
+//! Pairs of sockets that share a bottleneck in each direction, and an executor, all in virtual time.
+//!
+//! Host 0 talks to host 1, and host 2 to host 3. Even hosts are on side 0 of the link.
 
 use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::io::{self, IoSliceMut};
 use std::net::{SocketAddr, UdpSocket};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll, Wake, Waker};
+use std::task::{Context, Poll, Wake, Waker, ready};
 use std::time::{Duration, Instant};
 
 use atoll_prng::{SplitMix64, mix};
@@ -22,6 +25,8 @@ use crate::{BoxFuture, Environment, Spawner};
 const TICK: Duration = Duration::from_millis(1);
 const JITTER_PERIOD_MILLIS: u128 = 200;
 const REORDERING_DELAY: Duration = Duration::from_millis(10);
+/// The mean time between two stalls.
+const STALL_PERIOD_TICKS: u64 = 200;
 const HEADER_BYTES: u64 = 28;
 const MTU: u64 = 1_500;
 
@@ -37,6 +42,8 @@ pub(super) struct Link {
     pub(super) is_policer: bool,
     pub(super) loss_percent: u64,
     pub(super) reordered_percent: u64,
+    /// The length of each stall of the tasks from [`Network::stalling`].
+    pub(super) stall_millis: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -52,12 +59,19 @@ struct State {
     sequence: u64,
     /// The two directions of the link, indexed by the side that receives.
     directions: [Direction; 2],
+    inboxes: [Inbox; 4],
+    stalled_until: Duration,
 }
 
 #[derive(Debug, Default)]
 struct Direction {
     busy_until: Duration,
     last_arrival: Duration,
+}
+
+/// The packets on their way to one host.
+#[derive(Debug, Default)]
+struct Inbox {
     packets: BTreeMap<(Duration, u64), Vec<u8>>,
     receiver: Option<Waker>,
 }
@@ -81,6 +95,8 @@ pub(super) fn run<T>(link: Link, test: impl AsyncFnOnce(Network, Spawner) -> T) 
         timers: BTreeMap::new(),
         sequence: 0,
         directions: Default::default(),
+        inboxes: Default::default(),
+        stalled_until: Duration::ZERO,
     })));
     let spawned = Arc::new(Mutex::new(Vec::new()));
     let queue = Arc::clone(&spawned);
@@ -101,19 +117,35 @@ pub(super) fn run<T>(link: Link, test: impl AsyncFnOnce(Network, Spawner) -> T) 
     }
 }
 
-pub(super) fn address(side: u8) -> SocketAddr {
-    ([192, 0, 2, 1 + side], 7_400).into()
+pub(super) fn address(host: u8) -> SocketAddr {
+    ([192, 0, 2, 1 + host], 7_400).into()
 }
 
 impl Network {
-    /// Returns the simulated clock and socket for the endpoint at one end of the link (`side` is 0 or 1).
-    pub(super) fn environment(&self, side: u8) -> Environment {
+    /// Returns the simulated clock and socket of `host`.
+    pub(super) fn environment(&self, host: u8) -> Environment {
         Environment {
             runtime: Arc::new(self.clone()),
-            socket: Arc::new(Socket(self.clone(), side)),
-            seed: [side; 32],
+            socket: Arc::new(Socket(self.clone(), host)),
+            seed: [host; 32],
             wall: Arc::new(pki::now),
         }
+    }
+
+    /// Wraps `spawner` so that its tasks do not run during stalls, as in a process that waits for a core.
+    pub(super) fn stalling(&self, spawner: Spawner) -> Spawner {
+        let network = self.clone();
+        Arc::new(move |name, mut task| {
+            let network = network.clone();
+            let mut resumed = network.new_timer(network.now());
+            let stalling = poll_fn(move |context| {
+                let State { origin, stalled_until, .. } = *network.0.lock();
+                resumed.as_mut().reset(origin + stalled_until);
+                ready!(resumed.as_mut().poll(context));
+                task.as_mut().poll(context)
+            });
+            spawner(name, Box::pin(stalling));
+        })
     }
 
     pub(super) fn set_link(&self, link: Link) {
@@ -129,20 +161,24 @@ impl State {
     fn tick(&mut self) {
         self.elapsed += TICK;
         assert!(self.elapsed < Duration::from_secs(600), "the test hangs");
+        let may_stall = self.link.stall_millis > 0 && self.elapsed > self.stalled_until;
+        if may_stall && self.prng.bits().is_multiple_of(STALL_PERIOD_TICKS) {
+            self.stalled_until = self.elapsed + Duration::from_millis(self.link.stall_millis);
+        }
         let now = self.now();
         while let Some(timer) = self.timers.first_entry().filter(|timer| timer.key().0 <= now) {
             timer.remove().wake();
         }
-        for direction in &mut self.directions {
-            if direction.packets.keys().next().is_some_and(|(due, _)| *due <= self.elapsed) {
-                direction.receiver.iter().for_each(Waker::wake_by_ref);
+        for inbox in &self.inboxes {
+            if inbox.packets.keys().next().is_some_and(|(due, _)| *due <= self.elapsed) {
+                inbox.receiver.iter().for_each(Waker::wake_by_ref);
             }
         }
     }
 
     fn send(&mut self, to: u8, packet: &[u8]) {
         let Self { link, elapsed: now, .. } = *self;
-        let direction = &mut self.directions[usize::from(to)];
+        let direction = &mut self.directions[usize::from(to % 2)];
         let bytes = packet.len() as u64 + HEADER_BYTES;
         let is_full = direction.busy_until > now + Duration::from_millis(link.buffer_millis);
         if bytes > MTU || is_full || self.prng.bits() % 100 < link.loss_percent {
@@ -157,7 +193,7 @@ impl State {
         let is_late = self.prng.bits() % 100 < link.reordered_percent;
         let arrival = direction.last_arrival + REORDERING_DELAY * u32::from(is_late);
         self.sequence += 1;
-        direction.packets.insert((arrival, self.sequence), packet.to_vec());
+        self.inboxes[usize::from(to)].packets.insert((arrival, self.sequence), packet.to_vec());
     }
 }
 
@@ -211,8 +247,8 @@ impl AsyncUdpSocket for Socket {
     }
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
-        let Self(Network(state), side) = self;
-        state.lock().send(1 - side, transmit.contents);
+        let Self(Network(state), host) = self;
+        state.lock().send(host ^ 1, transmit.contents);
         Ok(())
     }
 
@@ -222,9 +258,9 @@ impl AsyncUdpSocket for Socket {
         buffers: &mut [IoSliceMut<'_>],
         meta: &mut [RecvMeta],
     ) -> Poll<io::Result<usize>> {
-        let Self(Network(state), side) = self;
-        let State { elapsed, directions, .. } = &mut *state.lock();
-        let Direction { packets, receiver, .. } = &mut directions[usize::from(*side)];
+        let Self(Network(state), host) = self;
+        let State { elapsed, inboxes, .. } = &mut *state.lock();
+        let Inbox { packets, receiver } = &mut inboxes[usize::from(*host)];
         let Some(first) = packets.first_entry().filter(|first| first.key().0 <= *elapsed) else {
             *receiver = Some(context.waker().clone());
             return Poll::Pending;
@@ -232,7 +268,7 @@ impl AsyncUdpSocket for Socket {
         let packet = first.remove();
         let len = packet.len();
         buffers[0][..len].copy_from_slice(&packet);
-        meta[0] = RecvMeta { addr: address(1 - side), len, stride: len, ..RecvMeta::default() };
+        meta[0] = RecvMeta { addr: address(host ^ 1), len, stride: len, ..RecvMeta::default() };
         Poll::Ready(Ok(1))
     }
 
