@@ -157,6 +157,28 @@ async fn all_gets_on_a_broken_connection_are_repeated() {
     within(futures_util::future::try_join_all(gets)).await.unwrap();
 }
 
+/// There are twice as many as the budget has saved up. The key has one replica, so that all gets go there first.
+#[tokio::test]
+async fn all_gets_at_a_silent_node_are_repeated() {
+    let cluster = FakeCluster::new(&[up("eu", "n1"), up("eu", "n2"), up("eu", "n3")], 1);
+    let users = hedging(&cluster, PATIENCE).await;
+    within(users.put("k", "v").into_future()).await.unwrap();
+    let (replica, _) = cluster.data_requests().remove(0);
+    *cluster.shared.silent.lock() = Some(replica.clone());
+
+    let users =
+        users.with(Profile::new().deadline(PATIENCE).attempt_timeout(Duration::from_millis(400)));
+    let gets = (0..100).map(|_| users.get("k").into_future());
+    for found in within(futures_util::future::try_join_all(gets)).await.unwrap() {
+        assert_eq!(found.bytes().map(|bytes| &bytes[..]), Some(&b"v"[..]));
+    }
+    let mut log = cluster.shared.log.subscribe();
+    let all_were_ignored = log.wait_for(|log| {
+        log.iter().filter(|(node, request)| *node == replica && is_get(request)).count() == 100
+    });
+    within(all_were_ignored).await.unwrap();
+}
+
 /// A handle that is connected to all three nodes, and hedges after `delay`.
 async fn hedging(cluster: &FakeCluster, delay: Duration) -> crate::Keyspace {
     let client = within(cluster.client()).await;

@@ -70,6 +70,8 @@ pub(super) struct Shared {
     pub(super) script: Mutex<VecDeque<Act>>,
     /// What follows the script.
     pub(super) otherwise: Mutex<Act>,
+    /// A node that answers no request of any kind, but keeps its connections open.
+    pub(super) silent: Mutex<Option<Name>>,
     /// What the nodes understand; `None` are nodes of the first release, which refuse the question.
     pub(super) features: Mutex<Option<Features>>,
     /// The nodes whose claim is not that of cluster 1; `None` for a release that sends none.
@@ -218,6 +220,7 @@ impl Shared {
             topology: Mutex::new(topology),
             script: Mutex::default(),
             otherwise: Mutex::new(Act::Serve),
+            silent: Mutex::default(),
             features: Mutex::new(Some(Features::OWN)),
             claims: Mutex::default(),
             connections: Mutex::default(),
@@ -440,6 +443,9 @@ async fn serve(connection: Connection, node: Name, shared: Arc<Shared>) {
     while let Some(frame) = connection.recv().await {
         let request = decode(&frame, shared.features.lock().unwrap_or_default());
         shared.log.send_modify(|log| log.push((node.clone(), request.clone())));
+        if shared.silent.lock().as_ref() == Some(&node) {
+            continue;
+        }
         let answer = match shared.refusal(&frame) {
             Some(invalid) => Ok((Reply::Failed(invalid.into()), Bytes::new())),
             None => shared.answer(&node, &request, &frame.payload),
