@@ -2,5 +2,5 @@ apiVersion: v2
 name: atoll
 description: One datacenter of Atoll, a geo-replicated key-value store
 type: application
-version: 0.1.2
+version: 0.1.3
 kubeVersion: ">=1.27.0-0"

@@ -347,7 +347,7 @@ fn history_hash(plan: fn(&[Candidate], u8, &Table) -> Table) -> u64 {
     xxh3_64_with_seed(&bytes, 0)
 }
 
-/// Nodes of different releases must agree on every table. These hashes come from release 0.1.2.
+/// Nodes of different releases must agree on every table. These hashes come from `297eb6ba`.
 #[test]
 fn released_tables_never_change() {
     let together = history_hash(|nodes, rf, table| reassign(nodes, rf, table, Handing::Together));
