@@ -20,29 +20,39 @@ async fn a_data_directory_of_e788ebc1_opens() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_data_directory_of_40105c18_opens() {
-    check_release("40105c18", 1_798_694_432_429_869, async |folder, http, redis| {
-        for number in 0..100 {
-            let order =
-                http.send(&format!("GET /v1/keyspaces/default/keys/order/{number}"), "").await;
-            let expected = format!("order {number} is ready for delivery; ").repeat(160);
-            assert_eq!(order.is(200).body, expected.as_bytes());
-        }
-        let session = read_line(folder, "session.txt");
-        let city = format!("GET /v1/keyspaces/default/keys/city?session={session}");
-        assert_eq!(http.send(&city, "").await.is(200).body, b"London");
-        check_settings(folder, http).await;
-        for (command, reply) in [
-            ("SELECT 0", "+OK"),
-            ("PFCOUNT visitors", ":3"),
-            ("EXPIRETIME expiring", ":4102444800"),
-            ("SELECT 1", "+OK"),
-            ("SMISMEMBER renewed a b", "*[:1 :1]"),
-            ("TTL renewed", ":-1"),
-        ] {
-            redis.becomes(command, reply).await;
-        }
+    check_release("40105c18", 1_798_694_432_429_869, check_since_0_1_1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_data_directory_of_d5bae545_opens() {
+    check_release("d5bae545", 1_798_823_681_820_951, async |folder, http, redis| {
+        check_since_0_1_1(folder, http, redis).await;
+        check_data_types(redis).await;
+        check_quota(http).await;
     })
     .await;
+}
+
+async fn check_since_0_1_1(folder: &Folder, http: &Gateway, redis: &mut Connection) {
+    for number in 0..100 {
+        let order = http.send(&format!("GET /v1/keyspaces/default/keys/order/{number}"), "").await;
+        let expected = format!("order {number} is ready for delivery; ").repeat(160);
+        assert_eq!(order.is(200).body, expected.as_bytes());
+    }
+    let session = read_line(folder, "session.txt");
+    let city = format!("GET /v1/keyspaces/default/keys/city?session={session}");
+    assert_eq!(http.send(&city, "").await.is(200).body, b"London");
+    check_settings(folder, http).await;
+    for (command, reply) in [
+        ("SELECT 0", "+OK"),
+        ("PFCOUNT visitors", ":3"),
+        ("EXPIRETIME expiring", ":4102444800"),
+        ("SELECT 1", "+OK"),
+        ("SMISMEMBER renewed a b", "*[:1 :1]"),
+        ("TTL renewed", ":-1"),
+    ] {
+        redis.becomes(command, reply).await;
+    }
 }
 
 /// Checks the contents that all fixtures share, and calls `check_more` for the rest.
@@ -157,4 +167,33 @@ async fn check_databases(redis: &mut Connection) {
     ] {
         redis.becomes(command, reply).await;
     }
+}
+
+/// Each sum has additions from before and after a restart.
+async fn check_data_types(redis: &mut Connection) {
+    for (command, reply) in [
+        ("SELECT 2", "+OK"),
+        ("GET views", "$12"),
+        ("GET reset", "$103"),
+        ("HMGET cart apples coupon pears", "*[$5 $SPRING nil$]"),
+        ("SMEMBERS tags", "*[$new]"),
+        ("ZRANGE scores 0 -1 WITHSCORES", "*[$ada $3.5]"),
+        ("PFCOUNT visitors", ":3"),
+        ("INCR views", ":13"),
+        ("DECR views", ":12"),
+    ] {
+        redis.becomes(command, reply).await;
+    }
+}
+
+/// Sizes are not stored, so the node must find out again that the keyspace is full.
+async fn check_quota(http: &Gateway) {
+    let full = http.send("GET /v1/keyspaces/full", "").await.is(200).json();
+    assert_eq!(full["quota_bytes"], 4096, "{full}");
+    until("the keyspace is full", async || {
+        let response = http.send("PUT /v1/keyspaces/full/keys/more", "v").await;
+        if response.status == 204 { Err(format!("{response:?}")) } else { Ok(response) }
+    })
+    .await
+    .refused(507, "quota-exceeded");
 }
