@@ -1,4 +1,4 @@
-//! Identifies the sources and programs of a release, and builds the last release.
+//! Identifies the sources and programs of a release, and builds them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -31,10 +31,14 @@ pub(crate) async fn check_programs(programs: &Programs, commit: &str) -> Result<
     Ok(())
 }
 
-/// The directory of the last release's programs. The first call builds them from the git history.
-pub(crate) fn build() -> Result<PathBuf> {
-    let commit = Baselines::of_repository().releases()?.pop().ok_or("no release is recorded")?;
-    let cache = target_directory(Path::new("."))?.join("released").join(&commit);
+/// The directory with the programs of `release`, by default the last one. The first call builds them from the git history.
+pub(crate) fn build(release: Option<&str>) -> Result<PathBuf> {
+    let releases = Baselines::of_repository().releases()?;
+    let prefix = release.unwrap_or_default();
+    let Some(commit) = releases.iter().rfind(|commit| commit.starts_with(prefix)) else {
+        return Err(format!("`{prefix}` is not a recorded release; use one of {releases:?}").into());
+    };
+    let cache = target_directory(Path::new("."))?.join("released").join(commit);
     if cache.is_dir() {
         return Ok(cache);
     }
@@ -42,7 +46,7 @@ pub(crate) fn build() -> Result<PathBuf> {
     // Outside the repository, whose cargo configuration must not apply.
     let sources = tempfile::tempdir()?;
     let archive = sources.path().join("sources.tar");
-    run_tool(Command::new("git").args(["archive", &commit, "--output"]).arg(&archive)).map_err(
+    run_tool(Command::new("git").args(["archive", commit, "--output"]).arg(&archive)).map_err(
         |error| format!("{error}\nrun `git fetch --unshallow`, or name a build with --old DIR"),
     )?;
     run_tool(Command::new("tar").arg("-xf").arg(archive).current_dir(&sources))?;

@@ -1,8 +1,11 @@
 //! Checks `atoll upgrade` at each stage, and that a finalized cluster refuses the old build.
+//!
+//! If both builds have the same cluster version, the cluster must instead stay finalized throughout.
 
 use std::fs;
 
 use atoll_launcher::until;
+use atoll_protocol::topology::ClusterVersion;
 use serde_json::{Value, json};
 
 use super::cluster::{Build, Cluster, Nodes};
@@ -14,8 +17,16 @@ const CREATE_WITH_DATA_TYPES: &str = "atoll keyspace create merged --data-types"
 const EXIT_USAGE: i32 = 2;
 const EXIT_DEGRADED: i32 = 8;
 
-/// The cluster version of the new build.
-const NEW_VERSION: u32 = 5;
+/// The version of a new cluster, once it has finalized itself if its release does so.
+pub(super) async fn founded_version(cluster: &Cluster) -> Result<ClusterVersion> {
+    let version = until("the cluster is founded", async || {
+        let status = status(cluster).await.map_err(|error| error.to_string())?;
+        let is_founded = status.get("state") != Some(&json!("founding"));
+        let version = status.get("version").filter(|version| is_founded && !version.is_null());
+        version.cloned().ok_or_else(|| status.to_string())
+    });
+    Ok(serde_json::from_value(version.await)?)
+}
 
 /// A release that has `atoll upgrade` has finalized its new cluster at its own version. An older one cannot be finalized.
 pub(super) async fn check_all_old(cluster: &Cluster) -> Result<()> {
@@ -27,6 +38,9 @@ pub(super) async fn check_all_old(cluster: &Cluster) -> Result<()> {
 
 /// Finalization must be refused because of the `old` nodes.
 pub(super) async fn check_blocked(cluster: &Cluster, old: &[&str]) -> Result<()> {
+    if !cluster.needs_finalization() {
+        return check_finalize(cluster).await;
+    }
     let refused = cluster.programs(Build::New).run(&cluster.home, FINALIZE).await?;
     if refused.code != EXIT_USAGE || !refused.stderr.contains("runs an older release") {
         return Err(format!("finalization is not refused because of {old:?}: {refused:?}").into());
@@ -36,21 +50,35 @@ pub(super) async fn check_blocked(cluster: &Cluster, old: &[&str]) -> Result<()>
 
 /// The cluster must wait for the operator, although all nodes are new.
 pub(super) async fn check_ready(cluster: &Cluster) -> Result<()> {
-    let refused = cluster.programs(Build::New).run(&cluster.home, CREATE_WITH_DATA_TYPES).await?;
-    if refused.code == 0 || !refused.stderr.contains("atoll upgrade finalize") {
-        return Err(format!("data types are not refused before finalization: {refused:?}").into());
+    if !cluster.needs_finalization() {
+        return check_status(cluster, "finalized", &[]).await;
+    }
+    if cluster.old_version < ClusterVersion::V5 {
+        let refused =
+            cluster.programs(Build::New).run(&cluster.home, CREATE_WITH_DATA_TYPES).await?;
+        if refused.code == 0 || !refused.stderr.contains("atoll upgrade finalize") {
+            return Err(
+                format!("data types are not refused before finalization: {refused:?}").into()
+            );
+        }
     }
     check_status(cluster, "ready", &[]).await
 }
 
 pub(super) async fn finalize(cluster: &Cluster) -> Result<()> {
+    check_finalize(cluster).await?;
+    check_data_types(cluster).await
+}
+
+/// The command must succeed, and leave the cluster at the latest version.
+async fn check_finalize(cluster: &Cluster) -> Result<()> {
+    let latest = ClusterVersion::LATEST;
     cluster.programs(Build::New).stdout(&cluster.home, FINALIZE).await?;
     let status = status(cluster).await?;
-    if status.get("version") != Some(&json!(NEW_VERSION)) {
-        return Err(format!("expected cluster version {NEW_VERSION}: {status}").into());
+    if status.get("version") != Some(&json!(latest)) {
+        return Err(format!("expected cluster version {latest}: {status}").into());
     }
-    check_status(cluster, "finalized", &[]).await?;
-    check_data_types(cluster).await
+    check_status(cluster, "finalized", &[]).await
 }
 
 /// The old command line must be able to count in a keyspace with data types.

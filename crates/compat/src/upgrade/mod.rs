@@ -4,6 +4,7 @@
 //! 2. The nodes are upgraded one at a time, and a fourth one joins. Both builds use a backup repository with a change log.
 //! 3. All four are rolled back, and then upgraded again. The topology changes whenever the builds are mixed.
 //! 4. Finalization is refused until the last node is upgraded. Afterwards, data moves by the new rules, and the old build is refused.
+//!    If both builds have the same cluster version, finalizing changes nothing, and the old build must still run.
 //!
 //! Every acknowledged write is verified after each step. If the test fails, its directory is kept.
 
@@ -29,7 +30,10 @@ use writer::Writer;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Directory with the old atoll and loadgen [default: build the last release, and cache it]
+    /// Recorded release to build, cache and upgrade from [default: the last one]
+    #[arg(long, value_name = "COMMIT", conflicts_with = "old")]
+    from: Option<String>,
+    /// Directory with the old atoll and loadgen, instead of building them
     #[arg(long, value_name = "DIR")]
     old: Option<PathBuf>,
     /// Directory with the new atoll and loadgen [default: this build]
@@ -46,20 +50,25 @@ struct Upgrade<'a> {
 
 pub(crate) async fn run(args: Args) -> Result<()> {
     let new = Programs::find(args.new)?;
-    let old = Programs::find(Some(args.old.map_or_else(release::build, Ok)?))?;
+    let old = args.old.map_or_else(|| release::build(args.from.as_deref()), Ok)?;
+    let old = Programs::find(Some(old))?;
     let home = tempfile::Builder::new().prefix("atoll-upgrade-").tempdir()?.keep();
     eprintln!("logs and data are in {}", home.display());
-    let cluster = Cluster::create(home, old, new).await?;
+    let mut cluster = Cluster::create(home, old, new).await?;
     let mut nodes = Nodes::default();
     for node in 0..FOUNDERS {
         nodes.start(&cluster, node, Build::Old).await?;
     }
     cluster.healthy().await;
-    for command in workloads::SETUP {
+    cluster.old_version = finalization::founded_version(&cluster).await?;
+    eprintln!("the old build has cluster version {}", cluster.old_version);
+    let suites = workloads::SUITES.iter().filter(|suite| suite.since <= cluster.old_version);
+    for command in suites.clone().flat_map(|suite| suite.setup) {
         cluster.atoll(Build::Old, command).await?;
     }
     let loadgen = Loadgen::start(&cluster)?;
-    let writers = Vec::from_iter(workloads::WORKLOADS.iter().map(|it| Writer::new(&cluster, it)));
+    let workloads = suites.flat_map(|suite| suite.workloads);
+    let writers = Vec::from_iter(workloads.map(|it| Writer::new(&cluster, it)));
     let mut upgrade = Upgrade { cluster: &cluster, writers: &writers, loadgen, nodes };
     tokio::select! {
         result = upgrade.run() => result?,
@@ -90,7 +99,11 @@ impl Upgrade<'_> {
         self.verify("the upgrade is finalized").await?;
         self.move_data(Build::Old, &format!("topology weigh n{FOUNDERS} 2")).await?;
         commands::check(cluster, "finalized").await?;
-        finalization::check_old_node_is_refused(cluster, &mut self.nodes, 2).await?;
+        if cluster.needs_finalization() {
+            finalization::check_old_node_is_refused(cluster, &mut self.nodes, 2).await?;
+        } else {
+            self.restart(2, Build::Old).await?;
+        }
         self.restart(2, Build::New).await
     }
 

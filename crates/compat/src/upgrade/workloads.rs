@@ -1,11 +1,28 @@
-//! The workloads that run throughout the upgrade. To add one, add a row to [`WORKLOADS`], and its keyspace to [`SETUP`].
+//! The workloads that run throughout the upgrade. To add one, add its row and its keyspace to one of the [`SUITES`].
+
+use atoll_protocol::topology::ClusterVersion;
 
 use super::cluster::Build::{self, New, Old};
 use super::history::Model::{self, Counter, Members, Register};
 use Client::{Cli, Redis};
 
-/// Commands of the old build that prepare the cluster.
-pub(super) const SETUP: &[&str] = &[
+pub(super) const SUITES: &[Suite] = &[
+    Suite { since: ClusterVersion::V1, setup: SETUP, workloads: WORKLOADS },
+    Suite {
+        since: ClusterVersion::V5,
+        setup: &[
+            "redis create 2 types --available --data-types",
+            "keyspace alter types --quota 1GiB",
+        ],
+        workloads: &[
+            row(Cli(Old), Counter, "add old 1 -k types --once new", "get old -k types -o raw"),
+            row(Redis(2), Counter, "HINCRBY sums field 1", "HGET sums field"),
+            row(Redis(2), Members, "ZADD scores {n} v{n}", "ZRANGE scores 0 -1"),
+        ],
+    },
+];
+
+const SETUP: &[&str] = &[
     "keyspace create serial --conflict serial",
     // Not `lww`: there the earlier of two concurrent puts can win, which loadgen counts as a stale read.
     "keyspace create load",
@@ -13,7 +30,7 @@ pub(super) const SETUP: &[&str] = &[
     "redis create 1 available --available",
 ];
 
-pub(super) const WORKLOADS: &[Workload] = &[
+const WORKLOADS: &[Workload] = &[
     row(Cli(Old), Members, "set old/{n} v{n}", "export old/"),
     row(Cli(New), Members, "set new/{n} v{n}", "export new/"),
     row(Cli(Old), Members, "set once/{n} v{n} -k serial --if-absent", "export once/ -k serial"),
@@ -30,6 +47,14 @@ pub(super) const WORKLOADS: &[Workload] = &[
     row(Redis(1), Members, "SADD renewed v{n}; EXPIRE renewed 86400", "SMEMBERS renewed"),
     row(Redis(1), Register, "SET expiring {n}; EXPIRE expiring 86400", "GET expiring"),
 ];
+
+/// Workloads that run if the old build has at least the cluster version `since`.
+pub(super) struct Suite {
+    pub(super) since: ClusterVersion,
+    /// Commands of the old build that prepare the cluster.
+    pub(super) setup: &'static [&'static str],
+    pub(super) workloads: &'static [Workload],
+}
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Client {
