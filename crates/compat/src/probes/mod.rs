@@ -13,7 +13,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use atoll_launcher::{DevCluster, PATIENCE};
+use atoll_launcher::{DevCluster, PATIENCE, Process};
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -87,10 +87,18 @@ async fn run_script(
     let mut session = Session::log_in(programs, home).await?;
     let mut listing = Listing::default();
     let mut section = "";
+    let mut background = Vec::new();
     let script = fs::read_to_string(SCRIPT)?;
     for line in script.lines().filter(|line| !line.is_empty() && !line.starts_with(['#', '!'])) {
         if line.starts_with('[') {
             section = line;
+            // Dropping a process kills it.
+            background.clear();
+            continue;
+        }
+        if let Some(command) = line.strip_prefix("& ") {
+            let log = home.join("background.log");
+            background.push(Process::spawn(&mut programs.command(home, command), &log)?);
             continue;
         }
         let probe = Probe::parse(line);
