@@ -103,7 +103,9 @@ fn unoptimized(scope: Scope) -> Vec<Step> {
             .after("rustdoc"),
     ]);
     if scope == Scope::All {
-        steps.push(Step::new("upgrade-test", format!("{checker} upgrade-test")).needs("programs"));
+        // Only an upgrade from an older cluster version includes a finalization.
+        let upgrades = format!("{checker} upgrade-test && {checker} upgrade-test --from 40105c18");
+        steps.push(Step::new("upgrade-test", upgrades).needs("programs"));
     }
     steps.push(other_workspace("rivals", "benches/rivals", "test -p engines"));
     steps
@@ -126,7 +128,7 @@ fn optimized(scope: Scope, tenth: u64) -> Vec<Step> {
         steps.extend(BATCHES.map(|(name, arguments)| simulator(name, arguments)));
         steps.push(Step::new("arm", "tests/arm/run").needs(OPTIMIZED));
     } else {
-        steps.push(simulator("mutants", &format!("mutants --tenth {tenth}")));
+        steps.push(simulator("mutants", &format!("mutants --time-per 3m --tenth {tenth}")));
     }
     steps
 }
