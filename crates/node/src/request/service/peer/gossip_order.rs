@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use parking_lot::Mutex;
 
-/// The sender's topology epoch and storage sequence number in a notice. Neither decreases while its process runs.
+/// The sender's topology epoch and storage sequence number in a notice. Neither decreases from one round of gossip to the next.
+/// The first message on a link has sequence number 0, so after a reconnection the report arrives with the next round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Stamp {
     pub(super) epoch: Epoch,
