@@ -70,10 +70,15 @@ impl Snapshot {
         let is_past =
             |it: &serial::Operation| it.end < self.during.start && it.told != Told::Unknown;
         let floor = history.iter().filter(|it| is_past(it)).filter_map(version_of).max();
+        // An addition keeps the TTL of the last put.
+        let puts = history.iter().filter(|it| matches!(it.change.action, Action::Put(_)));
+        let last_put = puts.filter(|it| is_past(it)).filter_map(version_of).max();
         let explains = |it: &serial::Operation| {
             let is_current = !is_past(it) || version_of(it).is_some_and(|own| Some(own) >= floor);
             match (it.change.action, found) {
-                (Action::Put(Some(_)), None) => true,
+                (Action::Put(Some(_)), None) => {
+                    !is_past(it) || version_of(it).is_some_and(|own| Some(own) >= last_put)
+                }
                 (Action::Delete, None) => is_current,
                 (Action::Put(_), Some(value)) => is_current && value == it.value,
                 (Action::Add(_), Some(value)) => {

@@ -280,12 +280,14 @@ impl World {
         let down = self.present().map(|member| {
             let peers = self.peers_of(member);
             let state = member.life.as_ref().map_or("down".to_owned(), |(_, node)| {
-let (standing, topology) = (node.replica().standing(), node.topology());
-let voters = Vec::from_iter(topology.voters().iter().map(|voter| voter.0));
-format!("{standing:?} in epoch {} with voters {voters:?}", topology.epoch())
-});
-let (number, starts, damaged) = (member.own.0.0, member.failed_starts, member.damaged_files);
-            format!("node {number} {state}, {peers} peers, {starts} failed starts, {damaged} damaged files")
+                let (standing, topology) = (node.replica().standing(), node.topology());
+                let voters = Vec::from_iter(topology.voters().iter().map(|voter| voter.0));
+                format!("{standing:?} in epoch {} with voters {voters:?}", topology.epoch())
+            });
+            let (number, starts, damaged) =
+                (member.own.0.0, member.failed_starts, member.damaged_files);
+            let failures = format!("{starts} failed starts, {damaged} damaged files");
+            format!("node {number} {state}, {peers} peers, {failures}")
         });
         down.collect::<Vec<_>>().join("; ")
     }

@@ -39,6 +39,9 @@ pub const REPAIR_CYCLE: Duration = Duration::from_secs(5);
 /// The scrub's read rate limit. Files have a few KiB, so a cycle takes a few seconds.
 const SCRUB_BYTES_PER_SECOND: u64 = 16 * 1_024;
 
+/// The same where the scrub must find a damaged file among the megabytes of a WAN load.
+const FAST_SCRUB_BYTES_PER_SECOND: u64 = 256 * 1_024;
+
 /// The size limit of the hints for one target: room for a few dozen.
 const HINT_BYTES: u64 = 4 * 1_024;
 
@@ -135,7 +138,7 @@ impl World {
             pacing: Pacing::new(&options(knobs), COMPACTION_BYTES_PER_SECOND),
             repair: RepairPacing { cycle: REPAIR_CYCLE },
             purge: PurgePacing { after: purge_after(knobs) },
-            scrub: RateLimit { bytes_per_second_max: SCRUB_BYTES_PER_SECOND },
+            scrub: scrub_rate(&self.plan),
             hints: data.hints,
             hint_limits: hint_limits(&self.plan),
             tracer: Tracer::new(env.clone(), TraceSettings::default(), data.syncs.clone()),
@@ -231,4 +234,11 @@ impl Faults for NoFaults {
     fn command(&self, _command: &FaultCommand) -> Result<Vec<String>, String> {
         Err("a simulated node takes its faults from its world".to_owned())
     }
+}
+
+fn scrub_rate(plan: &Plan) -> RateLimit {
+    let has_damage = plan.faults.iter().any(|it| matches!(it.kind, FaultKind::TableDamage { .. }));
+    let is_fast = has_damage && plan.knobs.wan.is_some();
+    let rate = if is_fast { FAST_SCRUB_BYTES_PER_SECOND } else { SCRUB_BYTES_PER_SECOND };
+    RateLimit { bytes_per_second_max: rate }
 }
