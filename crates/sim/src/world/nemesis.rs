@@ -148,6 +148,16 @@ impl World {
         self.with(node, "suspension", |world, process| world.exec.suspend(process, suspension));
     }
 
+    /// Steps every clock that is more than `skew_max` behind to the time of the fastest one.
+    pub(crate) fn align_clocks(&mut self, skew_max: Duration) {
+        let running = (0..).zip(&self.nodes).filter(|(_, member)| member.life.is_some());
+        let times = Vec::from_iter(running.map(|(node, it)| (node, self.recorder.wall(it.own.0))));
+        let Some(latest) = times.iter().map(|(_, time)| *time).max() else { return };
+        for (node, time) in times.into_iter().filter(|(_, time)| time.after(skew_max) < latest) {
+            self.jump_clock(node, ((latest.as_micros() - time.as_micros()) / 1_000).cast_signed());
+        }
+    }
+
     fn jump_clock(&mut self, node: u16, by_ms: i64) {
         let Some(index) = self.nodes.get(usize::from(node)).map(|member| member.own.0) else {
             return;

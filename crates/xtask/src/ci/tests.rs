@@ -105,7 +105,7 @@ fn every_step_says_what_it_runs() {
         "run --seeds 600",
         "run --tier quic --seeds 40",
         "enumerate --images 30000",
-        "mutants --tenth 7",
+        "mutants --time-per 3m --tenth 7",
         "cargo clippy --workspace --all-targets --keep-going -- -D warnings",
         "RUSTDOCFLAGS='-D warnings",
         "cargo deny check --hide-inclusion-graph bans licenses sources",

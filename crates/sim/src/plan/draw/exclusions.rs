@@ -4,8 +4,8 @@ use super::features::{
     ALTERATIONS, BACKUPS, BAD_LINKS, CLOCK_STEPS, CLONE, CORRUPTION, DISK_ERRORS, DISK_FULL,
     DISK_STALL, ELASTIC, EMPTIED_FOUNDER, EMPTY_DISKS, FACTORS, FEEDS, HINTS_ALONE, LARGE_CLUSTER,
     LARGE_DC, LOSSY_READS, LOST_DC, LOST_MACHINES, LOST_NODE, MAJORITY_LOSS, MANY_CORES,
-    MANY_PARTITIONS, MIXED, MOVES, NEW_KEYSPACES, OVERLOAD, PARTITIONS, PERIODIC, POWER_CUTS,
-    PUBSUB, PURGES, QUOTAS, REDIS, REGROUPING, REQUEST_IDS, RESTARTS, RESTORE, RETIRED_NODES,
+    MANY_PARTITIONS, MOVES, NEW_KEYSPACES, OVERLOAD, PARTITIONS, PERIODIC, POWER_CUTS, PUBSUB,
+    PURGES, QUOTAS, REDIS, REGROUPING, REQUEST_IDS, RESTARTS, RESTORE, RETIRED_NODES,
     SECOND_FAULTS, SERIAL, SICK, SICK_DISK, SKEWED_CLOCKS, STALLS, TABLE_DAMAGE, THREE_REGIONS,
     TINY_DISKS, TOUCHES, WAN,
 };
@@ -13,7 +13,7 @@ use super::features::{
 /// Why two features are not combined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reason {
-    /// The features contradict each other, or Atoll promises nothing for the pair. `--with` refuses it.
+    /// The features or their workloads contradict each other, or Atoll promises nothing for the pair. `--with` refuses it.
     Conflict(&'static str),
     /// The pair exposes the open bug that this plan in `plans/open` reproduces. `--with` still accepts it.
     OpenBug(&'static str),
@@ -45,7 +45,7 @@ pub(super) const EXCLUSIONS: &[(Names, &[Names], Reason)] = &[
         Conflict("they create keyspaces with the founding replication factors, which the incident makes impossible")),
     (&[ELASTIC], &[&[LOST_MACHINES]],
         Conflict("the administrator drains nodes that have not started, which would include the autoscaler's servers")),
-    (&[SICK], &[CRASHES, DELAYS, LOST_DATA, LOST_NODES, &[CLONE, DISK_FULL, TINY_DISKS, CLOCK_STEPS, SKEWED_CLOCKS, SECOND_FAULTS, WAN, MIXED]],
+    (&[SICK], &[CRASHES, DELAYS, LOST_DATA, LOST_NODES, &[CLONE, DISK_FULL, TINY_DISKS, CLOCK_STEPS, SKEWED_CLOCKS, SECOND_FAULTS, WAN]],
         Conflict("requests are promised to succeed beside one fault at a time, and this would be a second")),
     (&[SICK], &[&[FACTORS]],
         Conflict("with two replicas, one faulty node leaves no quorum")),
@@ -73,6 +73,9 @@ pub(super) const EXCLUSIONS: &[(Names, &[Names], Reason)] = &[
     (&[EMPTY_DISKS, RESTORE, CORRUPTION], &[LOST_NODES], OpenBug("refilling-voter-blocks-removal")),
     (&[REQUEST_IDS], &[&[CLOCK_STEPS, SKEWED_CLOCKS, SICK]], OpenBug("request-id-refused-after-correction")),
     (&[SICK_DISK], &[&[MOVES, ELASTIC, ALTERATIONS, BACKUPS, FEEDS]], OpenBug("full-disk-holds-forwarded-writes")),
+    (&[SICK_DISK], &[&[QUOTAS]], OpenBug("full-disk-beside-a-quota")),
+    (&[SICK], &[&[MOVES, ELASTIC]], OpenBug("move-fails-serial-writes")),
+    (&[HINTS_ALONE], &[&[OVERLOAD]], OpenBug("overloaded-write-leaves-no-hint")),
     (&[CLONE], &[&[WAN]], OpenBug("clone-acknowledges-writes")),
 ];
 

@@ -24,7 +24,8 @@ impl Plan {
             releases.drain(..prng.index(releases.len()));
         }
         releases.truncate(1 + prng.index(3));
-        let may_restart = self.knobs.healers == Healers::All && !self.has_clone();
+        let may_restart =
+            self.knobs.healers == Healers::All && !self.has_clone() && !self.knobs.applications;
         let always_old = prng.below(self.shape.nodes().into());
         for node in 0..self.shape.nodes() {
             if !prng.per_mille(OLD_PER_MILLE) && u64::from(node) != always_old {
@@ -70,7 +71,7 @@ impl Plan {
         if data.counter_clients > 0 {
             return Release::Tenth;
         }
-        if data.quota_values > 0 {
+        if data.quota_values > 0 || self.knobs.applications {
             return Release::Ninth;
         }
         if data.feeds + data.publish_burst > 0 {

@@ -19,13 +19,12 @@ impl Counters {
     /// Sends the plan's final additions. They are not recorded, so the histories must have been checked.
     pub(in crate::run) fn check_request_ids(&self, world: &mut World) {
         let count = world.plan().workload.data.final_additions as usize;
-        let times =
-            Vec::from_iter(world.members().into_iter().map(|(node, _)| world.recorder.wall(node)));
-        let Some(&now) = times.iter().min() else { return };
-        if count == 0 || times.iter().any(|time| *time > now.after(SKEW_MAX)) || self.is_gone(world)
-        {
+        if count == 0 || self.is_gone(world) {
             return;
         }
+        world.align_clocks(SKEW_MAX);
+        let Some(&(coordinator, _)) = self.founders.first() else { return };
+        let now = world.recorder.wall(coordinator);
         for usage in self.all.iter().take(count).map(|counter| counter.lock().usage) {
             let id = RequestId::from_parts(now, u64::MAX.into());
             let (request, payload) =

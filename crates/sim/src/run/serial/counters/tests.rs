@@ -7,8 +7,10 @@ use atoll_protocol::redis::{self, encode_replies};
 use atoll_protocol::version::{Dot, Timestamp};
 
 use super::*;
+use crate::check::snapshots::Snapshot;
 use crate::exec::Trace;
-use crate::run::tests::{assert_clean, assert_reported, plan};
+use crate::run::data_types::keyspace;
+use crate::run::tests::{assert_clean, assert_reported, freeze, plan, started};
 
 /// Judges operations that ran one after the other, each with the sum that it found.
 fn judged(steps: &[(Effect, &'static str)], record: Option<&Record>) -> World {
@@ -53,4 +55,44 @@ fn a_lost_ttl_is_reported() {
     };
     assert_clean(&after(Effect::Read));
     assert_reported("I68 windows end", &after(Effect::Renew));
+}
+
+/// A cluster whose counters have been written and checked.
+fn checked() -> (World, Arc<Counters>) {
+    let mut plan = plan(1, 1);
+    (plan.workload.data.counter_clients, plan.workload.data.final_additions) = (1, 1);
+    let mut world = started(&plan);
+    let counters = Counters::start(&mut world).unwrap();
+    counters.check(&mut world);
+    (world, counters)
+}
+
+#[test]
+fn a_refused_request_id_is_reported() {
+    let (mut world, counters) = checked();
+    counters.check_request_ids(&mut world);
+    assert_clean(&world);
+    freeze(&world);
+    counters.check_request_ids(&mut world);
+    assert_reported("I74 a new request ID is accepted", &world);
+}
+
+#[test]
+fn a_scan_that_misses_a_counter_is_reported() {
+    let world = World::new(&plan(1, 1), Trace::Hash).unwrap();
+    let mut counter = Counter::new(Usage::Total, 0);
+    let addition =
+        Operation { begin: 2, end: 3, reach: Reach::All, effect: Effect::Add(0), found: None };
+    let before = encode_replies(vec![redis::Reply::Array(vec![redis::Reply::Bulk("0".into())])]);
+    let query = Query::Commands("get".to_owned());
+    counter.note(addition, &query, Some((Reply::Redis, before)), &world.recorder);
+    let scan_finds_nothing = |during| {
+        let scan = Snapshot { source: "a scan", during, reach: Reach::All, values: [].into() };
+        world.recorder.note_snapshot(&keyspace(), scan);
+        counter.judge(None, Disks::Intact, &world.recorder);
+    };
+    scan_finds_nothing(0..1);
+    assert_clean(&world);
+    scan_finds_nothing(4..5);
+    assert_reported("I73/P3 scans, feeds and backups show every kind of keyspace", &world);
 }
