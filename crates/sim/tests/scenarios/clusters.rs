@@ -22,6 +22,10 @@ fn quiet(seed: u64) -> Plan {
             partitions: 16,
         },
         knobs: Knobs {
+            flood: None,
+            key_index_bytes: None,
+            second_faults: None,
+            small_nodes_max: None,
             old_nodes: Vec::new(),
             wan: None,
             overload: None,
@@ -66,6 +70,9 @@ fn quiet(seed: u64) -> Plan {
             lost_machines: 0,
             incident: None,
             data: atoll_sim::plan::DataFeatures {
+                final_additions: 0,
+                quota_values: 0,
+                reads_all_keyspaces: false,
                 scans: 3,
                 groups: 1,
                 touch_per_mille: 200,
