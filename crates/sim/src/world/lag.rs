@@ -10,10 +10,15 @@ use crate::history::{Affected, Outage};
 const INVARIANT: &str = "I38 the reported lag is never too low";
 
 impl World {
-    /// The greatest lag that a running node reports.
+    /// The greatest lag that a running member reports.
     pub(crate) fn reported_lag(&self) -> Duration {
-        let nodes = self.nodes.iter().filter_map(|member| member.life.as_ref());
-        nodes
+        // A removed machine that still runs is refused by all nodes, so its lag grows forever.
+        let newest = self.topologies().into_iter().max_by_key(|topology| topology.epoch());
+        let members = Vec::from_iter(newest.iter().flat_map(|topology| topology.node_indices()));
+        self.nodes
+            .iter()
+            .filter(|member| members.contains(&member.own.0))
+            .filter_map(|member| member.life.as_ref())
             .flat_map(|(_, node)| node.coordinator().replication_lag())
             .map(|(_, lag)| lag)
             .max()
