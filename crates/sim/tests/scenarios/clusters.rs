@@ -1,7 +1,8 @@
 //! Whole runs with most features in use: without faults, with faults, and repeated to check determinism.
 
 use atoll_sim::plan::{
-    Audit, DcShape, Fault, FaultKind, Healers, Knobs, Mix, Plan, Shape, Tier, Workload,
+    Audit, DataFeatures, DcShape, Fault, FaultKind, Healers, Knobs, Mix, Plan, Shape, Tier,
+    Workload,
 };
 use atoll_sim::run::{Trace, run};
 
@@ -69,21 +70,13 @@ fn quiet(seed: u64) -> Plan {
             elastic: 0,
             lost_machines: 0,
             incident: None,
-            data: atoll_sim::plan::DataFeatures {
-                final_additions: 0,
-                quota_values: 0,
-                reads_all_keyspaces: false,
+            data: DataFeatures {
                 scans: 3,
                 groups: 1,
                 touch_per_mille: 200,
                 keyspace_changes: 2,
-                backups: 0,
-                serial_clients: 0,
-                redis_clients: 0,
-                counter_clients: 0,
-                publish_burst: 0,
-                feeds: 0,
                 pipelined_gets: 2,
+                ..DataFeatures::default()
             },
         },
         faults: Vec::new(),
