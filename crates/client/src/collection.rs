@@ -1,7 +1,7 @@
 //! Redis collections, decoded from their stored form.
 
 use atoll_protocol::record::ValueType;
-use atoll_protocol::redis::elements_of;
+use atoll_protocol::types::elements_of;
 use bytes::Bytes;
 
 /// The elements of a Redis collection, returned by [`Value::collection`](crate::Value::collection).

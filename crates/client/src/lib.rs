@@ -74,12 +74,12 @@ pub use atoll_protocol::ids::Name;
 pub use atoll_protocol::keyspace::{Conflict, Keyspace as KeyspaceDefinition};
 pub use atoll_protocol::quorum::Level;
 pub use atoll_protocol::record::ValueType;
-#[doc(hidden)]
-pub use atoll_protocol::redis::FieldEdit;
-pub use atoll_protocol::redis::RequestIdError;
 pub use atoll_protocol::serial::{Precondition, Version, VersionError};
 pub use atoll_protocol::session::{SessionFull, SessionTokenError};
 pub use atoll_protocol::trace::{SpanId, TraceContext, TraceContextError, TraceId};
+#[doc(hidden)]
+pub use atoll_protocol::types::FieldEdit;
+pub use atoll_protocol::types::RequestIdError;
 #[doc(hidden)]
 pub use atoll_protocol::units;
 pub use atoll_protocol::wire::{ErrorCode, Failure, Invalid};

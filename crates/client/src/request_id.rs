@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use atoll_protocol::redis::{self, RequestIdError};
+use atoll_protocol::types::{self, RequestIdError};
 
 use crate::runtime;
 
@@ -22,7 +22,7 @@ use crate::runtime;
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
-pub struct RequestId(pub(crate) redis::RequestId);
+pub struct RequestId(pub(crate) types::RequestId);
 
 impl RequestId {
     /// Creates a unique ID from this machine's clock and a secure random number.
@@ -31,12 +31,12 @@ impl RequestId {
         // A seeded generator would repeat its IDs in a forked process, which would lose additions.
         let secret: [u8; 32] = atoll_quic::random_secret();
         let random = u128::from_le_bytes(*secret.first_chunk().expect("a secret has 32 bytes"));
-        Self(redis::RequestId::from_parts(runtime::wall(), random))
+        Self(types::RequestId::from_parts(runtime::wall(), random))
     }
 }
 
-impl From<redis::RequestId> for RequestId {
-    fn from(id: redis::RequestId) -> Self {
+impl From<types::RequestId> for RequestId {
+    fn from(id: types::RequestId) -> Self {
         Self(id)
     }
 }

@@ -20,6 +20,7 @@ pub mod quota;
 pub mod wire;
 pub mod serial;
 pub mod redis;
+pub mod types;
 mod outcome;
 pub mod change;
 pub mod ballot;

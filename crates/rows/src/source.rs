@@ -13,7 +13,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::path::Path;
 use std::time::SystemTime;
 
-use atoll_protocol::redis::Kind;
+use atoll_protocol::types::Kind;
 
 use crate::error::{Error, Stop, refused, refused_for};
 use crate::input::Input;

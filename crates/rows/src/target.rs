@@ -4,7 +4,7 @@
 
 use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
 use atoll_protocol::record::{PIECE_BYTES_MIN, ValueType};
-use atoll_protocol::redis::{Kind, Requirement};
+use atoll_protocol::types::{Kind, Requirement};
 
 use crate::options::Limits;
 use crate::row::ExpiringValue;

@@ -31,7 +31,7 @@ use atoll_client::{
 use atoll_node::runtime::env::Env;
 use atoll_protocol::ids::Name;
 use atoll_protocol::limits::{KEY_BYTES_MAX, PAYLOAD_BYTES_MAX, SIBLINGS_MAX};
-use atoll_protocol::redis::Kind;
+use atoll_protocol::types::Kind;
 use atoll_protocol::units::parse_positive_span;
 use atoll_protocol::wire::{Feature, Reply, Request};
 use atoll_rows::{Input, Lasting, Limits, Skip, Source, Target};

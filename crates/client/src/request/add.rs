@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use atoll_protocol::quorum::Level;
-use atoll_protocol::redis::EditAction;
 use atoll_protocol::serial::{Action, Addition, Change};
+use atoll_protocol::types::EditAction;
 use atoll_protocol::wire::ErrorCode;
 use bytes::Bytes;
 

@@ -11,8 +11,9 @@ use std::time::Duration;
 use atoll_protocol::codec;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::ValueType;
-use atoll_protocol::redis::{self, EditAction, FieldEdit, KeyEdit};
+use atoll_protocol::redis;
 use atoll_protocol::topology::Right;
+use atoll_protocol::types::{self, EditAction, FieldEdit, KeyEdit};
 use atoll_protocol::wire::{RedisRequest, Reply, Request};
 use bytes::Bytes;
 
@@ -183,8 +184,8 @@ impl Edited {
 
     fn decode(answer: &Answer) -> Result<Self, Error> {
         let Reply::Redis = answer.reply else { return Err(answer.unexpected()) };
-        let redis::Edited { sums, is_repeat, acknowledged, .. } =
-            redis::Edited::from_payload(&answer.payload)
+        let types::Edited { sums, is_repeat, acknowledged, .. } =
+            types::Edited::from_payload(&answer.payload)
                 .map_err(|failure| answer.malformed(&failure.to_string()))?;
         let acknowledged =
             acknowledged.ok_or_else(|| answer.malformed("the edit has no acknowledgement"))?;

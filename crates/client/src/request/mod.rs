@@ -19,10 +19,10 @@ use atoll_protocol::keyspace::{Conflict, ExpectedKeyspace};
 use atoll_protocol::limits::KEY_BYTES_MAX;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::ValueType;
-use atoll_protocol::redis::FieldEdit;
 use atoll_protocol::serial::{Change, Precondition};
 use atoll_protocol::token::Token;
 use atoll_protocol::trace::TraceContext;
+use atoll_protocol::types::FieldEdit;
 use atoll_protocol::version;
 use atoll_protocol::wire::{
     Acknowledged, ErrorCode, Extensions, GetRequest, Invalid, PutBody, PutRequest, QuorumKind,

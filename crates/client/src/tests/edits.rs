@@ -1,6 +1,6 @@
 //! Edits, request IDs, and overwrites of keys with data types.
 
-use atoll_protocol::redis::{EditAction, FieldEdit};
+use atoll_protocol::types::{EditAction, FieldEdit};
 use atoll_protocol::version;
 use atoll_protocol::wire::Request;
 use bytes::Bytes;

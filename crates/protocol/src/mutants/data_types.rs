@@ -30,12 +30,12 @@ macro_rules! mutants_with_data_types { ($($others:tt)*) => { atoll_seeded_bug::m
     FoldedTallyCounted = "folded-tally-counted", "Atoll design", "P7", Tests("scenarios", "data_types::a_reset"),
         "additions count twice";
 
-    /// Each attempt of a request stores its addition under a different name, so a merge keeps them all (`redis/round`).
+    /// Each attempt of a request stores its addition under a different name, so a merge keeps them all (`types/round`).
     /// Circumstance: a retry on the other side of a partition.
     RetryCheckedOnlyAtWrite = "retry-checked-only-at-write", "Atoll design", "P11", Tests("scenarios", "data_types::a_retry"),
         "a retried addition counts twice";
 
-    /// A request ID is accepted after its deadline (`redis/journal`).
+    /// A request ID is accepted after its deadline (`types/journal`).
     /// Circumstance: a retry after the stored ID was compacted away or purged.
     LateRetryAccepted = "late-retry-accepted", "Atoll design", "P11", Tests("scenarios", "data_types::a_retry"),
         "a late retry counts again";

@@ -445,38 +445,38 @@ data_types::mutants_with_data_types! {
     LeaseRenewalUnnoticed = "lease-renewal-unnoticed", "serial Atoll design", "P1", Cluster,
         "a renewed lease is taken from its holder";
 
-    /// Concurrent versions of a Redis hash are merged by keeping all their fields, even removed ones (`protocol::redis`).
+    /// Concurrent versions of a Redis hash are merged by keeping all their fields, even removed ones (`protocol::types`).
     /// Circumstance: the removal of a field is concurrent with another write.
     HashesUnited = "hashes-united", "redis Atoll design", "P2", Cluster,
         "a deleted field returns";
 
-    /// Only the newest sibling of a hash is read (`protocol::redis`).
+    /// Only the newest sibling of a hash is read (`protocol::types`).
     /// Circumstance: fields written on both sides of a partition.
     NewestHashWins = "newest-hash-wins", "redis Atoll design", "P1", Cluster,
         "an acknowledged field is lost";
 
-    /// Deleting a Redis hash through Atoll's own API does not record which writes the client had seen (`protocol::redis`).
+    /// Deleting a Redis hash through Atoll's own API does not record which writes the client had seen (`protocol::types`).
     /// Circumstance: a field of the hash is written concurrently.
-    NativeDeleteWithoutLineage = "native-delete-without-lineage", "redis Atoll design", "P2", Tests("atoll_protocol", "redis::"),
+    NativeDeleteWithoutLineage = "native-delete-without-lineage", "redis Atoll design", "P2", Tests("atoll_protocol", "types::"),
         "a deleted session returns";
 
-    /// The tombstone of a hash is purged while the key still has a live sibling (`protocol::redis`).
+    /// The tombstone of a hash is purged while the key still has a live sibling (`protocol::types`).
     /// Circumstance: a purge after a concurrent write.
-    DeletionPurgedAlone = "deletion-purged-alone", "redis Atoll design", "P2", Tests("atoll_protocol", "redis::"),
+    DeletionPurgedAlone = "deletion-purged-alone", "redis Atoll design", "P2", Tests("atoll_protocol", "types::"),
         "a deleted session returns";
 
     /// A replica drops an incoming tombstone that it has purged before, although a live sibling comes with it
-    /// (`protocol::redis`).
+    /// (`protocol::types`).
     /// Circumstance: a concurrent write that arrives after the purge.
-    DeletionStrippedAlone = "deletion-stripped-alone", "redis Atoll design", "P2", Tests("atoll_protocol", "redis::"),
+    DeletionStrippedAlone = "deletion-stripped-alone", "redis Atoll design", "P2", Tests("atoll_protocol", "types::"),
         "a deleted session returns at one replica";
 
-    /// An expired hash is merged with one that was created later (`protocol::redis`).
+    /// An expired hash is merged with one that was created later (`protocol::types`).
     /// Circumstance: a write while only some replicas have purged the key.
-    ExpiredHashRevived = "expired-hash-revived", "Atoll 2026-12", "P2", Tests("atoll_protocol", "redis::"),
+    ExpiredHashRevived = "expired-hash-revived", "Atoll 2026-12", "P2", Tests("atoll_protocol", "types::"),
         "an expired session returns";
 
-    /// A merge treats a change of expiry as a new write of the value (`protocol::redis`).
+    /// A merge treats a change of expiry as a new write of the value (`protocol::types`).
     /// Circumstance: a concurrent `SET` or `DEL`.
     ExpiryCountsAsWrite = "expiry-counts-as-write", "Atoll 2026-12", "P2", Cluster,
         "a replaced value returns";
@@ -488,22 +488,22 @@ data_types::mutants_with_data_types! {
 
     /// A string with a new expiry is shown although a sibling has deleted it (`protocol::record`).
     /// Circumstance: a concurrent `DEL`.
-    ExpiryOutlivesDeletion = "expiry-outlives-deletion", "redis Atoll design", "P2", Tests("atoll_protocol", "redis::"),
+    ExpiryOutlivesDeletion = "expiry-outlives-deletion", "redis Atoll design", "P2", Tests("atoll_protocol", "types::"),
         "a deleted session returns";
 
-    /// A write to an expired hash or set discards the old fields, so a merge treats them as removed (`protocol::redis`).
+    /// A write to an expired hash or set discards the old fields, so a merge treats them as removed (`protocol::types`).
     /// Circumstance: another region has concurrently extended the key's TTL.
-    ExpiryCountsAsRemoval = "expiry-counts-as-removal", "Atoll 2026-12", "P1", Tests("atoll_protocol", "redis::"),
+    ExpiryCountsAsRemoval = "expiry-counts-as-removal", "Atoll 2026-12", "P1", Tests("atoll_protocol", "types::"),
         "a renewed hash loses fields";
 
     /// A Redis transaction continues instead of aborting when a command exceeds the value size limit (`protocol::redis`).
     /// Circumstance: a collection is replaced by a larger one.
-    TransactionHalfApplied = "transaction-half-applied", "Atoll 2026-12", "P1", Tests("atoll_protocol", "redis::"),
+    TransactionHalfApplied = "transaction-half-applied", "Atoll 2026-12", "P1", Tests("atoll_protocol", "types::"),
         "a set is deleted and not written again";
 
-    /// Extending a TTL stores the value as a new write, instead of changing only its expiry (`protocol::redis`).
+    /// Extending a TTL stores the value as a new write, instead of changing only its expiry (`protocol::types`).
     /// Circumstance: a concurrent deletion.
-    LongerTtlRewrites = "longer-ttl-rewrites", "redis Atoll design", "P2", Tests("atoll_protocol", "redis::"),
+    LongerTtlRewrites = "longer-ttl-rewrites", "redis Atoll design", "P2", Tests("atoll_protocol", "types::"),
         "a deleted session returns";
 
     /// The result of a script is proposed although the key has changed since the script read it (`protocol::redis`).

@@ -282,7 +282,7 @@ impl Record {
     }
 
     /// The [`values`](Self::values) at `now`, without duplicates. Among equal values, keeps the one with the latest expiry, and
-    /// then the latest timestamp. A reader of a [mergeable](Self::is_mergeable) record gets [one value](crate::redis::portable)
+    /// then the latest timestamp. A reader of a [mergeable](Self::is_mergeable) record gets [one value](crate::types::portable)
     /// instead.
     ///
     /// Cost: the common case of a single value allocates nothing.

@@ -6,7 +6,7 @@
 //!      0    1 type      0 string, 1 hash, 2 set, 3 list, 4 sorted set, 255 deleted
 //!      1    4 flags     of a string; otherwise 0
 //!      5    4 length of the data
-//!      9    … data      a string's own bytes, or the elements of a collection (`redis/collection.rs`)
+//!      9    … data      a string's own bytes, or the elements of a collection (`types/collection.rs`)
 //!      …  4+… ledger    after its length, only in a mergeable cell (`ledger/`)
 //!      …    … lineage   see `lineage.rs`; may be empty
 //! ```

@@ -6,10 +6,10 @@ use bytes::Bytes;
 
 use super::entries::Positions;
 use super::keys::split;
-use super::reply::Outcome;
 use super::strings::{clamp, padded};
 use super::{Key, Reply, number};
 use crate::topology::Right;
+use crate::types::reply::Outcome;
 
 /// An integer within a bitmap.
 #[derive(Clone, Copy)]

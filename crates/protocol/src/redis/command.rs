@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use super::reply::Outcome;
 use super::{COMMANDS, Key, Kind, Reply, Requirement, Rules, number, sorted_sets, strings};
 use crate::topology::Right;
+use crate::types::reply::Outcome;
 
 /// A command's implementation. It receives the arguments after the first key, or all arguments if they begin with the number of
 /// keys.

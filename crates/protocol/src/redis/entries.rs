@@ -5,9 +5,9 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::keys::split;
-use super::reply::Outcome;
 use super::{Key, Reply, number};
 use crate::record::ValueType;
+use crate::types::reply::Outcome;
 
 /// The most elements that `SRANDMEMBER` and similar commands return for a negative count. Such a reply takes 40 MiB.
 const DRAWS_MAX: usize = 1 << 20;
@@ -99,13 +99,6 @@ pub(super) fn count(key: &Key, value_type: ValueType) -> Outcome {
 pub(super) fn contains(key: &Key, value_type: ValueType, args: &[Bytes]) -> Outcome {
     let ([name], _) = split(args)?;
     Ok(Reply::Integer(key.read(value_type)?.position(name).is_some().into()))
-}
-
-/// `HDEL`, `SREM` and `ZREM`.
-pub(super) fn remove(key: &mut Key, value_type: ValueType, names: &[Bytes]) -> Outcome {
-    let entries = key.read(value_type)?;
-    let positions = names.iter().filter_map(|name| entries.position(name)).collect();
-    key.remove(value_type, positions).map(Reply::count)
 }
 
 /// `HRANDFIELD`, `SRANDMEMBER` and `ZRANDMEMBER`.

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
-use super::reply::Outcome;
 use super::{Key, Reply, number};
+use crate::types::reply::Outcome;
 
 /// How an argument or a reply states an expiry.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -4,12 +4,12 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::collection::{Collection, entry_size};
 use super::entries::{End, Positions, at_least, multi_pop_args, pop_count, signed_count};
 use super::keys::split;
-use super::reply::Outcome;
 use super::{Key, Reply, number};
 use crate::record::ValueType::List;
+use crate::types::collection::{Collection, entry_size};
+use crate::types::reply::Outcome;
 
 const ENDS: [&str; 2] = ["left", "right"];
 

@@ -6,16 +6,16 @@ use serde::{Deserialize, Serialize};
 use super::cache::{CacheAction, CacheCommand};
 use crate::mutants::{Mutant, seeded_bug};
 
-use super::reply::Outcome;
-use super::value::Value;
 use super::{
-    Command, EditAction, ItemStatus, Key, KeyEdit, Reply, Requirement, Rules, Script, ScriptEngine,
-    Stamp,
+    Command, EditAction, ItemStatus, Key, KeyEdit, Reply, Requirement, Round, Rules, Script,
+    ScriptEngine, Stamp,
 };
 use crate::limits::RECORD_BYTES_MAX_CEILING;
 use crate::record::ValueType;
 use crate::time::WallTime;
 use crate::topology::Right;
+use crate::types::reply::Outcome;
+use crate::types::value::Value;
 
 /// The write commands that only remove data or change its expiry.
 const NEVER_GROWING: &[&str] = &[
@@ -272,6 +272,18 @@ impl Step {
                 Ok(Reply::OK)
             }
         }
+    }
+}
+
+impl Round {
+    /// Runs `operations` in order, and returns a reply for each.
+    pub fn run(
+        &mut self,
+        operations: &[Operation],
+        rules: Rules,
+        engine: &dyn ScriptEngine,
+    ) -> Vec<Reply> {
+        self.key.run(operations, rules, engine)
     }
 }
 

@@ -4,12 +4,12 @@ use std::ops::{Bound, Range, RangeBounds};
 
 use bytes::Bytes;
 
-use super::collection::Collection;
 use super::entries::{End, Positions};
 use super::keys::split;
-use super::reply::Outcome;
 use super::{Key, Reply, number};
 use crate::record::ValueType::SortedSet;
+use crate::types::collection::Collection;
+use crate::types::reply::Outcome;
 
 /// The index range that selects every member of a sorted set.
 pub(super) const ALL: Range<usize> = 0..usize::MAX;

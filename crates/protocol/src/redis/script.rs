@@ -5,9 +5,9 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::reply::Outcome;
 use super::{Command, Key, Reply, accepts_count};
 use crate::topology::Right;
+use crate::types::reply::Outcome;
 
 /// One call of a script.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,10 +4,10 @@ use bytes::Bytes;
 
 use super::entries::{at_least, distinct_positions, pop_count};
 use super::keys::split;
-use super::reply::Outcome;
 use super::scan::scan_whole;
 use super::{Key, Reply};
 use crate::record::ValueType::Set;
+use crate::types::reply::Outcome;
 
 pub(super) fn sadd(key: &mut Key, members: &[Bytes]) -> Outcome {
     let set = key.read(Set)?;

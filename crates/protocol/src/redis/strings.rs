@@ -1,4 +1,4 @@
-//! Commands for strings and counters.
+//! Commands for strings, counters and HyperLogLogs.
 
 use std::ops::Range;
 
@@ -6,10 +6,11 @@ use bytes::Bytes;
 
 use super::entries::Positions;
 use super::keys::{Unit, invalid_expiry, persist, split};
-use super::reply::Outcome;
-use super::value::Value;
 use super::{Key, Reply, Requirement, number};
 use crate::record::{self, Field};
+use crate::types::hyperloglog::Sketch;
+use crate::types::reply::Outcome;
+use crate::types::value::Value;
 
 /// Redis's limit for a string. Atoll's own is lower.
 const REDIS_BYTES_MAX: usize = 512 << 20;
@@ -29,6 +30,31 @@ enum Ttl {
     Set(Unit),
     Keep,
     Persist,
+}
+
+pub(super) fn pfadd(key: &mut Key, elements: &[Bytes]) -> Outcome {
+    let mut sketch = Sketch::of(key)?;
+    let mut has_changed = !key.exists();
+    elements.iter().for_each(|element| has_changed |= sketch.add(element));
+    if has_changed {
+        key.replace_bytes(sketch.encode())?;
+    } else if key.journal.is_some()
+        && let Some(unchanged) = key.string()?.cloned()
+    {
+        // Rewrite the value, so that the elements survive a concurrent deletion.
+        key.replace_bytes(unchanged)?;
+    }
+    Ok(Reply::Integer(has_changed.into()))
+}
+
+/// `PFCOUNT`. Unlike in Redis, the count is not cached in the value, so this is a plain read.
+pub(super) fn pfcount(key: &mut Key, _: &[Bytes]) -> Outcome {
+    Ok(Reply::Integer(Sketch::of(key)?.estimate()))
+}
+
+/// `PFMERGE` with only a destination, which creates the key if necessary.
+pub(super) fn pfmerge(key: &mut Key, _: &[Bytes]) -> Outcome {
+    key.replace_bytes(Sketch::of(key)?.encode()).map(|()| Reply::OK)
 }
 
 impl<'a> Options<'a> {

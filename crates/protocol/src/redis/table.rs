@@ -7,9 +7,7 @@ use super::entries::End::{First, Last};
 use super::keys::Unit::{AtMillis, AtSeconds, Millis, Seconds};
 use super::ranges::By::{Lex, Rank, Score};
 use super::ranges::zrange;
-use super::{
-    Reply, bitmaps, entries, hashes, hyperloglog, keys, lists, ranges, sets, sorted_sets, strings,
-};
+use super::{Reply, bitmaps, entries, hashes, keys, lists, ranges, sets, sorted_sets, strings};
 use crate::record::ValueType::{Hash, List, Set, SortedSet};
 use crate::topology::Right;
 
@@ -55,7 +53,7 @@ pub static COMMANDS: &[Command] = &[
     read("hash", "hget", 3, Fields, hashes::hget),
     read("hash", "hmget", -3, Fields, hashes::hmget),
     read("hash", "hgetall", 2, Fields, hashes::hgetall),
-    write("hash", "hdel", -3, Fields, |key, args| entries::remove(key, Hash, args)),
+    write("hash", "hdel", -3, Fields, |key, args| key.remove_named(Hash, args)),
     read("hash", "hexists", 3, Fields, |key, args| entries::contains(key, Hash, args)),
     read("hash", "hlen", 2, Fields, |key, _| entries::count(key, Hash)),
     read("hash", "hkeys", 2, Fields, hashes::hkeys),
@@ -64,7 +62,7 @@ pub static COMMANDS: &[Command] = &[
     write("hash", "hsetnx", 4, Existence, hashes::hsetnx),
     write("hash", "hincrby", 4, DataTypes, hashes::hincrby),
     write("set", "sadd", -3, Fields, sets::sadd),
-    write("set", "srem", -3, Fields, |key, args| entries::remove(key, Set, args)),
+    write("set", "srem", -3, Fields, |key, args| key.remove_named(Set, args)),
     read("set", "smembers", 2, Fields, sets::smembers),
     read("set", "sismember", 3, Fields, |key, args| entries::contains(key, Set, args)),
     read("set", "scard", 2, Fields, |key, _| entries::count(key, Set)),
@@ -78,7 +76,7 @@ pub static COMMANDS: &[Command] = &[
     read("list", "lrange", 4, Serial, lists::lrange),
     write("list", "ltrim", 4, Serial, lists::ltrim),
     write("sorted set", "zadd", -4, DataTypes, sorted_sets::zadd),
-    write("sorted set", "zrem", -3, DataTypes, |key, args| entries::remove(key, SortedSet, args)),
+    write("sorted set", "zrem", -3, DataTypes, |key, args| key.remove_named(SortedSet, args)),
     read("sorted set", "zscore", 3, DataTypes, sorted_sets::zscore),
     read("sorted set", "zcard", 2, DataTypes, |key, _| entries::count(key, SortedSet)),
     read("sorted set", "zcount", 4, DataTypes, |key, args| ranges::count(key, args, Score)),
@@ -102,9 +100,9 @@ pub static COMMANDS: &[Command] = &[
     read("bitmap", "bitfield_ro", -2, Any, |key, args| bitmaps::bitfield(key, args, Right::Read)),
     write("bitmap", "bitfield", -2, Serial, |key, args| bitmaps::bitfield(key, args, Right::Write)),
     write("bitmap", "setbit", 4, Serial, bitmaps::setbit),
-    read("HyperLogLog", "pfcount", -2, Any, hyperloglog::pfcount).on(Every(1)),
-    write("HyperLogLog", "pfadd", -2, DataTypes, hyperloglog::pfadd),
-    write("HyperLogLog", "pfmerge", -2, DataTypes, hyperloglog::pfmerge).on(Every(1)),
+    read("HyperLogLog", "pfcount", -2, Any, strings::pfcount).on(Every(1)),
+    write("HyperLogLog", "pfadd", -2, DataTypes, strings::pfadd),
+    write("HyperLogLog", "pfmerge", -2, DataTypes, strings::pfmerge).on(Every(1)),
     read("hash", "hstrlen", 3, Fields, hashes::hstrlen),
     read("hash", "hrandfield", -2, Fields, |key, args| entries::random(key, Hash, args)),
     write("hash", "hincrbyfloat", 4, DataTypes, hashes::hincrbyfloat),

@@ -12,8 +12,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::record::{Cell, CellBody, ValueType};
-use crate::redis::{Rules, default_ttl};
 use crate::time::WallTime;
+use crate::types::{Rules, default_ttl};
 use crate::version::Timestamp;
 
 /// The version of a key in a serial keyspace. It increases with every write, even across deletes.

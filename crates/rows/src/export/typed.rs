@@ -1,7 +1,7 @@
 //! Redis collections in an export: the value is the JSON array of the elements, and `type` names the collection.
 
 use atoll_protocol::record::ValueType;
-use atoll_protocol::redis::{elements_of, encode_collection};
+use atoll_protocol::types::{elements_of, encode_collection};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
-use atoll_protocol::redis::{Kind, elements_of, is_valid};
+use atoll_protocol::types::{Kind, elements_of, is_valid};
 
 use super::*;
 

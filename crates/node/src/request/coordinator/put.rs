@@ -5,8 +5,8 @@ use std::time::Duration;
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::put::{Liveness, PutMachine, PutPlan, Replica as ReplicaSlot};
 use atoll_protocol::record::CellBody;
-use atoll_protocol::redis::Kind;
 use atoll_protocol::topology::ClusterVersion;
+use atoll_protocol::types::Kind;
 use atoll_protocol::wire::{Acknowledged, Failure, QuorumKind};
 
 use super::failure::put_failure;

@@ -5,8 +5,8 @@ use std::time::Duration;
 use atoll_protocol::ids::DcIndex;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::{CellBody, Record};
-use atoll_protocol::redis::Kind;
 use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::types::Kind;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::QuorumKind;
 

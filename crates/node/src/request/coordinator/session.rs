@@ -14,8 +14,8 @@
 use atoll_protocol::limits::Limit;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
-use atoll_protocol::redis::Kind;
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::types::Kind;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Failure, QuorumKind};
 use tokio::sync::oneshot;

@@ -3,7 +3,7 @@
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::limits::{KEY_BYTES_MAX, RECORD_BYTES_MAX_CEILING};
 use atoll_protocol::record::{PIECE_BYTES_MIN, ValueType};
-use atoll_protocol::redis::{self, Kind, Requirement};
+use atoll_protocol::types::{self, Kind, Requirement};
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Invalid, PutBody};
 use bytes::Bytes;
@@ -75,7 +75,7 @@ pub(super) fn check_typed(
     if !is_exempt {
         check_size(keyspace, &target.key, value)?;
     }
-    redis::is_valid(value_type, value)
+    types::is_valid(value_type, value)
         .then_some(())
         .ok_or_else(|| Invalid::Message { detail: format!("the value is not an encoded {name}") })
 }

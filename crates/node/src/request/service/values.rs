@@ -5,8 +5,8 @@
 //! - A mergeable record has at most one value, which is computed from all its siblings.
 
 use atoll_protocol::record::{Cell, PIECE_BYTES_MAX, Record, ValueType};
-use atoll_protocol::redis;
 use atoll_protocol::time::WallTime;
+use atoll_protocol::types;
 use atoll_protocol::version::Dot;
 use atoll_protocol::wire::{CellMeta, Failure};
 use bytes::Bytes;
@@ -56,7 +56,7 @@ pub(super) fn values(
         let siblings = record.distinct_values(now).into_iter();
         return siblings.filter_map(|(dot, cell)| convert(dot, cell)).collect();
     }
-    redis::portable(record, now).iter().filter_map(|(dot, cell)| convert(*dot, cell)).collect()
+    types::portable(record, now).iter().filter_map(|(dot, cell)| convert(*dot, cell)).collect()
 }
 
 /// Whether a get or scan returns only the siblings that fit in one reply. A mergeable record is never split, because a part of its

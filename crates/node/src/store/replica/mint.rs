@@ -8,8 +8,8 @@ use atoll_protocol::ids::Incarnation;
 use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::limits::{SIBLINGS_MAX, VERSION_ENTRIES_MAX};
 use atoll_protocol::record::{Cell, CellBody, Record};
-use atoll_protocol::redis::replacement;
 use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::types::replacement;
 use atoll_protocol::version::{Context, Dot, Timestamp, is_of_life};
 use atoll_protocol::wire::Failure;
 

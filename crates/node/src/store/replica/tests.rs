@@ -636,7 +636,7 @@ fn a_backfill_loses_to_a_write_that_it_has_not_seen_whatever_the_clocks() {
         mint(&mut record, &request, Incarnation(node), &mut 0, time).map(|_| record)
     };
     let shown =
-        |record: &Record| atoll_protocol::redis::Merged::new(record, WallTime::default()).cell.body;
+        |record: &Record| atoll_protocol::types::Merged::new(record, WallTime::default()).cell.body;
     let [old, new] = ["old", "new"].map(|text| CellBody::Value(text.into()));
     for conflict in [Conflict::Siblings, Conflict::Lww] {
         let purged = Record::empty(conflict);

@@ -117,7 +117,7 @@ pub(super) fn lines<T: Serialize + DeserializeOwned + PartialEq>(values: &[T]) -
 
 #[test]
 fn golden_bytes_of_redis_messages() {
-    // The bytes of edits are pinned in `redis/tests/types`.
+    // The bytes of edits are pinned in `types/tests/data_types`.
     let edit = Step::Edit(Box::new(redis::KeyEdit::new(redis::EditAction::Sweep)));
     check_variants(&[&steps()[..], &[edit]].concat());
     check_variants(&results());

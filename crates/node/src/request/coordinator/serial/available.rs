@@ -8,13 +8,11 @@ use std::time::Duration;
 
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::record::Record;
-use atoll_protocol::redis::{
-    Key, Kind, LineageVersion, Merged, NoScripts, Operation, Reply, Round, Rules, ScriptEngine,
-    Update, decode_operations,
-};
+use atoll_protocol::redis::{NoScripts, Operation, ScriptEngine, decode_operations};
 use atoll_protocol::serial::{Action, Outcome, Version};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::IfAbsent;
+use atoll_protocol::types::{Key, Kind, LineageVersion, Merged, Reply, Round, Rules, Update};
 use atoll_protocol::version::{Context, Timestamp};
 use atoll_protocol::wire::{Acknowledged, Failure, Feature, QuorumKind, SerialReply};
 

@@ -5,10 +5,11 @@
 use std::time::Duration;
 
 use atoll_protocol::quorum::Level;
-use atoll_protocol::redis::{EditAction, Edited, KeyEdit, encode_operations};
+use atoll_protocol::redis::encode_operations;
 use atoll_protocol::serial::{Action, Change};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::IfAbsent;
+use atoll_protocol::types::{EditAction, Edited, KeyEdit};
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Acknowledged, Failure, Invalid};
 

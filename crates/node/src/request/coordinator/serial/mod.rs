@@ -24,9 +24,9 @@ mod tests;
 
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
-use atoll_protocol::redis::Reply;
 use atoll_protocol::serial::Change;
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::types::Reply;
 use atoll_protocol::wire::SerialReply;
 use bytes::Bytes;
 

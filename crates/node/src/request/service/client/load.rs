@@ -4,9 +4,10 @@ use atoll_protocol::admission::{Priority, cost};
 use atoll_protocol::ids::{DcIndex, Name};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::redis::cache::CacheAction;
-use atoll_protocol::redis::{Kind, Operation, Step as RedisStep};
+use atoll_protocol::redis::{Operation, Step as RedisStep};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::Right;
+use atoll_protocol::types::Kind;
 use atoll_protocol::wire::Failure;
 
 use super::ClientService;

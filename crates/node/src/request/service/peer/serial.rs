@@ -2,7 +2,7 @@
 
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::Epoch;
-use atoll_protocol::redis::encode_replies;
+use atoll_protocol::types::encode_replies;
 use atoll_protocol::wire::{Failure, PeerReply, SerialRequest};
 use bytes::Bytes;
 use tokio::sync::oneshot;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
-use crate::redis::collection::Collection;
+use crate::types::collection::Collection;
 
 proptest! {
     #[test]

@@ -11,7 +11,7 @@ use super::fields::MergedFields;
 use super::journal::{Change, Journal, Start};
 use super::tallied::{Bases, Tallied, type_of};
 use super::value::Value;
-use super::{Key, Kind, Operation, Reply, RequestId, Rules, ScriptEngine, Update};
+use super::{Key, Kind, RequestId, Rules, Update};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::outcome::{ErrorCode, Failure};
 use crate::record::{Cell, CellBody, Field, FieldOrigins, Ledger, Lineage, Record, ValueType};
@@ -33,7 +33,7 @@ const UNLIMITED: Rules = Rules {
 /// Operations on one key with data types, which are stored as one write.
 #[derive(Debug)]
 pub struct Round {
-    key: Key,
+    pub(crate) key: Key,
     fields: MergedFields,
     /// The writes whose effects were read.
     seen: Context,
@@ -70,16 +70,6 @@ impl Round {
         }
         let is_deleted: bool = record.cells().all(|(_, cell)| cell.body.is_deletion());
         Self { key, fields, seen, settled, is_deleted }
-    }
-
-    /// Runs `operations` in order, and returns a reply for each.
-    pub fn run(
-        &mut self,
-        operations: &[Operation],
-        rules: Rules,
-        engine: &dyn ScriptEngine,
-    ) -> Vec<Reply> {
-        self.key.run(operations, rules, engine)
     }
 
     /// The context of the round's put, for the key with `token`.

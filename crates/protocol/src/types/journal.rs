@@ -24,7 +24,7 @@ pub(super) const LEDGER_BYTES_MAX: usize = 2 << 20;
 const ACCOUNT_BYTES: usize = 48;
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Journal {
+pub(crate) struct Journal {
     /// The key's counter and expiry metadata, as read before these operations.
     pub(super) ledger: Arc<Ledger>,
     /// The estimated size of `ledger`, including the additions of the current batch of operations.
@@ -68,12 +68,12 @@ pub(super) struct Change {
     /// The value that was last assigned to the field; `None` if the field was removed.
     pub(super) value: Option<Bytes>,
     pub(super) amounts: BTreeMap<Option<RequestId>, i128>,
-    pub(super) range: Range,
+    pub(crate) range: Range,
 }
 
 impl Journal {
     /// Records that the whole value was replaced, or deleted.
-    pub(super) fn replace(&mut self, value: Option<Value>) {
+    pub(crate) fn replace(&mut self, value: Option<Value>) {
         if value.is_none() {
             self.lifetime = Lifetime { is_new: true, sets_expiry: false };
         }
@@ -92,7 +92,7 @@ impl Journal {
     }
 
     /// The amount that takes `field` from `old` to `new`. Fails if it is out of range, or the key's counter metadata is full.
-    pub(super) fn amount(
+    pub(crate) fn amount(
         &self,
         field: &Field,
         old: Option<&Bytes>,
@@ -109,7 +109,7 @@ impl Journal {
         })
     }
 
-    pub(super) fn add(&mut self, field: Field, amount: i128, range: Range) {
+    pub(crate) fn add(&mut self, field: Field, amount: i128, range: Range) {
         let bytes: usize = ACCOUNT_BYTES + field.name.len();
         let change: &mut Change = self.changes.entry(field).or_default();
         change.range = range;

@@ -76,7 +76,7 @@ pub enum ItemStatus {
 }
 
 /// What a command function returns. The error is a [`Reply::Error`].
-pub(super) type Outcome<T = Reply> = Result<T, Reply>;
+pub(crate) type Outcome<T = Reply> = Result<T, Reply>;
 
 impl Reply {
     /// `+OK`.
@@ -153,11 +153,11 @@ impl Reply {
         Self::Error("WRONGTYPE Operation against a key holding the wrong kind of value".to_owned())
     }
 
-    pub(super) fn optional(value: Option<&Bytes>) -> Self {
+    pub(crate) fn optional(value: Option<&Bytes>) -> Self {
         value.cloned().map_or(Self::Null, Self::Bulk)
     }
 
-    pub(super) fn bulks(values: impl IntoIterator<Item = Bytes>) -> Vec<Self> {
+    pub(crate) fn bulks(values: impl IntoIterator<Item = Bytes>) -> Vec<Self> {
         values.into_iter().map(Self::Bulk).collect()
     }
 }

@@ -9,7 +9,7 @@ use atoll_prng::Prng;
 
 use super::oracle::{Bits, EXPIRY, FIELDS, Oracle, Write};
 use super::*;
-use crate::redis::tallied::Tallied;
+use crate::types::tallied::Tallied;
 
 const NODES: usize = 3;
 

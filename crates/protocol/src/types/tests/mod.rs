@@ -2,14 +2,13 @@
 //! message explicitly.
 
 mod collection;
+mod data_types;
 mod deletions;
 mod expiry;
 mod laws;
-mod payloads;
 mod records;
 mod rules;
 mod siblings;
-mod types;
 
 use bytes::Bytes;
 
@@ -18,6 +17,7 @@ use crate::ids::Incarnation;
 use crate::keyspace::Conflict;
 use crate::purge::{PurgeFrontier, Trimmed};
 use crate::record::{Cell, CellBody, Record, ValueType};
+use crate::redis::{NoScripts, Operation, Script, ScriptEngine, Step};
 use crate::time::WallTime;
 use crate::topology::IfAbsent;
 use crate::version::{Context, Dot, Timestamp};
@@ -37,7 +37,7 @@ fn words(line: &str) -> Vec<Bytes> {
     line.split_whitespace().map(|word| word.to_owned().into()).collect()
 }
 
-fn command(line: &str) -> Operation {
+pub(crate) fn command(line: &str) -> Operation {
     Operation::Single(Step::Command(words(line)))
 }
 

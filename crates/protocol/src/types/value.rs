@@ -11,7 +11,7 @@ use super::number;
 use crate::record::ValueType;
 
 #[derive(Clone, Debug)]
-pub(super) enum Value {
+pub(crate) enum Value {
     String(Bytes, u32),
     Collection(Box<Collection>),
 }
@@ -68,14 +68,14 @@ impl Value {
     }
 
     /// Decodes a client's data, and sorts it if necessary.
-    pub(super) fn import(value_type: ValueType, data: Bytes) -> Option<Self> {
+    pub(crate) fn import(value_type: ValueType, data: Bytes) -> Option<Self> {
         if is_valid(value_type, &data) {
             return Self::decode(value_type, &data);
         }
         Self::decode(value_type, &encode_collection(value_type, elements_of(data)?)?)
     }
 
-    pub(super) fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         assert!(!self.is_empty(), "an empty collection is deleted");
         match self {
             Self::String(bytes, _) => bytes.clone(),
@@ -84,14 +84,14 @@ impl Value {
     }
 
     /// The length of its data.
-    pub(super) fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         match self {
             Self::String(bytes, _) => bytes.len(),
             Self::Collection(entries) => entries.size(),
         }
     }
 
-    pub(super) fn value_type(&self) -> ValueType {
+    pub(crate) fn value_type(&self) -> ValueType {
         match self {
             Self::String(_, flags) => ValueType::String(*flags),
             Self::Collection(entries) => entries.value_type(),
@@ -99,7 +99,7 @@ impl Value {
     }
 
     /// Whether it is a collection without elements.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         matches!(self, Self::Collection(entries) if entries.is_empty())
     }
 }

@@ -1,7 +1,10 @@
 //! Tests the encoding of Redis operations as frame payloads.
 
+use bytes::Bytes;
+
 use super::*;
 use crate::codec;
+use crate::types::tests::command;
 
 #[test]
 fn any_payload_decodes_as_with_the_codec() {

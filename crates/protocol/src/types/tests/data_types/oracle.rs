@@ -7,7 +7,7 @@ use std::ops::BitOr;
 
 use super::*;
 use crate::record::Field;
-use crate::redis::tallied::Tallied;
+use crate::types::tallied::Tallied;
 
 pub(super) const FIELDS: [&str; 2] = ["a", "b"];
 

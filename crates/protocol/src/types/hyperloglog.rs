@@ -32,34 +32,9 @@ const SPARSE_BYTES_MAX: usize = 3_000;
 /// The largest register that the sparse encoding can hold.
 const SPARSE_VALUE_MAX: u8 = 32;
 
-struct Sketch {
+pub(crate) struct Sketch {
     registers: Vec<u8>,
     is_dense: bool,
-}
-
-pub(super) fn pfadd(key: &mut Key, elements: &[Bytes]) -> Outcome {
-    let mut sketch = Sketch::of(key)?;
-    let mut has_changed = !key.exists();
-    elements.iter().for_each(|element| has_changed |= sketch.add(element));
-    if has_changed {
-        key.replace_bytes(sketch.encode())?;
-    } else if key.journal.is_some()
-        && let Some(unchanged) = key.string()?.cloned()
-    {
-        // Rewrite the value, so that the elements survive a concurrent deletion.
-        key.replace_bytes(unchanged)?;
-    }
-    Ok(Reply::Integer(has_changed.into()))
-}
-
-/// `PFCOUNT`. Unlike in Redis, the count is not cached in the value, so this is a plain read.
-pub(super) fn pfcount(key: &mut Key, _: &[Bytes]) -> Outcome {
-    Ok(Reply::Integer(Sketch::of(key)?.estimate()))
-}
-
-/// `PFMERGE` with only a destination, which creates the key if necessary.
-pub(super) fn pfmerge(key: &mut Key, _: &[Bytes]) -> Outcome {
-    key.replace_bytes(Sketch::of(key)?.encode()).map(|()| Reply::OK)
 }
 
 /// Merges concurrent HyperLogLogs by taking the maximum of each register. Returns `None` unless `newest` and at least one of
@@ -77,7 +52,7 @@ pub(super) fn union(newest: &[u8], others: impl Iterator<Item = Bytes>) -> Optio
 }
 
 impl Sketch {
-    fn of(key: &Key) -> Outcome<Self> {
+    pub(crate) fn of(key: &Key) -> Outcome<Self> {
         let Some(bytes) = key.string()? else {
             return Ok(Self { registers: vec![0; REGISTERS], is_dense: false });
         };
@@ -108,7 +83,7 @@ impl Sketch {
     }
 
     /// Adds `element` to the sketch, and returns whether a register has changed.
-    fn add(&mut self, element: &[u8]) -> bool {
+    pub(crate) fn add(&mut self, element: &[u8]) -> bool {
         let hash = murmur64a(element);
         let index = usize::try_from(hash % REGISTERS as u64).unwrap_or_default();
         let value = u8::try_from((hash >> INDEX_BITS | 1 << VALUE_BITS).trailing_zeros() + 1)
@@ -117,7 +92,7 @@ impl Sketch {
         std::mem::replace(register, value.max(*register)) < value
     }
 
-    fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         assert_eq!(self.registers.len(), REGISTERS);
         let sparse = if self.is_dense { None } else { encode_sparse(&self.registers) };
         let mut bytes = [&b"HYLL"[..], &[u8::from(sparse.is_some())], &[0; 10], &[0x80]].concat();
@@ -134,7 +109,7 @@ impl Sketch {
         clippy::cast_possible_truncation,
         reason = "the estimate is rounded, and the cast saturates"
     )]
-    fn estimate(&self) -> i64 {
+    pub(crate) fn estimate(&self) -> i64 {
         let mut histogram = [0_u32; 64];
         for register in &self.registers {
             *histogram.get_mut(usize::from(*register)).expect("a register has 6 bits") += 1;

@@ -41,7 +41,7 @@ pub fn general(number: f64, digits: usize) -> String {
 }
 
 /// Parses a float, and rejects NaN. Infinity is accepted only if it is spelled out, not as the result of an overflow.
-pub(super) fn float(text: &[u8]) -> Result<f64, Reply> {
+pub(crate) fn float(text: &[u8]) -> Result<f64, Reply> {
     let is_valid = |number: &f64| {
         number.is_finite() || (number.is_infinite() && !text.iter().any(u8::is_ascii_digit))
     };
@@ -49,14 +49,14 @@ pub(super) fn float(text: &[u8]) -> Result<f64, Reply> {
 }
 
 /// A score as it is stored and returned.
-pub(super) fn score_text(score: f64) -> Bytes {
+pub(crate) fn score_text(score: f64) -> Bytes {
     assert!(!score.is_nan(), "scores are ordered");
     // Adding zero removes the sign of a negative zero.
     general(score + 0.0, 17).into()
 }
 
 /// Parses a score that was validated when it was stored.
-pub(super) fn stored_score(text: &[u8]) -> f64 {
+pub(crate) fn stored_score(text: &[u8]) -> f64 {
     // Fast path for integers, since most scores are counts or timestamps. An `f64` holds up to 15 digits exactly.
     if text.len() <= 15 && text.iter().all(u8::is_ascii_digit) {
         return text.iter().fold(0, |sum, digit| sum * 10 + i64::from(digit - b'0')) as f64;
@@ -64,12 +64,12 @@ pub(super) fn stored_score(text: &[u8]) -> f64 {
     parse::<f64>(text).unwrap_or_default() + 0.0
 }
 
-pub(super) fn add_integers(left: i64, right: i64) -> Result<i64, Reply> {
+pub(crate) fn add_integers(left: i64, right: i64) -> Result<i64, Reply> {
     left.checked_add(right).ok_or_else(|| Reply::error("increment or decrement would overflow"))
 }
 
 /// Adds in decimal where that is exact, so that 0.1 + 0.2 is 0.3, as with Redis's 80-bit numbers.
-pub(super) fn add_floats(left: &[u8], right: &[u8]) -> Result<String, Reply> {
+pub(crate) fn add_floats(left: &[u8], right: &[u8]) -> Result<String, Reply> {
     let rounded = float(left)? + float(right)?;
     if !rounded.is_finite() {
         return Err(Reply::error("increment would produce NaN or Infinity"));

@@ -3,7 +3,7 @@
 use super::*;
 use crate::record::ValueType::{Hash, List, Set, SortedSet};
 use crate::record::{Field, Ledger};
-use crate::redis::journal::{Journal, LEDGER_BYTES_MAX};
+use crate::types::journal::{Journal, LEDGER_BYTES_MAX};
 
 fn code<T: std::fmt::Debug>(result: Result<T, Failure>) -> Option<ErrorCode> {
     result.unwrap_err().code()

@@ -21,7 +21,7 @@ const LENGTH_BYTES: usize = 4;
 pub(super) type Entry = [Bytes; 2];
 
 #[derive(Clone, Debug)]
-pub(super) struct Collection {
+pub(crate) struct Collection {
     value_type: ValueType,
     /// The encoding that it was decoded from.
     stored: Bytes,
@@ -44,7 +44,7 @@ pub(super) enum Run<'a> {
 }
 
 impl Collection {
-    pub(super) const fn new(value_type: ValueType) -> Self {
+    pub(crate) const fn new(value_type: ValueType) -> Self {
         Self {
             value_type,
             stored: Bytes::new(),
@@ -82,7 +82,7 @@ impl Collection {
         })
     }
 
-    pub(super) fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         let mut data = Vec::with_capacity(self.size);
         for run in self.runs() {
             match run {
@@ -110,20 +110,20 @@ impl Collection {
         })
     }
 
-    pub(super) fn value_type(&self) -> ValueType {
+    pub(crate) fn value_type(&self) -> ValueType {
         self.value_type
     }
 
     /// The length of its encoding.
-    pub(super) fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         self.size
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.order.len()
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.order.is_empty()
     }
 
@@ -133,38 +133,38 @@ impl Collection {
     }
 
     /// The names and values in order.
-    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = [&[u8]; 2]> + ExactSizeIterator {
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = [&[u8]; 2]> + ExactSizeIterator {
         self.order.iter().map(|number| self.slices(*number))
     }
 
     /// The entry at `position`, without a copy of its bytes.
-    pub(super) fn entry(&self, position: usize) -> Entry {
+    pub(crate) fn entry(&self, position: usize) -> Entry {
         let number = *self.order.get(position).expect("positions are checked");
         let stored = || self.slices(number).map(|slice| self.stored.slice_ref(slice));
         self.added(number as usize).cloned().unwrap_or_else(stored)
     }
 
-    pub(super) fn entries(&self) -> impl Iterator<Item = Entry> {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = Entry> {
         (0..self.len()).map(|position| self.entry(position))
     }
 
-    pub(super) fn name(&self, position: usize) -> Bytes {
+    pub(crate) fn name(&self, position: usize) -> Bytes {
         let [name, _] = self.entry(position);
         name
     }
 
-    pub(super) fn position(&self, name: &[u8]) -> Option<usize> {
+    pub(crate) fn position(&self, name: &[u8]) -> Option<usize> {
         self.search(name).ok()
     }
 
     /// The value under `name`.
-    pub(super) fn get(&self, name: &[u8]) -> Option<Bytes> {
+    pub(crate) fn get(&self, name: &[u8]) -> Option<Bytes> {
         let [_, value] = self.entry(self.position(name)?);
         Some(value)
     }
 
     /// Adds or replaces entries of a sorted collection. Returns how many were added.
-    pub(super) fn upsert(&mut self, entries: BTreeMap<Bytes, Bytes>) -> usize {
+    pub(crate) fn upsert(&mut self, entries: BTreeMap<Bytes, Bytes>) -> usize {
         let mut insertions = Vec::new();
         for (name, value) in entries {
             match self.search(&name) {
@@ -188,7 +188,7 @@ impl Collection {
     }
 
     /// Replaces the entries at `positions`.
-    pub(super) fn splice(
+    pub(crate) fn splice(
         &mut self,
         positions: Range<usize>,
         entries: impl IntoIterator<Item = Entry>,
@@ -200,7 +200,7 @@ impl Collection {
     }
 
     /// Removes the entries at `positions`, which may be unsorted and repeated. Returns how many there were.
-    pub(super) fn remove(&mut self, mut positions: Vec<usize>) -> usize {
+    pub(crate) fn remove(&mut self, mut positions: Vec<usize>) -> usize {
         positions.sort_unstable();
         positions.dedup();
         for (before, &position) in positions.iter().enumerate() {
@@ -265,7 +265,7 @@ pub(super) fn has_values(value_type: ValueType) -> bool {
     matches!(value_type, ValueType::Hash | ValueType::SortedSet)
 }
 
-pub(super) fn entry_size(value_type: ValueType, [name, value]: [&[u8]; 2]) -> usize {
+pub(crate) fn entry_size(value_type: ValueType, [name, value]: [&[u8]; 2]) -> usize {
     debug_assert!(has_values(value_type) || value.is_empty(), "a value is never dropped");
     LENGTH_BYTES * (1 + usize::from(has_values(value_type))) + name.len() + value.len()
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::reply::Outcome;
-use super::{Key, Kind, Reply, RequestId, default_ttl, entries, number};
+use super::{Key, Kind, Reply, RequestId, default_ttl, number};
 use crate::codec;
 use crate::outcome::{Acknowledged, ErrorCode, Failure, Invalid};
 use crate::record::{Field, Range, ValueType};
@@ -108,12 +108,12 @@ impl KeyEdit {
         Err(Failure::coded(ErrorCode::NeedsDataTypes, detail))
     }
 
-    pub(super) fn may_grow(&self) -> bool {
+    pub(crate) fn may_grow(&self) -> bool {
         matches!(self.action, EditAction::Add(_))
             || self.fields().iter().any(|(_, edit)| *edit != FieldEdit::Remove)
     }
 
-    pub(super) fn run(&self, key: &mut Key) -> Reply {
+    pub(crate) fn run(&self, key: &mut Key) -> Reply {
         encode(self.check(key.rules.kind).and_then(|()| self.run_once(key)).as_ref())
     }
 
@@ -246,7 +246,7 @@ impl FieldEdit {
     fn apply(&self, key: &mut Key, field: Field) -> Result<Option<Bytes>, Failure> {
         let outcome: Outcome<()> = match self {
             Self::Add(amount) => return add(key, field, amount).map(Some),
-            Self::Remove => entries::remove(key, field.value_type, &[field.name]).map(drop),
+            Self::Remove => key.remove_named(field.value_type, &[field.name]).map(drop),
             Self::Set(score) if field.value_type == ValueType::SortedSet => {
                 key.assign(&field, number::score_text(number::stored_score(score)))
             }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::cache::{CacheAction, CacheCommand, StoreMode};
 use super::*;
+use crate::redis::cache::{CacheAction, CacheCommand, StoreMode};
 use crate::topology::Right;
 
 const SERIAL: Rules = Rules { kind: Kind::Serial, ..AVAILABLE };

@@ -27,16 +27,16 @@ static EMPTY: Collection = Collection::new(ValueType::Set);
 /// The state of one key at a point in time.
 #[derive(Clone, Debug)]
 pub struct Key {
-    pub(super) rules: Rules,
-    pub(super) now: WallTime,
+    pub(crate) rules: Rules,
+    pub(crate) now: WallTime,
     /// The size of the replies so far.
-    pub(super) replied: usize,
+    pub(crate) replied: usize,
     /// The error of a command that exceeded a limit which Redis does not have. It aborts the enclosing script or transaction.
-    pub(super) refusal: Option<Reply>,
+    pub(crate) refusal: Option<Reply>,
     /// The last limit that a write exceeded, in the form of the failure that a `KeyEdit` returns.
     pub(super) exceeded: Option<Box<Failure>>,
     /// Records the change to each field. Present only in a keyspace with data types, where operations run in a `Round`.
-    pub(super) journal: Option<Box<Journal>>,
+    pub(crate) journal: Option<Box<Journal>>,
     stored: CellBody,
     value: Option<Value>,
     expires_at: Option<WallTime>,
@@ -100,7 +100,7 @@ impl Key {
         Cell { timestamp: self.version, expires_at: self.expires_at, body }
     }
 
-    pub(super) fn value(&self) -> Option<&Value> {
+    pub(crate) fn value(&self) -> Option<&Value> {
         self.value.as_ref()
     }
 
@@ -112,7 +112,7 @@ impl Key {
         self.expires_at
     }
 
-    pub(super) fn exists(&self) -> bool {
+    pub(crate) fn exists(&self) -> bool {
         self.value.is_some()
     }
 
@@ -120,37 +120,37 @@ impl Key {
         &self.written
     }
 
-    pub(super) fn version(&self) -> u64 {
+    pub(crate) fn version(&self) -> u64 {
         self.version.0
     }
 
-    pub(super) fn stamp(&self) -> Stamp {
+    pub(crate) fn stamp(&self) -> Stamp {
         Stamp(self.version.0, self.expires_at)
     }
 
-    pub(super) fn now_millis(&self) -> i64 {
+    pub(crate) fn now_millis(&self) -> i64 {
         millis(self.now)
     }
 
     /// The expiry in milliseconds since the epoch.
-    pub(super) fn expiry(&self) -> Option<i64> {
+    pub(crate) fn expiry(&self) -> Option<i64> {
         self.expires_at.map(millis)
     }
 
     /// The expiry in milliseconds, ignoring a default TTL. Conditions on the expiry use this.
-    pub(super) fn explicit_expiry(&self) -> Option<i64> {
+    pub(crate) fn explicit_expiry(&self) -> Option<i64> {
         self.expires_at.filter(|at| !default_ttl::is_default(*at)).map(millis)
     }
 
     /// A pseudo-random number, seeded by the time and the version, so that operations stay deterministic.
-    pub(super) fn random_below(&mut self, bound: usize) -> usize {
+    pub(crate) fn random_below(&mut self, bound: usize) -> usize {
         assert!(bound > 0, "there is a choice");
         self.draws += 1;
         let seed = [self.now.as_micros(), self.version.0, self.draws].map(u64::to_le_bytes);
         usize::try_from(xxh3_64(seed.as_flattened()) % bound as u64).unwrap_or_default()
     }
 
-    pub(super) fn string(&self) -> Outcome<Option<&Bytes>> {
+    pub(crate) fn string(&self) -> Outcome<Option<&Bytes>> {
         match &self.value {
             None => Ok(None),
             Some(Value::String(bytes, _)) => Ok(Some(bytes)),
@@ -159,7 +159,7 @@ impl Key {
     }
 
     /// The collection; an empty one if there is no value.
-    pub(super) fn read(&self, value_type: ValueType) -> Outcome<&Collection> {
+    pub(crate) fn read(&self, value_type: ValueType) -> Outcome<&Collection> {
         match &self.value {
             None => Ok(&EMPTY),
             Some(Value::Collection(entries)) if entries.value_type() == value_type => Ok(entries),
@@ -168,7 +168,7 @@ impl Key {
     }
 
     /// The value of `field`; `None` if it is missing, or the key has another type.
-    pub(super) fn field(&self, field: &Field) -> Option<Bytes> {
+    pub(crate) fn field(&self, field: &Field) -> Option<Bytes> {
         match field.value_type {
             ValueType::String(_) => self.string().ok()?.cloned(),
             value_type => self.read(value_type).ok()?.get(&field.name),
@@ -186,7 +186,7 @@ impl Key {
     }
 
     /// Writes `sum` as the result of an addition to `field`. With data types, the difference merges with concurrent additions.
-    pub(super) fn add(&mut self, field: Field, sum: Bytes, range: Range) -> Outcome<()> {
+    pub(crate) fn add(&mut self, field: Field, sum: Bytes, range: Range) -> Outcome<()> {
         let Some(journal) = &self.journal else { return self.assign(&field, sum) };
         let amount = journal.amount(&field, self.field(&field).as_ref(), &sum);
         let amount: i128 = amount.map_err(|failure| {
@@ -209,7 +209,7 @@ impl Key {
     }
 
     /// Writes the collection, which grows by at most `growth` bytes.
-    pub(super) fn edit<T>(
+    pub(crate) fn edit<T>(
         &mut self,
         value_type: ValueType,
         growth: usize,
@@ -238,7 +238,7 @@ impl Key {
     }
 
     /// Adds or replaces entries, and returns how many were added.
-    pub(super) fn upsert(
+    pub(crate) fn upsert(
         &mut self,
         value_type: ValueType,
         new: BTreeMap<Bytes, Bytes>,
@@ -257,7 +257,7 @@ impl Key {
     }
 
     /// Removes entries, and returns how many there were.
-    pub(super) fn remove(
+    pub(crate) fn remove(
         &mut self,
         value_type: ValueType,
         positions: Vec<usize>,
@@ -274,8 +274,15 @@ impl Key {
         self.edit(value_type, 0, |entries| entries.remove(positions))
     }
 
+    /// Removes the entries called `names`, and replies with the number that existed.
+    pub(crate) fn remove_named(&mut self, value_type: ValueType, names: &[Bytes]) -> Outcome {
+        let entries = self.read(value_type)?;
+        let positions = names.iter().filter_map(|name| entries.position(name)).collect();
+        self.remove(value_type, positions).map(Reply::count)
+    }
+
     /// Notes that `fields` were written, so that they survive a concurrent removal.
-    pub(super) fn note_fields<'a>(
+    pub(crate) fn note_fields<'a>(
         &mut self,
         value_type: ValueType,
         fields: impl IntoIterator<Item = &'a Bytes>,
@@ -297,7 +304,7 @@ impl Key {
     }
 
     /// Replaces the value, and its expiry with `expiry` or the default TTL.
-    pub(super) fn set(&mut self, value: Value, expiry: Option<i64>) -> Outcome<()> {
+    pub(crate) fn set(&mut self, value: Value, expiry: Option<i64>) -> Outcome<()> {
         self.replace(value)?;
         self.touch(expiry);
         self.needs_default_ttl = true;
@@ -305,7 +312,7 @@ impl Key {
     }
 
     /// Replaces the value, and keeps the expiry.
-    pub(super) fn replace(&mut self, value: Value) -> Outcome<()> {
+    pub(crate) fn replace(&mut self, value: Value) -> Outcome<()> {
         assert!(!value.is_empty(), "an empty collection is deleted");
         self.check_size(value.size())?;
         self.needs_default_ttl |= self.value.is_none();
@@ -317,13 +324,13 @@ impl Key {
     }
 
     /// Replaces the bytes of a string, and keeps its flags and expiry.
-    pub(super) fn replace_bytes(&mut self, bytes: impl Into<Bytes>) -> Outcome<()> {
+    pub(crate) fn replace_bytes(&mut self, bytes: impl Into<Bytes>) -> Outcome<()> {
         debug_assert!(self.string().is_ok(), "the type was checked");
         self.replace(Value::String(bytes.into(), self.flags()))
     }
 
     /// Deletes the value, and returns whether there was one.
-    pub(super) fn delete(&mut self) -> bool {
+    pub(crate) fn delete(&mut self) -> bool {
         let existed = self.value.take().is_some();
         debug_assert!(existed || self.expires_at.is_none(), "only a value expires");
         self.expires_at = None;
@@ -336,7 +343,7 @@ impl Key {
     }
 
     /// Sets the expiry, and keeps the version. A past time deletes the value.
-    pub(super) fn touch(&mut self, expiry: Option<i64>) {
+    pub(crate) fn touch(&mut self, expiry: Option<i64>) {
         assert!(self.exists(), "only a value expires");
         self.needs_default_ttl = false;
         self.note(|journal| journal.lifetime.sets_expiry = true);
@@ -348,21 +355,21 @@ impl Key {
     }
 
     /// Sets an expiry that was read from another key. An expiry from the default TTL stays marked as such.
-    pub(super) fn restore_expiry(&mut self, expires_at: Option<WallTime>) {
+    pub(crate) fn restore_expiry(&mut self, expires_at: Option<WallTime>) {
         self.touch(expires_at.map(millis));
         self.expires_at = self.expires_at.and(expires_at);
         assert!(self.exists() || self.expires_at.is_none(), "only a value expires");
     }
 
     /// Sets the expiry like `touch`, but also raises the key's version.
-    pub(super) fn expire(&mut self, expiry: Option<i64>) {
+    pub(crate) fn expire(&mut self, expiry: Option<i64>) {
         self.touch(expiry);
         self.raise_version();
     }
 
     /// Gives a new value the default TTL if it has no expiry. This runs at the end of an operation, so that a script or
     /// transaction sees that the value has no TTL, and can set its own.
-    pub(super) fn apply_default_ttl(&mut self) {
+    pub(crate) fn apply_default_ttl(&mut self) {
         if std::mem::take(&mut self.needs_default_ttl) && self.exists() {
             let default =
                 self.rules.default_ttl.map(|ttl| default_ttl::as_default(self.now.after(ttl)));
@@ -370,7 +377,7 @@ impl Key {
         }
     }
 
-    pub(super) fn item(&self, status: ItemStatus, value: Bytes) -> Reply {
+    pub(crate) fn item(&self, status: ItemStatus, value: Bytes) -> Reply {
         let ttl = self.expiry().map_or(-1, |at| ((at - self.now_millis()).max(0) + 999) / 1_000);
         let (flags, version, expires_at) = (self.flags(), self.version.0, self.expires_at);
         Reply::Item(Box::new(Item { status, value, flags, version, expires_at, ttl }))
@@ -384,7 +391,7 @@ impl Key {
         self.version = Timestamp(self.now.as_micros().max(self.version.0.saturating_add(1)));
     }
 
-    pub(super) fn check_size(&mut self, size: usize) -> Outcome<()> {
+    pub(crate) fn check_size(&mut self, size: usize) -> Outcome<()> {
         let limit: usize = self.rules.bytes_max;
         if size <= limit {
             return Ok(());
@@ -399,7 +406,7 @@ impl Key {
 
     /// Records and returns the error for exceeding a limit that Redis does not have. It aborts the enclosing script or
     /// transaction.
-    pub(super) fn refuse(&mut self, message: impl Display) -> Reply {
+    pub(crate) fn refuse(&mut self, message: impl Display) -> Reply {
         self.refusal.insert(Reply::error(message)).clone()
     }
 }

@@ -1,0 +1,36 @@
+//! Typed values: the state of one key, its native edits, and the merge of its siblings. [`crate::redis`] adds commands.
+//!
+//! ```text
+//! serial keyspace      cell ───────────────▶ Key ─ operations ─▶ replies, next cell    (`serial::Proposal`)
+//! available keyspace   siblings ─ Merged ──▶ Key ─ operations ─▶ replies, put or touch
+//! with data types      siblings ─ Tallied ─▶ Key ─ operations ─▶ replies, put          (`Round`)
+//! ```
+
+mod round;
+mod merge;
+mod tallied;
+mod inherit;
+mod fields;
+mod edit;
+pub(crate) mod hyperloglog;
+mod key;
+mod journal;
+mod sums;
+mod request_id;
+pub(crate) mod default_ttl;
+mod rules;
+pub(crate) mod value;
+pub(crate) mod collection;
+pub mod number;
+pub(crate) mod reply;
+#[cfg(test)]
+pub(crate) mod tests;
+
+pub use edit::{EditAction, Edited, FieldEdit, KeyEdit};
+pub use key::{Key, Stamp};
+pub use merge::{LineageVersion, Merged, Update, portable};
+pub use reply::{Item, ItemStatus, Reply, encode_replies};
+pub use request_id::{RequestId, RequestIdError};
+pub use round::{Round, replacement};
+pub use rules::{Kind, Requirement, Rules};
+pub use value::{elements_of, encode_collection, is_valid};
