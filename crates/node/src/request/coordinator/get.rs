@@ -12,7 +12,7 @@ use super::replan::Attempt;
 use super::request::{Get, GetAnswer};
 use super::running_get::RunningGet;
 use super::slots::OperationSlot;
-use super::{Answer, Coordinator, quorum_spec};
+use super::{Answer, Coordinator, answer_of, quorum_spec};
 use crate::store::replica::ReadSource;
 use crate::telemetry::counters::Counter;
 
@@ -58,6 +58,10 @@ impl Coordinator {
             }
             coordinator.begin_get(slot, get, answer);
         });
+    }
+
+    pub(super) async fn await_get(&self, get: Get) -> Result<GetAnswer, Failure> {
+        answer_of(|answer| self.get(get, answer)).await.unwrap_or_else(|_| Err(self.stopping()))
     }
 
     /// Counts a get in the metrics and credits the speculative read budget. Called once per get, even if it is replanned.

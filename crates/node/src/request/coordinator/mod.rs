@@ -68,6 +68,7 @@ use atoll_protocol::token::Partition;
 use atoll_protocol::trace::TraceContext;
 use atoll_protocol::wire::{Extended, Extensions, Failure, Invalid, Message};
 use parking_lot::Mutex;
+use tokio::sync::oneshot;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::cluster::net::Peers;
@@ -110,6 +111,8 @@ const PATIENCE: Duration = Duration::from_millis(50);
 
 /// Gives an operation's result to its client; called exactly once.
 pub type Answer<T> = Box<dyn FnOnce(Result<T, Failure>) + Send>;
+
+type Answered<T> = oneshot::Receiver<Result<T, Failure>>;
 
 /// The coordinator of one node. Cheap to clone.
 #[derive(Clone)]
@@ -269,7 +272,7 @@ impl Coordinator {
         let (own, peers) = (self.inner.cluster.own(), &self.inner.peers);
         let slow_replicas = self.slow_replicas(slots, now);
         let here = self.inner.cluster.own_dc();
-        let needs_relay: bool = self.waits_for_other_dcs(target, level);
+        let needs_relay = self.waits_for_other_dcs(target, level);
         let waits: PerReplica<(NodeIndex, Duration)> = slots
             .iter()
             .filter(|slot| needs_relay && slot.dc != here)
@@ -339,6 +342,14 @@ impl Coordinator {
     pub(crate) fn patience_with(rtt: Option<Duration>) -> Duration {
         PATIENCE + rtt.unwrap_or_default() * 5 / 4
     }
+}
+
+/// Starts an operation, and returns a receiver for its result. Receiving fails if the operation is dropped unanswered.
+pub(crate) fn answer_of<T: Send + 'static>(begin: impl FnOnce(Answer<T>)) -> Answered<T> {
+    let (sender, answered) = oneshot::channel();
+    // Sending fails only if the caller is no longer waiting for the result.
+    begin(Box::new(move |result| drop(sender.send(result))));
+    answered
 }
 
 /// The quorum that `level` requires for `target`, for a request from datacenter `local`.

@@ -53,15 +53,7 @@ impl Coordinator {
         answer: impl FnOnce(Result<Vec<Reply>, Failure>) + Send + 'static,
     ) {
         let RedisCall { target, rules, operations, level, deadline, arrival } = call;
-        let get = Get {
-            target,
-            level,
-            local: self.inner.cluster.own_dc(),
-            at_least: None,
-            ttl: None,
-            deadline,
-            arrival,
-        };
+        let get = Get::plain(target, level, self.inner.cluster.own_dc(), deadline, arrival);
         let (this, is_decided) = (self.clone(), get.is_linearizable());
         self.get(get, move |found| {
             answer(found.map(|found| {
@@ -153,15 +145,7 @@ impl Coordinator {
         if !target.replicas.complete().any(is_near) {
             return self.propose_operations(call, answer);
         }
-        let nearby = Get {
-            target: target.clone(),
-            level: Level::One,
-            local,
-            at_least: None,
-            ttl: None,
-            deadline,
-            arrival,
-        };
+        let nearby = Get::plain(target.clone(), Level::One, local, deadline, arrival);
         let majority = Get { level: write_level(call.level), ..nearby.clone() };
         let this = self.clone();
         self.get(nearby, move |found| {

@@ -87,6 +87,17 @@ impl PutParams {
 }
 
 impl Get {
+    /// A get without a session or a new TTL.
+    pub(crate) fn plain(
+        target: Target,
+        level: Level,
+        local: DcIndex,
+        deadline: MonoTime,
+        arrival: Arrival,
+    ) -> Self {
+        Self { target, level, local, at_least: None, ttl: None, deadline, arrival }
+    }
+
     pub(super) fn subject(&self) -> Subject<'_> {
         let Self { target, level, arrival, .. } = self;
         Subject { operation: "get", target, level: *level, arrival: *arrival }

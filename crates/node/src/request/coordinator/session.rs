@@ -18,10 +18,9 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::types::Kind;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Failure, QuorumKind};
-use tokio::sync::oneshot;
 
 use super::failure::overloaded;
-use super::{Answer, Coordinator, Get, GetAnswer, Put, Target};
+use super::{Coordinator, Get, Put, Target};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::replica::{ReadSource, ReplicaError};
 use crate::telemetry::Arrival;
@@ -52,7 +51,7 @@ impl Coordinator {
             Some(unpurged) if self.trusts_frontiers(*deadline).await => unpurged,
             _ => session,
         };
-        let own: Option<Record> = self.own_record(target).await?;
+        let own = self.own_record(target).await?;
         let has_seen = match &own {
             Some(record) => record.has_seen(session),
             None => session.entries().next().is_none(),
@@ -67,13 +66,13 @@ impl Coordinator {
     /// Joins the result of a get at the level of `put` into the local record, and returns that result unless it is empty. A
     /// sloppy put continues if the get fails.
     async fn read_before_replacing(&self, put: &Put) -> Result<Option<Record>, Failure> {
-        let mut get: Get = self.get_for(put);
-        let is_sloppy: bool = put.quorum == QuorumKind::Sloppy;
+        let mut get = self.get_for(put);
+        let is_sloppy = put.quorum == QuorumKind::Sloppy;
         if is_sloppy {
-            let now: MonoTime = get.arrival.at;
+            let now = get.arrival.at;
             get.deadline = now.after(put.deadline.since(now) / SLOPPY_READ_DIVISOR);
         }
-        let found: Record = match self.await_get(get).await {
+        let found = match self.await_get(get).await {
             Ok(found) => found.record,
             Err(_) if is_sloppy => return Ok(None),
             Err(failure) => return Err(failure),
@@ -137,30 +136,9 @@ impl Coordinator {
 
     /// A get with the key, level and deadline of `put`.
     fn get_for(&self, put: &Put) -> Get {
-        Get {
-            target: put.target.clone(),
-            level: put.level,
-            local: put.local,
-            at_least: None,
-            ttl: None,
-            deadline: put.deadline,
-            arrival: Arrival { at: self.inner.env.mono(), trace: put.arrival.trace },
-        }
+        let arrival = Arrival { at: self.inner.env.mono(), trace: put.arrival.trace };
+        Get::plain(put.target.clone(), put.level, put.local, put.deadline, arrival)
     }
-
-    pub(super) async fn await_get(&self, get: Get) -> Result<GetAnswer, Failure> {
-        answer_of(|answer| self.get(get, answer)).await.unwrap_or_else(|_| Err(self.stopping()))
-    }
-}
-
-/// Starts an operation, and returns a receiver for its result. Receiving fails if the operation is dropped unanswered.
-pub(super) fn answer_of<T: Send + 'static>(
-    begin: impl FnOnce(Answer<T>),
-) -> oneshot::Receiver<Result<T, Failure>> {
-    let (sender, answered) = oneshot::channel();
-    // Sending fails only if the caller is no longer waiting for the result.
-    begin(Box::new(move |result| drop(sender.send(result))));
-    answered
 }
 
 /// The versions in either `context` or `session`.

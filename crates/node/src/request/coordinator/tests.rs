@@ -201,7 +201,7 @@ async fn a_damaged_coordinator_requires_only_the_unpurged_writes_of_a_session() 
     for (counter, expected) in [(1, Ok(true)), (2, Err(Failure::SessionBehind { answered: 1 }))] {
         let mut session = Context::new(stored.token().0);
         session.observe(Incarnation(7), counter);
-        let (sender, result) = tokio::sync::oneshot::channel();
+        let (sender, result) = oneshot::channel();
         let get = Get { level: Level::One, at_least: Some(session), ..get.clone() };
         coordinator.get(get, move |found| drop(sender.send(found)));
         let absent = async |_: PeerRequest, _: Bytes| (PeerReply::Absent, Bytes::new());

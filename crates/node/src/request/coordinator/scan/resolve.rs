@@ -12,7 +12,6 @@ use atoll_protocol::time::WallTime;
 use atoll_protocol::wire::{Failure, Wanted};
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt};
-use tokio::sync::oneshot;
 
 use super::listers::ReplicaList;
 use super::listing::Lists;
@@ -69,19 +68,10 @@ impl Coordinator {
         stored: StoredKey,
     ) -> Result<Option<Found>, Failure> {
         let located = (Arc::clone(&target.view), Arc::clone(&target.keyspace));
-        let get = Get {
-            target: Target::at(located, stored.user_key(), stored.clone()),
-            level: scan.level,
-            local: scan.local,
-            at_least: None,
-            ttl: None,
-            deadline: scan.deadline,
-            arrival: Arrival { at: self.inner.env.mono(), trace: None },
-        };
-        let (sender, answer) = oneshot::channel();
-        // The scan may have been cancelled.
-        self.get(get, move |found| drop(sender.send(found)));
-        let found = answer.await.map_err(|_| self.stopping())??;
+        let target = Target::at(located, stored.user_key(), stored.clone());
+        let arrival = Arrival { at: self.inner.env.mono(), trace: None };
+        let get = Get::plain(target, scan.level, scan.local, scan.deadline, arrival);
+        let found = self.await_get(get).await?;
         let value_bytes = scan.reported(found.record.value_bytes(self.inner.env.wall()));
         let digest = record_digest(&found.record.encode());
         let record = (scan.wanted == Wanted::Values).then_some(found.record);

@@ -18,8 +18,7 @@ use atoll_protocol::wire::{Acknowledged, Failure, Feature, QuorumKind, SerialRep
 
 use super::{Decided, Pending, SerialChange};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::request::coordinator::session::answer_of;
-use crate::request::coordinator::{Answer, Coordinator, Get, Put, Target};
+use crate::request::coordinator::{Coordinator, Get, Put, Target, answer_of};
 use crate::store::replica::Expiry;
 
 /// The replies to each request of a round, and the acknowledgement of its write.
@@ -50,20 +49,13 @@ impl Coordinator {
         else {
             return Ok((Vec::new(), no_acknowledgement()));
         };
-        let get = Get {
-            target: self.retarget(target)?,
-            level,
-            local: self.inner.cluster.own_dc(),
-            at_least: None,
-            ttl: None,
-            deadline,
-            arrival,
-        };
-        let has_data_types: bool = get.target.has_data_types();
+        let local = self.inner.cluster.own_dc();
+        let get = Get::plain(self.retarget(target)?, level, local, deadline, arrival);
+        let has_data_types = get.target.has_data_types();
         // Read the settled time (up to which counters may be compacted) first: it applies only to records that are read later.
-        let settled: Option<Timestamp> =
-            if has_data_types { self.settled_time(target) } else { None };
-        let record = self.wait(&get, |answer| self.get(get.clone(), answer)).await?.record;
+        let settled = if has_data_types { self.settled_time(target) } else { None };
+        let found = answer_of(|answer| self.get(get.clone(), answer)).await;
+        let record = found.map_err(|_| Failure::nothing_acked(level))??.record;
         let all: Vec<Commands> = requests.iter().copied().map(commands_of).collect();
         // Check the record and the requests too: their writers may have learned before this node that the keyspace has data
         // types.
@@ -95,15 +87,15 @@ impl Coordinator {
         settled: Option<Timestamp>,
         get: &Get,
     ) -> Result<Answers, Failure> {
-        let target: &Target = &get.target;
-        let settled: Option<Timestamp> = self.join_settled(target, &mut record, settled).await;
-        let rules: Rules = target.rules(IfAbsent::Refuse).with_data_types(true);
+        let target = &get.target;
+        let settled = self.join_settled(target, &mut record, settled).await;
+        let rules = target.rules(IfAbsent::Refuse).with_data_types(true);
         let mut round =
             Round::new(&record, rules, self.inner.env.wall(), settled.unwrap_or_default());
         if round.awaits_settling() {
             self.inner.replica.frontiers().request_settling(target.keyspace.id, target.partition);
         }
-        let has_script: bool =
+        let has_script =
             all.iter().flat_map(|(_, operations)| operations).any(Operation::has_script);
         let run = move |engine: &dyn ScriptEngine| {
             let replies: Vec<Vec<Reply>> = all
@@ -119,9 +111,9 @@ impl Coordinator {
         } else {
             run(&NoScripts)
         };
-        let token: u64 = target.stored.binding();
-        let context: Context = round.context(token);
-        let written: Option<Acknowledged> = self.store(round.finish(), context, get).await?;
+        let token = target.stored.binding();
+        let context = round.context(token);
+        let written = self.store(round.finish(), context, get).await?;
         let read = || Acknowledged {
             context: record.context(token).encode(),
             siblings: 1,
@@ -146,9 +138,9 @@ impl Coordinator {
         if seeded_bug(Mutant::SettledReadAfterGet) {
             return self.settled_time(target);
         }
-        let settled: Timestamp = settled?;
-        let own: Record = self.own_record(target).await.ok()??;
-        let is_valid: bool = own.conflict() == record.conflict()
+        let settled = settled?;
+        let own = self.own_record(target).await.ok()??;
+        let is_valid = own.conflict() == record.conflict()
             && self.inner.replica.standing() == ServingState::Serving
             && self.settled_time(target) >= Some(settled);
         if is_valid && !record.absorbs(&own) {
@@ -190,20 +182,13 @@ impl Coordinator {
                 } else {
                     Duration::from_micros(left)
                 });
-                match self.wait(get, |answer| self.get(Get { ttl, ..get.clone() }, answer)).await {
-                    Ok(found)
-                        if found
-                            .record
-                            .values(found.touched_at.unwrap_or_default())
-                            .next()
-                            .is_some() =>
-                    {
-                        Ok(None)
-                    }
-                    // The touch found no value: it expired or was deleted after the read, so the computed replies are invalid.
-                    Ok(_) => Err(self.not_serving("the key has changed meanwhile")),
-                    Err(_) => Err(Failure::nothing_acked(level)),
+                let touched = self.await_get(Get { ttl, ..get.clone() }).await;
+                let found = touched.map_err(|_| Failure::nothing_acked(level))?;
+                // Without a value, the key expired or was deleted after the read, so the computed replies are invalid.
+                if found.record.values(found.touched_at.unwrap_or_default()).next().is_none() {
+                    return Err(self.not_serving("the key has changed meanwhile"));
                 }
+                Ok(None)
             }
             Update::Put(body, expires_at) => {
                 let (target, quorum, expiry) =
@@ -221,17 +206,10 @@ impl Coordinator {
                     deadline,
                     arrival,
                 };
-                self.wait(get, |answer| self.put(put, answer)).await.map(Some)
+                let written = answer_of(|answer| self.put(put, answer)).await;
+                written.map_err(|_| Failure::nothing_acked(level))?.map(Some)
             }
         }
-    }
-
-    pub(super) async fn wait<T: Send + 'static>(
-        &self,
-        get: &Get,
-        begin: impl FnOnce(Answer<T>),
-    ) -> Result<T, Failure> {
-        answer_of(begin).await.unwrap_or_else(|_| Err(Failure::nothing_acked(get.level)))
     }
 }
 

@@ -17,7 +17,7 @@ use super::propose::not_applied;
 use super::{Decided, SerialChange};
 use crate::healing::purge::KeySweeper;
 use crate::request::coordinator::session::with_session;
-use crate::request::coordinator::{Answer, Coordinator, Get, GetAnswer, Target};
+use crate::request::coordinator::{Answer, Coordinator, Get, GetAnswer, Target, answer_of};
 use crate::runtime::env::BoxFuture;
 use crate::store::replica::StoredKey;
 use crate::telemetry::Arrival;
@@ -61,7 +61,7 @@ impl Coordinator {
         ttl: Duration,
         answer: Answer<GetAnswer>,
     ) {
-        let this: Self = self.clone();
+        let this = self.clone();
         self.inner.tasks.spawn("touch", async move {
             // A touch can be repeated, so an unknown outcome is reported like the timeout of a get.
             answer(this.touch_and_get(Get { ttl: None, ..get }, ttl).await.map_err(not_applied));
@@ -77,10 +77,11 @@ impl Coordinator {
         let Get { level, deadline, arrival, .. } = get;
         let edit = KeyEdit::new(EditAction::Touch(ttl));
         let call = EditCall { target: get.target.clone(), edit, level, deadline, arrival };
-        let (_, acknowledged) = self.wait(&get, |answer| self.edit(call, answer)).await?;
-        let touched: Context = Context::decode(&acknowledged.context, get.target.stored.binding())
+        let edited = answer_of(|answer| self.edit(call, answer)).await;
+        let (_, acknowledged) = edited.map_err(|_| Failure::nothing_acked(level))??;
+        let touched = Context::decode(&acknowledged.context, get.target.stored.binding())
             .map_err(|error| Failure::Internal { detail: error.to_string() })?;
-        let at_least: Option<Context> = Some(with_session(&touched, get.at_least.as_ref()));
+        let at_least = Some(with_session(&touched, get.at_least.as_ref()));
         self.await_get(Get { at_least, ..get }).await
     }
 }
@@ -100,7 +101,7 @@ impl KeySweeper for Coordinator {
             self.check_clock(&target)?;
             let edit = KeyEdit::new(EditAction::Sweep);
             let arrival = Arrival { at: self.inner.env.mono(), trace: None };
-            let change: SerialChange =
+            let change =
                 EditCall { target, edit, level: Level::One, deadline, arrival }.into_change()?;
             self.run_round(&[&change]).await.map(drop)
         })
@@ -109,6 +110,6 @@ impl KeySweeper for Coordinator {
 
 fn result_of(decided: Decided) -> Result<(Edited, Acknowledged), Failure> {
     let missing = || Failure::Internal { detail: "the proposer returned no reply".to_owned() };
-    let edited: Edited = Edited::from_reply(decided.replies.first().ok_or_else(missing)?)?;
+    let edited = Edited::from_reply(decided.replies.first().ok_or_else(missing)?)?;
     Ok((edited, decided.reply.acknowledged))
 }

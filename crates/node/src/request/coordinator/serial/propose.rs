@@ -14,12 +14,11 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::version::{Context, Timestamp};
 use atoll_protocol::wire::{Acknowledged, Failure, Invalid, QuorumKind, SerialReply};
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
 
 use super::{Decided, Pending, SerialChange};
 use crate::request::coordinator::request::PutParams;
 use crate::request::coordinator::running_put::{PutOperation, RunningPut};
-use crate::request::coordinator::{Coordinator, Source, Target, overloaded};
+use crate::request::coordinator::{Answered, Coordinator, Source, Target, answer_of, overloaded};
 use crate::telemetry::Arrival;
 use crate::telemetry::counters::Counter;
 
@@ -82,7 +81,7 @@ impl Coordinator {
                     .for_each(|(pending, decision)| answer(pending, decision, acked));
             }
             Err(failure) if proposal.lock().abandon() => {
-                let unknown: Failure = self.unknown_outcome(target, params.level);
+                let unknown = self.unknown_outcome(target, params.level);
                 for Pending { request, answer, .. } in batch {
                     answer(Err(match &failure {
                         _ if request.change.action == Action::Read => not_applied(failure.clone()),
@@ -149,7 +148,7 @@ impl Coordinator {
             if let Next::Decided(decisions) = next {
                 return Ok((decisions, counted.map_or(0, |votes| votes.acked)));
             }
-            let began: MonoTime = std::mem::replace(&mut params.arrival.at, env.mono());
+            let began = std::mem::replace(&mut params.arrival.at, env.mono());
             let (failure, is_contended) = match (next, counted) {
                 (Next::Offer, Ok(_)) if self.is_too_late(&proposal.lock(), began, &params) => {
                     self.inner.counters.increment(Counter::WritesShed);
@@ -185,7 +184,7 @@ impl Coordinator {
     /// Whether this node is busy, and less time is left than the prepare phase has taken since it `began`. The accept phase would
     /// wait in the same queues, and then have an unknown outcome.
     fn is_too_late(&self, proposal: &Proposal, began: MonoTime, params: &PutParams) -> bool {
-        let now: MonoTime = params.arrival.at;
+        let now = params.arrival.at;
         self.inner.operations.slots.taken() >= BUSY_OPERATIONS
             && proposal
                 .offer_deadline(now, params.deadline)
@@ -224,7 +223,7 @@ impl Coordinator {
         proposal: &Arc<Mutex<Proposal>>,
         first: &Target,
         params: PutParams,
-    ) -> Result<oneshot::Receiver<Result<Acknowledged, Failure>>, Failure> {
+    ) -> Result<Answered<Acknowledged>, Failure> {
         let target = self.retarget(first)?;
         let deadline = proposal.lock().offer_deadline(params.arrival.at, params.deadline);
         match deadline {
@@ -232,17 +231,12 @@ impl Coordinator {
             None => self.has_room(&target, params.level, params.local)?,
         }
         let (slot, machine) = (self.enter()?, self.admit_put(&target, &params)?);
-        let (sender, counted) = oneshot::channel();
-        let operation = PutOperation::offering(
-            self.inner.operations.next_id(),
-            target,
-            params,
-            proposal.clone(),
-        );
-        let answer = Box::new(move |result| drop(sender.send(result)));
-        RunningPut::new(self.clone(), slot, operation, machine, answer)
-            .begin_offer(proposal.clone());
-        Ok(counted)
+        let id = self.inner.operations.next_id();
+        let operation = PutOperation::offering(id, target, params, proposal.clone());
+        Ok(answer_of(|answer| {
+            RunningPut::new(self.clone(), slot, operation, machine, answer)
+                .begin_offer(proposal.clone());
+        }))
     }
 }
 

@@ -25,7 +25,7 @@ use crate::deps::tests::first_of;
 use crate::healing::purge::{KeySweeper, Purge, PurgePacing};
 use crate::healing::repair::{Repair, RepairPacing};
 use crate::request::coordinator::tests::{coordinator, requests};
-use crate::request::coordinator::{Coordinator, Get, Put};
+use crate::request::coordinator::{Coordinator, Get, Put, answer_of};
 use crate::store::replica::Expiry;
 
 const HOUR: Duration = Duration::from_hours(1);
@@ -64,17 +64,16 @@ impl Bench {
         (edit.ttl, edit.request) = (Some(HOUR), request);
         let Get { target, level, deadline, arrival, .. } = self.get.clone();
         let call = EditCall { target, edit, level, deadline, arrival };
-        let (edited, _) =
-            self.node.wait(&self.get, |answer| self.node.edit(call, answer)).await.unwrap();
+        let (edited, _) = answer_of(|answer| self.node.edit(call, answer)).await.unwrap().unwrap();
         edited.sums[0].clone()
     }
 
     /// Puts `body` at level `ONE`, and returns the context of the acknowledgement.
     async fn put(&self, body: CellBody, context: Option<Context>) -> Result<Context, Failure> {
-        let token: u64 = self.get.target.stored.binding();
-        let context: Context = context.unwrap_or_else(|| Context::new(token));
+        let token = self.get.target.stored.binding();
+        let context = context.unwrap_or_else(|| Context::new(token));
         let put = Put { level: Level::One, body, context, ..requests(&self.deps, None).1 };
-        let acknowledged = self.node.wait(&self.get, |answer| self.node.put(put, answer)).await?;
+        let acknowledged = answer_of(|answer| self.node.put(put, answer)).await.unwrap()?;
         Ok(Context::decode(&acknowledged.context, token).unwrap())
     }
 
@@ -84,11 +83,11 @@ impl Bench {
         let mut round = Round::new(record, rules, WallTime::from_micros(1), Timestamp(0));
         let step = Step::Command(command.split(' ').map(Bytes::from).collect());
         round.run(&[Operation::Single(step)], rules, &NoScripts);
-        let context: Context = round.context(self.get.target.stored.binding());
+        let context = round.context(self.get.target.stored.binding());
         let Update::Put(body, expires_at) = round.finish() else { panic!("`{command}` writes") };
         let expiry: Option<Expiry> = expires_at.map(Expiry::At);
         let put = Put { body, context, expiry, ..requests(&self.deps, None).1 };
-        self.node.wait(&self.get, |answer| self.node.put(put, answer)).await.unwrap();
+        answer_of(|answer| self.node.put(put, answer)).await.unwrap().unwrap();
     }
 
     async fn read(&self, ttl: Option<Duration>) -> Record {
@@ -104,14 +103,14 @@ fn shown(record: &Record) -> Cell {
 async fn a_put_cancels_additions_unless_its_context_has_missed_them() {
     let bench = Bench::new();
     let hundred = || CellBody::Value(Bytes::from_static(b"100"));
-    let first: Context = bench.put(hundred(), None).await.unwrap();
+    let first = bench.put(hundred(), None).await.unwrap();
     assert!(bench.read(None).await.is_mergeable());
     assert_eq!(bench.add(3, None).await, "103");
-    let refused: Failure = bench.put(hundred(), Some(first)).await.unwrap_err();
+    let refused = bench.put(hundred(), Some(first)).await.unwrap_err();
     assert_eq!(refused.code(), Some(ErrorCode::StaleContext));
 
-    let blind: Context = bench.put(hundred(), None).await.unwrap();
-    let record: Record = bench.read(None).await;
+    let blind = bench.put(hundred(), None).await.unwrap();
+    let record = bench.read(None).await;
     assert_eq!((record.sibling_count(), shown(&record).body), (1, hundred()));
     bench.put(CellBody::Tombstone, Some(blind)).await.unwrap();
     assert_eq!(bench.add(2, None).await, "2");
@@ -133,7 +132,7 @@ async fn a_touch_only_extends_and_a_sweep_spares_a_live_key() {
     let bench = Bench::new();
     assert!(bench.read(Some(HOUR)).await.is_empty(), "a touch creates no key");
     bench.add(1, None).await;
-    let before: Record = bench.read(None).await;
+    let before = bench.read(None).await;
     assert!(shown(&before).expires_at.is_some());
     bench.node.sweep(bench.get.target.stored.clone(), bench.get.deadline).await.unwrap();
     assert_eq!(bench.read(Some(Duration::from_secs(1))).await, before);
@@ -146,7 +145,7 @@ async fn a_settled_time_never_applies_to_an_outdated_record() {
     let bench = Bench::new();
     let (target, frontiers) = (&bench.get.target, bench.deps.replica.frontiers());
     bench.add(1, None).await;
-    let mut read: Record = bench.read(None).await;
+    let mut read = bench.read(None).await;
     bench.add(2, None).await;
     let time = Timestamp(5);
     frontiers.begin_cut(1, &[target.partition]);
@@ -178,7 +177,7 @@ async fn an_expired_merge_is_purged_although_a_sibling_has_no_ttl() {
     const PURGE_AFTER: Duration = Duration::from_millis(250);
     let bench = Bench::new();
     bench.write_after(&bench.read(None).await, "incr k").await;
-    let created: Record = bench.read(None).await;
+    let created = bench.read(None).await;
     for command in ["expire k 60", "incr k"] {
         bench.write_after(&created, command).await;
     }
@@ -217,7 +216,7 @@ async fn a_forwarded_change_ends_with_its_reply_or_its_deadline() {
 
     peers.adopt(PEER, link.clone());
     let declined = forward(bench.get.deadline);
-    let request: u64 = link.sent.lock().last().unwrap().request;
+    let request = link.sent.lock().last().unwrap().request;
     let refusal = Failure::Storage { detail: "the disk is full".to_owned() };
     let envelope = Envelope { request, epoch: bench.get.target.planned(), budget: None };
     peers.complete(
