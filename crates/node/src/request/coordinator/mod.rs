@@ -86,7 +86,7 @@ use crate::telemetry::counters::Counters;
 
 use budget::HedgeBudget;
 use delta_backoff::DeltaBackoff;
-use lag::LagState;
+use lag::LagTracker;
 use slow_replicas::SlowReplicas;
 use timers::TimerQueue;
 
@@ -126,7 +126,7 @@ struct Inner {
     peers: Arc<Peers>,
     replica: Replica,
     handoff: Handoff,
-    operations: Operations,
+    operations: Arc<Operations>,
     counters: Counters,
     serial: serial::SerialKeys,
     scripts: Scripts,
@@ -137,7 +137,7 @@ struct Inner {
     /// Locks, sharded by token, that keep `sent_records` in the order of sending. A put holds one from checking the base of its
     /// delta until it has added its record.
     send_order: Sharded<()>,
-    lag: Mutex<LagState>,
+    lag: Arc<LagTracker>,
     feed_checks: feed::QuorumChecks,
     lookups: lookups::Lookups,
     slow_replicas: SlowReplicas,
@@ -160,14 +160,16 @@ impl Coordinator {
             tasks.spawn_until_stopped("operation-timers", queue.clone().run(env.clone()));
         }
         let sizing = env.sizing();
+        let operations = Arc::new(Operations::new(first_id, sizing));
         let inner = Inner {
+            lag: Arc::new(LagTracker::new(deps, handoff.clone(), operations.clone())),
             scripts: Scripts::new(env.clone()),
             env,
             cluster,
             peers,
             replica,
             handoff,
-            operations: Operations::new(first_id, sizing),
+            operations,
             counters,
             serial: serial::SerialKeys::new(sizing),
             waiting_gets: batch::WaitingGets::new(sizing),
@@ -175,7 +177,6 @@ impl Coordinator {
             delta_backoff: DeltaBackoff::default(),
             sent_records: Mutex::default(),
             send_order: Sharded::new(sizing),
-            lag: Mutex::default(),
             feed_checks: feed::QuorumChecks::default(),
             lookups: lookups::Lookups::default(),
             slow_replicas,

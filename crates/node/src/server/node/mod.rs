@@ -341,8 +341,8 @@ impl Node {
         storage_tasks.stop().await;
         let (engine, hints, directory) = (self.engine, self.hints, self.directory);
         let handoff = self.handoff;
-        let replicated =
-            self.coordinator.is_lag_in_hints().then(|| self.coordinator.replicated_until());
+        let lag = self.coordinator.lag();
+        let replicated = lag.is_lag_in_hints().then(|| lag.replicated_until());
         let closed = env.blocking(move || {
             directory.flush();
             let sequence = engine.snapshot().sequence();

@@ -9,16 +9,22 @@
 mod report;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::ids::{DcIndex, Epoch, NodeIndex};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wan::{DrainRate, ReplicaSets};
+use atoll_protocol::wire::methods::ReplicationLink;
+use parking_lot::Mutex;
 
-use super::Coordinator;
-use crate::cluster::net::QUIET_AFTER;
-use crate::cluster::state::View;
+use super::{Coordinator, Operations};
+use crate::cluster::net::{Peers, QUIET_AFTER};
+use crate::cluster::state::{Cluster, View};
+use crate::deps::Deps;
+use crate::healing::handoff::Handoff;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::env::Env;
 
 /// How often backlogs and traffic are sampled.
 const SAMPLE_PERIOD: Duration = Duration::from_secs(1);
@@ -27,9 +33,19 @@ const SAMPLE_PERIOD: Duration = Duration::from_secs(1);
 /// one period to the reported lag.
 const CHECKPOINT_PERIOD: Duration = Duration::from_secs(10);
 
+/// Measures the replication lag of this node's puts.
+pub(crate) struct LagTracker {
+    env: Env,
+    cluster: Arc<Cluster>,
+    peers: Arc<Peers>,
+    handoff: Handoff,
+    operations: Arc<Operations>,
+    state: Mutex<LagState>,
+}
+
 /// State kept between measurements.
 #[derive(Default)]
-pub(super) struct LagState {
+struct LagState {
     sets: ReplicaSets,
     /// The placement version of the cluster view from which `sets` and `filling` were computed.
     view: (Epoch, u64),
@@ -59,84 +75,83 @@ struct Missing {
 impl Coordinator {
     /// An upper bound on the replication lag from this node to each other datacenter.
     pub fn replication_lag(&self) -> Vec<(DcIndex, Duration)> {
-        self.missing().into_iter().map(|(dc, missing)| (dc, self.lag(dc, missing))).collect()
+        let tracker = self.lag();
+        tracker.missing().into_iter().map(|(dc, missing)| (dc, tracker.lag(dc, missing))).collect()
+    }
+
+    /// The state of replication to each other datacenter.
+    pub fn replication_links(&self) -> Vec<ReplicationLink> {
+        let view = self.inner.cluster.view();
+        let report = |(dc, missing)| self.lag().link_report(&view, dc, missing);
+        self.lag().missing().into_iter().filter_map(report).collect()
     }
 
     /// Starts a task that samples the links to other datacenters, and stores the time up to which all puts are replicated.
     pub fn probe_datacenters(&self) {
-        let coordinator = self.clone();
-        self.inner
-            .tasks
-            .spawn_until_stopped("replication-lag", async move { coordinator.sample().await });
+        self.inner.tasks.spawn_until_stopped("replication-lag", self.inner.lag.clone().sample());
+    }
+
+    pub(crate) fn lag(&self) -> &LagTracker {
+        &self.inner.lag
+    }
+}
+
+impl LagTracker {
+    pub(super) fn new(deps: &Deps, handoff: Handoff, operations: Arc<Operations>) -> Self {
+        let Deps { env, cluster, peers, .. } = deps.clone();
+        Self { env, cluster, peers, handoff, operations, state: Mutex::default() }
     }
 
     /// The time before which every put has reached every datacenter.
     pub(crate) fn replicated_until(&self) -> WallTime {
-        let now = self.inner.handoff.stamp();
+        let now = self.handoff.stamp();
         self.missing().values().filter_map(|missing| missing.bound).fold(now, WallTime::min)
     }
 
     /// Whether the replication lag could be recomputed from the stored hints after a restart. That requires that no put is in
     /// flight, and that no replica set of an earlier topology is still tracked.
     pub(crate) fn is_lag_in_hints(&self) -> bool {
-        self.inner.operations.unstored().is_empty() && !self.inner.lag.lock().sets.has_former()
+        self.operations.unstored().is_empty() && !self.state.lock().sets.has_former()
     }
 
     fn lag(&self, dc: DcIndex, missing: Missing) -> Duration {
-        let inner = &self.inner;
-        let view = inner.cluster.view();
-        let known_since = inner.lag.lock().links.get(&dc).map(|link| link.known_since);
-        let heard = view
-            .topology
-            .nodes_in(dc)
-            .map(|node| inner.peers.last_heard(node))
-            .chain(known_since)
-            .max();
-        let silence = heard.map(|heard| inner.env.mono().since(heard));
+        let view = self.cluster.view();
+        let known_since = self.state.lock().links.get(&dc).map(|link| link.known_since);
+        let nodes = || view.topology.nodes_in(dc);
+        let heard = nodes().map(|node| self.peers.last_heard(node)).chain(known_since).max();
+        let silence = heard.map(|heard| self.env.mono().since(heard));
         let silence =
             silence.filter(|silence| *silence > QUIET_AFTER && self.detour_to(&view, dc).is_none());
-        let one_way = view
-            .topology
-            .nodes_in(dc)
-            .filter_map(|node| inner.peers.rtt(node))
-            .min()
-            .map(|rtt| rtt / 2);
-        let age = missing.bound.map(|stamp| inner.handoff.age_bound(stamp));
+        let one_way = nodes().filter_map(|node| self.peers.rtt(node)).min().map(|rtt| rtt / 2);
+        let age = missing.bound.map(|stamp| self.handoff.age_bound(stamp));
         age.max(silence).max(one_way).unwrap_or_default()
     }
 
     fn missing(&self) -> BTreeMap<DcIndex, Missing> {
-        let inner = &self.inner;
-        let view = inner.cluster.view();
-        let in_flight = inner.operations.unstored();
-        let remote = Vec::from_iter(self.other_dcs(&view));
+        let view = self.cluster.view();
+        let in_flight = self.operations.unstored();
         let hinted =
-            |node| inner.handoff.waits_since(node).filter(|_| !seeded_bug(Mutant::LagIgnoresHints));
-        let mut state = inner.lag.lock();
+            |node| self.handoff.waits_since(node).filter(|_| !seeded_bug(Mutant::LagIgnoresHints));
+        let mut state = self.state.lock();
         self.follow(&mut state, &view);
         let of_dc = |dc| {
             let in_flight =
                 in_flight.iter().filter(|(_, dcs)| dcs.contains(&dc)).map(|(stamp, _)| *stamp);
             let tracked = in_flight.chain(state.sets.oldest_missing(dc, hinted)).min();
             let uncompared = state.sets.oldest_missing(dc, |node| {
-                hinted(node).into_iter().chain(inner.handoff.uncompared_since(node)).min()
+                hinted(node).into_iter().chain(self.handoff.uncompared_since(node)).min()
             });
-            let filling = state.filling.contains(&dc).then(|| inner.handoff.first_stamp());
-            (
-                dc,
-                Missing {
-                    tracked,
-                    bound: [tracked, uncompared, filling].into_iter().flatten().min(),
-                },
-            )
+            let filling = state.filling.contains(&dc).then(|| self.handoff.first_stamp());
+            let bound = [tracked, uncompared, filling].into_iter().flatten().min();
+            (dc, Missing { tracked, bound })
         };
-        remote.into_iter().map(of_dc).collect()
+        self.other_dcs(&view).map(of_dc).collect()
     }
 
     /// The other datacenters in which a node holds data.
     fn other_dcs<'a>(&self, view: &'a View) -> impl Iterator<Item = DcIndex> + 'a {
         let topology = &view.topology;
-        let own = self.inner.cluster.own_dc();
+        let own = self.cluster.own_dc();
         topology.dc_indices().filter(move |dc| {
             *dc != own && topology.holders_in(*dc).any(|node| !topology.is_lost(node))
         })
@@ -144,7 +159,7 @@ impl Coordinator {
 
     /// Takes the replica sets from `view`, if they have changed.
     fn follow(&self, state: &mut LagState, view: &View) {
-        let cluster = &self.inner.cluster;
+        let own_dc = self.cluster.own_dc();
         let version = view.placement_version();
         if std::mem::replace(&mut state.view, version) == version {
             return;
@@ -159,48 +174,43 @@ impl Coordinator {
             for partition in view.topology.partitions().iter() {
                 let mut by_dc = BTreeMap::<DcIndex, Vec<NodeIndex>>::new();
                 let replicas = view.replicas(keyspace, partition);
-                for (node, dc) in
-                    replicas.nodes.into_iter().filter(|(_, dc)| *dc != cluster.own_dc())
-                {
+                for (node, dc) in replicas.nodes.into_iter().filter(|(_, dc)| *dc != own_dc) {
                     by_dc.entry(dc).or_default().push(node);
                 }
                 sets.extend(by_dc);
             }
         }
         // Keep the old replica sets valid a little longer, because a put that was planned with them can still be written.
-        state.sets.replace(self.inner.handoff.stamp().after(CHECKPOINT_PERIOD), sets);
+        state.sets.replace(self.handoff.stamp().after(CHECKPOINT_PERIOD), sets);
     }
 
-    async fn sample(&self) {
-        let inner = &self.inner;
-        let mut checkpoint_at = inner.env.mono();
+    async fn sample(self: Arc<Self>) {
+        let mut checkpoint_at = self.env.mono();
         loop {
-            let view = inner.cluster.view();
-            let now = inner.env.mono();
-            let coordinator = self.clone();
+            let view = self.cluster.view();
+            let now = self.env.mono();
+            let this = self.clone();
             let sample = move || {
-                let has_links = coordinator.sample_links(&coordinator.inner.cluster.view(), now);
+                let has_links = this.sample_links(&this.cluster.view(), now);
                 (has_links && now >= checkpoint_at).then(|| {
-                    let replicated = coordinator.replicated_until();
-                    coordinator.inner.lag.lock().sets.forget_before(replicated);
+                    let replicated = this.replicated_until();
+                    this.state.lock().sets.forget_before(replicated);
                     replicated
                 })
             };
             let partitions = view.topology.partitions().count();
-            if let Some(replicated) = inner.env.walk(partitions, sample).await {
+            if let Some(replicated) = self.env.walk(partitions, sample).await {
                 checkpoint_at = now.after(CHECKPOINT_PERIOD);
-                inner.handoff.checkpoint(replicated);
+                self.handoff.checkpoint(replicated);
             }
-            inner
-                .env
-                .until(now.after(SAMPLE_PERIOD), inner.cluster.later_epoch(view.topology.epoch()))
-                .await;
+            let changed = self.cluster.later_epoch(view.topology.epoch());
+            self.env.until(now.after(SAMPLE_PERIOD), changed).await;
         }
     }
 
     /// Samples the hint backlog and the send rate for each other datacenter. Returns whether there are any.
     fn sample_links(&self, view: &View, now: MonoTime) -> bool {
-        let mut state = self.inner.lag.lock();
+        let mut state = self.state.lock();
         self.follow(&mut state, view);
         let mut before = std::mem::take(&mut state.links);
         for dc in self.other_dcs(view) {
@@ -210,7 +220,7 @@ impl Coordinator {
             link.backlog.sample(now, self.backlog_for(view, dc));
             let elapsed = now.since(link.sent.0);
             if elapsed >= SAMPLE_PERIOD {
-                let sent = self.inner.peers.wan.path(dc).bytes().sent;
+                let sent = self.peers.wan.path(dc).bytes().sent;
                 link.bytes_per_second = (sent - link.sent.1) * 1_000
                     / u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
                 link.sent = (now, sent);

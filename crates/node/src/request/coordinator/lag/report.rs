@@ -5,30 +5,20 @@ use atoll_protocol::put::Liveness;
 use atoll_protocol::wire::Feature;
 use atoll_protocol::wire::methods::ReplicationLink;
 
-use super::Missing;
+use super::{LagTracker, Missing};
 use crate::cluster::state::View;
-use crate::request::coordinator::Coordinator;
 
-impl Coordinator {
-    /// The state of replication to each other datacenter.
-    pub fn replication_links(&self) -> Vec<ReplicationLink> {
-        let view = self.inner.cluster.view();
-        self.missing()
-            .into_iter()
-            .filter_map(|(dc, missing)| self.link_report(&view, dc, missing))
-            .collect()
-    }
-
+impl LagTracker {
     /// The number of hints that wait for delivery to the nodes of `dc`.
     pub(super) fn backlog_for(&self, view: &View, dc: DcIndex) -> u64 {
-        view.topology.nodes_in(dc).map(|node| self.inner.handoff.waiting_for(node)).sum()
+        view.topology.nodes_in(dc).map(|node| self.handoff.waiting_for(node)).sum()
     }
 
     /// A datacenter through which this node reaches `dc`, if it has no direct connection.
     pub(super) fn detour_to(&self, view: &View, dc: DcIndex) -> Option<DcIndex> {
         let topology = &view.topology;
-        let peers = &self.inner.peers;
-        if !self.inner.cluster.all_know(Feature::Wan)
+        let peers = &self.peers;
+        if !self.cluster.all_know(Feature::Wan)
             || topology.nodes_in(dc).any(|node| peers.liveness(node) == Liveness::Alive)
         {
             return None;
@@ -46,8 +36,13 @@ impl Coordinator {
         topology.dc_indices().find(|via| has_relay(*via) && shares_data(*via))
     }
 
-    fn link_report(&self, view: &View, dc: DcIndex, missing: Missing) -> Option<ReplicationLink> {
-        let peers = &self.inner.peers;
+    pub(super) fn link_report(
+        &self,
+        view: &View,
+        dc: DcIndex,
+        missing: Missing,
+    ) -> Option<ReplicationLink> {
+        let peers = &self.peers;
         let bytes = peers.wan.path(dc).bytes();
         let mut link = ReplicationLink::new(view.dc_name(dc)?.clone());
         link.lag = self.lag(dc, missing);
@@ -57,7 +52,7 @@ impl Coordinator {
         link.sent_bytes = bytes.sent;
         link.uncompressed_bytes = bytes.uncompressed;
         link.detour = self.detour_to(view, dc).and_then(|via| view.dc_name(via).cloned());
-        if let Some(samples) = self.inner.lag.lock().links.get(&dc) {
+        if let Some(samples) = self.state.lock().links.get(&dc) {
             link.bytes_per_second = samples.bytes_per_second;
             link.backlog_trend = samples.backlog.trend();
             link.catch_up = samples.backlog.time_to_drain().filter(|_| link.backlog_hints > 0);
