@@ -162,7 +162,7 @@ macro_rules! mutants_with_background { ($($others:tt)*) => { atoll_seeded_bug::m
         "a tally is folded before its last change has arrived";
 
     /// A write looks up how far a counter may be compacted only after reading the record, which may be outdated by then
-    /// (`request/coordinator/serial/available`).
+    /// (`request/coordinator/edits/available`).
     /// Circumstance: a late write is fetched while the get of another write waits for a replica.
     SettledReadAfterGet = "settled-read-after-get", "Atoll design", "P1", Tests("atoll_node", "a_settled_time_never_applies"),
         "a tally is folded from an outdated record";

@@ -311,7 +311,7 @@ background::mutants_with_background! {
         "a replica forgets its vote";
 
     /// A forwarded change of a serial key is sent again to the next replica when the connection breaks
-    /// (`request/coordinator/serial`).
+    /// (`request/coordinator/edits`).
     /// Circumstance: the first replica dies after its Paxos accept round.
     AddRepeatedByForwarder = "add-repeated-by-forwarder", "serial Atoll design", "P11", Tests("scenarios", "requests::a_forwarded_serial_write"),
         "an increment is applied twice";

@@ -53,6 +53,16 @@ pub(super) fn unavailable(target: &Target, level: Level, short: Shortfall) -> Fa
     }
 }
 
+/// Converts an `Unknown` outcome to a plain `Deadline` failure, for a change that is known to have had no effect.
+pub(super) fn not_applied(failure: Failure) -> Failure {
+    match failure {
+        Failure::Unknown { level, dc, needed, acked } => {
+            Failure::Deadline { level, dc, needed, answered: acked }
+        }
+        other => other,
+    }
+}
+
 impl Coordinator {
     /// The failure of a write that could not be forwarded to any replica.
     pub(crate) fn no_coordinator(&self, target: &Target, level: Level) -> Failure {

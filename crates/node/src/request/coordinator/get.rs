@@ -35,7 +35,7 @@ impl Coordinator {
             };
         }
         if let Some(ttl) = get.ttl.filter(|_| get.target.has_data_types()) {
-            return self.touch_by_edit(get, ttl, Box::new(answer));
+            return self.edits().touch_by_edit(get, ttl, Box::new(answer));
         }
         if let Some(record) = self.read_alone(&get) {
             self.count_get();

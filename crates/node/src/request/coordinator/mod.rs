@@ -22,7 +22,7 @@
 
 mod feed;
 mod lag;
-mod redis;
+mod edits;
 mod serial;
 mod scripts;
 mod candidates;
@@ -92,15 +92,14 @@ use timers::TimerQueue;
 
 pub use budget::{GETS_PER_READ, IN_ADVANCE};
 pub(crate) use decline::Source;
+pub(crate) use edits::EditCall;
+pub use edits::{Decided, RedisCall, RedisScan, SerialChange};
 pub(crate) use failure::overloaded;
 pub(crate) use feed::{Changed, Feed, Feeds, Page as ChangePage};
 pub use operations::Operations;
-pub use redis::{RedisCall, RedisScan};
 pub use request::{Get, GetAnswer, Put};
 pub use scan::{Found, Scan, ScanPage, ScanPurpose};
 pub use scripts::{ScriptId, Scripts};
-pub(crate) use serial::EditCall;
-pub use serial::{Decided, SerialChange};
 pub use slots::{OPERATIONS_MAX, OperationSlot};
 pub use target::Target;
 pub(crate) use target::needs_other_dcs;
@@ -128,7 +127,7 @@ struct Inner {
     handoff: Handoff,
     operations: Arc<Operations>,
     counters: Counters,
-    serial: serial::SerialKeys,
+    edit_queues: edits::EditQueues,
     scripts: Scripts,
     waiting_gets: batch::WaitingGets,
     hedges: HedgeBudget,
@@ -171,7 +170,7 @@ impl Coordinator {
             handoff,
             operations,
             counters,
-            serial: serial::SerialKeys::new(sizing),
+            edit_queues: edits::EditQueues::new(sizing),
             waiting_gets: batch::WaitingGets::new(sizing),
             hedges: HedgeBudget::new(),
             delta_backoff: DeltaBackoff::default(),

@@ -12,13 +12,14 @@ use atoll_protocol::redis::NoScripts;
 use atoll_protocol::serial::{Action, Computation, Decision, Next, Proposal, Run};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::version::{Context, Timestamp};
-use atoll_protocol::wire::{Acknowledged, Failure, Invalid, QuorumKind, SerialReply};
+use atoll_protocol::wire::{Acknowledged, Failure, QuorumKind, SerialReply};
 use parking_lot::Mutex;
 
-use super::{Decided, Pending, SerialChange};
+use crate::request::coordinator::edits::{Decided, Pending};
+use crate::request::coordinator::failure::not_applied;
 use crate::request::coordinator::request::PutParams;
 use crate::request::coordinator::running_put::{PutOperation, RunningPut};
-use crate::request::coordinator::{Answered, Coordinator, Source, Target, answer_of, overloaded};
+use crate::request::coordinator::{Answered, Coordinator, Target, answer_of, overloaded};
 use crate::telemetry::Arrival;
 use crate::telemetry::counters::Counter;
 
@@ -33,43 +34,8 @@ const DOUBLINGS_MAX: u32 = 6;
 const BUSY_OPERATIONS: usize = 64;
 
 impl Coordinator {
-    /// Proposes a change at this node, behind those that wait for its key.
-    pub(super) fn propose(&self, pending: Pending) {
-        if let Err(failure) = self.check_proposer(&pending.request) {
-            return self.pass_on(pending, failure);
-        }
-        let Some(mut turn) = self.inner.serial.push(pending, self.inner.cluster.own_dc()) else {
-            return;
-        };
-        let this = self.clone();
-        self.inner.tasks.spawn_until_stopped("propose", async move {
-            while let Some(batch) = turn.next_batch() {
-                this.decide(batch).await;
-            }
-        });
-    }
-
-    fn check_proposer(&self, request: &SerialChange) -> Result<(), Failure> {
-        if request.change.action != Action::Read {
-            self.check_clock(&request.target)?;
-        }
-        let source = if request.hops == 0 { Source::Client } else { Source::Peer };
-        self.check_health(&request.target, request.level, source)
-    }
-
-    async fn decide(&self, mut batch: Vec<Pending>) {
-        let now = self.inner.env.mono();
-        for late in batch.extract_if(.., |pending| pending.request.deadline <= now) {
-            (late.answer)(Err(Failure::Deadline {
-                level: late.request.level,
-                dc: None,
-                needed: 1,
-                answered: 0,
-            }));
-        }
-        if batch.first().is_some_and(|first| !first.request.target.keyspace.id.is_serial()) {
-            return Box::pin(self.merge_and_write(batch)).await;
-        }
+    /// Decides the changes of one serial key in one proposal, and answers them.
+    pub(in crate::request::coordinator) async fn decide(&self, batch: Vec<Pending>, now: MonoTime) {
         let Some((proposal, target, params)) = self.plan(&batch, now) else { return };
         let decided = self.run_proposal(&proposal, target, params).await;
         match decided.inspect_err(|failure| self.report_refused(params.subject(target), failure)) {
@@ -92,7 +58,7 @@ impl Coordinator {
             }
             Err(failure) => batch
                 .into_iter()
-                .for_each(|pending| self.pass_on(pending, not_applied(failure.clone()))),
+                .for_each(|pending| self.edits().pass_on(pending, not_applied(failure.clone()))),
         }
     }
 
@@ -164,7 +130,7 @@ impl Coordinator {
             let mut pause = env.jitter(SYNC_TIME * (1 << pauses));
             if is_contended {
                 self.inner.counters.increment(Counter::SerialContentions);
-                self.inner.serial.note_contended(target.stored.token(), params.arrival.at);
+                self.inner.edit_queues.note_contended(target.stored.token(), params.arrival.at);
                 let round_trips = target
                     .replicas
                     .nodes
@@ -191,24 +157,6 @@ impl Coordinator {
                 .is_some_and(|deadline| deadline.since(now) < now.since(began))
     }
 
-    /// Locates the key of `first` in the latest topology, if this node still replicates it.
-    pub(super) fn retarget(&self, first: &Target) -> Result<Target, Failure> {
-        let view = self.inner.cluster.view();
-        if view.topology.is_dropped_since(first.keyspace.id, first.planned()) {
-            return Err(Invalid::UnknownKeyspace { name: first.keyspace.name.clone() }.into());
-        }
-        let target = match Arc::ptr_eq(&view, &first.view) {
-            true => first.clone(),
-            false => {
-                Target::at((view, first.keyspace.clone()), first.key.clone(), first.stored.clone())
-            }
-        };
-        if !target.replicas.is_complete(self.inner.cluster.own()) {
-            return Err(self.not_serving("the key has moved to other nodes"));
-        }
-        Ok(target)
-    }
-
     /// Runs a script or a change of a large collection outside the stripe, where it would delay other writes.
     async fn compute(&self, computation: Computation, deadline: MonoTime) -> Run {
         match computation.has_script() {
@@ -224,7 +172,7 @@ impl Coordinator {
         first: &Target,
         params: PutParams,
     ) -> Result<Answered<Acknowledged>, Failure> {
-        let target = self.retarget(first)?;
+        let target = self.edits().retarget(first)?;
         let deadline = proposal.lock().offer_deadline(params.arrival.at, params.deadline);
         match deadline {
             Some(deadline) => self.has_room_until(&target, params.level, params.local, deadline)?,
@@ -249,14 +197,4 @@ fn answer(
     let acknowledged = Acknowledged { context: context.encode(), siblings: 1, acked, held: 0 };
     let record = request.change.action.returns_cell().then(|| Record::proposing(round, cell, []));
     answer(Ok(Decided { reply: SerialReply { outcome, acknowledged }, record, replies }));
-}
-
-/// Converts an `Unknown` outcome to a plain `Deadline` failure, for a change that is known to have had no effect.
-pub(super) fn not_applied(failure: Failure) -> Failure {
-    match failure {
-        Failure::Unknown { level, dc, needed, acked } => {
-            Failure::Deadline { level, dc, needed, answered: acked }
-        }
-        other => other,
-    }
 }

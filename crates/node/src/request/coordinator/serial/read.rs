@@ -7,9 +7,8 @@ use atoll_protocol::serial::{Action, Change, is_settled, read_level, write_level
 use atoll_protocol::wire::Failure;
 use bytes::Bytes;
 
-use super::propose::not_applied;
-use super::{Decided, SerialChange};
-use crate::request::coordinator::{Answer, Coordinator, Get, GetAnswer};
+use crate::request::coordinator::failure::not_applied;
+use crate::request::coordinator::{Answer, Coordinator, Decided, Get, GetAnswer, SerialChange};
 
 impl Get {
     /// Whether the get must return a result decided by consensus, including whether the value has expired. Such a result also

@@ -26,7 +26,8 @@ impl PutRouter {
         }
         let RequestParams { deadline, arrival, .. } = params;
         let deadline = deadline.min(arrival.at.after(self.parts.purge.get_max()));
-        self.parts.coordinator.edit(EditCall { target, edit, level, deadline, arrival }, answer);
+        let call = EditCall { target, edit, level, deadline, arrival };
+        self.parts.coordinator.edits().edit(call, answer);
     }
 
     /// Runs a serial request in a keyspace with data types, where only a plain addition is possible.
@@ -52,7 +53,7 @@ impl PutRouter {
         };
         let mut edit = KeyEdit::new(EditAction::Add(amount));
         edit.ttl = ttl;
-        let token: u64 = target.stored.binding();
+        let token = target.stored.binding();
         self.edit(
             target,
             edit,

@@ -13,9 +13,9 @@ use atoll_protocol::types::{EditAction, Edited, KeyEdit};
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Acknowledged, Failure, Invalid};
 
-use super::propose::not_applied;
-use super::{Decided, SerialChange};
+use super::{Decided, Edits, SerialChange};
 use crate::healing::purge::KeySweeper;
+use crate::request::coordinator::failure::not_applied;
 use crate::request::coordinator::session::with_session;
 use crate::request::coordinator::{Answer, Coordinator, Get, GetAnswer, Target, answer_of};
 use crate::runtime::env::BoxFuture;
@@ -43,12 +43,12 @@ impl EditCall {
     }
 }
 
-impl Coordinator {
+impl Edits<'_> {
     /// Runs an edit at the first live replica of its key.
     pub(crate) fn edit(&self, call: EditCall, answer: Answer<(Edited, Acknowledged)>) {
         match call.into_change() {
             Ok(change) => {
-                self.change(change, Box::new(|decided| answer(decided.and_then(result_of))))
+                self.route(change, Box::new(|decided| answer(decided.and_then(result_of))))
             }
             Err(failure) => answer(Err(failure)),
         }
@@ -61,10 +61,15 @@ impl Coordinator {
         ttl: Duration,
         answer: Answer<GetAnswer>,
     ) {
-        let this = self.clone();
-        self.inner.tasks.spawn("touch", async move {
+        let node = self.node.clone();
+        self.node.inner.tasks.spawn("touch", async move {
             // A touch can be repeated, so an unknown outcome is reported like the timeout of a get.
-            answer(this.touch_and_get(Get { ttl: None, ..get }, ttl).await.map_err(not_applied));
+            answer(
+                node.edits()
+                    .touch_and_get(Get { ttl: None, ..get }, ttl)
+                    .await
+                    .map_err(not_applied),
+            );
         });
     }
 
@@ -72,7 +77,7 @@ impl Coordinator {
         if get.at_least.is_some() {
             // An edit ignores session guarantees, so run a get first. Its read repair brings the session's writes to the nearby
             // replicas.
-            self.await_get(get.clone()).await?;
+            self.node.await_get(get.clone()).await?;
         }
         let Get { level, deadline, arrival, .. } = get;
         let edit = KeyEdit::new(EditAction::Touch(ttl));
@@ -82,7 +87,7 @@ impl Coordinator {
         let touched = Context::decode(&acknowledged.context, get.target.stored.binding())
             .map_err(|error| Failure::Internal { detail: error.to_string() })?;
         let at_least = Some(with_session(&touched, get.at_least.as_ref()));
-        self.await_get(Get { at_least, ..get }).await
+        self.node.await_get(Get { at_least, ..get }).await
     }
 }
 
@@ -103,7 +108,7 @@ impl KeySweeper for Coordinator {
             let arrival = Arrival { at: self.inner.env.mono(), trace: None };
             let change =
                 EditCall { target, edit, level: Level::One, deadline, arrival }.into_change()?;
-            self.run_round(&[&change]).await.map(drop)
+            self.edits().run_round(&[&change]).await.map(drop)
         })
     }
 }

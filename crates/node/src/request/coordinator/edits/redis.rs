@@ -1,4 +1,4 @@
-//! Requests of Redis databases. Reads are gets; writes are changes, which wait in the queue of their key (`serial`).
+//! Requests of Redis databases. Reads are gets; writes are changes, which wait in the queue of their key.
 
 use atoll_protocol::put::Liveness;
 use atoll_protocol::quorum::Level;
@@ -12,7 +12,8 @@ use atoll_protocol::token::Token;
 use atoll_protocol::wire::{Failure, Invalid};
 use bytes::Bytes;
 
-use super::{Answer, Coordinator, Found, Get, Scan, SerialChange, Target};
+use super::{Edits, SerialChange};
+use crate::request::coordinator::{Answer, Coordinator, Found, Get, Scan, Target};
 use crate::store::replica::StoredKey;
 use crate::telemetry::Arrival;
 use crate::telemetry::counters::Counter;
@@ -104,84 +105,16 @@ impl Coordinator {
     /// Runs operations at the first live replica of their key.
     pub fn redis_write(&self, call: RedisCall, answer: Answer<Vec<Reply>>) {
         if call.target.key.is_empty() {
-            self.run_without_key(call, answer);
+            self.edits().run_without_key(call, answer);
         } else if !self.inner.cluster.supports_redis_expiry() {
-            self.write_during_upgrade(call, answer);
+            self.edits().write_during_upgrade(call, answer);
         } else if call.target.keyspace.id.is_serial()
             && call.operations.iter().all(Operation::is_deletion)
         {
-            self.delete_if_stored(call, answer);
+            self.edits().delete_if_stored(call, answer);
         } else {
-            self.propose_operations(call, answer);
+            self.edits().propose_operations(call, answer);
         }
-    }
-
-    /// Runs a write while some nodes have an older release. Operations that those nodes do not support get an error reply, and
-    /// the others are executed.
-    fn write_during_upgrade(&self, mut call: RedisCall, answer: Answer<Vec<Reply>>) {
-        let checks = Vec::from_iter(call.operations.iter().map(Operation::check_for_old_nodes));
-        call.operations.retain(|operation| operation.check_for_old_nodes().is_ok());
-        let with_refusals = move |replies: Vec<Reply>| {
-            let mut replies = replies.into_iter();
-            checks.into_iter().filter_map(|check| check.err().or_else(|| replies.next())).collect()
-        };
-        if call.operations.is_empty() {
-            return answer(Ok(with_refusals(Vec::new())));
-        }
-        self.propose_operations(call, Box::new(|replies| answer(replies.map(with_refusals))));
-    }
-
-    /// Deletes a serial key, but skips consensus if a read shows that a majority has no record of it. In that case no write has
-    /// been prepared, so none can take effect later without a new round. One nearby replica is read first, so that the check
-    /// costs no round trip between regions if the key exists.
-    fn delete_if_stored(&self, call: RedisCall, answer: Answer<Vec<Reply>>) {
-        let local = self.inner.cluster.own_dc();
-        let RedisCall { ref target, deadline, arrival, .. } = call;
-        let is_near = |(node, dc)| {
-            dc == local
-                && (node == self.inner.cluster.own()
-                    || self.inner.peers.liveness(node) == Liveness::Alive)
-        };
-        if !target.replicas.complete().any(is_near) {
-            return self.propose_operations(call, answer);
-        }
-        let nearby = Get::plain(target.clone(), Level::One, local, deadline, arrival);
-        let majority = Get { level: write_level(call.level), ..nearby.clone() };
-        let this = self.clone();
-        self.get(nearby, move |found| {
-            if !found.is_ok_and(|found| found.record.is_empty()) {
-                return this.propose_operations(call, answer);
-            }
-            this.clone().get(majority, move |found| match found {
-                Ok(found) if found.record.is_empty() => {
-                    let mut key =
-                        this.key_of(&found.record, call.rules, this.inner.env.wall(), None);
-                    answer(Ok(key.run(&call.operations, call.rules, &NoScripts)));
-                }
-                Ok(_) => this.propose_operations(call, answer),
-                Err(failure) => answer(Err(failure)),
-            });
-        });
-    }
-
-    fn propose_operations(&self, call: RedisCall, answer: Answer<Vec<Reply>>) {
-        let RedisCall { target, rules, operations, level, deadline, arrival } = call;
-        let value = match encode_operations(&operations) {
-            Ok(value) => value,
-            Err(error) => {
-                return answer(Err(Invalid::Message { detail: error.to_string() }.into()));
-            }
-        };
-        let change = SerialChange {
-            target,
-            level,
-            change: Change::always(Action::Redis(rules)),
-            value,
-            hops: 0,
-            deadline,
-            arrival,
-        };
-        self.change(change, Box::new(|decided| answer(decided.map(|decided| decided.replies))));
     }
 
     /// Returns the page of `scan` at the cursor of `options`. Keys that map to the same cursor value are never split across
@@ -238,18 +171,87 @@ impl Coordinator {
             cursor: end.unwrap_or(0),
         })
     }
+}
+
+impl Edits<'_> {
+    /// Runs a write while some nodes have an older release. Operations that those nodes do not support get an error reply, and
+    /// the others are executed.
+    fn write_during_upgrade(&self, mut call: RedisCall, answer: Answer<Vec<Reply>>) {
+        let checks = Vec::from_iter(call.operations.iter().map(Operation::check_for_old_nodes));
+        call.operations.retain(|operation| operation.check_for_old_nodes().is_ok());
+        let with_refusals = move |replies: Vec<Reply>| {
+            let mut replies = replies.into_iter();
+            checks.into_iter().filter_map(|check| check.err().or_else(|| replies.next())).collect()
+        };
+        if call.operations.is_empty() {
+            return answer(Ok(with_refusals(Vec::new())));
+        }
+        self.propose_operations(call, Box::new(|replies| answer(replies.map(with_refusals))));
+    }
+
+    /// Deletes a serial key, but skips consensus if a read shows that a majority has no record of it. In that case no write has
+    /// been prepared, so none can take effect later without a new round. One nearby replica is read first, so that the check
+    /// costs no round trip between regions if the key exists.
+    fn delete_if_stored(&self, call: RedisCall, answer: Answer<Vec<Reply>>) {
+        let local = self.cluster.own_dc();
+        let RedisCall { ref target, deadline, arrival, .. } = call;
+        let is_near = |(node, dc)| {
+            dc == local
+                && (node == self.cluster.own() || self.peers.liveness(node) == Liveness::Alive)
+        };
+        if !target.replicas.complete().any(is_near) {
+            return self.propose_operations(call, answer);
+        }
+        let nearby = Get::plain(target.clone(), Level::One, local, deadline, arrival);
+        let majority = Get { level: write_level(call.level), ..nearby.clone() };
+        let node = self.node.clone();
+        self.node.get(nearby, move |found| {
+            if !found.is_ok_and(|found| found.record.is_empty()) {
+                return node.edits().propose_operations(call, answer);
+            }
+            node.clone().get(majority, move |found| match found {
+                Ok(found) if found.record.is_empty() => {
+                    let mut key =
+                        node.key_of(&found.record, call.rules, node.inner.env.wall(), None);
+                    answer(Ok(key.run(&call.operations, call.rules, &NoScripts)));
+                }
+                Ok(_) => node.edits().propose_operations(call, answer),
+                Err(failure) => answer(Err(failure)),
+            });
+        });
+    }
+
+    fn propose_operations(&self, call: RedisCall, answer: Answer<Vec<Reply>>) {
+        let RedisCall { target, rules, operations, level, deadline, arrival } = call;
+        let value = match encode_operations(&operations) {
+            Ok(value) => value,
+            Err(error) => {
+                return answer(Err(Invalid::Message { detail: error.to_string() }.into()));
+            }
+        };
+        let change = SerialChange {
+            target,
+            level,
+            change: Change::always(Action::Redis(rules)),
+            value,
+            hops: 0,
+            deadline,
+            arrival,
+        };
+        self.route(change, Box::new(|decided| answer(decided.map(|decided| decided.replies))));
+    }
 
     fn run_without_key(&self, call: RedisCall, answer: Answer<Vec<Reply>>) {
-        let (this, slot) = match self.enter() {
-            Ok(slot) => (self.clone(), slot),
+        let (node, slot) = match self.node.enter() {
+            Ok(slot) => (self.node.clone(), slot),
             Err(failure) => return answer(Err(failure)),
         };
         let RedisCall { target, rules, operations, deadline, .. } = call;
-        let now = self.inner.env.wall();
+        let now = self.env.wall();
         let mut key =
             Key::new(&Merged::new(&Record::empty(target.keyspace.conflict), now).cell, rules, now);
-        self.inner.tasks.spawn_until_stopped("script", async move {
-            answer(Ok(this
+        self.node.inner.tasks.spawn_until_stopped("script", async move {
+            answer(Ok(node
                 .scripts()
                 .with_engine(deadline, move |engine| key.run(&operations, rules, engine))
                 .await));

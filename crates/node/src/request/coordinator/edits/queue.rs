@@ -1,4 +1,4 @@
-//! The serial keys that this node is proposing for, with the changes that wait, and the keys that it has lost to other proposers.
+//! The keys that this node is proposing for, with the changes that wait, and the keys that it has lost to other proposers.
 //!
 //! Invariant: a queue exists exactly while one [`Turn`] exists for it. Queues are bounded by the operation slots.
 
@@ -30,7 +30,7 @@ const CONTENDED_MAX: usize = 4_096;
 type Queues = Arc<Sharded<BTreeMap<StoredKey, VecDeque<Pending>>>>;
 
 #[derive(Default)]
-pub(in crate::request::coordinator) struct SerialKeys {
+pub(in crate::request::coordinator) struct EditQueues {
     queues: Queues,
     /// The edits of data types that wait for other datacenters. They have their own queues, so that they never delay local edits.
     remote_edits: Queues,
@@ -44,7 +44,7 @@ pub(super) struct Turn {
     key: Option<StoredKey>,
 }
 
-impl SerialKeys {
+impl EditQueues {
     pub(in crate::request::coordinator) fn new(sizing: Sizing) -> Self {
         let queues = || Arc::new(Sharded::new(sizing));
         Self { queues: queues(), remote_edits: queues(), ..Self::default() }
@@ -54,9 +54,9 @@ impl SerialKeys {
     /// with which the caller must start one.
     pub(super) fn push(&self, pending: Pending, own: DcIndex) -> Option<Turn> {
         let SerialChange { target, level, .. } = &pending.request;
-        let is_remote: bool =
+        let is_remote =
             target.has_data_types() && needs_other_dcs(&target.view, &target.keyspace, *level, own);
-        let queues: &Queues = if is_remote { &self.remote_edits } else { &self.queues };
+        let queues = if is_remote { &self.remote_edits } else { &self.queues };
         match queues.lock(target.stored.token().0).entry(target.stored.clone()) {
             Entry::Occupied(mut queue) => {
                 queue.get_mut().push_back(pending);
@@ -70,7 +70,7 @@ impl SerialKeys {
         }
     }
 
-    pub(super) fn note_contended(&self, token: Token, now: MonoTime) {
+    pub(crate) fn note_contended(&self, token: Token, now: MonoTime) {
         let mut contended = self.contended_until.lock();
         if contended.len() >= CONTENDED_MAX {
             contended.clear();

@@ -14,7 +14,7 @@ use atoll_protocol::serial::Action;
 use atoll_protocol::wire::{Failure, Invalid, PeerReply, PeerRequest, SerialRequest};
 use parking_lot::Mutex;
 
-use super::{Decided, Pending, SerialChange};
+use super::{Decided, Edits, Pending, SerialChange};
 use crate::cluster::net::{CallError, ForwardAnswer, ForwardCall};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::timers::{Deadlines, OnTimer};
@@ -35,7 +35,7 @@ struct Attempt {
     state: Mutex<Option<(Route, ForwardCall, Deadlines)>>,
 }
 
-impl Coordinator {
+impl Edits<'_> {
     /// Tries `candidates` in order until one accepts the change. `refusal` is this node's own failure, if it has tried the change.
     pub(super) fn forward(
         &self,
@@ -48,35 +48,34 @@ impl Coordinator {
     }
 
     fn try_next_proposer(&self, mut route: Route) {
-        let node: Option<NodeIndex> = self.candidate_without_probe(&mut route.candidates);
-        if node.is_some() || route.candidates.is_empty() {
-            return self.try_proposer(node, route);
+        let proposer = self.node.candidate_without_probe(&mut route.candidates);
+        if proposer.is_some() || route.candidates.is_empty() {
+            return self.try_proposer(proposer, route);
         }
-        let this: Self = self.clone();
-        self.inner.tasks.spawn("forward-change", async move {
+        let node = self.node.clone();
+        self.node.inner.tasks.spawn("forward-change", async move {
             let deadline = route.pending.request.deadline;
-            let node: Option<NodeIndex> =
-                this.next_candidate(&mut route.candidates, deadline).await;
-            this.try_proposer(node, route);
+            let proposer = node.next_candidate(&mut route.candidates, deadline).await;
+            node.edits().try_proposer(proposer, route);
         });
     }
 
-    /// Gives the change to `node`, or fails it if no proposer is left.
-    fn try_proposer(&self, node: Option<NodeIndex>, route: Route) {
-        match node {
+    /// Gives the change to `proposer`, or fails it if no proposer is left.
+    fn try_proposer(&self, proposer: Option<NodeIndex>, route: Route) {
+        match proposer {
             None => {
                 let SerialChange { target, level, .. } = &route.pending.request;
-                let failure: Failure =
-                    route.refusal.unwrap_or_else(|| self.no_coordinator(target, *level));
+                let failure =
+                    route.refusal.unwrap_or_else(|| self.node.no_coordinator(target, *level));
                 (route.pending.answer)(Err(failure));
             }
-            Some(node) if node == self.inner.cluster.own() => {
+            Some(proposer) if proposer == self.cluster.own() => {
                 self.propose_or_forward(route.pending, route.candidates);
             }
-            Some(node) if self.inner.peers.is_full(node) => {
+            Some(proposer) if self.peers.is_full(proposer) => {
                 (route.pending.answer)(Err(overloaded(Limit::OutboxFrames)));
             }
-            Some(node) => self.propose_at(node, route),
+            Some(proposer) => self.propose_at(proposer, route),
         }
     }
 
@@ -89,12 +88,12 @@ impl Coordinator {
             hops: pending.request.hops - 1,
             ..pending.request
         };
-        let (this, answer) = (self.clone(), pending.answer);
+        let (node, answer) = (self.node.clone(), pending.answer);
         pending.answer = Box::new(move |result: Result<Decided, Failure>| match result {
             Err(failure @ Failure::Storage { .. }) if !candidates.is_empty() => {
-                match this.enter() {
+                match node.enter() {
                     Ok(slot) => {
-                        this.forward(
+                        node.edits().forward(
                             Pending { request, answer, _slot: slot },
                             candidates,
                             Some(failure),
@@ -108,7 +107,7 @@ impl Coordinator {
         self.propose(pending);
     }
 
-    fn propose_at(&self, node: NodeIndex, route: Route) {
+    fn propose_at(&self, proposer: NodeIndex, route: Route) {
         let SerialChange { ref target, level, change, ref value, hops, deadline, arrival } =
             route.pending.request;
         let request = SerialRequest {
@@ -119,12 +118,12 @@ impl Coordinator {
             trace: arrival.trace,
         };
         let request = PeerRequest::Propose { request, keyspace: target.keyspace.id, hops };
-        let attempt = Arc::new(Attempt { coordinator: self.clone(), state: Mutex::new(None) });
+        let attempt = Arc::new(Attempt { coordinator: self.node.clone(), state: Mutex::new(None) });
         let receiver: Arc<Attempt> = attempt.clone();
         // Lock before sending, because another thread may receive the reply at once.
         let mut state = attempt.state.lock();
-        let Ok(call) = self.inner.peers.begin_forward(
-            node,
+        let Ok(call) = self.peers.begin_forward(
+            proposer,
             target.planned(),
             (&request).into(),
             value.clone(),
@@ -136,7 +135,7 @@ impl Coordinator {
         };
         let mut deadlines = Deadlines::default();
         deadlines.add(deadline);
-        deadlines.set_timer(self.timer_queue(target.partition), &attempt);
+        deadlines.set_timer(self.node.timer_queue(target.partition), &attempt);
         *state = Some((route, call, deadlines));
     }
 
@@ -146,8 +145,8 @@ impl Coordinator {
         request: &SerialChange,
         answer: ForwardAnswer,
     ) -> Option<Result<Decided, Failure>> {
-        let action: Action = request.change.action;
-        let unknown = || self.unknown_outcome(&request.target, request.level);
+        let action = request.change.action;
+        let unknown = || self.node.unknown_outcome(&request.target, request.level);
         match answer {
             Ok((PeerReply::Decided(reply), payload)) if matches!(action, Action::Redis(_)) => {
                 let replies = codec::decode_payload(&payload).map_err(|_| unknown());
@@ -173,15 +172,15 @@ impl Coordinator {
 impl Attempt {
     fn end(&self, answer: ForwardAnswer) {
         let Some((mut route, call, mut deadlines)) = self.state.lock().take() else { return };
-        let coordinator: &Coordinator = &self.coordinator;
-        deadlines.clear(coordinator.timer_queue(route.pending.request.target.partition));
+        let edits = self.coordinator.edits();
+        deadlines.clear(edits.node.timer_queue(route.pending.request.target.partition));
         call.finish(&answer);
-        match coordinator.forwarded_result(&route.pending.request, answer) {
+        match edits.forwarded_result(&route.pending.request, answer) {
             None => {}
             Some(Err(refusal)) if is_of_one_node(&refusal) => route.refusal = Some(refusal),
             Some(result) => return (route.pending.answer)(result),
         }
-        coordinator.try_next_proposer(route);
+        edits.try_next_proposer(route);
     }
 }
 

@@ -64,7 +64,8 @@ impl Bench {
         (edit.ttl, edit.request) = (Some(HOUR), request);
         let Get { target, level, deadline, arrival, .. } = self.get.clone();
         let call = EditCall { target, edit, level, deadline, arrival };
-        let (edited, _) = answer_of(|answer| self.node.edit(call, answer)).await.unwrap().unwrap();
+        let (edited, _) =
+            answer_of(|answer| self.node.edits().edit(call, answer)).await.unwrap().unwrap();
         edited.sums[0].clone()
     }
 
@@ -150,11 +151,15 @@ async fn a_settled_time_never_applies_to_an_outdated_record() {
     let time = Timestamp(5);
     frontiers.begin_cut(1, &[target.partition]);
     assert!(frontiers.settle(1, DEFAULT_KEYSPACE_ID, target.partition, time));
-    assert_eq!(bench.node.join_settled(target, &mut read, None).await, None, "the get was earlier");
-    assert_eq!(bench.node.join_settled(target, &mut read, Some(time)).await, Some(time));
+    assert_eq!(
+        bench.node.edits().join_settled(target, &mut read, None).await,
+        None,
+        "the get was earlier"
+    );
+    assert_eq!(bench.node.edits().join_settled(target, &mut read, Some(time)).await, Some(time));
     assert_eq!(read, bench.read(None).await, "the local record is joined");
     frontiers.forget(&[]);
-    assert_eq!(bench.node.join_settled(target, &mut read, Some(time)).await, None);
+    assert_eq!(bench.node.edits().join_settled(target, &mut read, Some(time)).await, None);
 }
 
 #[tokio::test]
@@ -166,7 +171,7 @@ async fn a_local_edit_overtakes_one_that_waits_for_another_datacenter() {
     let edit = KeyEdit::new(EditAction::Add(10));
     let call = EditCall { target, edit, level: Level::Quorum, deadline, arrival };
     let (sender, mut remote) = tokio::sync::oneshot::channel();
-    bench.node.edit(call, Box::new(move |result| drop(sender.send(result))));
+    bench.node.edits().edit(call, Box::new(move |result| drop(sender.send(result))));
     assert_eq!(bench.add(1, None).await, "1");
     assert!(remote.try_recv().is_err() && !silent.sent.lock().is_empty(), "it is still waiting");
 }
@@ -209,7 +214,7 @@ async fn a_forwarded_change_ends_with_its_reply_or_its_deadline() {
             answer: Box::new(move |result| drop(sender.send(result.err().unwrap()))),
             _slot: bench.node.enter().unwrap(),
         };
-        bench.node.forward(pending, vec![PEER], None);
+        bench.node.edits().forward(pending, vec![PEER], None);
         failure
     };
     assert!(!forward(bench.get.deadline).await.unwrap().may_have_applied(), "there is no link");

@@ -16,9 +16,9 @@ use atoll_protocol::types::{Key, Kind, LineageVersion, Merged, Reply, Round, Rul
 use atoll_protocol::version::{Context, Timestamp};
 use atoll_protocol::wire::{Acknowledged, Failure, Feature, QuorumKind, SerialReply};
 
-use super::{Decided, Pending, SerialChange};
+use super::{Decided, Edits, Pending, SerialChange};
 use crate::mutants::{Mutant, seeded_bug};
-use crate::request::coordinator::{Coordinator, Get, Put, Target, answer_of};
+use crate::request::coordinator::{Get, Put, Target, answer_of};
 use crate::store::replica::Expiry;
 
 /// The replies to each request of a round, and the acknowledgement of its write.
@@ -27,7 +27,7 @@ type Answers = (Vec<Vec<Reply>>, Acknowledged);
 /// The operations of one request.
 type Commands = (Rules, Vec<Operation>);
 
-impl Coordinator {
+impl Edits<'_> {
     pub(super) async fn merge_and_write(&self, batch: Vec<Pending>) {
         let requests = Vec::from_iter(batch.iter().map(|pending| &pending.request));
         match self.run_round(&requests).await {
@@ -49,12 +49,12 @@ impl Coordinator {
         else {
             return Ok((Vec::new(), no_acknowledgement()));
         };
-        let local = self.inner.cluster.own_dc();
+        let local = self.cluster.own_dc();
         let get = Get::plain(self.retarget(target)?, level, local, deadline, arrival);
         let has_data_types = get.target.has_data_types();
         // Read the settled time (up to which counters may be compacted) first: it applies only to records that are read later.
         let settled = if has_data_types { self.settled_time(target) } else { None };
-        let found = answer_of(|answer| self.get(get.clone(), answer)).await;
+        let found = answer_of(|answer| self.node.get(get.clone(), answer)).await;
         let record = found.map_err(|_| Failure::nothing_acked(level))??.record;
         let all: Vec<Commands> = requests.iter().copied().map(commands_of).collect();
         // Check the record and the requests too: their writers may have learned before this node that the keyspace has data
@@ -65,7 +65,7 @@ impl Coordinator {
         {
             return self.run_with_data_types(all, record, settled, &get).await;
         }
-        let (now, mut key, mut replies) = (self.inner.env.wall(), None, Vec::new());
+        let (now, mut key, mut replies) = (self.env.wall(), None, Vec::new());
         let merged = Merged::new(&record, now);
         for (rules, operations) in all {
             replies.push(key.get_or_insert_with(|| Key::new(&merged.cell, rules, now)).run(
@@ -90,10 +90,9 @@ impl Coordinator {
         let target = &get.target;
         let settled = self.join_settled(target, &mut record, settled).await;
         let rules = target.rules(IfAbsent::Refuse).with_data_types(true);
-        let mut round =
-            Round::new(&record, rules, self.inner.env.wall(), settled.unwrap_or_default());
+        let mut round = Round::new(&record, rules, self.env.wall(), settled.unwrap_or_default());
         if round.awaits_settling() {
-            self.inner.replica.frontiers().request_settling(target.keyspace.id, target.partition);
+            self.replica.frontiers().request_settling(target.keyspace.id, target.partition);
         }
         let has_script =
             all.iter().flat_map(|(_, operations)| operations).any(Operation::has_script);
@@ -107,7 +106,7 @@ impl Coordinator {
             (round, replies)
         };
         let (round, replies) = if has_script {
-            Box::pin(self.scripts().with_engine(get.deadline, run)).await
+            Box::pin(self.node.scripts().with_engine(get.deadline, run)).await
         } else {
             run(&NoScripts)
         };
@@ -124,7 +123,7 @@ impl Coordinator {
     }
 
     fn settled_time(&self, target: &Target) -> Option<Timestamp> {
-        self.inner.replica.frontiers().settled_time(target.keyspace.id, target.partition)
+        self.replica.frontiers().settled_time(target.keyspace.id, target.partition)
     }
 
     /// Joins the local record into `record`, and returns `settled`, the time up to which counters may be compacted, if it is
@@ -139,9 +138,9 @@ impl Coordinator {
             return self.settled_time(target);
         }
         let settled = settled?;
-        let own = self.own_record(target).await.ok()??;
+        let own = self.node.own_record(target).await.ok()??;
         let is_valid = own.conflict() == record.conflict()
-            && self.inner.replica.standing() == ServingState::Serving
+            && self.replica.standing() == ServingState::Serving
             && self.settled_time(target) >= Some(settled);
         if is_valid && !record.absorbs(&own) {
             record.join(&own);
@@ -152,7 +151,7 @@ impl Coordinator {
     /// The update for `key` in the newest format that all nodes read. The older format has weaker rules for expiry, so a node that
     /// has not learned all features yet leaves such a change to another replica.
     fn readable_update(&self, merged: &Merged<'_>, key: &Key) -> Result<Update, Failure> {
-        let cluster = &self.inner.cluster;
+        let cluster = &self.cluster;
         if cluster.supports_redis_expiry() {
             return Ok(merged.update_as(key, LineageVersion::V2));
         }
@@ -162,7 +161,7 @@ impl Coordinator {
         {
             return Ok(older);
         }
-        Err(self.not_serving("it does not know the releases of all other nodes yet"))
+        Err(self.node.not_serving("it does not know the releases of all other nodes yet"))
     }
 
     /// Executes `update` as a put or a touch. Returns the acknowledgement if it is a put.
@@ -176,24 +175,24 @@ impl Coordinator {
         match update {
             Update::None => Ok(None),
             Update::Touch(until) => {
-                let left = until.as_micros().saturating_sub(self.inner.env.wall().as_micros());
+                let left = until.as_micros().saturating_sub(self.env.wall().as_micros());
                 let ttl = Some(if until == WallTime::MAX {
                     Duration::MAX
                 } else {
                     Duration::from_micros(left)
                 });
-                let touched = self.await_get(Get { ttl, ..get.clone() }).await;
+                let touched = self.node.await_get(Get { ttl, ..get.clone() }).await;
                 let found = touched.map_err(|_| Failure::nothing_acked(level))?;
                 // Without a value, the key expired or was deleted after the read, so the computed replies are invalid.
                 if found.record.values(found.touched_at.unwrap_or_default()).next().is_none() {
-                    return Err(self.not_serving("the key has changed meanwhile"));
+                    return Err(self.node.not_serving("the key has changed meanwhile"));
                 }
                 Ok(None)
             }
             Update::Put(body, expires_at) => {
                 let (target, quorum, expiry) =
                     (self.retarget(&get.target)?, QuorumKind::Strict, expires_at.map(Expiry::At));
-                self.has_room_until(&target, level, local, deadline)?;
+                self.node.has_room_until(&target, level, local, deadline)?;
                 let put = Put {
                     target,
                     level,
@@ -206,7 +205,7 @@ impl Coordinator {
                     deadline,
                     arrival,
                 };
-                let written = answer_of(|answer| self.put(put, answer)).await;
+                let written = answer_of(|answer| self.node.put(put, answer)).await;
                 written.map_err(|_| Failure::nothing_acked(level))?.map(Some)
             }
         }

@@ -1,0 +1,98 @@
+//! Writes that depend on the current value: changes of serial keys, Redis commands and native edits. They queue at one replica.
+//!
+//! ```text
+//! change ─▶ route.rs ─this node─▶ queue.rs ─batch─▶ serial/propose.rs for a serial key, otherwise available.rs
+//!               └─▶ forward.rs ─▶ another replica
+//! ```
+//!
+//! Invariants
+//! - Safety does not depend on which replica proposes. Routing only avoids prepares and contention.
+//! - A change goes to a second proposer only after the first has answered that it had no effect.
+
+mod redis;
+mod edit;
+mod route;
+mod forward;
+mod available;
+mod queue;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use atoll_protocol::quorum::Level;
+use atoll_protocol::record::Record;
+use atoll_protocol::serial::Change;
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::types::Reply;
+use atoll_protocol::wire::SerialReply;
+use bytes::Bytes;
+
+use super::slots::OperationSlot;
+use super::{Answer, Coordinator, Inner, Target};
+use crate::cluster::net::Peers;
+use crate::cluster::state::Cluster;
+use crate::runtime::env::Env;
+use crate::store::replica::Replica;
+use crate::telemetry::Arrival;
+
+pub(crate) use edit::EditCall;
+pub(super) use queue::EditQueues;
+pub use redis::{RedisCall, RedisScan};
+
+/// Routes changes and runs their queues. Their gets, puts and proposals are operations of the coordinator `node`.
+pub(crate) struct Edits<'a> {
+    node: &'a Coordinator,
+    queues: &'a EditQueues,
+    env: &'a Env,
+    cluster: &'a Cluster,
+    peers: &'a Arc<Peers>,
+    replica: &'a Replica,
+}
+
+/// A change of a serial key, or an edit of any other.
+pub struct SerialChange {
+    /// The key.
+    pub target: Target,
+    /// The consistency level. For a serial key it is raised to at least `QUORUM`.
+    pub level: Level,
+    /// The change to apply.
+    pub change: Change,
+    /// The value that the change writes, if any.
+    pub value: Bytes,
+    /// How often it has been forwarded.
+    pub hops: u8,
+    /// When the client stops waiting; at most `purge_after` from now, because a purge forgets which rounds took effect.
+    pub deadline: MonoTime,
+    /// The arrival time and trace context.
+    pub arrival: Arrival,
+}
+
+/// The result of a change.
+pub struct Decided {
+    /// The reply for the client.
+    pub reply: SerialReply,
+    /// The key after the change, if the change returns it.
+    pub record: Option<Record>,
+    /// The replies of its Redis operations.
+    pub replies: Vec<Reply>,
+}
+
+/// An admitted change.
+pub(super) struct Pending {
+    pub(super) request: SerialChange,
+    pub(super) answer: Answer<Decided>,
+    _slot: OperationSlot,
+}
+
+impl Coordinator {
+    /// Begins a change of a serial key, here or at another replica. Returns at once.
+    pub fn change(&self, request: SerialChange, answer: Answer<Decided>) {
+        self.edits().route(request, answer);
+    }
+
+    pub(crate) fn edits(&self) -> Edits<'_> {
+        let Inner { edit_queues: queues, env, cluster, peers, replica, .. } = &*self.inner;
+        Edits { node: self, queues, env, cluster, peers, replica }
+    }
+}

@@ -1,0 +1,140 @@
+//! Chooses the proposer of a change: the first live replica of the key in this datacenter, so that it can skip the Paxos prepare
+//! phase next time. For a key that several datacenters contend for, it is the first live replica of all.
+
+use std::sync::Arc;
+
+use atoll_protocol::directory::ServingState;
+use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::put::Liveness;
+use atoll_protocol::serial::{Action, write_level};
+use atoll_protocol::wire::{Failure, Invalid};
+
+use super::forward::is_of_one_node;
+use super::{Decided, Edits, Pending, SerialChange};
+use crate::cluster::state::PerReplica;
+use crate::request::coordinator::{Answer, Source, Target};
+
+/// A change is forwarded at most twice: to its datacenter's proposer, and on to the global proposer if the key is contended.
+const HOPS_MAX: u8 = 2;
+
+impl Edits<'_> {
+    pub(super) fn route(&self, mut request: SerialChange, answer: Answer<Decided>) {
+        if request.target.keyspace.id.is_serial() {
+            request.level = write_level(request.level);
+        }
+        request.change.action = request.change.action.or_ttl(request.target.keyspace.ttl);
+        let pending = match self.node.enter() {
+            Ok(slot) => Pending { request, answer, _slot: slot },
+            Err(failure) => return answer(Err(failure)),
+        };
+        if pending.request.hops >= HOPS_MAX || self.is_chosen(&pending.request) {
+            return self.propose(pending);
+        }
+        let proposers = self.proposers(&pending.request);
+        if proposers.first() == Some(&self.cluster.own()) {
+            return self.propose(pending);
+        }
+        self.forward(pending, proposers.into_vec(), None);
+    }
+
+    /// Forwards a client's change that this node could not propose, if another replica may do better. The change has had no
+    /// effect.
+    pub(in crate::request::coordinator) fn pass_on(&self, pending: Pending, failure: Failure) {
+        if pending.request.hops > 0 || !is_of_one_node(&failure) {
+            return (pending.answer)(Err(failure));
+        }
+        let mut others = self.proposers(&pending.request).into_vec();
+        others.retain(|node| *node != self.cluster.own());
+        self.forward(pending, others, Some(failure));
+    }
+
+    /// Proposes a change at this node, behind those that wait for its key.
+    pub(super) fn propose(&self, pending: Pending) {
+        if let Err(failure) = self.check_proposer(&pending.request) {
+            return self.pass_on(pending, failure);
+        }
+        let Some(mut turn) = self.queues.push(pending, self.cluster.own_dc()) else {
+            return;
+        };
+        let node = self.node.clone();
+        self.node.inner.tasks.spawn_until_stopped("propose", async move {
+            while let Some(batch) = turn.next_batch() {
+                node.edits().run_batch(batch).await;
+            }
+        });
+    }
+
+    fn check_proposer(&self, request: &SerialChange) -> Result<(), Failure> {
+        if request.change.action != Action::Read {
+            self.node.check_clock(&request.target)?;
+        }
+        let source = if request.hops == 0 { Source::Client } else { Source::Peer };
+        self.node.check_health(&request.target, request.level, source)
+    }
+
+    async fn run_batch(&self, mut batch: Vec<Pending>) {
+        let now = self.env.mono();
+        for late in batch.extract_if(.., |pending| pending.request.deadline <= now) {
+            let level = late.request.level;
+            (late.answer)(Err(Failure::Deadline { level, dc: None, needed: 1, answered: 0 }));
+        }
+        if batch.first().is_some_and(|first| !first.request.target.keyspace.id.is_serial()) {
+            return Box::pin(self.merge_and_write(batch)).await;
+        }
+        self.node.decide(batch, now).await;
+    }
+
+    /// Locates the key of `first` in the latest topology, if this node still replicates it.
+    pub(crate) fn retarget(&self, first: &Target) -> Result<Target, Failure> {
+        let view = self.cluster.view();
+        if view.topology.is_dropped_since(first.keyspace.id, first.planned()) {
+            return Err(Invalid::UnknownKeyspace { name: first.keyspace.name.clone() }.into());
+        }
+        let target = match Arc::ptr_eq(&view, &first.view) {
+            true => first.clone(),
+            false => {
+                Target::at((view, first.keyspace.clone()), first.key.clone(), first.stored.clone())
+            }
+        };
+        if !target.replicas.is_complete(self.cluster.own()) {
+            return Err(self.node.not_serving("the key has moved to other nodes"));
+        }
+        Ok(target)
+    }
+
+    /// Whether a peer has chosen this replica as the proposer. The peer has already skipped the more preferred replicas, so its
+    /// choice stands unless the key is contended.
+    fn is_chosen(&self, request: &SerialChange) -> bool {
+        let SerialChange { target, hops, arrival, .. } = request;
+        *hops > 0
+            && target.replicas.is_complete(self.cluster.own())
+            && !self.queues.is_contended(target.stored.token(), arrival.at)
+    }
+
+    /// The live replicas, the best proposer first.
+    fn proposers(&self, request: &SerialChange) -> PerReplica<NodeIndex> {
+        let Self { cluster, peers, replica, queues, .. } = self;
+        let (own, own_dc, now) = (cluster.own(), cluster.own_dc(), request.arrival.at);
+        let is_contended = queues.is_contended(request.target.stored.token(), now);
+        let is_impaired = |node| match node == own {
+            true => {
+                cluster.health.is_impaired()
+                    || replica.is_refusing()
+                    || replica.standing() != ServingState::Serving
+            }
+            false => peers.is_avoided(node, now),
+        };
+        let live = request
+            .target
+            .replicas
+            .complete()
+            .filter(|(node, _)| *node == own || peers.liveness(*node) == Liveness::Alive);
+        // A local level needs a local proposer, because a remote one would count the replicas of its own datacenter.
+        let mut ranked: PerReplica<_> = live
+            .filter(|(_, dc)| !request.level.is_local() || *dc == own_dc)
+            .map(|(node, dc)| ((is_impaired(node), !is_contended && dc != own_dc, dc), node))
+            .collect();
+        ranked.sort_by_key(|(rank, _)| *rank);
+        ranked.iter().map(|(_, node)| *node).collect()
+    }
+}
