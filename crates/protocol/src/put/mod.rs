@@ -26,6 +26,7 @@
 //! Source: DeCandia et al., "Dynamo", SOSP 2007, §4.5–4.6; one copy per remote datacenter with direct acks follows
 //! Cassandra; the split of core and process follows Riak.
 
+mod decision;
 mod relays;
 mod fallbacks;
 mod interface;
@@ -43,6 +44,7 @@ use crate::time::MonoTime;
 use fallbacks::Fallbacks;
 use relays::Relay;
 
+pub use decision::{Fitness, Origin, PutDecision, PutFacts, ReadFirst, decide};
 pub use interface::{Liveness, Miss, PutEffect, PutError, PutInput, PutOutcome, PutPlan, Replica};
 pub(crate) use interface::{count_replicas, down};
 

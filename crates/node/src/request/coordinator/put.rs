@@ -2,18 +2,17 @@
 
 use std::time::Duration;
 
-use atoll_protocol::keyspace::Conflict;
-use atoll_protocol::put::{Liveness, PutMachine, PutPlan, Replica as ReplicaSlot};
+use atoll_protocol::put::{
+    Fitness, Liveness, Origin, PutDecision, PutFacts, PutMachine, PutPlan, Replica as ReplicaSlot,
+    decide,
+};
 use atoll_protocol::record::CellBody;
-use atoll_protocol::topology::ClusterVersion;
-use atoll_protocol::types::Kind;
 use atoll_protocol::wire::{Acknowledged, Failure, QuorumKind};
 
 use super::failure::put_failure;
 use super::replan::Attempt;
 use super::request::{Put, PutParams};
 use super::running_put::{PutOperation, RunningPut};
-use super::session::with_session;
 use super::slots::OperationSlot;
 use super::{Answer, Coordinator, Target, quorum_spec};
 use crate::store::replica::{CLOCK_AHEAD_MAX, MintRequest};
@@ -24,91 +23,84 @@ const SPARE_FALLBACKS: usize = 16;
 
 impl Coordinator {
     /// Starts a put without blocking. It continues once the local replica's stripe has minted its record ([`RunningPut`]).
-    ///
-    /// # Panics
-    /// If this node is not a replica of the key: the service forwards such puts.
+    /// It fails if this node is not a replica of the key: the service forwards such puts.
     pub fn put(&self, put: Put, answer: Answer<Acknowledged>) {
+        self.put_as(self.decide_put(&put, Origin::Client, Fitness::Fit), put, answer);
+    }
+
+    /// Gathers the facts for [`decide`]. `health` is this node's fitness if it replicates the key.
+    pub(crate) fn decide_put(&self, put: &Put, origin: Origin, health: Fitness) -> PutDecision {
+        let Target { view, keyspace, replicas, .. } = &put.target;
+        let fitness = match health {
+            Fitness::Impaired(_) => health,
+            _ if replicas.is_complete(self.inner.cluster.own()) => health,
+            _ => Fitness::NoReplica(put.target.planned()),
+        };
+        let facts = PutFacts {
+            body: &put.body,
+            context: &put.context,
+            has_session: put.at_least.is_some(),
+            kind: put.target.kind(),
+            version: view.topology.cluster_version(),
+            is_database: &|| self.inner.lookups.is_database(&view.topology, keyspace.id),
+            latest: &|| self.inner.env.wall().after(CLOCK_AHEAD_MAX),
+        };
+        decide(&facts, origin, fitness)
+    }
+
+    /// Like [`Self::put`], for a put that is already decided.
+    pub(crate) fn put_as(&self, decision: PutDecision, put: Put, answer: Answer<Acknowledged>) {
         let slot = match self.enter() {
             Ok(slot) => slot,
             Err(failure) => return answer(Err(failure)),
         };
         self.inner.counters.increment(Counter::Puts);
-        self.attempt_put(slot, put, answer);
+        self.attempt_put(slot, decision, put, answer);
     }
 
-    fn attempt_put(&self, slot: OperationSlot, mut put: Put, answer: Answer<Acknowledged>) {
-        let machine = match self.admit_put(&put.target, &put.params()) {
+    fn attempt_put(
+        &self,
+        slot: OperationSlot,
+        decision: PutDecision,
+        put: Put,
+        answer: Answer<Acknowledged>,
+    ) {
+        let PutDecision::Write { read, keeps_context } = decision else {
+            return answer(Err(self.not_serving("it no longer replicates the key")));
+        };
+        let params = put.params();
+        let machine = match self.admit_put(&put.target, &params) {
             Ok(machine) => machine,
             Err(failure) => {
                 let Some(basis) = self.basis_to_replan(&put.target, &failure, put.deadline) else {
-                    self.report_refused(put.params().subject(&put.target), &failure);
+                    self.report_refused(params.subject(&put.target), &failure);
                     return answer(Err(failure));
                 };
                 let attempt = Attempt { target: put.target.clone(), slot, answer };
-                return self.replan(
-                    attempt,
-                    basis,
-                    put.deadline,
-                    failure,
-                    move |this, Attempt { target, slot, answer }| {
-                        if !target.replicas.is_complete(this.inner.cluster.own()) {
-                            return answer(
-                                Err(this.not_serving("it no longer replicates the key")),
-                            );
-                        }
-                        this.attempt_put(slot, Put { target, ..put }, answer);
-                    },
-                );
+                return self.replan(attempt, basis, put.deadline, failure, move |this, next| {
+                    let put = Put { target: next.target, ..put };
+                    let decision = this.decide_put(&put, Origin::Client, Fitness::Fit);
+                    this.attempt_put(next.slot, decision, put, next.answer);
+                });
             }
         };
-        let kind: Kind = put.target.kind();
-        if put.is_replacement(kind) {
-            put.at_least = Some(with_session(&put.context, put.at_least.as_ref()));
-        } else if put.at_least.is_none()
-            && (self.is_ahead(&put) || self.may_replace_collection(&put))
-        {
-            put.at_least = Some(put.context.clone());
-        }
-        if put.at_least.is_none() {
-            return self.begin_put(put, kind, machine, slot, answer);
-        }
-        let coordinator = self.clone();
+        let begin = move |this: Self, put: Put, answer| {
+            let Put { target, body, context, expiry, deadline, .. } = put;
+            let (conflict, kind) = (target.keyspace.conflict, target.kind());
+            let body = if keeps_context { CellBody::deletion_of(&context) } else { body };
+            let id = this.inner.operations.next_id();
+            let operation = PutOperation::new(id, (target, params), kind, context.clone(), &body);
+            let request = MintRequest { conflict, body, context, expiry, deadline };
+            RunningPut::new(this, slot, operation, machine, answer).begin(request);
+        };
+        let this = self.clone();
+        let Some(read) = read else { return begin(this, put, answer) };
         self.inner.tasks.spawn("session-put", async move {
-            match coordinator.catch_up(&put, kind).await {
-                Ok(()) => coordinator.begin_put(put, kind, machine, slot, answer),
+            match this.catch_up(&put, read).await {
+                Ok(()) => begin(this, put, answer),
                 Err(failure) => answer(Err(failure)),
             }
         });
-    }
-
-    /// Whether a put to an `lww` keyspace has a context with a future timestamp. Either a node's clock was wrong or the client
-    /// forged the context, so this replica must first see the write that the context refers to.
-    fn is_ahead(&self, put: &Put) -> bool {
-        let latest = || self.inner.env.wall().after(CLOCK_AHEAD_MAX).as_micros();
-        put.target.keyspace.conflict == Conflict::Lww && put.context.timestamp().0 > latest()
-    }
-
-    fn begin_put(
-        &self,
-        put: Put,
-        kind: Kind,
-        machine: PutMachine,
-        slot: OperationSlot,
-        answer: Answer<Acknowledged>,
-    ) {
-        let params = put.params();
-        let Put { target, body, context, expiry, deadline, .. } = put;
-        let conflict = target.keyspace.conflict;
-        // A deletion keeps its context even outside Redis databases: the keyspace may become a database before all replicas have
-        // the deletion.
-        let keeps_context = body == CellBody::Tombstone
-            && conflict == Conflict::Siblings
-            && target.view.topology.cluster_version() >= ClusterVersion::V3;
-        let body = if keeps_context { CellBody::deletion_of(&context) } else { body };
-        let id = self.inner.operations.next_id();
-        let operation = PutOperation::new(id, (target, params), kind, context.clone(), &body);
-        let request = MintRequest { conflict, body, context, expiry, deadline };
-        RunningPut::new(self.clone(), slot, operation, machine, answer).begin(request);
     }
 
     pub(super) fn admit_put(
@@ -156,15 +148,5 @@ impl Coordinator {
             fallbacks.extend(live.take(count + SPARE_FALLBACKS));
         }
         fallbacks
-    }
-
-    /// Whether this put from a non-Redis client may overwrite a collection in an available (non-serial) Redis database. If so,
-    /// the local replica must first have the versions in the put's context: the new cell keeps that context only if the replica
-    /// has the typed cell that it replaces.
-    fn may_replace_collection(&self, Put { target, body, context, .. }: &Put) -> bool {
-        target.keyspace.conflict == Conflict::Siblings
-            && !matches!(body, CellBody::Typed(_))
-            && context.entries().next().is_some()
-            && self.inner.lookups.is_database(&target.view.topology, target.keyspace.id)
     }
 }

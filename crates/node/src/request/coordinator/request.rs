@@ -6,7 +6,6 @@ use atoll_protocol::ids::DcIndex;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::{CellBody, Record};
 use atoll_protocol::time::{MonoTime, WallTime};
-use atoll_protocol::types::Kind;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::QuorumKind;
 
@@ -69,11 +68,6 @@ pub(super) struct PutParams {
 }
 
 impl Put {
-    /// Whether this is a plain put or delete of a key with data types, which replaces whatever the local replica has.
-    pub(super) fn is_replacement(&self, kind: Kind) -> bool {
-        kind == Kind::DataTypes && !self.body.is_mergeable()
-    }
-
     pub(super) fn params(&self) -> PutParams {
         let Self { level, local, quorum, deadline, arrival, .. } = *self;
         PutParams { level, local, quorum, deadline, arrival }

@@ -12,10 +12,10 @@
 //! reads the key at its own level, so that it cancels every addition that a get would have shown.
 
 use atoll_protocol::limits::Limit;
+use atoll_protocol::put::ReadFirst;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::types::Kind;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Failure, QuorumKind};
 
@@ -30,17 +30,17 @@ use crate::telemetry::Arrival;
 const SLOPPY_READ_DIVISOR: u32 = 4;
 
 impl Coordinator {
-    /// Returns once the local replica durably covers the session's versions.
+    /// Returns once the local replica durably covers the versions that `read` requires.
     ///
     /// # Errors
     /// [`Failure::SessionBehind`] if no responding replica has them, or an error from the get or from storage. The put was not
     /// written.
-    pub(super) async fn catch_up(&self, put: &Put, kind: Kind) -> Result<(), Failure> {
-        let Put { target, deadline, at_least: Some(session), .. } = put else {
-            return Ok(());
-        };
+    pub(super) async fn catch_up(&self, put: &Put, read: ReadFirst) -> Result<(), Failure> {
+        let Put { target, deadline, context, at_least, .. } = put;
+        let both = (read == ReadFirst::Key).then(|| with_session(context, at_least.as_ref()));
+        let session = both.as_ref().or(at_least.as_ref()).unwrap_or(context);
         // After this get, the local record includes its result. If that covers the session, no second read is needed.
-        if put.is_replacement(kind)
+        if read == ReadFirst::Key
             && let Some(found) = Box::pin(self.read_before_replacing(put)).await?
             && found.has_seen(session)
         {

@@ -451,7 +451,7 @@ impl PeerService {
         });
         self.parts.wait_for_peers(deadline).await;
         self.catch_up_with(from, planned, deadline).await;
-        self.puts.put(put, value, params, Origin::Peer { planned }, answer);
+        self.puts.put(put, value, params, Origin::Peer(planned), answer);
         match answered.await {
             Ok(Ok(acknowledged)) => PeerReply::Forwarded(acknowledged),
             Ok(Err(failure)) => PeerReply::Failed(failure),

@@ -7,8 +7,8 @@ mod edit;
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_protocol::ids::{DcIndex, Epoch, NodeIndex};
-use atoll_protocol::put::Liveness;
+use atoll_protocol::ids::{DcIndex, NodeIndex};
+use atoll_protocol::put::{Fitness, Liveness, PutDecision};
 use atoll_protocol::record::CellBody;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Acknowledged, Failure, Feature, PutBody, PutRequest, QuorumKind};
@@ -22,17 +22,8 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::{Answer, Put, Source, Target};
 use crate::store::replica::Expiry;
 
+pub(super) use atoll_protocol::put::Origin;
 pub(super) use serial::Forwarded;
-
-/// The sender of a put. A forwarded put is forwarded again only if its owners have changed, so each hop has a later epoch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Origin {
-    Client,
-    Peer {
-        /// The epoch in which the sender chose this node.
-        planned: Epoch,
-    },
-}
 
 /// Routes the puts of clients, and those that peers have forwarded.
 pub(super) struct PutRouter {
@@ -62,41 +53,16 @@ impl PutRouter {
         if target.keyspace.id.is_serial() {
             return self.put_serial(target, &put, &context, value, params, Box::new(answer));
         }
-        let is_replica = target.replicas.is_complete(self.parts.deps.cluster.own());
-        let is_passed_on = match (self.check_coordinator(&target, &put, origin), origin) {
-            (Err(failure), Origin::Peer { .. }) => return answer(Err(failure)),
-            (Ok(()), Origin::Peer { .. }) => false,
-            (checked, Origin::Client) => checked.is_err() || self.has_better_coordinator(&target),
+        let health = match self.check_coordinator(&target, &put, origin) {
+            Err(failure) => Fitness::Impaired(failure),
+            Ok(()) if self.has_better_coordinator(&target) => Fitness::DiskFull,
+            Ok(()) => Fitness::Fit,
         };
-        if !is_replica || is_passed_on {
-            let may_forward = match origin {
-                Origin::Client => true,
-                Origin::Peer { planned } => target.planned() > planned,
-            };
-            if !may_forward {
-                let detail = "a put was forwarded to a node that does not replicate its key";
-                return answer(Err(Failure::Internal { detail: detail.to_owned() }));
-            }
-            let (service, answer): (_, Answer<_>) = (self.clone(), Box::new(answer));
-            return self.parts.deps.tasks.spawn("forward-put", async move {
-                service.forward(target, put, value, params, None, answer).await;
-            });
-        }
         let RequestParams { local, deadline, arrival, .. } = params;
         let (level, quorum) = (put.level, put.quorum);
-        if quorum == QuorumKind::Strict
-            && let Err(failure) =
-                self.parts.coordinator.has_room_until(&target, level, local, deadline)
-        {
-            return answer(Err(failure));
-        }
         let default_ttl = target.keyspace.ttl.filter(|_| !context.is_backfill());
         let (body, expiry) = cell_of(&put, value.clone(), default_ttl);
-        let answer: Answer<Acknowledged> = match origin {
-            Origin::Client => self.forward_on_storage_failure(&target, put, value, params, answer),
-            Origin::Peer { .. } => Box::new(answer),
-        };
-        let put = Put {
+        let write = Put {
             target,
             level,
             local,
@@ -108,7 +74,27 @@ impl PutRouter {
             deadline,
             arrival,
         };
-        self.parts.coordinator.put(put, answer);
+        let (coordinator, target) = (&self.parts.coordinator, &write.target);
+        let decision = match coordinator.decide_put(&write, origin, health) {
+            PutDecision::Refuse(failure) => return answer(Err(failure)),
+            PutDecision::Forward => {
+                let (router, answer): (_, Answer<_>) = (self.clone(), Box::new(answer));
+                return self.parts.deps.tasks.spawn("forward-put", async move {
+                    router.forward(write.target, put, value, params, None, answer).await;
+                });
+            }
+            decision => decision,
+        };
+        if quorum == QuorumKind::Strict
+            && let Err(failure) = coordinator.has_room_until(target, level, local, deadline)
+        {
+            return answer(Err(failure));
+        }
+        let answer: Answer<Acknowledged> = match origin {
+            Origin::Client => self.forward_on_storage_failure(target, put, value, params, answer),
+            _ => Box::new(answer),
+        };
+        coordinator.put_as(decision, write, answer);
     }
 
     /// Declines a put that an impaired node should not coordinate.
@@ -146,7 +132,7 @@ impl PutRouter {
         check_value(&target, put.body, value)?;
         let context = check_context(&target, put.context.as_ref())?;
         let at_least = check_session(&target, put.at_least.as_ref())?;
-        let may_grow: bool =
+        let may_grow =
             !matches!(put.body, PutBody::Tombstone) || seeded_bug(Mutant::QuotaRefusesDeletes);
         if may_grow && origin == Origin::Client {
             self.sizes.check_quota(&target)?;
