@@ -184,6 +184,11 @@ impl QuorumSpec {
         self.first_unmet_of_any_set(&Tally::new(self), only_there, only_there).is_none()
     }
 
+    /// Whether the level is met if each datacenter gives `acks_in` acks. In a joint quorum they count in both sets.
+    pub fn is_met_by(&self, acks_in: impl Fn(DcIndex) -> u16) -> bool {
+        self.sets.iter().chain([self]).all(|set| set.first_unmet(&acks_in, |_| 0).is_none())
+    }
+
     /// True if a get at this level must write its result back to a quorum before it replies (promise P3).
     pub fn demands_write_back(&self) -> bool {
         !matches!(self.level, Level::One | Level::LocalOne) && !seeded_bug(Mutant::NoReadWriteBack)

@@ -289,3 +289,30 @@ async fn a_request_without_a_trace_reads_no_clock_and_allocates_nothing_for_one(
     assert!(!timeline.steps.spilled() && spans.take().is_empty());
     deps.tasks.stop().await;
 }
+
+#[tokio::test]
+async fn a_get_is_read_alone_only_if_the_local_replica_meets_its_level() {
+    let folder = TempDir::new().unwrap();
+    let deps = deps::tests::first_of_three(&folder);
+    let coordinator = coordinator(&folder, &deps);
+    let (mut get, _) = requests(&deps, None);
+    let dcs = [DcIndex(0), DcIndex(1)];
+    assert_eq!((deps.cluster.own(), deps.cluster.own_dc()), (NodeIndex(0), dcs[0]));
+    for counts in (1..=3_u8).flat_map(|here| (0..=2).map(move |there| [here, there])) {
+        let places = dcs.into_iter().zip(counts).flat_map(|(dc, count)| vec![dc; count.into()]);
+        get.target.replicas.nodes = (0..).map(NodeIndex).zip(places).collect();
+        get.target.replicas.counts = counts.into_iter().collect();
+        let levels = Level::NAMED.into_iter().chain([Level::LocalQuorumPlus(1)]);
+        for (level, local) in levels.flat_map(|level| dcs.map(|local| (level, local))) {
+            let spec = quorum_spec(&get.target, level, local);
+            let is_met = spec.is_ok_and(|spec| spec.is_met_by(|dc| u16::from(dc == dcs[0])));
+            // The remaining cases are rare, and are left to the state machine.
+            let is_common = match level {
+                Level::Quorum | Level::LocalQuorum => counts[1] == 0 && local == dcs[0],
+                _ => matches!(level, Level::One | Level::LocalOne),
+            };
+            let record = coordinator.read_alone(&Get { level, local, ..get.clone() });
+            assert_eq!(record.is_some(), is_met && is_common, "{level} {counts:?} {local:?}");
+        }
+    }
+}

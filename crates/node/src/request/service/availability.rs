@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use atoll_protocol::ids::{DcIndex, Name, NodeIndex};
 use atoll_protocol::keyspace::Keyspace;
-use atoll_protocol::quorum::Level;
+use atoll_protocol::quorum::{Level, QuorumSpec};
 use atoll_protocol::wire::{ClusterView, Condition};
 
 use super::Service;
@@ -243,31 +243,23 @@ fn share(
     level: Level,
     local: DcIndex,
 ) -> Option<f64> {
-    debug_assert!(LEVELS.contains(&level), "other levels have other rules");
-    let counted = || replicas.iter().filter(|(dc, _)| !level.is_local() || **dc == local);
-    let mut votes = vec![0_u16; counted().next()?.1.up.len()];
-    let mut all = 0;
-    // EACH_QUORUM counts the datacenters that have a live majority. The other levels count live replicas.
-    let is_per_dc = level == Level::EachQuorum;
-    for (dc, of) in counted() {
-        all += if is_per_dc { 1 } else { u16::from(of.all) };
-        if !cut.contains(dc) {
-            for (votes, &up) in votes.iter_mut().zip(&of.up) {
-                *votes += if is_per_dc { u16::from(up > of.all / 2) } else { u16::from(up) };
-            }
-        }
-    }
-    let needed = match level {
-        Level::One => 1,
-        Level::Quorum | Level::LocalQuorum => all / 2 + 1,
-        _ => all,
+    // For a local level, list only the local datacenter, so that the cost per partition does not grow with the others.
+    let mut dcs = Vec::from_iter(replicas.iter().map(|(dc, of)| (*dc, *of, cut.contains(dc))));
+    dcs.retain(|(dc, ..)| !level.is_local() || *dc == local);
+    let counts = Vec::from_iter(dcs.iter().map(|(_, of, _)| of.all));
+    let spec = QuorumSpec::new(level, &counts, DcIndex(0)).ok()?;
+    let live = |partition: usize, position: DcIndex| match dcs.get(usize::from(position.0)) {
+        Some((_, of, false)) => of.up.get(partition).copied().map_or(0, u16::from),
+        _ => 0,
     };
-    Some(votes.iter().filter(|votes| **votes >= needed).count() as f64 / votes.len() as f64)
+    let partitions = dcs.first()?.1.up.len();
+    let served = (0..partitions).filter(|partition| spec.is_met_by(|dc| live(*partition, dc)));
+    Some(served.count() as f64 / partitions as f64)
 }
 
 #[cfg(test)]
 mod tests {
-    use atoll_protocol::quorum::{QuorumSpec, Tally, Verdict};
+    use atoll_protocol::quorum::{Tally, Verdict};
 
     use super::*;
 
@@ -287,7 +279,7 @@ mod tests {
         for pattern in counts().flat_map(|one| counts().map(move |other| [one, other])) {
             let dcs = pattern.map(|(all, up)| DcReplicas { all, up: vec![up] });
             let replicas = (0..).map(DcIndex).zip(&dcs).filter(|(_, of)| of.all > 0).collect();
-            for level in LEVELS {
+            for level in Level::NAMED {
                 let spec = QuorumSpec::new(level, &pattern.map(|(all, _)| all), DcIndex(1));
                 let expected = spec.ok().map(|spec| {
                     let mut tally = Tally::new(&spec);
