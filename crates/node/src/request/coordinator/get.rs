@@ -24,28 +24,25 @@ impl Coordinator {
         mut get: Get,
         answer: impl FnOnce(Result<GetAnswer, Failure>) + Send + 'static,
     ) {
-        if get.is_linearizable() {
-            self.count_get();
-            return match self
-                .read_alone(&get)
-                .filter(|record| is_settled(record, self.inner.env.wall()))
-            {
-                Some(record) => answer(Ok(GetAnswer { record, answered: 1, touched_at: None })),
-                None => self.get_serial(get, Box::new(answer)),
-            };
-        }
-        if let Some(ttl) = get.ttl.filter(|_| get.target.has_data_types()) {
-            return self.edits().touch_by_edit(get, ttl, Box::new(answer));
-        }
-        if let Some(record) = self.read_alone(&get) {
+        let is_linearizable = get.is_linearizable();
+        if let Some(record) = self.read_alone(&get)
+            && (!is_linearizable || is_settled(&record, self.inner.env.wall()))
+        {
             self.count_get();
             return answer(Ok(GetAnswer { record, answered: 1, touched_at: None }));
+        }
+        let answer = Box::new(answer);
+        if is_linearizable {
+            self.count_get();
+            return self.get_serial(get, answer);
+        }
+        if let Some(ttl) = get.ttl.filter(|_| get.target.has_data_types()) {
+            return self.edits().touch_by_edit(get, ttl, answer);
         }
         let slot = match self.enter() {
             Ok(slot) => slot,
             Err(failure) => return answer(Err(failure)),
         };
-        let answer = Box::new(answer);
         self.count_get();
         let session = get.at_least.as_ref();
         let Some(unpurged) = session.and_then(|session| self.unpurged(&get.target, session)) else {
@@ -83,15 +80,9 @@ impl Coordinator {
                     return answer(Err(failure));
                 };
                 let attempt = Attempt { target: get.target.clone(), slot, answer };
-                self.replan(
-                    attempt,
-                    basis,
-                    get.deadline,
-                    failure,
-                    move |this, Attempt { target, slot, answer }| {
-                        this.begin_get(slot, Get { target, ..get }, answer);
-                    },
-                );
+                self.replan(attempt, basis, get.deadline, failure, move |this, next| {
+                    this.begin_get(next.slot, Get { target: next.target, ..get }, next.answer);
+                });
             }
         }
     }

@@ -86,10 +86,10 @@ impl Coordinator {
         };
         let begin = move |this: Self, put: Put, answer| {
             let Put { target, body, context, expiry, deadline, .. } = put;
-            let (conflict, kind) = (target.keyspace.conflict, target.kind());
+            let conflict = target.keyspace.conflict;
             let body = if keeps_context { CellBody::deletion_of(&context) } else { body };
             let id = this.inner.operations.next_id();
-            let operation = PutOperation::new(id, (target, params), kind, context.clone(), &body);
+            let operation = PutOperation::new(id, target, params, context.clone(), &body);
             let request = MintRequest { conflict, body, context, expiry, deadline };
             RunningPut::new(this, slot, operation, machine, answer).begin(request);
         };

@@ -93,22 +93,13 @@ pub(super) enum CopyAttempt {
 impl PutOperation {
     pub(super) fn new(
         id: OperationId,
-        (target, params): (Target, PutParams),
-        kind: Kind,
+        target: Target,
+        params: PutParams,
         context: Context,
         body: &CellBody,
     ) -> Self {
-        let is_deletion = body.is_deletion();
-        Self {
-            id,
-            target,
-            params,
-            kind,
-            context,
-            is_deletion,
-            minted: OnceLock::new(),
-            proposal: None,
-        }
+        let (kind, is_deletion, minted) = (target.kind(), body.is_deletion(), OnceLock::new());
+        Self { id, target, params, kind, context, is_deletion, minted, proposal: None }
     }
 
     /// The next Paxos prepare or accept of `proposal`.
@@ -118,16 +109,8 @@ impl PutOperation {
         params: PutParams,
         proposal: Arc<Mutex<Proposal>>,
     ) -> Self {
-        Self {
-            proposal: Some(proposal),
-            ..Self::new(
-                id,
-                (target, params),
-                Kind::Serial,
-                Context::default(),
-                &CellBody::Tombstone,
-            )
-        }
+        let put = Self::new(id, target, params, Context::default(), &CellBody::Tombstone);
+        Self { proposal: Some(proposal), ..put }
     }
 
     /// Copies this put for a retry with a new `id` and new owners.

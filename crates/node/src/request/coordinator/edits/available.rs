@@ -15,6 +15,7 @@ use atoll_protocol::topology::IfAbsent;
 use atoll_protocol::types::{Key, Kind, LineageVersion, Merged, Reply, Round, Rules, Update};
 use atoll_protocol::version::{Context, Timestamp};
 use atoll_protocol::wire::{Acknowledged, Failure, Feature, QuorumKind, SerialReply};
+use bytes::Bytes;
 
 use super::{Decided, Edits, Pending, SerialChange};
 use crate::mutants::{Mutant, seeded_bug};
@@ -47,7 +48,7 @@ impl Edits<'_> {
         let Some(&&SerialChange { ref target, level, deadline, arrival, .. }) =
             requests.iter().max_by_key(|request| request.deadline)
         else {
-            return Ok((Vec::new(), no_acknowledgement()));
+            return Ok((Vec::new(), unwritten(Bytes::new(), 0)));
         };
         let local = self.cluster.own_dc();
         let get = Get::plain(self.retarget(target)?, level, local, deadline, arrival);
@@ -68,15 +69,12 @@ impl Edits<'_> {
         let (now, mut key, mut replies) = (self.env.wall(), None, Vec::new());
         let merged = Merged::new(&record, now);
         for (rules, operations) in all {
-            replies.push(key.get_or_insert_with(|| Key::new(&merged.cell, rules, now)).run(
-                &operations,
-                rules,
-                &NoScripts,
-            ));
+            let key = key.get_or_insert_with(|| Key::new(&merged.cell, rules, now));
+            replies.push(key.run(&operations, rules, &NoScripts));
         }
         let update = key.map_or(Ok(Update::None), |key| self.readable_update(&merged, &key))?;
         self.store(update, record.context(target.stored.binding()), &get).await?;
-        Ok((replies, no_acknowledgement()))
+        Ok((replies, unwritten(Bytes::new(), 0)))
     }
 
     /// Runs the operations on the `record` that `get` has found, and writes the result.
@@ -97,12 +95,9 @@ impl Edits<'_> {
         let has_script =
             all.iter().flat_map(|(_, operations)| operations).any(Operation::has_script);
         let run = move |engine: &dyn ScriptEngine| {
-            let replies: Vec<Vec<Reply>> = all
-                .into_iter()
-                .map(|(rules, operations)| {
-                    round.run(&operations, rules.with_data_types(true), engine)
-                })
-                .collect();
+            let replies = Vec::from_iter(all.into_iter().map(|(rules, operations)| {
+                round.run(&operations, rules.with_data_types(true), engine)
+            }));
             (round, replies)
         };
         let (round, replies) = if has_script {
@@ -113,12 +108,7 @@ impl Edits<'_> {
         let token = target.stored.binding();
         let context = round.context(token);
         let written = self.store(round.finish(), context, get).await?;
-        let read = || Acknowledged {
-            context: record.context(token).encode(),
-            siblings: 1,
-            acked: 0,
-            held: 0,
-        };
+        let read = || unwritten(record.context(token).encode(), 1);
         Ok((replies, written.unwrap_or_else(read)))
     }
 
@@ -151,7 +141,7 @@ impl Edits<'_> {
     /// The update for `key` in the newest format that all nodes read. The older format has weaker rules for expiry, so a node that
     /// has not learned all features yet leaves such a change to another replica.
     fn readable_update(&self, merged: &Merged<'_>, key: &Key) -> Result<Update, Failure> {
-        let cluster = &self.cluster;
+        let cluster = self.cluster;
         if cluster.supports_redis_expiry() {
             return Ok(merged.update_as(key, LineageVersion::V2));
         }
@@ -176,11 +166,8 @@ impl Edits<'_> {
             Update::None => Ok(None),
             Update::Touch(until) => {
                 let left = until.as_micros().saturating_sub(self.env.wall().as_micros());
-                let ttl = Some(if until == WallTime::MAX {
-                    Duration::MAX
-                } else {
-                    Duration::from_micros(left)
-                });
+                let left = Duration::from_micros(left);
+                let ttl = Some(if until == WallTime::MAX { Duration::MAX } else { left });
                 let touched = self.node.await_get(Get { ttl, ..get.clone() }).await;
                 let found = touched.map_err(|_| Failure::nothing_acked(level))?;
                 // Without a value, the key expired or was deleted after the read, so the computed replies are invalid.
@@ -219,7 +206,7 @@ fn commands_of(request: &SerialChange) -> Commands {
     (rules, decode_operations(&request.value).unwrap_or_default())
 }
 
-/// A placeholder for keys without data types, whose clients get only the Redis replies.
-fn no_acknowledgement() -> Acknowledged {
-    Acknowledged { context: Default::default(), siblings: 0, acked: 0, held: 0 }
+/// An acknowledgement that counts no replicas. Its context is empty without data types, where clients get only Redis replies.
+fn unwritten(context: Bytes, siblings: u16) -> Acknowledged {
+    Acknowledged { context, siblings, acked: 0, held: 0 }
 }

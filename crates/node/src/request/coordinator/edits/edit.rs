@@ -5,15 +5,13 @@
 use std::time::Duration;
 
 use atoll_protocol::quorum::Level;
-use atoll_protocol::redis::encode_operations;
-use atoll_protocol::serial::{Action, Change};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::IfAbsent;
 use atoll_protocol::types::{EditAction, Edited, KeyEdit};
 use atoll_protocol::version::Context;
-use atoll_protocol::wire::{Acknowledged, Failure, Invalid};
+use atoll_protocol::wire::{Acknowledged, Failure};
 
-use super::{Decided, Edits, SerialChange};
+use super::{Decided, Edits, RedisCall, SerialChange};
 use crate::healing::purge::KeySweeper;
 use crate::request::coordinator::failure::not_applied;
 use crate::request::coordinator::session::with_session;
@@ -36,10 +34,8 @@ pub(crate) struct EditCall {
 impl EditCall {
     fn into_change(self) -> Result<SerialChange, Failure> {
         let Self { target, edit, level, deadline, arrival } = self;
-        let value = encode_operations(&[edit.into()])
-            .map_err(|error| Invalid::Message { detail: error.to_string() })?;
-        let change = Change::always(Action::Redis(target.rules(IfAbsent::Refuse)));
-        Ok(SerialChange { target, level, change, value, hops: 0, deadline, arrival })
+        let (rules, operations) = (target.rules(IfAbsent::Refuse), vec![edit.into()]);
+        RedisCall { target, rules, operations, level, deadline, arrival }.into_change()
     }
 }
 

@@ -91,16 +91,9 @@ impl Edits<'_> {
         let (node, answer) = (self.node.clone(), pending.answer);
         pending.answer = Box::new(move |result: Result<Decided, Failure>| match result {
             Err(failure @ Failure::Storage { .. }) if !candidates.is_empty() => {
-                match node.enter() {
-                    Ok(slot) => {
-                        node.edits().forward(
-                            Pending { request, answer, _slot: slot },
-                            candidates,
-                            Some(failure),
-                        );
-                    }
-                    Err(_) => answer(Err(failure)),
-                }
+                let Ok(slot) = node.enter() else { return answer(Err(failure)) };
+                let pending = Pending { request, answer, _slot: slot };
+                node.edits().forward(pending, candidates, Some(failure));
             }
             result => answer(result),
         });
@@ -110,13 +103,8 @@ impl Edits<'_> {
     fn propose_at(&self, proposer: NodeIndex, route: Route) {
         let SerialChange { ref target, level, change, ref value, hops, deadline, arrival } =
             route.pending.request;
-        let request = SerialRequest {
-            keyspace: target.keyspace.name.clone(),
-            key: target.key.clone(),
-            level,
-            change,
-            trace: arrival.trace,
-        };
+        let (keyspace, key) = (target.keyspace.name.clone(), target.key.clone());
+        let request = SerialRequest { keyspace, key, level, change, trace: arrival.trace };
         let request = PeerRequest::Propose { request, keyspace: target.keyspace.id, hops };
         let attempt = Arc::new(Attempt { coordinator: self.node.clone(), state: Mutex::new(None) });
         let receiver: Arc<Attempt> = attempt.clone();

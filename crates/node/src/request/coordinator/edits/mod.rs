@@ -9,8 +9,8 @@
 //! - Safety does not depend on which replica proposes. Routing only avoids prepares and contention.
 //! - A change goes to a second proposer only after the first has answered that it had no effect.
 
-mod redis;
 mod edit;
+mod redis;
 mod route;
 mod forward;
 mod available;

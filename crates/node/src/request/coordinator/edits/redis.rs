@@ -3,12 +3,11 @@
 use atoll_protocol::put::Liveness;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::Record;
-use atoll_protocol::redis::{
-    Key, Merged, NoScripts, Operation, Reply, Rules, ScanOptions, encode_operations,
-};
+use atoll_protocol::redis::{NoScripts, Operation, ScanOptions, ScriptEngine, encode_operations};
 use atoll_protocol::serial::{Action, Change, is_settled, write_level};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Token;
+use atoll_protocol::types::{Key, Merged, Reply, Rules};
 use atoll_protocol::wire::{Failure, Invalid};
 use bytes::Bytes;
 
@@ -46,6 +45,16 @@ pub struct RedisScan {
     pub cursor: u64,
 }
 
+impl RedisCall {
+    pub(super) fn into_change(self) -> Result<SerialChange, Failure> {
+        let Self { target, rules, operations, level, deadline, arrival } = self;
+        let value = encode_operations(&operations)
+            .map_err(|error| Invalid::Message { detail: error.to_string() })?;
+        let change = Change::always(Action::Redis(rules));
+        Ok(SerialChange { target, level, change, value, hops: 0, deadline, arrival })
+    }
+}
+
 impl Coordinator {
     /// Runs operations on the result of a get. Nothing that they write is stored.
     pub fn redis_read(
@@ -59,11 +68,8 @@ impl Coordinator {
         self.get(get, move |found| {
             answer(found.map(|found| {
                 let now = this.inner.env.wall();
-                this.key_of(&found.record, rules, now, (!is_decided).then_some(now)).run(
-                    &operations,
-                    rules,
-                    &NoScripts,
-                )
+                let mut key = this.key_of(&found.record, rules, now, (!is_decided).then_some(now));
+                key.run(&operations, rules, &NoScripts)
             }));
         });
     }
@@ -81,9 +87,8 @@ impl Coordinator {
             return None;
         }
         self.count_get();
-        self.key_of(&record, rules, now, (!is_decided).then_some(now))
-            .run(std::slice::from_ref(operation), rules, &NoScripts)
-            .pop()
+        let mut key = self.key_of(&record, rules, now, (!is_decided).then_some(now));
+        key.run(std::slice::from_ref(operation), rules, &NoScripts).pop()
     }
 
     /// Merges the siblings of `record` into a Redis key, hiding the values that expire by `expired_by`. `None` hides none, so
@@ -136,17 +141,9 @@ impl Coordinator {
         let end = loop {
             let (page, now) = (self.scan(scan.clone()).await?, self.inner.env.wall());
             let is_wanted = |record: &Record| {
-                let shown = Merged::new(record, now)
-                    .cell
-                    .body
-                    .typed_value()
-                    .map(|(value_type, _)| value_type.name());
-                shown.is_some_and(|name| {
-                    options
-                        .type_name
-                        .as_ref()
-                        .is_none_or(|wanted| wanted.eq_ignore_ascii_case(name.as_bytes()))
-                })
+                let (cell, wanted) = (Merged::new(record, now).cell, options.type_name.as_ref());
+                let Some((shown, _)) = cell.body.typed_value() else { return false };
+                wanted.is_none_or(|name| name.eq_ignore_ascii_case(shown.name().as_bytes()))
             };
             let wanted =
                 page.items.iter().filter(|found| found.record.as_ref().is_none_or(is_wanted));
@@ -166,10 +163,8 @@ impl Coordinator {
         items.retain(|(token, key)| {
             end.is_none_or(|end| token.0 >> CURSOR_SHIFT < end) && options.matches(key)
         });
-        Ok(RedisScan {
-            keys: items.into_iter().map(|(_, key)| key).collect(),
-            cursor: end.unwrap_or(0),
-        })
+        let keys = items.into_iter().map(|(_, key)| key).collect();
+        Ok(RedisScan { keys, cursor: end.unwrap_or(0) })
     }
 }
 
@@ -222,21 +217,9 @@ impl Edits<'_> {
     }
 
     fn propose_operations(&self, call: RedisCall, answer: Answer<Vec<Reply>>) {
-        let RedisCall { target, rules, operations, level, deadline, arrival } = call;
-        let value = match encode_operations(&operations) {
-            Ok(value) => value,
-            Err(error) => {
-                return answer(Err(Invalid::Message { detail: error.to_string() }.into()));
-            }
-        };
-        let change = SerialChange {
-            target,
-            level,
-            change: Change::always(Action::Redis(rules)),
-            value,
-            hops: 0,
-            deadline,
-            arrival,
+        let change = match call.into_change() {
+            Ok(change) => change,
+            Err(failure) => return answer(Err(failure)),
         };
         self.route(change, Box::new(|decided| answer(decided.map(|decided| decided.replies))));
     }
@@ -251,10 +234,8 @@ impl Edits<'_> {
         let mut key =
             Key::new(&Merged::new(&Record::empty(target.keyspace.conflict), now).cell, rules, now);
         self.node.inner.tasks.spawn_until_stopped("script", async move {
-            answer(Ok(node
-                .scripts()
-                .with_engine(deadline, move |engine| key.run(&operations, rules, engine))
-                .await));
+            let run = move |engine: &dyn ScriptEngine| key.run(&operations, rules, engine);
+            answer(Ok(node.scripts().with_engine(deadline, run).await));
             drop(slot);
         });
     }

@@ -53,9 +53,7 @@ impl Edits<'_> {
         if let Err(failure) = self.check_proposer(&pending.request) {
             return self.pass_on(pending, failure);
         }
-        let Some(mut turn) = self.queues.push(pending, self.cluster.own_dc()) else {
-            return;
-        };
+        let Some(mut turn) = self.queues.push(pending, self.cluster.own_dc()) else { return };
         let node = self.node.clone();
         self.node.inner.tasks.spawn_until_stopped("propose", async move {
             while let Some(batch) = turn.next_batch() {

@@ -41,10 +41,9 @@ impl Coordinator {
         match decided.inspect_err(|failure| self.report_refused(params.subject(target), failure)) {
             Ok((decisions, acked)) => {
                 self.inner.counters.add(Counter::SerialChanges, batch.len() as u64);
-                batch
-                    .into_iter()
-                    .zip(decisions)
-                    .for_each(|(pending, decision)| answer(pending, decision, acked));
+                for (pending, decision) in batch.into_iter().zip(decisions) {
+                    answer(pending, decision, acked);
+                }
             }
             Err(failure) if proposal.lock().abandon() => {
                 let unknown = self.unknown_outcome(target, params.level);
@@ -97,10 +96,8 @@ impl Coordinator {
     ) -> Result<(Vec<Decision>, u16), Failure> {
         let (env, mut pauses) = (&self.inner.env, 0);
         loop {
-            let counted = self
-                .begin_offer(proposal, target, params)?
-                .await
-                .unwrap_or_else(|_| Err(self.stopping()));
+            let offer = self.begin_offer(proposal, target, params)?;
+            let counted = offer.await.unwrap_or_else(|_| Err(self.stopping()));
             let computation = proposal.lock().take_computation();
             if let Some(computation) = computation {
                 let run = Box::pin(self.compute(computation, params.deadline)).await;
@@ -131,12 +128,9 @@ impl Coordinator {
             if is_contended {
                 self.inner.counters.increment(Counter::SerialContentions);
                 self.inner.edit_queues.note_contended(target.stored.token(), params.arrival.at);
-                let round_trips = target
-                    .replicas
-                    .nodes
-                    .iter()
-                    .filter_map(|(node, _)| self.inner.peers.rtt(*node));
-                pause += round_trips.max().unwrap_or_default();
+                let round_trip = |(node, _): &(_, _)| self.inner.peers.rtt(*node);
+                pause +=
+                    target.replicas.nodes.iter().filter_map(round_trip).max().unwrap_or_default();
             }
             (params.arrival.at, pauses) =
                 (params.arrival.at.after(pause), DOUBLINGS_MAX.min(pauses + 1));

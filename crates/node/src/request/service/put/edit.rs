@@ -54,13 +54,8 @@ impl PutRouter {
         let mut edit = KeyEdit::new(EditAction::Add(amount));
         edit.ttl = ttl;
         let token = target.stored.binding();
-        self.edit(
-            target,
-            edit,
-            level,
-            params,
-            Box::new(move |result| answer(sum_of(result, token))),
-        );
+        let answer = Box::new(move |result| answer(sum_of(result, token)));
+        self.edit(target, edit, level, params, answer);
     }
 
     fn check_edit(&self, target: &Target, edit: &KeyEdit) -> Result<(), Failure> {
@@ -90,12 +85,8 @@ fn sum_of(result: Result<(Edited, Acknowledged), Failure>, token: u64) -> Result
         Err(failure)
             if matches!(failure.code(), Some(ErrorCode::WrongType | ErrorCode::NotANumber)) =>
         {
-            let acknowledged = Acknowledged {
-                context: Context::new(token).encode(),
-                siblings: 0,
-                acked: 0,
-                held: 0,
-            };
+            let context = Context::new(token).encode();
+            let acknowledged = Acknowledged { context, siblings: 0, acked: 0, held: 0 };
             SerialReply { outcome: Outcome::NotAnInteger, acknowledged }
         }
         Err(failure) => return Err(failure),

@@ -69,7 +69,8 @@ impl PutRouter {
         mut refused: Option<Failure>,
         answer: Answer<Acknowledged>,
     ) {
-        let _place = match self.parts.coordinator.enter() {
+        let coordinator = &self.parts.coordinator;
+        let _place = match coordinator.enter() {
             Ok(place) => place,
             Err(failure) => return answer(Err(failure)),
         };
@@ -77,12 +78,9 @@ impl PutRouter {
         let Deps { tracer, peers, .. } = &self.parts.deps;
         let span = arrival.trace.map(|trace| tracer.open(trace, arrival.at));
         let trace = span.map(|span| span.context());
-        let request =
-            self.parts.coordinator.traced(PeerRequest::Forward { request: put, local }, trace);
+        let request = coordinator.traced(PeerRequest::Forward { request: put, local }, trace);
         let mut candidates = self.forward_candidates(&target, local);
-        while let Some(node) =
-            self.parts.coordinator.next_candidate(&mut candidates, deadline).await
-        {
+        while let Some(node) = coordinator.next_candidate(&mut candidates, deadline).await {
             if self.parts.deps.peers.is_full(node) {
                 refused.get_or_insert(overloaded(Limit::OutboxFrames));
                 continue;
@@ -113,7 +111,7 @@ impl PutRouter {
                 Err(CallError::NotSent) => continue,
                 Err(CallError::Lost) if seeded_bug(Mutant::ForwardRetried) => continue,
                 Ok(_) | Err(CallError::Lost | CallError::Deadline | CallError::Malformed) => {
-                    Err(self.parts.coordinator.unknown_outcome(&target, level))
+                    Err(coordinator.unknown_outcome(&target, level))
                 }
             };
             if let Some(span) = span {
@@ -125,9 +123,7 @@ impl PutRouter {
             }
             return answer(result);
         }
-        answer(Err(
-            refused.unwrap_or_else(|| self.parts.coordinator.no_coordinator(&target, level))
-        ));
+        answer(Err(refused.unwrap_or_else(|| coordinator.no_coordinator(&target, level))));
     }
 
     fn takes_extensions(&self, node: NodeIndex) -> bool {
@@ -140,19 +136,12 @@ impl PutRouter {
     fn forward_candidates(&self, target: &Target, local: DcIndex) -> Vec<NodeIndex> {
         let peers = &self.parts.deps.peers;
         let now = self.parts.deps.env.mono();
-        let mut candidates: Vec<_> = target
-            .replicas
-            .complete()
-            .filter(|(node, _)| peers.liveness(*node) == Liveness::Alive)
-            .map(|(node, dc)| {
-                (
-                    peers.is_avoided(node, now),
-                    dc != local,
-                    peers.rtt(node).unwrap_or(Duration::MAX),
-                    node,
-                )
-            })
-            .collect();
+        let live =
+            target.replicas.complete().filter(|(node, _)| peers.liveness(*node) == Liveness::Alive);
+        let mut candidates = Vec::from_iter(live.map(|(node, dc)| {
+            let rtt = peers.rtt(node).unwrap_or(Duration::MAX);
+            (peers.is_avoided(node, now), dc != local, rtt, node)
+        }));
         candidates.sort();
         candidates.into_iter().map(|(.., node)| node).collect()
     }
