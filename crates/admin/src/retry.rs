@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use atoll_client::{Error as ClientError, ErrorCode, ErrorKind, Page, Scan};
+use atoll_protocol::backoff;
 
 /// Attempts at one request: with the pauses between them about six seconds of a node's restart.
 const ATTEMPTS_MAX: u32 = 8;
@@ -13,8 +14,9 @@ const PAUSE_FIRST: Duration = Duration::from_millis(100);
 /// Longest pause between two attempts.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
-/// Longest pause after a refusal. It is below a rate limit's burst of one second, so that no allowance is lost.
-const REFUSAL_PAUSE_MAX: Duration = Duration::from_millis(800);
+/// Pauses after refusals. The longest is below a rate limit's burst of one second, so that no allowance is lost.
+const REFUSAL_PAUSES: backoff::Backoff =
+    backoff::Backoff::new(PAUSE_FIRST, Duration::from_millis(800));
 
 /// Refusals of one request by overloaded nodes: about ten minutes, in which new servers can join.
 const OVERLOADS_MAX: u32 = 750;
@@ -36,7 +38,7 @@ impl Backoff {
             return pause(error, self.failures);
         }
         self.overloads += u32::from(error.code() != Some(ErrorCode::RateLimited));
-        self.refusal_pause = (self.refusal_pause * 2).clamp(PAUSE_FIRST, REFUSAL_PAUSE_MAX);
+        self.refusal_pause = REFUSAL_PAUSES.after(self.refusal_pause);
         let wanted: Duration = error.retry_after().unwrap_or_default().min(PAUSE_MAX);
         (self.overloads < OVERLOADS_MAX).then_some(wanted.max(self.refusal_pause))
     }
@@ -47,7 +49,7 @@ pub fn pause(error: &ClientError, attempt: u32) -> Option<Duration> {
     if attempt >= ATTEMPTS_MAX || !error.is_retryable() {
         return None;
     }
-    let doubled = PAUSE_FIRST.saturating_mul(1 << (attempt - 1).min(10));
+    let doubled = backoff::Backoff::new(PAUSE_FIRST, PAUSE_MAX).delay(attempt - 1);
     Some(error.retry_after().unwrap_or_default().max(doubled).min(PAUSE_MAX))
 }
 

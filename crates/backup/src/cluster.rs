@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use atoll_protocol::backoff::Backoff;
 use atoll_protocol::change::Reason;
 use atoll_protocol::feed::{FeedPage, ReadFeed};
 use atoll_protocol::ids::{KeyspaceId, Name};
@@ -265,7 +266,7 @@ impl Cluster {
                 self.report_retry(&error);
             }
             self.host.sleep(pause).await;
-            pause = (2 * pause).min(PAUSE_MAX);
+            pause = Backoff::new(PAUSE_MIN, PAUSE_MAX).after(pause);
         }
     }
 

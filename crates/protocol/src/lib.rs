@@ -49,6 +49,7 @@ pub mod limits;
 pub mod admission;
 pub mod sharing;
 pub mod burst;
+pub mod backoff;
 pub mod time;
 pub mod units;
 mod text;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use atoll_node::request::coordinator::RedisScan;
 use atoll_node::request::service::OpenDatabase;
 use atoll_node::telemetry::audit::{self, Action, Outcome};
+use atoll_protocol::backoff::Backoff;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::keyspace::ExpectedKeyspace;
 use atoll_protocol::limits::{KEY_BYTES_MAX, Limit};
@@ -26,8 +27,8 @@ use crate::memory::Share;
 /// The timeout of a command. redis-py waits for 5 s, and an answer is better than a retry.
 const TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The first pause before a retry; it doubles each time.
-const PAUSE_MIN: Duration = Duration::from_millis(10);
+/// The pauses between retries. Only the deadline limits them.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::MAX);
 
 /// A flush in the audit log.
 const FLUSH: &str = "database.flush";
@@ -294,7 +295,7 @@ impl Database {
         self.check_pipeline()?;
         let env = self.backend.host.env();
         let deadline = self.deadline();
-        let mut pause = PAUSE_MIN;
+        let mut pause = BACKOFF.first();
         self.backend.retries.earn();
         loop {
             let failure = match request(deadline).await {
@@ -320,7 +321,7 @@ impl Database {
                 return Err(error);
             }
             env.sleep(env.jitter(pause)).await;
-            pause *= 2;
+            pause = BACKOFF.after(pause);
         }
     }
 }

@@ -11,13 +11,14 @@ use super::retry::{self, KeyspaceHere, Verdict};
 use super::{
     Access, AttemptError, Condition, NodeHealth, Nodes, Preference, RetryBudget, Silence, routing,
 };
+use crate::backoff::Backoff;
 use crate::ids::{DcIndex, NodeIndex};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::time::MonoTime;
 use crate::wire::Failure;
 
-/// The pause before all nodes are asked again; it doubles each time.
-const PAUSE_FIRST: Duration = Duration::from_millis(10);
+/// The pause before all nodes are asked again. It doubles up to 16 times.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(10 << 16));
 
 /// The maximum number of liveness probes per request. Each takes at most a quarter of the remaining time.
 const PROBES_MAX: u32 = 2;
@@ -209,7 +210,7 @@ impl Dispatch {
         if self.attempts == self.attempts_before || self.hedged > 0 {
             return None;
         }
-        let pause = PAUSE_FIRST * 2u32.pow(self.passes.min(16));
+        let pause = BACKOFF.delay(self.passes);
         self.passes += 1;
         self.attempts_before = self.attempts;
         self.asked.clear();

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{Condition, Silence};
+use crate::backoff::Backoff;
 use crate::health::Avoidance;
 use crate::time::MonoTime;
 use crate::wire::Failure;
@@ -14,11 +15,8 @@ const SUSPICION: Duration = Duration::from_secs(5);
 /// still sent to the dead node.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
 
-/// The delay after the first failed dial; it doubles with each failure.
-const BACKOFF_FIRST: Duration = Duration::from_millis(50);
-
-/// The longest delay between dials: 50 ms × 2^5, rounded. A restarted node is found within it.
-const BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// The delays between failed dials. A restarted node is found within the longest: 50 ms × 2^5, rounded.
+const REDIAL: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 
 const _: () = assert!(IDLE_AFTER.as_secs() < SUSPICION.as_secs());
 
@@ -106,5 +104,5 @@ impl NodeHealth {
 
 /// The delay after a failed dial that follows `failures` others.
 pub fn redial_backoff(failures: u32) -> Duration {
-    BACKOFF_MAX.min(BACKOFF_FIRST * 2u32.pow(failures.min(16)))
+    REDIAL.delay(failures)
 }

@@ -2,17 +2,15 @@
 
 use std::time::Duration;
 
+use crate::backoff::Backoff;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::time::MonoTime;
 
 /// Consecutive failures before routing avoids a node. An overloaded node that still completes requests keeps getting them.
 const FAILURES_MIN: u32 = 3;
 
-/// The first period of avoidance: one default request deadline.
-const PERIOD_MIN: Duration = Duration::from_secs(1);
-
-/// The longest time for which a node is avoided, reached after three doublings. A recovered node is used again within it.
-const PERIOD_MAX: Duration = Duration::from_secs(8);
+/// The periods of avoidance. The first is one default request deadline. A recovered node is used again within the longest.
+const PERIODS: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(8));
 
 /// What one client or node has learned from its requests to another node.
 #[derive(Clone, Copy, Debug, Default)]
@@ -45,7 +43,7 @@ impl Avoidance {
     pub fn on_impaired(&mut self, now: MonoTime) {
         // Do not extend an active avoidance period: further reports come from requests that were already in flight.
         if !self.is_active(now) {
-            self.period = (self.period * 2).clamp(PERIOD_MIN, PERIOD_MAX);
+            self.period = PERIODS.after(self.period);
             self.until = now.after(self.period);
         }
         debug_assert!(self.is_active(now), "the period is not empty");

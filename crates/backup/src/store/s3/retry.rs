@@ -5,6 +5,7 @@
 use std::io;
 use std::time::Duration;
 
+use atoll_protocol::backoff::Backoff;
 use humantime::format_duration;
 use tokio::time::{Instant, sleep};
 
@@ -37,7 +38,8 @@ impl Retry {
         F: Future<Output = object_store::Result<T>>,
     {
         let mut first_failure = None;
-        let mut pause = PAUSE_MIN.min(self.pause_max);
+        let backoff = Backoff::new(PAUSE_MIN, self.pause_max);
+        let mut pause = backoff.first();
         loop {
             let error = match attempt().await {
                 Ok(result) => return Ok(result),
@@ -58,7 +60,7 @@ impl Retry {
                 return Err(io::Error::new(io::ErrorKind::TimedOut, text));
             }
             sleep(pause.min(left)).await;
-            pause = (pause * 2).min(self.pause_max);
+            pause = backoff.after(pause);
         }
     }
 }

@@ -11,6 +11,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::backoff::Backoff;
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_quic::CONNECT_DEADLINE;
@@ -126,7 +127,7 @@ impl Membership {
             if !is_over() {
                 self.dial(peer, pacer, Attempt::Retry).await;
             }
-            pause = (pause * 2).min(REDIAL_LONGEST + pacer.backoff_max());
+            pause = Backoff::new(REDIAL_FIRST, REDIAL_LONGEST + pacer.backoff_max()).after(pause);
         }
     }
 

@@ -7,6 +7,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use atoll_protocol::backoff::Backoff;
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::time::WallTime;
 
@@ -25,9 +26,8 @@ use crate::runtime::workers::{Next, Report, Worker};
 /// The delay before a new hint is delivered, because the original write may still be on its way to the target.
 const STRAGGLE: Duration = Duration::from_millis(500);
 
-/// The first and the longest pause after a failed pass.
-const RETRY_FIRST: Duration = Duration::from_millis(100);
-const RETRY_LONGEST: Duration = Duration::from_secs(5);
+/// The pauses after failed passes.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 
 /// How long each delivered page of hints postpones anti-entropy with the target.
 const REPAIR_WAITS: Duration = Duration::from_secs(5);
@@ -77,7 +77,7 @@ impl Deliverer {
         Self {
             handoff,
             target,
-            pause: RETRY_FIRST,
+            pause: BACKOFF.first(),
             failures: 0,
             connected_since: None,
             is_idle: false,
@@ -194,7 +194,7 @@ impl Worker for Deliverer {
         self.connected_since = handoff
             .is_alive(target)
             .then(|| self.connected_since.unwrap_or_else(|| handoff.stamp()));
-        let pause = std::mem::replace(&mut self.pause, RETRY_FIRST);
+        let pause = std::mem::replace(&mut self.pause, BACKOFF.first());
         self.is_idle = waiting == 0 && self.connected_since.is_some();
         if waiting == 0 || !is_reachable {
             self.failures = 0;
@@ -205,7 +205,7 @@ impl Worker for Deliverer {
             let interval = if self.is_idle { IDLE_INTERVAL } else { POLL_INTERVAL };
             return Next::Wait(inner.env.jitter(interval));
         }
-        let is_promising = pause == RETRY_FIRST && handoff.is_alive(target);
+        let is_promising = pause == BACKOFF.first() && handoff.is_alive(target);
         self.announce(if is_promising {
             OutageBacklog::Delivering
         } else {
@@ -220,7 +220,7 @@ impl Worker for Deliverer {
                 report.error(format!("{name} took none of its hints"));
                 self.announce(OutageBacklog::Waiting);
                 self.failures += 1;
-                self.pause = (pause * 2).min(RETRY_LONGEST);
+                self.pause = BACKOFF.after(pause);
                 Next::Wait(inner.env.jitter(pause))
             }
         }

@@ -13,6 +13,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use atoll_protocol::backoff::Backoff;
 use atoll_storage::{Error, KeyRange, Salvaged, Survey};
 
 use super::{Evidence, Scrub};
@@ -20,11 +21,9 @@ use crate::healing::repair::{Gathered, Recovery};
 use crate::runtime::pacer::WorkClass;
 use crate::runtime::workers::Report;
 
-/// The initial retry delay. A peer may be busy or not yet connected.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
-
-/// The maximum retry delay. Each search for unreadable keys reads tables, and a replica may stay unavailable for days.
-const AGAIN_AFTER_MAX: Duration = Duration::from_secs(16);
+/// The retry delays. At first, a peer may be busy or not yet connected. They grow because each search for unreadable keys reads
+/// tables, and a replica may stay unavailable for days.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(16));
 
 /// The outcome of a repair attempt.
 #[derive(Debug, PartialEq, Eq)]
@@ -164,7 +163,7 @@ impl Scrub {
 
 /// The exponential backoff after `attempts` attempts.
 fn pause_after(attempts: u32) -> Duration {
-    RETRY_DELAY.saturating_mul(1 << attempts.saturating_sub(1).min(16)).min(AGAIN_AFTER_MAX)
+    BACKOFF.delay(attempts.saturating_sub(1))
 }
 
 #[cfg(test)]
