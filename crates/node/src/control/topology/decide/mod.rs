@@ -125,6 +125,11 @@ enum Attempt {
     Unanswered(usize),
 }
 
+/// The condition under which edits that were derived from `planned` are still valid.
+fn has_epoch_of(planned: &Topology) -> impl Fn(&Topology) -> bool {
+    |topology| topology.epoch() == planned.epoch() || seeded_bug(Mutant::OldPlanCounts)
+}
+
 /// The error for a change whose outcome is unknown because of competing changes. It does not suggest replacing any voters.
 fn contended() -> ChangeError {
     let detail = "concurrent topology changes kept this one from being confirmed in time. It may have been made, or may still be, \
@@ -219,7 +224,7 @@ impl Epochs {
         edits: Vec<Edit>,
         deadline: MonoTime,
     ) -> Result<(), ChangeError> {
-        self.decide_planned(planned, edits, Source::New, deadline).await
+        self.change_if(edits, deadline, has_epoch_of(planned)).await
     }
 
     /// Commits `edits` if the topology that they would change `is_suitable`, and otherwise drops them.
@@ -239,20 +244,7 @@ impl Epochs {
         edits: Vec<Edit>,
         deadline: MonoTime,
     ) -> Result<(), ChangeError> {
-        self.decide_planned(planned, edits, Source::Accepted, deadline).await
-    }
-
-    async fn decide_planned(
-        &self,
-        planned: &Topology,
-        edits: Vec<Edit>,
-        source: Source,
-        deadline: MonoTime,
-    ) -> Result<(), ChangeError> {
-        let is_present = |topology: &Topology| {
-            topology.epoch() == planned.epoch() || seeded_bug(Mutant::OldPlanCounts)
-        };
-        self.decide_or_drop(edits, source, deadline, is_present).await
+        self.decide_or_drop(edits, Source::Accepted, deadline, has_epoch_of(planned)).await
     }
 
     /// Like [`decide`](Self::decide), but it is not an error if another change makes `edits` obsolete.
