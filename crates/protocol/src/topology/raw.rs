@@ -20,6 +20,8 @@ use crate::limits::{
 };
 use crate::token::Partitions;
 
+const NODE_LIMIT_RULE: &str = "the number of nodes is within its limit";
+
 /// A decoded topology that breaks an invariant.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a topology: {rule}")]
@@ -154,7 +156,7 @@ impl TryFrom<RawTopology> for Topology {
     type Error = TopologyInvalid;
     fn try_from(raw: RawTopology) -> Result<Self, TopologyInvalid> {
         if raw.nodes.len() > NODES_MAX {
-            return Err(TopologyInvalid { rule: "too many nodes" });
+            return Err(TopologyInvalid { rule: NODE_LIMIT_RULE });
         }
         let topology = raw.into_founders();
         match broken_rule(&topology) {
@@ -164,12 +166,13 @@ impl TryFrom<RawTopology> for Topology {
     }
 }
 
-/// The first invariant that does not hold.
+/// The first invariant that does not hold, worded as the rule and not as its violation.
 pub(super) fn broken_rule(topology: &Topology) -> Option<&'static str> {
     let Topology { dcs, nodes, links, .. } = topology;
     if nodes.len() > NODE_NUMBERS_MAX {
-        return Some("too many nodes");
+        return Some(NODE_LIMIT_RULE);
     }
+    let is_first = topology.epoch <= Epoch(1);
     let in_range = |dc: &DcIndex| usize::from(dc.0) < dcs.len();
     let legal_dc = |(index, dc): (DcIndex, &Dc)| {
         let nodes = if topology.is_shrinking(index) {
@@ -178,18 +181,17 @@ pub(super) fn broken_rule(topology: &Topology) -> Option<&'static str> {
             topology.candidates(index).len()
         };
         let most = nodes.min(usize::from(REPLICATION_FACTOR_MAX));
-        let fewest = usize::from(topology.epoch <= Epoch(1));
+        let fewest = usize::from(is_first);
         (fewest..=most).contains(&usize::from(dc.replication_factor))
     };
     let legal_link = |link: &Link| link.between.0 < link.between.1 && in_range(&link.between.1);
-    let is_first = topology.epoch <= Epoch(1);
     let are_unique = |mut names: Vec<&Name>| {
         names.sort();
         names.is_sorted_by(|a, b| a < b)
     };
     let rules = [
-        (dcs.len() <= DCS_MAX, "too many datacenters"),
-        (topology.present().count() <= NODES_MAX, "too many nodes"),
+        (dcs.len() <= DCS_MAX, "the number of datacenters is within its limit"),
+        (topology.present().count() <= NODES_MAX, NODE_LIMIT_RULE),
         (
             !is_first || dcs.is_sorted_by(|a, b| a.name < b.name),
             "datacenters are sorted by name in epoch 1",
@@ -218,7 +220,10 @@ pub(super) fn broken_rule(topology: &Topology) -> Option<&'static str> {
         (topology.has_legal_tables(), "agreed placement tables are within bounds"),
         (topology.has_legal_intents(), "departing nodes and datacenters exist"),
         (topology.has_legal_passwords(), "the number of passwords is within its limits"),
-        (topology.rate_limits().len() <= RATE_LIMITS_MAX, "too many rate limits"),
+        (
+            topology.rate_limits().len() <= RATE_LIMITS_MAX,
+            "the number of rate limits is within its limit",
+        ),
         (topology.has_legal_keyspaces(), "changes of keyspaces are within bounds"),
         (topology.scaling().is_legal(), "scaling has rules, and servers with numbers that ascend"),
         (
