@@ -179,6 +179,7 @@ impl Controller for Selectable {
         }
     }
 
+    /// Takes one RTT sample per ACK frame, from its newest packet, and updates the send budget of the channels.
     fn on_end_acks(
         &mut self,
         now: Instant,
@@ -193,14 +194,18 @@ impl Controller for Selectable {
         let acked = self.acked.take();
         if let Some((sent, bytes)) = acked {
             let rtt = now.saturating_duration_since(sent);
-            let now = now.saturating_duration_since(self.origin);
-            self.losses.on_ack(now, rtt, bytes);
-            self.in_flight.record(now, rtt, Reverse(in_flight + bytes));
-            let (capped, before) = (self.capped_window(), self.channel_window());
-            self.ceiling.on_ack(now, rtt, bytes);
+            let age = now.saturating_duration_since(self.origin);
+            let in_flight_before = in_flight + bytes;
+            self.losses.on_ack(age, rtt, bytes);
+            self.in_flight.record(age, rtt, Reverse(in_flight_before));
+            let (capped, used) =
+                (self.capped_window(), self.channel_window().min(in_flight_before));
+            self.ceiling.on_ack(age, rtt, bytes);
+            // If the ceiling has moved the window, the bytes in use above it are released gradually.
             if self.capped_window() != capped {
-                self.deferred = before.min(in_flight + bytes).saturating_sub(self.capped_window());
+                self.deferred = used.saturating_sub(self.capped_window());
             }
+            // While the window shrinks, channels may send one byte for every two that are acknowledged.
             self.deferred = self.deferred.saturating_sub(bytes / 2);
         }
         let acked_bytes = acked.map_or(0, |(_, bytes)| bytes);
