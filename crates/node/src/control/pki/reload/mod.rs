@@ -259,15 +259,15 @@ impl Certificates {
 }
 
 impl Watcher {
-    /// Loads the files if they have changed, and are not being written any more.
-    async fn look(&mut self, report: &Report) -> Look {
+    /// Loads changed files once two polls see the same stamp, and retries refused ones. Returns what to check on open connections.
+    async fn reload_if_changed(&mut self, report: &Report) -> Look {
         let Inner { deps, paths, .. } = &*self.certificates.inner;
         let (env, paths) = (deps.env.clone(), paths.clone());
-        let now = env.blocking(move || Stamp::of(&paths)).await;
-        let is_settled = now == self.seen;
-        self.seen = now;
-        let is_due = self.refused.is_some_and(|at| env.mono().since(at) >= RETRY_AFTER);
-        if is_settled && (self.seen != self.tried || is_due) {
+        let stamp = env.blocking(move || Stamp::of(&paths)).await;
+        let is_settled = stamp == self.seen;
+        self.seen = stamp;
+        let is_retry_due = self.refused.is_some_and(|at| env.mono().since(at) >= RETRY_AFTER);
+        if is_settled && (self.seen != self.tried || is_retry_due) {
             return self.load(report).await;
         }
         Look::Ends
@@ -300,7 +300,7 @@ impl Watcher {
 
 impl Worker for Watcher {
     async fn step(&mut self, report: &Report) -> Next {
-        let mut look = self.look(report).await;
+        let mut look = self.reload_if_changed(report).await;
         // If the disk is full, the next step retries. The revocations are enforced from memory meanwhile.
         let _ = self.certificates.store().await;
         let revoked = self.certificates.revoked();
