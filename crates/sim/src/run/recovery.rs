@@ -187,7 +187,7 @@ pub(super) fn wait_until_settled(world: &mut World) -> bool {
     };
     let end = world.exec.now().after(PATIENCE);
     loop {
-        let newest = world.topologies().into_iter().max_by_key(|topology| topology.epoch());
+        let newest = world.newest_topology();
         let left = newest.as_ref().and_then(in_progress).or_else(|| {
             (!world.has_one_topology()).then(|| "the nodes have different topologies".to_owned())
         });

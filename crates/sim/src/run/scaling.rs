@@ -91,10 +91,9 @@ pub(super) fn check_scaling(world: &mut World, changes: &Changes) {
         *done.lock() && all.all(|(_, dc)| dc.servers.is_empty()) && world.has_one_topology()
     };
     if !world.run_until(end, have_left) {
-        let topologies = world.topologies();
-        let newest = topologies.iter().max_by_key(|topology| topology.epoch());
+        let newest = world.newest_topology();
         let decided = world.scaling_decisions();
-        let detail = format!("{decided:?}, {:?}", newest.map(|topology| topology.scaling()));
+        let detail = format!("{decided:?}, {:?}", newest.as_deref().map(|it| it.scaling()));
         world.recorder.find("I13 servers that came leave again", detail);
     }
     world.forget_ended();

@@ -13,7 +13,7 @@ impl World {
     /// The greatest lag that a running member reports.
     pub(crate) fn reported_lag(&self) -> Duration {
         // A removed machine that still runs is refused by all nodes, so its lag grows forever.
-        let newest = self.topologies().into_iter().max_by_key(|topology| topology.epoch());
+        let newest = self.newest_topology();
         let members = Vec::from_iter(newest.iter().flat_map(|topology| topology.node_indices()));
         self.nodes
             .iter()

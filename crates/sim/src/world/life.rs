@@ -193,8 +193,7 @@ impl World {
         let loss = if is_halted { Loss::PowerLost } else { Loss::ProcessKilled };
         self.kill(number, loss);
         if death.reason.contains(ADDED_AGAIN)
-            && let Some(newest) =
-                self.topologies().into_iter().max_by_key(|topology| topology.epoch())
+            && let Some(newest) = self.newest_topology()
         {
             self.recorder.reach("founder restarted as a new member");
             self.renumber(number, &newest);

@@ -257,6 +257,11 @@ impl World {
         lives.map(|(_, node)| node.topology()).collect()
     }
 
+    /// The topology with the highest epoch among the running nodes.
+    pub(crate) fn newest_topology(&self) -> Option<Arc<Topology>> {
+        self.topologies().into_iter().max_by_key(|topology| topology.epoch())
+    }
+
     /// Whether all remaining nodes are up and the founders share one topology. That topology must record their data directories,
     /// unless it is an initial one that records none.
     pub fn has_one_topology(&self) -> bool {

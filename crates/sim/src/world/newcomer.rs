@@ -83,7 +83,7 @@ impl World {
             return;
         }
         let address = Net::address(process);
-        let newest = self.topologies().into_iter().max_by_key(|topology| topology.epoch());
+        let newest = self.newest_topology();
         let own = newest.as_ref().and_then(|topology| {
             let nodes =
                 topology.node_indices().filter_map(|index| Some((index, topology.node(index)?)));

@@ -156,7 +156,7 @@ impl World {
 }
 
 /// The sizes at which the plan's nodes switch code paths.
-pub(super) fn thresholds(Plan { knobs, faults, seed, .. }: &Plan) -> Thresholds {
+pub(super) fn thresholds(plan @ Plan { knobs, seed, .. }: &Plan) -> Thresholds {
     let mut thresholds = Thresholds::DEFAULT;
     if let Some(nodes) = knobs.small_nodes_max {
         thresholds.small_nodes_max = nodes.into();
@@ -166,7 +166,7 @@ pub(super) fn thresholds(Plan { knobs, faults, seed, .. }: &Plan) -> Thresholds 
     if let Some(bytes) = knobs.key_index_bytes {
         thresholds.key_index_bytes_max = usize::try_from(bytes).unwrap_or(usize::MAX);
     }
-    if faults.iter().any(|fault| matches!(fault.kind, FaultKind::TableDamage { .. })) {
+    if damages_tables(plan) {
         thresholds.scrub_cycle_min = REPAIR_CYCLE;
     }
     thresholds
@@ -236,9 +236,12 @@ impl Faults for NoFaults {
     }
 }
 
+fn damages_tables(plan: &Plan) -> bool {
+    plan.faults.iter().any(|fault| matches!(fault.kind, FaultKind::TableDamage { .. }))
+}
+
 fn scrub_rate(plan: &Plan) -> RateLimit {
-    let has_damage = plan.faults.iter().any(|it| matches!(it.kind, FaultKind::TableDamage { .. }));
-    let is_fast = has_damage && plan.knobs.wan.is_some();
+    let is_fast = damages_tables(plan) && plan.knobs.wan.is_some();
     let rate = if is_fast { FAST_SCRUB_BYTES_PER_SECOND } else { SCRUB_BYTES_PER_SECOND };
     RateLimit { bytes_per_second_max: rate }
 }

@@ -62,8 +62,7 @@ impl World {
     pub(super) fn strike_work(&mut self) {
         self.watch_work();
         self.note_salvages();
-        let Some(newest) = self.topologies().into_iter().max_by_key(|topology| topology.epoch())
-        else {
+        let Some(newest) = self.newest_topology() else {
             return;
         };
         // Applications must tolerate only one fault at a time.

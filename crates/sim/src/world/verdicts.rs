@@ -82,7 +82,7 @@ impl World {
                 self.recorder.state().epochs_had.insert((topology.epoch(), member.own.0));
             }
         }
-        if let Some(newest) = self.topologies().iter().max_by_key(|topology| topology.epoch()) {
+        if let Some(newest) = &self.newest_topology() {
             self.recorder.note_topology(newest);
         }
     }

@@ -57,8 +57,7 @@ pub(super) fn settle(world: &mut World) -> Option<()> {
 
 /// The newest topology of a running node.
 pub(super) fn newest(world: &World) -> Arc<Topology> {
-    let newest = world.topologies().into_iter().max_by_key(|topology| topology.epoch());
-    newest.unwrap_or_else(|| world.topology.clone())
+    world.newest_topology().unwrap_or_else(|| world.topology.clone())
 }
 
 /// Whether `node` accepts `request`, which is repeated for [`PERIOD`].
