@@ -18,13 +18,19 @@ pub(super) fn check(repository: &Repository) -> Vec<Problem> {
 }
 
 fn check_file(source: &Source) -> Option<Problem> {
-    let count = source.production().count();
+    let count = source.production().count().saturating_sub(mutant_list_lines(source));
     (count > FILE_LINES_MAX).then(|| {
         let text = format!(
             "{count} production lines, and the limit is {FILE_LINES_MAX}: split the file by job"
         );
         Problem::new(&source.path, 1, text)
     })
+}
+
+/// The length of the file's list of mutants. It declares one enum, so it cannot be split by job.
+fn mutant_list_lines(source: &Source) -> usize {
+    let Some(start) = source.code.find("atoll_seeded_bug::mutants! {") else { return 0 };
+    source.line_at(item_end(&source.code, start)) - source.line_at(start) + 1
 }
 
 fn check_functions(source: &Source) -> Vec<Problem> {

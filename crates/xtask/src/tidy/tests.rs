@@ -95,6 +95,14 @@ fn files_have_a_length_limit() {
 }
 
 #[test]
+fn a_list_of_mutants_does_not_count_but_the_rest_of_its_file_does() {
+    let list = format!("atoll_seeded_bug::mutants! {{\n{}}}\n", "A = 1;\n".repeat(900));
+    let file = |count| list.clone() + &"fn a() {}\n".repeat(count);
+    assert_eq!(lines(super::length::check, "src/a.rs", &file(700)), [] as [usize; 0]);
+    assert_eq!(lines(super::length::check, "src/a.rs", &file(701)), [1]);
+}
+
+#[test]
 fn tests_in_a_file_do_not_count_as_production() {
     let text = format!(
         "//! x\n{}#[cfg(test)]\nmod t {{\n{}}}\n",
