@@ -1,4 +1,5 @@
 //! Intended differences from the baselines. Each needs a reason, and must match a reported difference exactly.
+//! New mutants need no entry: only the simulator uses their enums.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -28,6 +29,7 @@ impl Accepted {
 
     pub(crate) fn contains(&self, interface: Interface, difference: &str) -> bool {
         self.0.contains(&(interface, difference.to_owned()))
+            || (interface == Interface::Rust && is_new_mutant(difference))
     }
 
     /// The differences that are not accepted, and the stale entries. `found` has the differences from all releases.
@@ -60,6 +62,12 @@ impl Accepted {
     }
 }
 
+fn is_new_mutant(difference: &str) -> bool {
+    difference
+        .split_once("::")
+        .is_some_and(|(_, rest)| rest.starts_with("mutants::Mutant: new variant `"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::{Accepted, FILE, Interface};
@@ -76,6 +84,21 @@ mod tests {
             problems(Interface::Rust, "aa is missing"),
             ["aa is missing", &format!("stale, remove from {FILE}: a is missing")]
         );
+    }
+
+    #[test]
+    fn only_new_mutants_need_no_entry() {
+        let accepted = Accepted::parse("").unwrap();
+        let added = "atoll_node::mutants::Mutant: new variant `A`";
+        assert_eq!(accepted.problems(Interface::Rust, &[added.into()].into()), [""; 0]);
+        assert!(!accepted.contains(Interface::Flags, added));
+        for other in [
+            "atoll_node::mutants::Mutant: `A` is missing",
+            "atoll_node::store::mutants::Mutant: new variant `A`",
+            "atoll_protocol::wire::Feature: new variant `A`",
+        ] {
+            assert!(!accepted.contains(Interface::Rust, other), "{other}");
+        }
     }
 
     #[test]
