@@ -36,6 +36,8 @@ pub(crate) enum Command {
     Enumerate(EnumerateArgs),
     /// Count the seeds needed to find each seeded bug
     Mutants(MutantsArgs),
+    /// List the seeded bugs, with their sources and what finds them
+    ListMutants,
     /// Simulate autoscaling, and compare Atoll's policy with a conventional ratio rule
     Scale(ScaleArgs),
     /// Run large clusters through a rack failure and a scale-out, and compare their traffic per node

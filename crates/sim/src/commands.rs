@@ -149,6 +149,12 @@ fn failure_path(seed: u64) -> PathBuf {
     Path::new(FAILURE_FOLDER).join(format!("seed-{seed}.json"))
 }
 
+/// Prints the table of all mutants.
+pub(crate) fn list_mutants() -> Result<Verdict, Error> {
+    say(&hunt::list(&candidates().map_err(Error::Usage)?));
+    Ok(Verdict::Kept)
+}
+
 /// Searches for every mutant, or only the requested ones.
 pub(crate) fn mutants(arguments: &MutantsArgs) -> Result<Verdict, Error> {
     let mut candidates = candidates().map_err(Error::Usage)?;

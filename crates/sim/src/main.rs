@@ -1,4 +1,4 @@
-//! The command line of the simulator: `run`, `replay`, `shrink`, `enumerate`, `mutants`, `scale`, `large`, `scripted`.
+//! The command line of the simulator: `run`, `replay`, `shrink`, `enumerate`, `mutants`, `list-mutants`, `scale`, `large`, `scripted`.
 //!
 //! Results go to standard output, progress and traces to standard error. Exit codes: 0 no violation, 1 a violation or a run that
 //! could not be executed, 2 an invalid command line or file.
@@ -57,6 +57,7 @@ fn execute(cli: Cli) -> Result<Verdict, Error> {
         Command::Replay(ReplayArgs { file, tracing }) => single::replay(&file, tracing.mode()),
         Command::Shrink(arguments) => single::shrink(&arguments, mutant),
         Command::Enumerate(arguments) => single::enumerate(&arguments),
+        Command::ListMutants => commands::list_mutants(),
         Command::Mutants(arguments) => commands::mutants(&arguments),
         Command::Scale(arguments) => Ok(commands::scale(&arguments)),
         Command::Large(arguments) => sizes::large(&arguments),

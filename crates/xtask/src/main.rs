@@ -52,6 +52,7 @@ usage: cargo xtask COMMAND
   sim --seed S [--trace]                     simulate one seed
   sim replay FILE | sim shrink FILE          run a failure again, or make it small
   sim enumerate | sim mutants                crash images; seeded bugs that must be found
+  sim list-mutants                           the table of all seeded bugs
   test [FILTER]          quick unit tests of the changed crates; with FILTER also slow ones, and black-box tests
   test --slow [FILTER]   the tests that `cargo test --workspace` leaves out, with an optimized node
   test --slow --part P   one part of them: models, scenarios, components, black-box or exclusive

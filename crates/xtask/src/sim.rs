@@ -9,8 +9,17 @@ use std::process::{Command, ExitCode};
 use crate::process::{exit_code, optimized};
 
 /// Commands of the simulator that are written out.
-const COMMANDS: [&str; 8] =
-    ["run", "replay", "shrink", "enumerate", "mutants", "scale", "large", "scripted"];
+const COMMANDS: [&str; 9] = [
+    "run",
+    "replay",
+    "shrink",
+    "enumerate",
+    "mutants",
+    "list-mutants",
+    "scale",
+    "large",
+    "scripted",
+];
 
 /// Runs the simulator; its exit code is ours. `None` if the arguments name no command.
 pub(crate) fn run(root: &Path, arguments: &[&str]) -> Option<ExitCode> {

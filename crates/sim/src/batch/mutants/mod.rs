@@ -19,7 +19,7 @@ use crate::plan::{
     MIXED, MOVES, PUBSUB, PURGES, Plan, REDIS, SCANS, SERIAL, THREE_REGIONS, TOUCHES, Tier,
 };
 
-use super::candidates::{Candidate, reached};
+use super::candidates::{Candidate, Finder, reached};
 use super::evidence::expected_invariant;
 use super::{
     Event, Failure, Job, Options, Repeat, Stop, Summary, Worker, batch, invariants,
@@ -247,6 +247,20 @@ pub fn table(rows: &[Row]) -> String {
     let median = median(by_seeds).map_or("none".to_owned(), |median| median.to_string());
     text += &format!("{} of {} found; median of seeds: {median}\n", found.len(), rows.len());
     text
+}
+
+/// Formats the entries of `candidates` as a table.
+pub fn list(candidates: &[Candidate]) -> String {
+    let mut cells = vec![["mutant", "source", "breaks", "found by", "effect"].map(str::to_owned)];
+    for &Candidate { name, source, breaks, finder, description } in candidates {
+        let finder = match finder {
+            Finder::Cluster => "clusters",
+            Finder::Enumerator => "crash enumerator",
+            Finder::Tests(target, filter) => &format!("{target} {filter}"),
+        };
+        cells.push([name, source, breaks, finder, description].map(str::to_owned));
+    }
+    aligned(&cells)
 }
 
 fn aligned<const N: usize>(rows: &[[String; N]]) -> String {

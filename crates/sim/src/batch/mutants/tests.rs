@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use super::{Candidate, Hunt, NEEDS, Row, median, table};
+use super::{Candidate, Hunt, NEEDS, Row, list, median, table};
 use crate::batch::candidates::Finder;
 use crate::batch::{Job, Outcome, Verdict, ViolationText, Worker};
 use crate::plan::{Plan, Tier};
@@ -72,6 +72,22 @@ fn the_table_tells_found_from_missed() {
     assert_eq!(
         (median(vec![]), median(vec![9, 1, 5]), median(vec![4, 2])),
         (None, Some(5), Some(2))
+    );
+}
+
+#[test]
+fn the_list_names_the_test_that_finds_a_mutant() {
+    let finder = Finder::Tests("scenarios", "wan::");
+    let text = list(&[Candidate {
+        name: "skip_sync",
+        description: "a write is lost",
+        source: "peer#1",
+        breaks: "P1",
+        finder,
+    }]);
+    assert_eq!(
+        text.lines().nth(1),
+        Some("skip_sync  peer#1  P1      scenarios wan::  a write is lost")
     );
 }
 
