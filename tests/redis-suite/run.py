@@ -89,7 +89,9 @@ def main():
             counts["passed" if result.startswith("[ok]") else "skipped"] += 1
     for reason, count in counts.most_common():
         print(f"{count:5} {reason}")
-    sys.exit(counts["UNEXPLAINED"] > 0 if end else f"the suite ended early:\n{output[-1000:]}")
+    if not end or "[TIMEOUT]" in output:
+        sys.exit(f"the suite ended early:\n{output[-1000:]}")
+    sys.exit(counts["UNEXPLAINED"] > 0)
 
 
 if __name__ == "__main__":
