@@ -106,6 +106,10 @@ fn unoptimized(scope: Scope) -> Vec<Step> {
         // Only an upgrade from an older cluster version includes a finalization.
         let upgrades = format!("{checker} upgrade-test && {checker} upgrade-test --from 40105c18");
         steps.push(Step::new("upgrade-test", upgrades).needs("programs"));
+        let benches =
+            "--bin=wire --bin=costs --bin=healing --bin=failover --bin=fairness --bin=feeds";
+        steps.push(Step::new("bench-programs", format!("cargo build --workspace {benches}")));
+        steps.push(other_workspace("bench-engines", "benches/rivals", "build -p engines"));
     }
     steps.push(other_workspace("rivals", "benches/rivals", "test -p engines"));
     steps
@@ -126,6 +130,10 @@ fn optimized(scope: Scope, tenth: u64) -> Vec<Step> {
         // This could starve the idle seeds for longer than their deadlock timeout.
         steps.push(simulator("mutants", "mutants").after("seeds").after("cargo-deny"));
         steps.extend(BATCHES.map(|(name, arguments)| simulator(name, arguments)));
+        let suite = r#"tests/redis-suite/with-cluster "$TARGET_DIR/debug/atoll""#;
+        steps.push(Step::new("redis-suite", suite).needs(OPTIMIZED));
+        steps
+            .push(Step::new("benchmarks", r#"benches/smoke "$TARGET_DIR/debug""#).needs(OPTIMIZED));
         steps.push(Step::new("arm", "tests/arm/run").needs(OPTIMIZED));
     } else {
         steps.push(simulator("mutants", &format!("mutants --time-per 3m --tenth {tenth}")));

@@ -80,9 +80,9 @@ fn slow_checks_run_only_if_asked_for() {
     assert_eq!(added(Scope::Full, Scope::All), "");
     assert_eq!(
         added(Scope::All, Scope::Full),
-        "arm data-type-seeds deployments dist feed-seeds html-docs live-monitoring mixed-seeds \
-         more-quic-seeds more-seeds overload-seeds packaging porcupine redis-seeds serial-seeds \
-         sick-seeds ten-steps upgrade-test"
+        "arm bench-engines bench-programs benchmarks data-type-seeds deployments dist feed-seeds \
+         html-docs live-monitoring mixed-seeds more-quic-seeds more-seeds overload-seeds packaging \
+         porcupine redis-seeds redis-suite serial-seeds sick-seeds ten-steps upgrade-test"
     );
 }
 
