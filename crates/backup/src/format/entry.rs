@@ -13,9 +13,6 @@ use bytes::{Buf, BufMut, Bytes};
 use crate::record::{Record, Value, Values, size_of};
 
 const NO_EXPIRY: u64 = u64::MAX;
-const KEY_LENGTH_BYTES: usize = 2;
-const VALUE_COUNT_BYTES: usize = 4;
-const VALUE_LENGTH_BYTES: usize = 4;
 
 /// The state of a live key whose values begin with their type and flags.
 const TAGGED: u8 = 3;
@@ -61,7 +58,7 @@ impl Entry {
     }
 
     pub(crate) fn encode(&self, part: Part, out: &mut Vec<u8>) {
-        out.put_uint_le(self.key.len() as u64, KEY_LENGTH_BYTES);
+        out.put_uint_le(self.key.len() as u64, 2);
         out.put_slice(&self.key);
         let is_tagged = part == Part::Values
             && self.values.iter().any(|value| value.value_type != ValueType::PLAIN);
@@ -70,36 +67,33 @@ impl Entry {
             out.put_u64_le(self.digest);
             return out.put_u64_le(self.size);
         }
-        out.put_uint_le(self.values.len() as u64, VALUE_COUNT_BYTES);
+        out.put_uint_le(self.values.len() as u64, 4);
         for Value { bytes, value_type, expires_at } in &self.values {
             let bytes = if is_tagged { &value_type.tagged(bytes) } else { bytes };
             out.put_u64_le(expires_at.map_or(NO_EXPIRY, WallTime::as_micros));
-            out.put_uint_le(bytes.len() as u64, VALUE_LENGTH_BYTES);
+            out.put_uint_le(bytes.len() as u64, 4);
             out.put_slice(bytes);
         }
     }
 
     /// Takes the first entry off `input`; `None` if it is malformed.
     pub(crate) fn decode(part: Part, input: &mut Bytes) -> Option<Self> {
-        let key = take(input, KEY_LENGTH_BYTES)?;
+        let key = take(input.try_get_u16_le().ok()?.into(), input)?;
         let number = input.try_get_u8().ok()?;
         let is_tagged = number == TAGGED;
+        let number = if is_tagged { State::Live as u8 } else { number };
         let states = [State::Removed, State::Deleted, State::Live];
-        let state = if is_tagged {
-            State::Live
-        } else {
-            states.into_iter().find(|state| *state as u8 == number)?
-        };
+        let state = states.into_iter().find(|state| *state as u8 == number)?;
         let mut values = Values::new();
         if part == Part::Keys {
             let (digest, size) = (input.try_get_u64_le().ok()?, input.try_get_u64_le().ok()?);
             return Some(Self { key, state, digest, size, values });
         }
-        for _ in 0..input.try_get_uint_le(VALUE_COUNT_BYTES).ok()? {
+        for _ in 0..input.try_get_u32_le().ok()? {
             let expires_at = Some(input.try_get_u64_le().ok()?)
                 .filter(|at| *at != NO_EXPIRY)
                 .map(WallTime::from_micros);
-            let bytes = take(input, VALUE_LENGTH_BYTES)?;
+            let bytes = take(input.try_get_u32_le().ok()?, input)?;
             let (value_type, bytes) =
                 if is_tagged { ValueType::untag(&bytes)? } else { (ValueType::PLAIN, bytes) };
             values.push(Value { bytes, value_type, expires_at });
@@ -115,8 +109,8 @@ impl From<Record> for Entry {
     }
 }
 
-/// Takes a length of `width` bytes, and then that many bytes.
-fn take(input: &mut Bytes, width: usize) -> Option<Bytes> {
-    let length = usize::try_from(input.try_get_uint_le(width).ok()?).ok()?;
+/// Takes `length` bytes off `input`, if it has that many.
+fn take(length: u32, input: &mut Bytes) -> Option<Bytes> {
+    let length = usize::try_from(length).ok()?;
     (length <= input.len()).then(|| input.split_to(length))
 }
