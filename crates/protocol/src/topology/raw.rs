@@ -181,8 +181,7 @@ pub(super) fn broken_rule(topology: &Topology) -> Option<&'static str> {
             topology.candidates(index).len()
         };
         let most = nodes.min(usize::from(REPLICATION_FACTOR_MAX));
-        let fewest = usize::from(is_first);
-        (fewest..=most).contains(&usize::from(dc.replication_factor))
+        (usize::from(is_first)..=most).contains(&usize::from(dc.replication_factor))
     };
     let legal_link = |link: &Link| link.between.0 < link.between.1 && in_range(&link.between.1);
     let are_unique = |mut names: Vec<&Name>| {
@@ -220,10 +219,7 @@ pub(super) fn broken_rule(topology: &Topology) -> Option<&'static str> {
         (topology.has_legal_tables(), "agreed placement tables are within bounds"),
         (topology.has_legal_intents(), "departing nodes and datacenters exist"),
         (topology.has_legal_passwords(), "the number of passwords is within its limits"),
-        (
-            topology.rate_limits().len() <= RATE_LIMITS_MAX,
-            "the number of rate limits is within its limit",
-        ),
+        (topology.rate_limits().len() <= RATE_LIMITS_MAX, "rate limits are within bounds"),
         (topology.has_legal_keyspaces(), "changes of keyspaces are within bounds"),
         (topology.scaling().is_legal(), "scaling has rules, and servers with numbers that ascend"),
         (
