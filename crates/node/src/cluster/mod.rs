@@ -1,6 +1,6 @@
 //! Knows and reaches the peers: failure detection, the current topology and keyspaces, connections, and clock offsets.
 
+pub mod clocks;
 pub mod membership;
 pub mod state;
 pub mod net;
-pub mod clocks;

@@ -27,6 +27,11 @@ impl Peers {
         is_later
     }
 
+    /// Whether a later topology than `planned` exists.
+    pub(crate) fn is_outdated(&self, planned: Epoch) -> bool {
+        self.latest_epoch() > planned
+    }
+
     /// The latest epoch that this node or a peer is known to have.
     pub fn latest_epoch(&self) -> Epoch {
         self.epoch().max(Epoch(self.latest_epoch.load(Ordering::Relaxed)))

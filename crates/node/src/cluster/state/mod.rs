@@ -116,6 +116,11 @@ impl Cluster {
         self.view.load_full()
     }
 
+    /// All other members.
+    pub(crate) fn others(&self) -> impl Iterator<Item = NodeIndex> + Clone {
+        self.view().topology.node_indices().filter(|node| *node != self.own)
+    }
+
     /// The current snapshot, unless the stored keyspaces may differ from it.
     pub(crate) fn settled_view(&self) -> Option<Arc<View>> {
         let _alone = self.change.try_lock()?;

@@ -53,7 +53,7 @@ impl Directory {
             PeerReply::Introduced { introduction, verdict } => {
                 // Record the clock before the peer's verdict on our data directory, because the verdict may let this node start
                 // serving.
-                self.note_clock(from, &introduction, asked);
+                self.inner.clock.note_reply(from, &introduction, asked);
                 let standing = introduction.directory.standing;
                 self.inner.others.take_opinion(from, Opinion::Said(verdict), standing);
 
@@ -78,8 +78,10 @@ impl Directory {
 
     /// Sends this node's handshake message to all peers again.
     pub(super) async fn introduce_again(&self) {
-        futures_util::future::join_all(self.peers().map(|peer| self.introduce_again_to(peer)))
-            .await;
+        futures_util::future::join_all(
+            self.inner.deps.cluster.others().map(|peer| self.introduce_again_to(peer)),
+        )
+        .await;
     }
 
     pub(super) async fn introduce_again_to(&self, peer: NodeIndex) {
@@ -91,12 +93,5 @@ impl Directory {
         if let Ok((reply, _)) = deps.peers.call(peer, &request, Bytes::new(), deadline).await {
             self.take_reply(peer, asked, reply).await;
         }
-    }
-
-    /// All other members.
-    pub(super) fn peers(&self) -> impl Iterator<Item = NodeIndex> {
-        let cluster = &self.inner.deps.cluster;
-        let own = cluster.own();
-        cluster.view().topology.node_indices().filter(move |node| *node != own)
     }
 }

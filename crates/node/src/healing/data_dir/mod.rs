@@ -18,7 +18,6 @@
 //! - The start and the end of a refill are persisted before the node acts on them.
 //! - The state of a peer's directory is persisted before the verdict is sent, unless the disk is full.
 
-mod clock;
 mod features;
 mod fill;
 mod founding;
@@ -42,7 +41,7 @@ use atoll_protocol::wire::{Feature, Introduction};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::cluster::clocks::Clocks;
+use crate::cluster::clocks::{ClockComparison, Clocks};
 use crate::cluster::net::PeerLink;
 use crate::deps::Deps;
 use crate::healing::repair::Repair;
@@ -108,7 +107,7 @@ struct Inner {
     features: Mutex<FeatureTally>,
     /// When a new peer was last asked for the features of others.
     features_asked: Mutex<Option<MonoTime>>,
-    clocks: Clocks,
+    clock: ClockComparison,
     /// Notified when a peer's verdict on this node's data directory arrives, or a peer's state changes.
     changed: Notify,
 }
@@ -150,7 +149,7 @@ impl Worker for Watcher {
             directory.introduce_again().await;
             self.announced = Some(now);
         }
-        directory.report_clocks();
+        directory.inner.clock.report();
         if deps.replica.standing() == ServingState::Undecided {
             return Next::Wait(POLL_UNDECIDED);
         }
@@ -181,6 +180,8 @@ impl Directory {
         let own = Mutex::new(Own { directory, origin, resumable, claimed: None });
         let (started, changed) = (deps.env.mono(), Notify::new());
         let clocks = Clocks::new(base(deps.env.machine_wall(), started));
+        let Deps { env, cluster, peers, conditions, .. } = deps.clone();
+        let clock = ClockComparison { env, cluster, peers, conditions, clocks };
         let first_start =
             deps.meta.first_start().unwrap_or_else(|error| deps.env.exit(&error.to_string()));
         // Releases without the feature do not maintain the start history.
@@ -203,7 +204,7 @@ impl Directory {
             others,
             features: Mutex::default(),
             features_asked: Mutex::default(),
-            clocks,
+            clock,
             changed,
         };
         let this = Self { inner: Arc::new(inner) };
@@ -216,7 +217,7 @@ impl Directory {
         }
         this.apply_verdicts();
         // Update the clock first, so that no worker erases data based on an unverified clock.
-        this.update_clock();
+        this.inner.clock.update();
         this
     }
 
@@ -226,14 +227,17 @@ impl Directory {
         let now = env.mono();
         let watcher = Watcher { directory: self.clone(), announced: None, flushed_at: now };
         workers.start(tasks, "data-directory", watcher);
-        tasks.spawn_until_stopped("clock", self.clone().watch_clock());
+        let this = self.clone();
+        tasks.spawn_until_stopped("clock", async move {
+            this.inner.clock.watch(|peer| this.introduce_again_to(peer)).await;
+        });
         tasks.spawn_until_stopped("features", self.clone().watch_features());
     }
 
     /// Checks a peer's data directory, persists the result and returns the verdict. The caller must have ruled out a duplicate
     /// process for that node.
     pub async fn judge(&self, from: &PeerLink, theirs: Introduction) -> Verdict {
-        self.note_announced_clock(from.peer, theirs.wall);
+        self.inner.clock.note_request(from.peer, theirs.wall);
         let verdict = self.inner.others.judge(&self.inner.deps, self.memory(), from, theirs).await;
         if let Verdict::Outdated { .. } = verdict {
             let view = self.inner.deps.cluster.view();
@@ -249,7 +253,7 @@ impl Directory {
 
     /// The offset of this machine's clock from the majority's, in seconds; `None` without a majority.
     pub fn clock_difference(&self) -> Option<f64> {
-        self.inner.clocks.difference(&self.inner.deps.env)
+        self.inner.clock.clocks.difference(&self.inner.deps.env)
     }
 
     /// Records that another process is connected as this node.
@@ -319,7 +323,7 @@ impl Directory {
         }
         if self.is_large() {
             // The node must not serve before it has applied the clock readings that came with the peers' handshake replies.
-            self.update_clock();
+            self.inner.clock.update();
         }
         match next {
             ServingState::Filling => {

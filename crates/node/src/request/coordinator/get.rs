@@ -67,7 +67,7 @@ impl Coordinator {
         self.inner.hedges.earn();
     }
 
-    pub(super) fn begin_get(&self, slot: OperationSlot, get: Get, answer: Answer<GetAnswer>) {
+    pub(crate) fn begin_get(&self, slot: OperationSlot, get: Get, answer: Answer<GetAnswer>) {
         match self.admit_get(&get) {
             Ok(machine) => {
                 RunningGet::new(self.clone(), slot, get, machine, answer).take(GetInput::Start);

@@ -20,7 +20,6 @@
 //! - Operations in flight are bounded by [`OPERATIONS_MAX`] and by the outboxes of the replicas that they need. If such an outbox
 //!   is full, the operation is rejected, but the replica is not considered down (`admission.rs`).
 
-mod feed;
 mod lag;
 mod edits;
 mod serial;
@@ -95,7 +94,6 @@ pub(crate) use decline::Source;
 pub(crate) use edits::EditCall;
 pub use edits::{Decided, RedisCall, RedisScan, SerialChange};
 pub(crate) use failure::overloaded;
-pub(crate) use feed::{Changed, Feed, Feeds, Page as ChangePage};
 pub use operations::Operations;
 pub use request::{Get, GetAnswer, Put};
 pub use scan::{Found, Scan, ScanPage, ScanPurpose};
@@ -137,7 +135,6 @@ struct Inner {
     /// delta until it has added its record.
     send_order: Sharded<()>,
     lag: Arc<LagTracker>,
-    feed_checks: feed::QuorumChecks,
     lookups: lookups::Lookups,
     slow_replicas: SlowReplicas,
     tasks: Tasks,
@@ -176,7 +173,6 @@ impl Coordinator {
             delta_backoff: DeltaBackoff::default(),
             sent_records: Mutex::default(),
             send_order: Sharded::new(sizing),
-            feed_checks: feed::QuorumChecks::default(),
             lookups: lookups::Lookups::default(),
             slow_replicas,
             tasks,
@@ -357,7 +353,11 @@ fn quorum_spec(target: &Target, level: Level, local: DcIndex) -> Result<QuorumSp
     quorum_of(&target.replicas, level, local)
 }
 
-fn quorum_of(replicas: &Replicas, level: Level, local: DcIndex) -> Result<QuorumSpec, Failure> {
+pub(crate) fn quorum_of(
+    replicas: &Replicas,
+    level: Level,
+    local: DcIndex,
+) -> Result<QuorumSpec, Failure> {
     let Replicas { counts, next, .. } = replicas;
     let spec = match next {
         None => QuorumSpec::new(level, counts, local),

@@ -101,12 +101,12 @@ impl Operations {
     }
 
     /// How often a peer's data directory was replaced.
-    pub(super) fn replacements(&self) -> u64 {
+    pub(crate) fn replacements(&self) -> u64 {
         self.replacements.load(Ordering::Acquire)
     }
 
     /// The peers whose data directories were replaced since [`Self::replacements`] was `count`.
-    pub(super) fn replaced_since(&self, count: u64) -> Vec<NodeIndex> {
+    pub(crate) fn replaced_since(&self, count: u64) -> Vec<NodeIndex> {
         self.replaced.lock().iter().filter(|(_, at)| **at > count).map(|(peer, _)| *peer).collect()
     }
 

@@ -326,18 +326,15 @@ impl RunningPut {
         let Some(own) = run.state.own else { return };
         let (handoff, stored) = (&self.coordinator.inner.handoff, &self.operation.target.stored);
         for (owner, miss) in run.state.missed.drain(..) {
-            if own == WriteOutcome::Durable && (miss == Miss::Unheard || self.is_outdated()) {
+            let is_outdated =
+                self.coordinator.inner.peers.is_outdated(self.operation.target.planned())
+                    && !seeded_bug(Mutant::OutdatedPutLeavesNoHint);
+            if own == WriteOutcome::Durable && (miss == Miss::Unheard || is_outdated) {
                 handoff.miss_at(owner, stored, run.state.stamp);
             } else {
                 handoff.compare_since(owner, stored, run.state.stamp);
             }
         }
-    }
-
-    /// Whether the topology has changed since the put was planned. A healthy replica may refuse the put for that reason.
-    fn is_outdated(&self) -> bool {
-        self.coordinator.inner.peers.latest_epoch() > self.operation.target.planned()
-            && !seeded_bug(Mutant::OutdatedPutLeavesNoHint)
     }
 
     fn acknowledged(&self, PutOutcome { acked, held }: PutOutcome) -> Acknowledged {

@@ -51,7 +51,7 @@ impl Target {
     }
 
     /// Locates the position `stored` in a keyspace. `key` is empty if the position is not a key.
-    pub(super) fn at(
+    pub(crate) fn at(
         (view, keyspace): (Arc<View>, Arc<Keyspace>),
         key: Bytes,
         stored: StoredKey,

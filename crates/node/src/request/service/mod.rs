@@ -16,6 +16,7 @@
 //! - Each client has a limit on requests in flight, and a lower one on cluster-wide requests. Excess requests fail immediately.
 //! - A malformed message is answered with the reason; a malformed frame never gets here.
 
+mod metrics;
 mod availability;
 mod health;
 mod client;
@@ -26,26 +27,16 @@ mod reply;
 mod values;
 mod keyspace_sync;
 mod keyspace_digests;
-mod reports;
-mod sizes;
-mod pubsub;
-mod console_logins;
-mod console_links;
-mod accounts;
 mod audit_gaps;
 mod audited;
-mod grants;
-mod check;
 mod params;
-mod parts;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use atoll_protocol::frame::Frame;
 use atoll_protocol::identity::Identity;
-use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, Name, NodeIndex};
-use atoll_protocol::time::MonoTime;
+use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::topology::{Right, Topology};
 use atoll_protocol::wire::Condition;
 use atoll_protocol::wire::methods::UpgradeStatus;
@@ -59,33 +50,35 @@ use crate::runtime::env::BoxFuture;
 use crate::telemetry::audit::AuditLog;
 use crate::telemetry::protocols::Protocols;
 
-use accounts::Accounts;
+use super::accounts::Accounts;
+use super::console_links::ConsoleLinks;
+use super::grants;
+use super::pubsub::PubSub;
+use super::reports::Reports;
+use super::sizes::Sizes;
 use admin::AdminService;
 use client::ClientService;
-use console_links::ConsoleLinks;
 use keyspace_sync::KeyspaceSync;
 use peer::PeerService;
-use pubsub::PubSub;
 use put::PutRouter;
 use reply::ReplyContext;
-use reports::Reports;
-use sizes::Sizes;
 
+pub use super::console_logins::{ConsoleCredential, ConsoleLogin, ConsoleLogins};
+pub use super::parts::{ProcessFacts, ServiceParts};
+pub use super::pubsub::{Closed, Message};
+pub use super::reports::SummaryAnswer;
 pub use atoll_protocol::pubsub::Topic;
 pub use availability::{
     Availability, ClusterAvailability, GroupAvailability, NodeOverview, Overview,
 };
 pub use client::{NodeStatistics, OpenDatabase, RedisService, Subscriber};
-pub use console_logins::{ConsoleCredential, ConsoleLogin, ConsoleLogins};
-pub use parts::{ProcessFacts, ServiceParts};
-pub use pubsub::{Closed, Message};
-pub use reports::{SummaryAnswer, metric_definitions};
+pub use metrics::metric_definitions;
 
 /// The service of one node: it dispatches frames, and reports health and metrics. Cheap to clone.
 #[derive(Clone)]
 pub struct Service {
     parts: Arc<ServiceParts>,
-    reports: Arc<Reports>,
+    pub(crate) reports: Arc<Reports>,
     clients: Arc<ClientService>,
     peers: Arc<PeerService>,
     pubsub: Arc<PubSub>,
@@ -161,10 +154,6 @@ impl Service {
     /// Whether stopping now would lose published messages.
     pub(crate) fn has_messages_in_transit(&self) -> bool {
         self.pubsub.is_busy()
-    }
-
-    pub(crate) async fn summaries(&self, deadline: MonoTime) -> Vec<(Name, SummaryAnswer)> {
-        self.reports.summaries(deadline).await
     }
 
     pub(crate) fn upgrade_status(&self, topology: &Topology) -> UpgradeStatus {

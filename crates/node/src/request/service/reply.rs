@@ -20,13 +20,13 @@ use atoll_protocol::wire::{self, ClusterClaim, Envelope, Extended, Failure, Feat
 use bytes::Bytes;
 
 use super::ServiceParts;
-use super::accounts::Slot;
 use super::audited::outcome_of;
 use super::keyspace_sync::KeyspaceSync;
-use super::reports::Reports;
 use super::values::{ValueForm, is_sent_in_pieces, visible_cells};
 use crate::cluster::net::{ClientLink, Link, RequestPermit, SendFailure};
+use crate::request::accounts::Slot;
 use crate::request::coordinator::{GetAnswer, overloaded};
+use crate::request::reports::Reports;
 use crate::store::replica::StoredKey;
 use crate::telemetry::audit::Entry;
 use crate::telemetry::request_latency::RequestKind;

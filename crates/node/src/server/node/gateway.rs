@@ -96,12 +96,12 @@ impl GatewayHost {
 
     /// Asks every node for its summary. [Redact](Self::redact_conditions) the conditions before a caller sees them.
     pub async fn summaries(&self, deadline: MonoTime) -> Vec<(Name, SummaryAnswer)> {
-        self.service.summaries(deadline).await
+        self.service.reports.summaries(deadline).await
     }
 
     /// Asks the live nodes about their replication to other datacenters.
     pub async fn replication(&self, deadline: MonoTime) -> BTreeMap<Name, Vec<ReplicationLink>> {
-        self.service.replication(deadline).await
+        self.service.reports.replication(deadline).await
     }
 
     /// Removes keyspace names from `conditions`, unless `caller` may see all keyspaces.

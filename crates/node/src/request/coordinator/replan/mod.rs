@@ -65,7 +65,7 @@ impl Coordinator {
         let may_help = matches!(failure, Failure::Unavailable { .. } | Failure::Unknown { .. })
             && self.inner.env.mono() < deadline;
         let basis = may_help.then(|| self.basis_of(target));
-        basis.filter(|basis| self.is_outdated(basis) || self.is_connecting(basis, failure))
+        basis.filter(|basis| self.needs_new_plan(basis) || self.is_connecting(basis, failure))
     }
 
     /// Calls `again` once this node has caught up, or answers that the attempt has failed.

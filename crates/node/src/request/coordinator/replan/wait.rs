@@ -74,7 +74,7 @@ impl Coordinator {
         let left = deadline.since(now);
         let has_caught_up = if left.is_zero() {
             false
-        } else if self.is_outdated(basis) {
+        } else if self.needs_new_plan(basis) {
             let wait = (left * 3 / 4).clamp(TOPOLOGY_WAIT_MAX, PATIENT_WAIT_MAX).min(left);
             env.until(now.after(wait), cluster.later_epoch(planned)).await.is_some()
         } else {
@@ -103,7 +103,7 @@ impl Coordinator {
     /// Replaces `Unavailable` with `NotServing` if this node is behind, and so cannot tell how many replicas are alive.
     pub(crate) fn blame_basis(&self, basis: &PlanBasis, failure: Failure) -> Failure {
         if matches!(failure, Failure::Unavailable { .. })
-            && self.is_outdated(basis)
+            && self.needs_new_plan(basis)
             && !seeded_bug(Mutant::StaleScanUnavailable)
         {
             self.not_serving("it has not stored the latest topology yet")
@@ -114,8 +114,8 @@ impl Coordinator {
         }
     }
 
-    pub(super) fn is_outdated(&self, basis: &PlanBasis) -> bool {
-        self.inner.peers.latest_epoch() > basis.view.topology.epoch()
+    pub(super) fn needs_new_plan(&self, basis: &PlanBasis) -> bool {
+        self.inner.peers.is_outdated(basis.view.topology.epoch())
             && !seeded_bug(Mutant::OldPlanKept)
     }
 

@@ -13,14 +13,13 @@
 //!
 //! Invariants
 //! - A page contains every key in the range that it covers, except keys that a get at its level would not find.
-//! - A cursor reveals nothing about other keyspaces (`place.rs`).
+//! - A cursor reveals nothing about other keyspaces (`request/place.rs`).
 
 mod resolve;
 mod listing;
 mod call;
 mod listers;
 mod window;
-pub(super) mod place;
 #[cfg(test)]
 mod tests;
 
@@ -42,6 +41,7 @@ use futures_util::stream::{self, StreamExt};
 
 use super::{Coordinator, Target, quorum_spec};
 use crate::mutants::{Mutant, seeded_bug};
+use crate::request::place;
 use crate::store::replica::StoredKey;
 use crate::telemetry::counters::Counter;
 

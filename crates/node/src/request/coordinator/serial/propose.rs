@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::backoff::Backoff;
 use atoll_protocol::limits::Limit;
 use atoll_protocol::record::Record;
 use atoll_protocol::redis::NoScripts;
@@ -124,7 +125,7 @@ impl Coordinator {
                 ) => (failure, next == Next::Yield),
                 (_, Err(failure)) => return Err(failure),
             };
-            let mut pause = env.jitter(SYNC_TIME * (1 << pauses));
+            let mut pause = env.jitter(Backoff::new(SYNC_TIME, Duration::MAX).delay(pauses));
             if is_contended {
                 self.inner.counters.increment(Counter::SerialContentions);
                 self.inner.edit_queues.note_contended(target.stored.token(), params.arrival.at);

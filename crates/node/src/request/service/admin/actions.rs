@@ -21,7 +21,7 @@ use super::action_details::{
 };
 use crate::cluster::state::View;
 use crate::control::pki::issue::hex;
-use crate::request::service::reports::Report;
+use crate::request::reports::Report;
 use crate::telemetry::audit::Action;
 
 impl AdminRequest {

@@ -30,7 +30,7 @@ use super::AdminService;
 use crate::cluster::state::View;
 use crate::control::topology::ChangeError;
 use crate::deps::Deps;
-use crate::request::service::grants::{check_right, right_to};
+use crate::request::grants::{check_right, right_to};
 
 /// The longest wait for a change to propagate: two round trips of 300 ms and a sync. Slower nodes learn of it through gossip.
 const SPREAD_MAX: Duration = Duration::from_secs(1);

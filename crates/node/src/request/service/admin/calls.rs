@@ -18,9 +18,9 @@ use super::methods::METHODS;
 use super::topology::rejected;
 use super::{AdminService, late, unknown};
 use crate::control::topology::ChangeError;
+use crate::request::reports::{NodeAnswer, Reports, ShortReport};
 use crate::request::service::reply::ReplyTo;
-use crate::request::service::reports::{NodeAnswer, Reports, ShortReport};
-use crate::request::service::sizes::PollSizes;
+use crate::request::sizes::PollSizes;
 use crate::runtime::env::BoxFuture;
 
 /// The context passed to a handler.

@@ -16,7 +16,7 @@ use atoll_protocol::wire::{Catalog, Failure, Invalid, Reply};
 use super::alterations::report;
 use super::{AdminService, late};
 use crate::deps::Deps;
-use crate::request::service::grants::right_to;
+use crate::request::grants::right_to;
 use crate::request::service::reply::ReplyTo;
 
 impl AdminService {
@@ -60,7 +60,7 @@ impl AdminService {
                 "it reaches only {answered} of {nodes} nodes, and may not know all keyspaces"
             )));
         }
-        if peers.latest_epoch() > topology.epoch() {
+        if peers.is_outdated(topology.epoch()) {
             return Err(self.parts.not_serving("it is fetching a newer topology"));
         }
         Ok(())

@@ -16,10 +16,10 @@ use atoll_protocol::wire::{Feature, NodeReply};
 use super::calls::{Context, Handler, NodeHandler};
 use crate::cluster::state::View;
 use crate::control::topology::ChangeError;
+use crate::request::grants::right_to;
+use crate::request::reports::Reports;
 use crate::request::service::ServiceParts;
 use crate::request::service::audit_gaps::Gaps;
-use crate::request::service::grants::right_to;
-use crate::request::service::reports::Reports;
 
 /// The size of a node's report in a large cluster: the ten rows that `atoll top` shows, or about 30 audit records.
 const MERGED_REPORT_BYTES: usize = 10_000;

@@ -11,8 +11,8 @@ use bytes::Bytes;
 use super::AdminService;
 use crate::cluster::state::{Audience, DocumentForm, Documents};
 use crate::deps::Deps;
+use crate::request::grants::{hidden_from, hides_keyspaces, right_to};
 use crate::request::service::ServiceParts;
-use crate::request::service::grants::{hidden_from, hides_keyspaces, right_to};
 use crate::request::service::reply::ReplyTo;
 
 impl AdminService {

@@ -16,9 +16,9 @@ use super::alterations::Alteration;
 use super::calls::{Context, Handler, NodeHandler, Route};
 use crate::build;
 use crate::control::topology::ChangeError;
-use crate::request::service::console_logins::UseToken;
-use crate::request::service::grants::right_to;
-use crate::request::service::reports::Reports;
+use crate::request::console_logins::UseToken;
+use crate::request::grants::right_to;
+use crate::request::reports::Reports;
 
 pub(super) const METHODS: &[Route] = &[
     Route::new::<AlterKeyspace>(),

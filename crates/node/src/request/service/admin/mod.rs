@@ -27,12 +27,12 @@ use bytes::Bytes;
 
 use super::ServiceParts;
 use super::audited::caller_of;
-use super::console_links::{ConsoleLinks, LINK_LIFETIME};
-use super::grants::{hides_keyspaces, right_to, without_names};
 use super::keyspace_sync::KeyspaceSync;
 use super::reply::ReplyTo;
-use super::reports::{Report, Reports};
 use crate::cluster::state::View;
+use crate::request::console_links::{ConsoleLinks, LINK_LIFETIME};
+use crate::request::grants::{hides_keyspaces, right_to, without_names};
+use crate::request::reports::{Report, Reports};
 use crate::telemetry::audit::Action;
 use calls::ClientCall;
 

@@ -16,7 +16,7 @@ use super::alterations::Alteration;
 use crate::cluster::state::{Audience, DocumentForm};
 use crate::control::topology::ChangeError;
 use crate::deps::Deps;
-use crate::request::service::grants::hidden_from;
+use crate::request::grants::hidden_from;
 use crate::request::service::reply::ReplyTo;
 
 /// How often a pending keyspace drop checks whether the cluster's time is known.

@@ -22,9 +22,9 @@ use atoll_protocol::wire::{Access, BATCH_KEYS_MAX, Class, Failure, Rule};
 use super::ClientService;
 use super::load::KeyRequest;
 use crate::cluster::state::View;
+use crate::request::accounts::{Demand, Load, Slot};
 use crate::request::coordinator::overloaded;
-use crate::request::service::accounts::{Demand, Load, Slot};
-use crate::request::service::grants::check_grant;
+use crate::request::grants::check_grant;
 use crate::telemetry::request_latency::RequestKind;
 
 /// The properties of a request that admission checks.

@@ -12,9 +12,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::ClientService;
+use crate::request::check::check_key;
 use crate::request::coordinator::{Answer, Get, Target};
 use crate::request::service::ServiceParts;
-use crate::request::service::check::check_key;
 use crate::request::service::params::RequestParams;
 use crate::request::service::put::Origin;
 use crate::request::service::reply::ReplyTo;

@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use super::admission::Requirements;
 use super::redis::{OpenDatabase, RedisService, database_of};
-use crate::request::service::pubsub::{Closed, Message, Owner, Registration};
+use crate::request::pubsub::{Closed, Message, Owner, Registration};
 
 /// How long a subscription waits for a node that is starting.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(2);

@@ -29,9 +29,9 @@ use bytes::Bytes;
 use super::admission::{Requirements, kind_of};
 use super::load::KeyRequest;
 use crate::cluster::state::View;
+use crate::request::reports::Report;
 use crate::request::service::admin::{AdminRequest, Form, call_params, decode_call};
 use crate::request::service::reply::ReplyTo;
-use crate::request::service::reports::Report;
 use crate::request::service::values::ValueForm;
 use crate::telemetry::request_latency::RequestKind;
 

@@ -19,9 +19,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::ClientService;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::request::coordinator::{ChangePage, Changed, Feed};
-use crate::request::service::check::check_key;
-use crate::request::service::grants::check_grant;
+use crate::request::check::check_key;
+use crate::request::feed::{Changed, Feed, Page as ChangePage};
+use crate::request::grants::check_grant;
 use crate::request::service::params::RequestParams;
 use crate::request::service::reply::ReplyTo;
 use crate::request::service::values::{ValueForm, values};
@@ -175,6 +175,7 @@ impl ClientService {
         let states_max =
             if request.start == FeedStart::Now { 0 } else { scan.items_max.min(KEYS_MAX) };
         Ok(Feed {
+            checks: self.feed_checks.clone(),
             keyspace: scan.keyspace,
             selection: Selection {
                 keyspace: id,

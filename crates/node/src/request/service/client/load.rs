@@ -12,8 +12,8 @@ use atoll_protocol::wire::Failure;
 
 use super::ClientService;
 use crate::cluster::state::View;
+use crate::request::accounts::{AccessKind, Load, RequestClass};
 use crate::request::coordinator::needs_other_dcs;
-use crate::request::service::accounts::{AccessKind, Load, RequestClass};
 use crate::telemetry::counters::Counter;
 use crate::telemetry::request_latency::RequestKind;
 

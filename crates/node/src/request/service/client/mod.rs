@@ -29,14 +29,15 @@ use bytes::Bytes;
 
 use super::ServiceParts;
 use super::admin::AdminService;
-use super::check::{check_key, check_session};
 use super::params::RequestParams;
-use super::pubsub::PubSub;
 use super::put::{Origin, PutRouter};
 use super::reply::{ReplyContext, ReplyTo};
 use super::values::ValueForm;
 use crate::cluster::net::ClientLink;
+use crate::request::check::{check_key, check_session};
 use crate::request::coordinator::{Get, Target, overloaded};
+use crate::request::feed::QuorumChecks;
+use crate::request::pubsub::PubSub;
 use crate::telemetry::counters::Counter;
 use crate::telemetry::request_latency::RequestKind;
 
@@ -58,6 +59,7 @@ pub(super) struct ClientService {
     replies: Arc<ReplyContext>,
     pubsub: Arc<PubSub>,
     stopping: Stopping,
+    feed_checks: Arc<QuorumChecks>,
 }
 
 impl ClientService {
@@ -68,7 +70,8 @@ impl ClientService {
         replies: Arc<ReplyContext>,
         pubsub: Arc<PubSub>,
     ) -> Self {
-        Self { parts, admin, puts, replies, pubsub, stopping: Stopping::default() }
+        let (stopping, feed_checks) = Default::default();
+        Self { parts, admin, puts, replies, pubsub, stopping, feed_checks }
     }
 
     /// Starts gets and puts on the task that received the frame, and spawns a task for other requests.

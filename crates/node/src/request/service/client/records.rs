@@ -14,8 +14,8 @@ use atoll_protocol::wire::{
 use bytes::{Bytes, BytesMut};
 
 use super::ClientService;
+use crate::request::check::check_key;
 use crate::request::coordinator::{Found, Scan, ScanPurpose};
-use crate::request::service::check::check_key;
 use crate::request::service::params::RequestParams;
 use crate::request::service::reply::ReplyTo;
 use crate::request::service::values::{ValueForm, values};

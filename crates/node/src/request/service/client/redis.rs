@@ -18,16 +18,17 @@ use atoll_protocol::wire::{
 };
 use bytes::Bytes;
 use futures_util::future::join_all;
-use tokio::sync::oneshot;
 
 use super::ClientService;
 use super::admission::{NotAdmitted, Requirements, kind_of};
 use super::load::{KeyRequest, bytes_of};
 use crate::cluster::state::View;
-use crate::request::coordinator::{Answer, Get, RedisCall, RedisScan, ScriptId, Scripts, Target};
-use crate::request::service::accounts::Slot;
-use crate::request::service::check::check_key;
-use crate::request::service::grants::right_to;
+use crate::request::accounts::Slot;
+use crate::request::check::check_key;
+use crate::request::coordinator::{
+    Answer, Get, RedisCall, RedisScan, ScriptId, Scripts, Target, answer_of,
+};
+use crate::request::grants::right_to;
 use crate::request::service::params::RequestParams;
 use crate::request::service::reply::ReplyTo;
 use crate::telemetry::Arrival;
@@ -157,8 +158,7 @@ impl RedisService {
         operations: Vec<Operation>,
         params: RequestParams,
     ) -> impl Future<Output = Result<Vec<Reply>, Failure>> + use<> {
-        let (sender, replies) = oneshot::channel();
-        self.0.redis(request, operations, params, move |result| drop(sender.send(result)));
+        let replies = answer_of(|answer| self.0.redis(request, operations, params, answer));
         async move {
             replies.await.unwrap_or_else(|_| {
                 Err(Failure::Internal { detail: "the node stopped during the request".to_owned() })

@@ -12,9 +12,9 @@ use atoll_protocol::wire::{Failure, Invalid};
 use super::ClientService;
 use super::admission::{Permission, Requirements};
 use super::decode::Operation;
+use crate::request::reports::Reports;
 use crate::request::service::audited::caller_of;
 use crate::request::service::reply::ReplyTo;
-use crate::request::service::reports::Reports;
 use crate::telemetry::audit::{Action, Caller};
 
 /// The longest time for which a refusal is delayed. A client then gets ten refusals per second for each request that it keeps in

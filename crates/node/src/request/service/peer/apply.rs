@@ -17,7 +17,7 @@ use super::PeerService;
 use super::acks::Route;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::request::service::check::check_key;
+use crate::request::check::check_key;
 use crate::store::replica::{ReplicaError, StoredKey, Ticket};
 
 /// A record received from a coordinator or relay.

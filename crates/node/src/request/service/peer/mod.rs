@@ -28,24 +28,22 @@ use atoll_protocol::wire::{
     Message, PeerNotice, PeerReply, PeerRequest, PurgeReply, PutRequest,
 };
 use bytes::Bytes;
-use tokio::sync::oneshot;
 
 use super::ServiceParts;
 use super::admin::serve_peer_call;
 use super::keyspace_sync::KeyspaceSync;
 use super::params::RequestParams;
-use super::pubsub::PubSub;
 use super::put::{Forwarded, Origin, PutRouter};
-use super::reports::Reports;
 use crate::cluster::net::PeerLink;
 use crate::cluster::state::Audience;
 use crate::control::handover::{HANDOVER_METHOD, answer_handover};
 use crate::deps::Deps;
 use crate::healing::handoff::BARRIER_METHOD;
 use crate::healing::repair;
-use crate::request::coordinator::ScriptId;
-use crate::request::coordinator::{Answer, overloaded};
+use crate::request::coordinator::{ScriptId, answer_of, overloaded};
 use crate::request::delta::ReceivedRecords;
+use crate::request::pubsub::PubSub;
+use crate::request::reports::Reports;
 use crate::store::replica::ReplicaError;
 
 use apply::Incoming;
@@ -444,14 +442,10 @@ impl PeerService {
         planned: Epoch,
     ) -> PeerReply {
         let deadline = params.deadline;
-        let (sender, answered) = oneshot::channel();
-        let answer: Answer<_> = Box::new(move |result| {
-            // Ignore a send error: the node that forwarded the put may have stopped waiting.
-            let _ = sender.send(result);
-        });
         self.parts.wait_for_peers(deadline).await;
         self.catch_up_with(from, planned, deadline).await;
-        self.puts.put(put, value, params, Origin::Peer(planned), answer);
+        let answered =
+            answer_of(|answer| self.puts.put(put, value, params, Origin::Peer(planned), answer));
         match answered.await {
             Ok(Ok(acknowledged)) => PeerReply::Forwarded(acknowledged),
             Ok(Err(failure)) => PeerReply::Failed(failure),

@@ -5,12 +5,12 @@ use atoll_protocol::ids::Epoch;
 use atoll_protocol::types::encode_replies;
 use atoll_protocol::wire::{Failure, PeerReply, SerialRequest};
 use bytes::Bytes;
-use tokio::sync::oneshot;
 
 use super::PeerService;
 use super::asker::Asker;
 use crate::cluster::net::PeerLink;
 use crate::request::coordinator::Decided;
+use crate::request::coordinator::answer_of;
 use crate::request::service::params::RequestParams;
 use crate::request::service::put::Forwarded;
 
@@ -34,15 +34,9 @@ impl PeerService {
             return reply_of(Err(self.parts.not_serving("it is starting")));
         }
         self.catch_up_with(from, planned, params.deadline).await;
-        let (sender, decided) = oneshot::channel();
         let unknown = Failure::nothing_acked(request.level);
-        self.puts.change(
-            request,
-            value,
-            params,
-            Some(by),
-            Box::new(|result| drop(sender.send(result))),
-        );
+        let decided =
+            answer_of(|answer| self.puts.change(request, value, params, Some(by), answer));
         reply_of(decided.await.unwrap_or(Err(unknown)))
     }
 

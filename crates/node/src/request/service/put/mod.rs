@@ -15,11 +15,11 @@ use atoll_protocol::wire::{Acknowledged, Failure, Feature, PutBody, PutRequest, 
 use bytes::Bytes;
 
 use super::ServiceParts;
-use super::check::{check_context, check_key, check_session, check_value};
 use super::params::RequestParams;
-use super::sizes::Sizes;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::request::check::{check_context, check_key, check_session, check_value};
 use crate::request::coordinator::{Answer, Put, Source, Target};
+use crate::request::sizes::Sizes;
 use crate::store::replica::Expiry;
 
 pub(super) use atoll_protocol::put::Origin;
@@ -123,7 +123,7 @@ impl PutRouter {
         check_key(&put.key)?;
         let target = Target::locate(&self.parts.deps.cluster, &put.keyspace, put.key.clone())?;
         if let Err(changed) = params.check_keyspace(&target.keyspace) {
-            return Err(match self.parts.deps.peers.latest_epoch() > target.planned() {
+            return Err(match self.parts.deps.peers.is_outdated(target.planned()) {
                 // The client may have seen a later topology than this node, so let it retry on another node.
                 true => self.parts.not_serving("it has not stored the latest topology yet"),
                 false => changed.into(),

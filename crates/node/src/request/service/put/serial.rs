@@ -11,8 +11,8 @@ use atoll_protocol::wire::{Acknowledged, Invalid, PutBody, PutRequest, QuorumKin
 use bytes::Bytes;
 
 use super::PutRouter;
+use crate::request::check::{check_key, check_size, check_typed};
 use crate::request::coordinator::{Answer, Decided, SerialChange, Target};
-use crate::request::service::check::{check_key, check_size, check_typed};
 use crate::request::service::params::RequestParams;
 
 /// The parameters that accompany a change forwarded by a peer.

@@ -1,0 +1,148 @@
+//! Delivers a batch to this node's subscribers, and relays it to the other recipients of this datacenter.
+//!
+//! Invariant: a batch that can be resent is skipped only after the publisher's node has given it up.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use atoll_protocol::codec;
+use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::pubsub::{Batch, Outcome, Publication, Recipient};
+use bytes::Bytes;
+use futures_util::future::join_all;
+
+use super::PubSub;
+use super::calls::{OnLoss, RETRY_PAUSE};
+use super::relay::{LOCAL_SPEEDUP, transfer_time};
+
+/// How long a batch waits for its predecessor, and a relay for a recipient that is busy: enough to replace a failed relay.
+pub(super) const DELIVERY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a relay waits for a recipient that is silent: three probes.
+const RECIPIENT_SILENCE_MAX: Duration = Duration::from_millis(250);
+
+/// The delivery timeout of a batch that will not be resent, as in older releases. A recipient waits half as long for the
+/// preceding batch, and then skips it.
+const SKIP_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl PubSub {
+    /// Delivers and relays a peer's batch. Returns the recipients that have not confirmed it.
+    pub(super) async fn on_batch(
+        self: &Arc<Self>,
+        batch: &Batch,
+        payload: &Bytes,
+        on_loss: OnLoss,
+    ) -> BTreeSet<NodeIndex> {
+        let bytes = u32::try_from(payload.len()).unwrap_or(u32::MAX);
+        if let Ok(_memory) = self.receiving.try_acquire_many(bytes) {
+            return self.distribute(batch, payload, on_loss).await;
+        }
+        // The memory limit is reached. Still deliver the batch locally if it is next in order: the buffered batches may be
+        // waiting for it.
+        let mut missed = BTreeSet::from_iter(batch.nodes());
+        if let Some(own) = batch.recipients.iter().find(|it| it.node == self.deps.cluster.own())
+            && self.is_due(batch, *own)
+        {
+            self.accept(batch, payload);
+            missed.remove(&own.node);
+        }
+        missed
+    }
+
+    /// Gives each recipient its own copy, and returns those that have not confirmed it.
+    pub(super) async fn distribute(
+        self: &Arc<Self>,
+        batch: &Batch,
+        payload: &Bytes,
+        on_loss: OnLoss,
+    ) -> BTreeSet<NodeIndex> {
+        let env = &self.deps.env;
+        let deadline = env.mono().after(match on_loss {
+            OnLoss::Resend => DELIVERY_TIMEOUT + transfer_time(payload.len()) / LOCAL_SPEEDUP,
+            OnLoss::Skip => SKIP_TIMEOUT,
+        });
+        let copies = batch.recipients.iter().copied().map(|recipient| async move {
+            let node = recipient.node;
+            let is_confirmed = if node != self.deps.cluster.own() {
+                tokio::select! {
+                    biased;
+                    is_confirmed = self.forward(batch, recipient, payload, on_loss) => is_confirmed,
+                    () = self.silent(node, RECIPIENT_SILENCE_MAX), if on_loss == OnLoss::Resend => false,
+                    () = env.sleep_until(deadline) => false,
+                }
+            } else {
+                self.deliver(batch, recipient, payload, on_loss).await
+            };
+            (!is_confirmed).then_some(node)
+        });
+        join_all(copies).await.into_iter().flatten().collect()
+    }
+
+    async fn forward(
+        &self,
+        batch: &Batch,
+        to: Recipient,
+        payload: &Bytes,
+        on_loss: OnLoss,
+    ) -> bool {
+        let copy = batch.only_for(to);
+        loop {
+            match self.send_batch(to.node, &copy, payload.clone(), on_loss).await {
+                Outcome::NotSent => self.deps.env.sleep(RETRY_PAUSE).await,
+                outcome => return outcome == Outcome::Answered(BTreeSet::new()),
+            }
+        }
+    }
+
+    /// Accepts `batch` after its predecessor. Returns false if it must be sent again.
+    async fn deliver(
+        self: &Arc<Self>,
+        batch: &Batch,
+        own: Recipient,
+        payload: &Bytes,
+        on_loss: OnLoss,
+    ) -> bool {
+        let env = &self.deps.env;
+        let deadline = env.mono().after(match on_loss {
+            OnLoss::Resend => DELIVERY_TIMEOUT,
+            OnLoss::Skip => SKIP_TIMEOUT / 2,
+        });
+        if !self.is_due(batch, own) {
+            // Wake the waiting batches: this one may have reported that the predecessor of one of them was given up.
+            self.advanced.notify_waiters();
+        }
+        loop {
+            let advanced = self.advanced.notified();
+            let is_late = env.mono() >= deadline;
+            if self.is_due(batch, own) || (is_late && on_loss == OnLoss::Skip) {
+                self.accept(batch, payload);
+                return true;
+            }
+            if is_late {
+                return false;
+            }
+            env.until(deadline, advanced).await;
+        }
+    }
+
+    fn is_due(&self, batch: &Batch, own: Recipient) -> bool {
+        self.state.lock().inbox.is_due(batch, own)
+    }
+
+    /// Queues the messages for this node's subscribers, unless the batch is a duplicate.
+    fn accept(self: &Arc<Self>, batch: &Batch, payload: &Bytes) {
+        // Accept a malformed batch as empty. If it were refused, it would be resent unchanged and block all later batches.
+        let publications = codec::decode_payload::<Vec<Publication>>(payload)
+            .inspect_err(|error| tracing::warn!(target: "atoll_node::request::service::pubsub::delivery", %error, "malformed published messages dropped"))
+            .unwrap_or_default();
+        self.update(|state| {
+            if state.inbox.accept(batch) {
+                for publication in publications {
+                    state.registry.deliver(batch.origin.keyspace, publication);
+                }
+            }
+        });
+        self.advanced.notify_waiters();
+    }
+}

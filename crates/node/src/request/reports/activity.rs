@@ -1,0 +1,45 @@
+//! Reports the background workers and counters of each node.
+
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::wire::{
+    Activity, ActivityReport, CounterStatus, PeerReply, PeerRequest, Reply, Unit,
+};
+
+use super::{NodeAnswer, Reports};
+use crate::control::overload::HAS_DISK_QUEUE;
+use crate::runtime::disk::DiskSpace;
+use crate::telemetry::counters::{HAS_REQUESTS, REQUESTS_LOAD, TIMED_REQUESTS};
+use crate::telemetry::value_sizes;
+
+impl Reports {
+    /// Asks every node for its workers and counters.
+    pub(super) async fn activity(&self, deadline: MonoTime) -> Reply {
+        let read = |reply| match reply {
+            PeerReply::Activity(activity) => Some(activity),
+            _ => None,
+        };
+        let own = async { self.own_activity() };
+        let answers = self.everyone(&PeerRequest::Activity, deadline, own, read).await;
+        let report = |NodeAnswer { node, dc, told }| ActivityReport { node, dc, told };
+        Reply::Activity(answers.into_iter().map(report).collect())
+    }
+
+    /// The workers and counters of this node.
+    pub(crate) fn own_activity(&self) -> Activity {
+        let room = self.parts.facts.data_dir.as_deref().and_then(DiskSpace::of);
+        let mut counters = self.parts.deps.counters.list();
+        counters.extend(room.into_iter().flat_map(DiskSpace::counters));
+        let replica = &self.parts.deps.replica;
+        counters.extend(value_sizes::counters(replica.value_sizes()));
+        let now = self.parts.deps.env.mono();
+        for (name, value) in [
+            (HAS_REQUESTS, replica.pacer().is_busy(now).into()),
+            (TIMED_REQUESTS, replica.pacer().timed_requests(now).into()),
+            (HAS_DISK_QUEUE, replica.pacer().has_disk_queue(now).into()),
+            (REQUESTS_LOAD, self.parts.scaling.load_lately()),
+        ] {
+            counters.push(CounterStatus { name: name.to_owned(), unit: Unit::Count, value });
+        }
+        Activity { workers: self.parts.deps.workers.list(), counters }
+    }
+}

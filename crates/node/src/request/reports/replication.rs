@@ -1,0 +1,50 @@
+//! Gathers the replication reports that the web console polls.
+
+use std::collections::BTreeMap;
+
+use atoll_protocol::ids::{Name, NodeIndex};
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::wire::methods::{GetReplication, ReplicationLink};
+use atoll_protocol::wire::{Call, Feature, PeerReply, PeerRequest, from_json};
+use futures_util::future::join_all;
+
+use super::Reports;
+
+impl Reports {
+    /// The reports that arrive in time. Nodes that are marked down are not asked, and no node is asked if there is only one
+    /// datacenter.
+    pub(crate) async fn replication(
+        &self,
+        deadline: MonoTime,
+    ) -> BTreeMap<Name, Vec<ReplicationLink>> {
+        let view = self.parts.deps.cluster.view();
+        if view.topology.dcs().len() < 2 {
+            return BTreeMap::new();
+        }
+        let nodes = view.topology.node_indices();
+        let reports = join_all(nodes.clone().map(|node| self.replication_of(node, deadline))).await;
+        nodes
+            .zip(reports)
+            .filter_map(|(node, report)| view.node_name(node).cloned().zip(report))
+            .collect()
+    }
+
+    async fn replication_of(
+        &self,
+        node: NodeIndex,
+        deadline: MonoTime,
+    ) -> Option<Vec<ReplicationLink>> {
+        let deps = &self.parts.deps;
+        if node == deps.cluster.own() {
+            return Some(self.parts.coordinator.replication_links());
+        }
+        if !deps.lives(node) || !self.parts.directory.knows(node, Feature::Wan) {
+            return None;
+        }
+        let request = PeerRequest::Call(Call::new(&GetReplication::default()));
+        match deps.peers.query(node, &request, deadline, Some).await {
+            Ok(PeerReply::Call(json)) => from_json(&json).ok(),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! The call by which the coordinator of a large cluster asks a peer for a report with bounded lists.
+
+use std::collections::BTreeSet;
+
+use atoll_protocol::ids::{Name, NodeIndex};
+use atoll_protocol::wire::large::{HINT_TARGETS_MAX, shorten_hints, shorten_status};
+use atoll_protocol::wire::{Effect, HintsCommand, Method, PeerReply, Rule};
+use serde::{Deserialize, Serialize};
+
+use super::Reports;
+use crate::cluster::state::View;
+
+/// A request for a report with truncated lists, sent only to peers with `Feature::LargeClusters`. They answer with the same
+/// `PeerReply` variant as for the full report, not with JSON.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum ShortReport {
+    /// Requests the node's status. `down` lists the nodes that the coordinator cannot reach.
+    Status {
+        coordinator: Name,
+        down: Vec<NodeIndex>,
+    },
+    Hints(HintsCommand),
+}
+
+impl Method for ShortReport {
+    const NAME: &'static str = "node.short_report";
+    const EFFECT: Effect = Effect::Report;
+    type Reply = ();
+
+    fn rule(&self) -> Rule<'_> {
+        Rule::Admin("gathering reports")
+    }
+}
+
+impl Reports {
+    pub(crate) async fn own_short(&self, report: ShortReport) -> PeerReply {
+        match report {
+            ShortReport::Status { coordinator, down } => {
+                let down = names(&self.parts.deps.cluster.view(), &down);
+                let mut status = self.own_status();
+                shorten_status(&mut status, &coordinator, &down);
+                PeerReply::Status(status)
+            }
+            ShortReport::Hints(command) => {
+                let mut status = self.parts.handoff.command(command).await;
+                shorten_hints(&mut status, HINT_TARGETS_MAX);
+                PeerReply::Hints(status)
+            }
+        }
+    }
+}
+
+pub(super) fn names(view: &View, nodes: &[NodeIndex]) -> BTreeSet<Name> {
+    nodes.iter().filter_map(|node| view.node_name(*node).cloned()).collect()
+}

@@ -1,0 +1,102 @@
+//! Node summaries for the web console.
+
+use std::time::Duration;
+
+use atoll_protocol::ids::{Name, NodeIndex};
+use atoll_protocol::time::MonoTime;
+use atoll_protocol::wire::{DcLinks, Feature, NodeSummary, PeerReply, PeerRequest};
+use futures_util::future::join_all;
+
+use super::Reports;
+
+/// The summary of a node, or why there is none.
+#[derive(Clone, Debug)]
+pub enum SummaryAnswer {
+    /// It has answered.
+    Summary(Box<NodeSummary>),
+    /// It is up, but its release has no summaries.
+    Unsupported,
+    /// It has not answered in time, but is not marked down.
+    Silent,
+    /// Marked down, with the time since the last contact if it was ever connected.
+    Down(Option<Duration>),
+}
+
+impl Reports {
+    /// Asks the nodes that are up for their summaries.
+    pub(crate) async fn summaries(&self, deadline: MonoTime) -> Vec<(Name, SummaryAnswer)> {
+        let view = self.parts.deps.cluster.view();
+        let nodes = view
+            .topology
+            .node_indices()
+            .filter_map(|node| Some((node, view.node_name(node)?.clone())));
+        join_all(
+            nodes.map(|(node, name)| async move { (name, self.summary_of(node, deadline).await) }),
+        )
+        .await
+    }
+
+    async fn summary_of(&self, node: NodeIndex, deadline: MonoTime) -> SummaryAnswer {
+        let (deps, directory) = (&self.parts.deps, &self.parts.directory);
+        if node == deps.cluster.own() {
+            return SummaryAnswer::Summary(self.own_summary());
+        }
+        if deps.lives(node) && directory.is_known(node) {
+            if !directory.knows(node, Feature::Console) {
+                return SummaryAnswer::Unsupported;
+            }
+            let reply = deps.peers.query(node, &PeerRequest::Summary, deadline, Some).await;
+            if let Ok(PeerReply::Summary(summary)) = reply {
+                return SummaryAnswer::Summary(summary);
+            }
+        }
+        if deps.lives(node) {
+            return SummaryAnswer::Silent;
+        }
+        let state = deps.peers.state(node);
+        SummaryAnswer::Down(state.ever_connected.then_some(state.silent_for))
+    }
+
+    pub(crate) fn own_summary(&self) -> Box<NodeSummary> {
+        let facts = &self.parts.facts;
+        let [reads, writes] = self.parts.scaling.durations().reads_and_writes();
+        let stored = self.parts.deps.replica.statistics();
+        Box::new(NodeSummary {
+            version: facts.version.clone(),
+            boot: facts.boot,
+            uptime: self.parts.deps.env.mono().since(facts.started),
+            data_bytes: stored.table_bytes + stored.value_file_bytes + stored.memtable_bytes,
+            certificate_expiry: self.parts.certificates.as_ref().map(|own| own.not_after()),
+            reads,
+            writes,
+            links: self.dc_links(),
+            conditions: self.current_conditions(),
+        })
+    }
+
+    fn dc_links(&self) -> Vec<DcLinks> {
+        let deps = &self.parts.deps;
+        let (view, lags) = (deps.cluster.view(), self.parts.coordinator.replication_lag());
+        let links_to = |dc| {
+            let lag = lags.iter().find(|(of, _)| *of == dc).map(|(_, lag)| *lag);
+            let mut links = DcLinks {
+                dc: view.dc_name(dc)?.clone(),
+                reachable: 0,
+                rtt: None,
+                lag,
+                sent_bytes: 0,
+            };
+            let mut rtts = Vec::new();
+            for node in view.topology.nodes_in(dc).filter(|node| deps.lives(*node)) {
+                let state = deps.peers.state(node);
+                links.reachable += 1;
+                rtts.extend(state.rtt);
+                links.sent_bytes += state.path.map_or(0, |path| path.sent_bytes);
+            }
+            // Report the mean round-trip time, because it rises with the first delayed packet, unlike the minimum.
+            links.rtt = rtts.iter().sum::<Duration>().checked_div(u32::try_from(rtts.len()).ok()?);
+            Some(links)
+        };
+        view.topology.dc_indices().filter_map(links_to).collect()
+    }
+}
