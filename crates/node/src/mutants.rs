@@ -339,17 +339,17 @@ atoll_seeded_bug::mutants! {
     KeyIndexUsedEarly = "key-index-used-early", "key index", "P3", Tests("atoll_node", "store::replica::"),
         "a scan misses keys";
 
-    /// A node does not announce its pub/sub subscriptions again when a peer reconnects (`request/service/pubsub`).
+    /// A node does not announce its pub/sub subscriptions again when a peer reconnects (`request/pubsub`).
     /// Circumstance: a publisher's node restarts.
     PubSubInterestNotResent = "pubsub-interest-not-resent", "pubsub Atoll design", "P7", Cluster,
         "subscribers get no messages from a restarted node";
 
-    /// A batch of messages is sent directly to each remote recipient (`request/service/pubsub`).
+    /// A batch of messages is sent directly to each remote recipient (`request/pubsub`).
     /// Circumstance: subscribers at two nodes of another datacenter.
     PubSubNotRelayed = "pubsub-not-relayed", "pubsub Atoll design", "P9", Cluster,
         "a message crosses to a datacenter several times";
 
-    /// A recipient that has not confirmed a batch is given up although it is reachable (`request/service/pubsub`).
+    /// A recipient that has not confirmed a batch is given up although it is reachable (`request/pubsub`).
     /// Circumstance: a relay dies, or cannot reach a neighbour.
     PubSubNotResent = "pubsub-not-resent", "pubsub Atoll 2026-12", "P11", Cluster,
         "a subscriber at a healthy node misses messages";
@@ -371,19 +371,19 @@ atoll_seeded_bug::mutants! {
         "an acknowledged change is missing from the audit log";
 
     /// A change feed returns a page although fewer than a quorum of replicas have listed their changes
-    /// (`request/coordinator/feed`).
+    /// (`request/feed`).
     /// Circumstance: a consumer reaches only a minority of the replicas.
     PassWithoutQuorum = "pass-without-quorum", "feeds Atoll design", "P3", Cluster,
         "a completed feed pass omits writes that a majority stores";
 
     /// A change feed advances past a write that a replica has listed, without checking that the returned record includes it
-    /// (`request/coordinator/feed`).
+    /// (`request/feed`).
     /// Circumstance: a write that has reached one replica.
     ListerNotAsked = "lister-not-asked", "feeds Atoll design", "P3", Tests("atoll_node", "a_lister_that"),
         "a feed position advances past an undelivered write";
 
     /// A change feed delivers a serial record that has a pending Paxos promise, and so may be undecided
-    /// (`request/coordinator/feed`).
+    /// (`request/feed`).
     /// Circumstance: a cell that was copied to a majority without their votes.
     UndecidedDelivered = "undecided-delivered", "feeds Atoll design", "P3", Tests("atoll_node", "a_serial_cell_under"),
         "a feed delivers a value that is never decided";
@@ -470,12 +470,12 @@ atoll_seeded_bug::mutants! {
         "one hung disk blocks its share of the keys";
 
     /// After its machine's clock jumps, a node uses the wrong time until its next comparison with peers
-    /// (`healing/data_dir/clock`).
+    /// (`cluster/clocks/comparison`).
     /// Circumstance: a clock step under load.
     ClockStepFollowed = "clock-step-followed", "Atoll 2026-12", "P1", Tests("scenarios", "sick::a_wrong_clock"),
         "reads delete serial keys that have not expired";
 
-    /// A node relies on its clock before it has heard any peer (`healing/data_dir/clock`).
+    /// A node relies on its clock before it has heard any peer (`cluster/clocks/comparison`).
     /// Circumstance: the whole cluster restarts, and the first node up has a wrong clock.
     UncomparedClockErases = "uncompared-clock-erases", "Atoll 2026-12", "P10", Tests("scenarios", "clocks::a_dropped_keyspace"),
         "a dropped keyspace is erased before its retention ends";
@@ -681,22 +681,22 @@ atoll_seeded_bug::mutants! {
     FounderServesAtOnce = "founder-serves-at-once", "Atoll 2026-12", "P3", Cluster,
         "a wiped initial node serves as the whole cluster until a peer contacts it";
 
-    /// A peer is assumed to have every feature of this node (`healing/data_dir/features`).
+    /// A peer is assumed to have every feature of this node (`cluster/features`).
     /// Circumstance: a vote or a move in a cluster with an older release.
     PeerFeaturesAssumed = "peer-features-assumed", "upgrades Atoll design", "P11", Cluster,
         "a node sends an older peer a message that it cannot decode";
 
-    /// A node assumes that the whole cluster supports all of its own features (`healing/data_dir/features`).
+    /// A node assumes that the whole cluster supports all of its own features (`cluster/features`).
     /// Circumstance: a request that uses a new feature in a cluster with an older release.
     ClusterFeaturesAssumed = "cluster-features-assumed", "upgrades Atoll design", "P11", Cluster,
         "a feature is used before all nodes are upgraded";
 
-    /// A node that has never started counts as an old release (`healing/data_dir/features`).
+    /// A node that has never started counts as an old release (`cluster/features`).
     /// Circumstance: an `EXPIRE` beside a `SET` in another region, after a node was added.
     AbsentNodeCountsAsOld = "absent-node-counts-as-old", "Atoll 2026-12", "P2", Tests("atoll_node", "neither_a_node_that_never_started"),
         "features are switched off, and a replaced Redis value returns";
 
-    /// A node does not ask its peers for the features of a node that it has never connected to (`healing/data_dir/features`).
+    /// A node does not ask its peers for the features of a node that it has never connected to (`cluster/negotiation`).
     /// Circumstance: a node is added or emptied while a founder is down.
     UnmetNodeCountsAsOld = "unmet-node-counts-as-old", "Atoll 2026-12", "P11", Tests("scenarios", "incidents::a_node_that_joins"),
         "a node refuses scans and touches because it has never connected to one of the initial nodes";
@@ -766,4 +766,9 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a cluster is upgraded at epoch 1.
     FirstDecisionFinalizes = "first-decision-finalizes", "Atoll design", "P11", Tests("scenarios", "upgrades::a_rolled_back"),
         "an upgrade cannot be rolled back";
+
+    /// Messages are not sent to a node that others have marked down, although the publisher hears it (`request/pubsub`).
+    /// Circumstance: a node is cut off from all but a new one.
+    PubSubSkipsHeardNode = "pubsub-skips-heard-node", "pubsub Atoll 2027-01", "P11", Cluster,
+        "a subscriber misses messages although its connection works";
 }

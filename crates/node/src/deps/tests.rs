@@ -14,6 +14,7 @@ use bytes::Bytes;
 use tempfile::TempDir;
 
 use super::*;
+use crate::cluster::net::Peers;
 use crate::cluster::net::fake_link::FakeLink;
 use crate::runtime::env::RealEnv;
 use crate::store::replica::{JoinRecords, ReplicaStart, StoredKey};
@@ -50,7 +51,10 @@ pub(crate) fn first_of(folder: &TempDir, text: &str) -> Deps {
         counters: Counters::default(),
         conditions: Conditions::new(env.clone()),
         tracer: Tracer::new(env.clone(), TraceSettings::default(), Arc::default()),
-        peers: Arc::new(Peers::new(env.clone(), cluster.epoch(), nodes, || 0)),
+        peers: Arc::new(
+            Peers::new(env.clone(), cluster.epoch(), nodes, || 0)
+                .with_features(cluster.features.clone()),
+        ),
         cluster,
         frontiers: FrontierStore::new(env.clone(), replica.clone(), meta.clone()),
         meta,

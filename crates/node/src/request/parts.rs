@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_protocol::change::Rejection;
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{Failure, Feature, Invalid};
+use atoll_protocol::wire::Failure;
 
+use crate::cluster::features::FeatureTable;
 use crate::cluster::membership::Detection;
 use crate::cluster::net::Faults;
 use crate::control::autoscale::Scaling;
@@ -90,22 +90,8 @@ pub struct ServiceParts {
 }
 
 impl ServiceParts {
-    /// Checks that every node understands `feature`.
-    ///
-    /// # Errors
-    /// [`Failure::NotServing`] if this node has not learned the features of some nodes, since another node may have. Otherwise
-    /// [`Invalid::Message`].
-    pub(super) fn check_versions(&self, feature: Feature) -> Result<(), Failure> {
-        let directory = &self.directory;
-        if self.deps.cluster.all_know(feature) {
-            return Ok(());
-        }
-        self.changes.require(feature, &[]).map_err(|Rejection { detail, .. }| {
-            match directory.lacking(feature, &[]).into_iter().any(|node| directory.is_known(node)) {
-                true => Invalid::Message { detail }.into(),
-                false => self.not_serving(&detail),
-            }
-        })
+    pub(super) fn features(&self) -> &FeatureTable {
+        &self.deps.cluster.features
     }
 
     pub(super) fn feeds(&self) -> Feeds<'_> {

@@ -10,7 +10,7 @@
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::Rule;
+use super::{Feature, Rule};
 use crate::codec::CodecError;
 use crate::ids::Name;
 
@@ -29,6 +29,8 @@ pub trait Method: Serialize + DeserializeOwned + Send + Sync + 'static {
 
 /// A method that runs on every node. The node that receives the call authorizes it, and gathers the results.
 pub trait NodeMethod: Method<Reply = Vec<NodeReply<Self::Report>>> {
+    /// The feature that a peer needs to be called.
+    const FEATURE: Feature = Feature::Extensions;
     /// The result of one node.
     type Report: Serialize + DeserializeOwned + Send;
 }
@@ -68,9 +70,14 @@ pub struct NodeReply<T> {
 impl Call {
     /// Encodes a call of `M`.
     pub fn new<M: Method>(params: &M) -> Self {
+        Self::named(M::NAME, params)
+    }
+
+    /// Encodes a call of the method `name`.
+    pub fn named(name: &str, params: &impl Serialize) -> Self {
         let params = to_json(params);
         debug_assert!(params.starts_with('{'), "only an object can gain members");
-        Self { method: M::NAME.to_owned(), params }
+        Self { method: name.to_owned(), params }
     }
 }
 

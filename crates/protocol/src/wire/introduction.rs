@@ -144,6 +144,19 @@ impl Feature {
     }
 }
 
+impl ClusterVersion {
+    /// The features that every member has: those of the first build with this version. The handshake refuses older peers.
+    pub const fn features(self) -> Features {
+        Features(match self.0 {
+            ..=1 => 0,
+            2 => 0x1dff_ffff,
+            3 => 0x3dff_ffff,
+            4 => 0x26_3dff_ffff,
+            5.. => 0xe6_3dff_ffff,
+        })
+    }
+}
+
 impl Features {
     /// The empty set, as supported by a node of commit `3dc9da8`.
     pub const NONE: Self = Self(0);
@@ -206,6 +219,12 @@ impl Features {
         Self(self.0 & other.0)
     }
 
+    /// The union of both sets.
+    #[must_use]
+    pub const fn union(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+
     /// Whether this set includes all of `other`.
     pub const fn includes(self, other: Self) -> bool {
         self.0 & other.0 == other.0
@@ -248,6 +267,17 @@ impl Features {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_version_implies_the_features_of_its_first_build() {
+        for version in (1..=ClusterVersion::LATEST.0).map(ClusterVersion) {
+            assert_eq!(version.features().cluster_version(), version);
+            assert!(Features::OWN.includes(version.features()));
+            assert!(version.features().includes(ClusterVersion(version.0 - 1).features()));
+        }
+        assert!(!ClusterVersion::V3.features().has(Feature::FeedHistory));
+        assert!(!ClusterVersion::V5.features().has(Feature::GroupedAcks));
+    }
 
     #[test]
     fn a_set_has_what_was_put_in() {

@@ -16,6 +16,7 @@ use bytes::Bytes;
 
 use super::Membership;
 use super::abridge::{sample, witnesses};
+use crate::cluster::features::Party;
 use crate::cluster::net::{LinkId, silence_digest};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
@@ -100,10 +101,10 @@ impl Gossiper {
         let mut extensions = Extensions::NONE;
         extensions.wan = (wan != WanGossip::default()).then(|| Box::new(wan));
         extensions.is_impaired = cluster.health.is_impaired()
-            && cluster.all_know(Feature::Health)
+            && peers.supports(Party::Cluster, Feature::Health).is_yes()
             && !seeded_bug(Mutant::ImpairmentNotGossiped);
         let gossip = view.gossip(*boot, silent.to_vec());
-        let full = Extended::for_receiver(gossip, extensions, cluster.common_features());
+        let full = Extended::for_receiver(gossip, extensions, cluster.features.common());
         let mut abridged = Extended::from(view.gossip(*boot, Vec::new()));
         abridged.extensions = full.extensions.clone();
         abridged.extensions.silence_digest = Some(silence_digest(silent));
@@ -173,7 +174,7 @@ impl Worker for Gossiper {
             env.mono().after(env.thresholds().batching_pause(topology.node_indices().count()));
         for peer in topology.node_indices().filter(|&peer| peer != cluster.own()) {
             let is_abridged = witnesses.as_ref().is_some_and(|all| !all.contains(&peer))
-                && peers.link_supports(peer, Feature::LargeClusters);
+                && peers.supports(Party::Link(peer), Feature::LargeClusters).is_yes();
             let (local, remote) =
                 if is_abridged { (&local_abridged, &remote_abridged) } else { (&local, &remote) };
             let notice = match peers.has_receipts(peer) {

@@ -12,14 +12,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
-use atoll_protocol::time::MonoTime;
-use atoll_protocol::wan::Traffic;
 use atoll_protocol::wire::PeerRequest;
-use bytes::Bytes;
 
 use super::peers::{OpenLink, Peers, SlotState, Trial};
-use super::requests::Answered;
-use super::rpc::CallError;
 use super::{LinkClose, LinkId, PeerLink};
 
 /// The timeout for probing the older process: a few 200 ms round trips, plus slack for a busy machine.
@@ -122,7 +117,7 @@ impl Peers {
     /// Probes the older process, and admits the newer one only if there is no reply.
     async fn settle(&self, older: &PeerLink, newer: &PeerLink) -> Admission {
         let deadline = self.env.mono().after(REPLY_TIMEOUT);
-        let lives = self.ask_on(older, &PeerRequest::Status, deadline).await.is_ok();
+        let lives = self.invoke(older.peer, &PeerRequest::Status, deadline).on(older).await.is_ok();
         let slot = &self.slots[newer.peer];
         let mut state = slot.state.write();
         if lives {
@@ -143,20 +138,6 @@ impl Peers {
         slot.notify_changed();
         outdated.into_iter().for_each(|link| link.close(LinkClose::Replaced));
         Admission::Admitted
-    }
-
-    /// Sends a request on a specific link.
-    ///
-    /// # Errors
-    /// As [`call`](Peers::call).
-    pub async fn ask_on(
-        &self,
-        to: &PeerLink,
-        request: &PeerRequest,
-        deadline: MonoTime,
-    ) -> Result<Answered, CallError> {
-        self.call_on(to, self.epoch(), request.into(), Bytes::new(), Traffic::CONTROL, deadline)
-            .await
     }
 
     /// Records a peer's storage sequence number. Reports are ignored until the process has been

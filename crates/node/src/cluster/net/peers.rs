@@ -4,7 +4,7 @@
 //! once, and the newest is used for sending.
 //!
 //! 1. `links.rs` adopts links as they are made and drops them as they break.
-//! 2. [`Peers::notify`] queues a notice, [`Peers::call`] a request whose reply it waits for (`requests.rs`).
+//! 2. [`Peers::notify`] queues a notice, `Peers::invoke` a request whose reply it waits for (`requests.rs`).
 //! 3. A peer that shows a new boot id was restarted, or another process claims to be the same node (`duplicate_node.rs`). Until that is
 //!    clear its new link is *on trial*: it is read, and nothing is sent on it but answers.
 //!
@@ -33,6 +33,7 @@ use super::latency::ReadLatency;
 use super::rpc::{Calls, LinkId};
 use super::wan::Wan;
 use super::{Link, LinkClose, SendFailure};
+use crate::cluster::features::{FeatureTable, Party, Support};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::env::Env;
 use crate::runtime::per_node::PerNode;
@@ -50,6 +51,7 @@ pub struct Peers {
     /// The number of peer links that were accepted or dialled.
     links_opened: AtomicU64,
     pub(super) calls: Calls,
+    features: Arc<FeatureTable>,
     pub(crate) wan: Wan,
     pub(super) slots: PerNode<Slot>,
     /// Returns this node's storage sequence number, which every notice carries.
@@ -97,8 +99,8 @@ pub(super) struct OpenLink {
     pub(super) id: LinkId,
     pub(super) link: Arc<dyn Link>,
     pub(super) boot: Option<u64>,
-    /// The features that both ends support; none until the peer has sent its handshake message.
-    pub(super) features: Features,
+    /// The peer's features, once it has sent its handshake message.
+    features: Option<Features>,
     pub(super) trial: Trial,
     pub(super) adopted: MonoTime,
     /// When a frame last arrived on this link while its certificate was outdated (`renewal`).
@@ -189,9 +191,16 @@ impl Peers {
             latest_epoch,
             links_opened: AtomicU64::new(0),
             calls,
+            features: Arc::default(),
             slots,
             sequence: Box::new(sequence),
         }
+    }
+
+    /// Shares the cluster's table of features.
+    pub(crate) fn with_features(self, features: Arc<FeatureTable>) -> Self {
+        features.set_own(self.env.features());
+        Self { features, ..self }
     }
 
     /// Smoothed round-trip time to `peer`, if it is connected.
@@ -308,14 +317,14 @@ impl Peers {
         if state.links.is_empty() {
             state.since = self.env.mono();
             state.was_connected = WasConnected::Once;
+            self.features.on_connected(peer);
         }
         state.was_tried = true;
         let is_known = state.links.iter().any(|open| open.boot.is_some() && !open.link.is_closed());
         let trial = if is_known { Trial::Open } else { Trial::Over };
         let adopted = self.env.mono();
         let position = state.links.partition_point(|open| open.id < id);
-        let features = Features::NONE;
-        let open = OpenLink { id, link, boot: None, features, trial, adopted, used: None };
+        let open = OpenLink { id, link, boot: None, features: None, trial, adopted, used: None };
         state.links.insert(position, open);
         drop(state);
         slot.changed.notify_waiters();
@@ -341,13 +350,17 @@ impl Peers {
     pub(crate) fn learn_features(&self, peer: NodeIndex, link: LinkId, features: Features) {
         let mut state = self.slots[peer].state.write();
         if let Some(open) = state.links.iter_mut().find(|open| open.id == link) {
-            open.features = features.common(self.env.features());
+            open.features = Some(features);
         }
     }
 
-    /// Whether both ends of the link to `peer` support `feature`.
-    pub(crate) fn link_supports(&self, peer: NodeIndex, feature: Feature) -> bool {
-        self.with_newest(peer, |open| open.features.has(feature)) == Some(true)
+    /// Whether `party` supports `feature`. `cluster::features` has the rules.
+    pub(crate) fn supports(&self, party: Party, feature: Feature) -> Support {
+        let announced = match party {
+            Party::Link(peer) | Party::Node(peer) => self.with_newest(peer, |open| open.features),
+            Party::Cluster => None,
+        };
+        self.features.answer(party, announced.flatten(), feature)
     }
 
     /// Forgets a broken link and fails the calls on it.
@@ -367,6 +380,7 @@ impl Peers {
         let after = if state.links.is_empty() {
             state.since = self.env.mono();
             self.wan.announcements.forget(peer);
+            self.features.on_disconnected(peer);
             AfterDrop::Disconnected
         } else if (is_unused && !seeded_bug(Mutant::UnusedLinkFailsPuts))
             || state.has_replaced(id, self.env.mono())

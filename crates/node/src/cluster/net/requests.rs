@@ -4,14 +4,13 @@ use atoll_protocol::frame::{Frame, HEADER_BYTES};
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wan::{Class, Traffic};
-use atoll_protocol::wire::{
-    self, Envelope, Extended, Extensions, PeerReply, PeerRequest, cut_reason,
-};
+use atoll_protocol::wire::{self, Envelope, Extended, Extensions, PeerReply, PeerRequest};
 use bytes::Bytes;
 
 use super::PeerLink;
 use super::peers::Peers;
-use super::rpc::{CallError, Calls};
+use super::rpc::{CallError, Calls, InvokeError};
+use crate::runtime::env::BoxFuture;
 
 /// A peer's answer.
 #[derive(Clone, Debug)]
@@ -26,155 +25,142 @@ pub struct Answered {
     pub extensions: Extensions,
 }
 
+/// A call that is sent when it is awaited. Dropping the future forgets the call; the peer may still carry it out.
+#[must_use]
+pub(crate) struct Invocation<'a, M> {
+    pub(super) peers: &'a Peers,
+    pub(super) to: NodeIndex,
+    pub(super) message: &'a M,
+    pub(super) deadline: MonoTime,
+    pub(super) traffic: Option<Traffic>,
+    planned: Option<Epoch>,
+    payload: Bytes,
+    extensions: Option<&'a Extensions>,
+    link: Option<&'a PeerLink>,
+}
+
 impl Peers {
-    /// Sends a request and waits for its reply and the reply's payload.
-    ///
-    /// # Errors
-    /// [`CallError`]; only `NotSent` says that the peer did nothing.
-    ///
-    /// # Cancellation
-    /// Dropping the future forgets the call; the peer may still carry it out.
-    pub async fn call(
-        &self,
+    /// Calls a peer with a [`PeerMethod`](super::PeerMethod), or with a released [`PeerRequest`].
+    pub(crate) fn invoke<'a, M>(
+        &'a self,
         to: NodeIndex,
-        request: &PeerRequest,
-        payload: Bytes,
+        message: &'a M,
         deadline: MonoTime,
-    ) -> Result<(PeerReply, Bytes), CallError> {
-        self.call_planned((to, self.epoch()), request, payload, deadline).await
+    ) -> Invocation<'a, M> {
+        let (traffic, planned, payload, extensions, link) = Default::default();
+        Invocation {
+            peers: self,
+            to,
+            message,
+            deadline,
+            traffic,
+            planned,
+            payload,
+            extensions,
+            link,
+        }
     }
 
-    /// Makes a call that belongs to a request planned in epoch `planned`.
-    ///
-    /// # Errors
-    /// As [`call`](Peers::call).
-    ///
-    /// # Cancellation
-    /// As [`call`](Peers::call).
-    pub async fn call_planned(
-        &self,
-        (to, planned): (NodeIndex, Epoch),
-        request: &PeerRequest,
-        payload: Bytes,
-        deadline: MonoTime,
-    ) -> Result<(PeerReply, Bytes), CallError> {
-        self.call_extended(to, planned, request.into(), payload, deadline).await
+    /// Gives a reply to the call that waits for it.
+    pub fn complete(&self, reply: Frame) {
+        self.calls.complete(reply);
+    }
+}
+
+impl<'a, M> Invocation<'a, M> {
+    pub(crate) fn payload(self, payload: Bytes) -> Self {
+        Self { payload, ..self }
     }
 
-    /// [`call_planned`](Peers::call_planned) with extensions.
-    pub(crate) async fn call_extended(
-        &self,
-        to: NodeIndex,
-        planned: Epoch,
-        request: Extended<&PeerRequest>,
-        payload: Bytes,
-        deadline: MonoTime,
-    ) -> Result<(PeerReply, Bytes), CallError> {
-        let traffic = Traffic::of_request(request.message, deadline);
-        let answered = self.call_as(to, planned, request, payload, traffic, deadline).await?;
-        Ok((answered.reply, answered.payload))
+    /// Sets the epoch in which the request was planned. The default is the current one.
+    pub(crate) fn planned(self, epoch: Epoch) -> Self {
+        Self { planned: Some(epoch), ..self }
     }
 
-    /// Sends `request` and converts the reply with `read`. An error message is truncated to the wire format's limit.
-    pub async fn query<T>(
-        &self,
-        to: NodeIndex,
-        request: &PeerRequest,
-        deadline: MonoTime,
+    /// Overrides the priority. A bulk transfer to another datacenter outlasts its deadline while it makes progress.
+    pub(crate) fn traffic(self, traffic: Traffic) -> Self {
+        Self { traffic: Some(traffic), ..self }
+    }
+
+    pub(crate) fn extensions(self, extensions: &'a Extensions) -> Self {
+        Self { extensions: Some(extensions), ..self }
+    }
+
+    /// Uses `link` instead of the newest one.
+    pub(crate) fn on(self, link: &'a PeerLink) -> Self {
+        Self { link: Some(link), ..self }
+    }
+
+    /// The same call with its encoded `message`.
+    pub(super) fn encoded(self, message: &'a PeerRequest) -> Invocation<'a, PeerRequest> {
+        let Self { peers, to, deadline, traffic, planned, payload, extensions, link, .. } = self;
+        Invocation { peers, to, message, deadline, traffic, planned, payload, extensions, link }
+    }
+}
+
+impl<'a> IntoFuture for Invocation<'a, PeerRequest> {
+    type Output = Result<(PeerReply, Bytes), CallError>;
+    type IntoFuture = BoxFuture<'a, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(async { self.in_full().await.map(|answered| (answered.reply, answered.payload)) })
+    }
+}
+
+impl Invocation<'_, PeerRequest> {
+    /// Converts the reply with `read`. An error message is truncated to the wire format's limit.
+    pub(crate) async fn read<T>(
+        self,
         read: impl FnOnce(PeerReply) -> Option<T>,
     ) -> Result<T, String> {
-        let result = match self.call(to, request, Bytes::new(), deadline).await {
-            Ok((PeerReply::Failed(failure), _)) => Err(failure.to_string()),
-            Ok((reply, _)) => read(reply).ok_or_else(|| "it answered something else".to_owned()),
-            Err(error) => Err(error.to_string()),
-        };
-        result.map_err(cut_reason)
+        Ok(self.decode(|reply, _| read(reply)).await?)
     }
 
-    /// Like [`call`](Peers::call), but also returns the number of bytes transferred.
-    ///
-    /// # Errors
-    /// As [`call`](Peers::call).
-    ///
-    /// # Cancellation
-    /// As [`call`](Peers::call).
-    pub async fn call_counted(
-        &self,
-        to: NodeIndex,
-        request: &PeerRequest,
-        payload: Bytes,
-        deadline: MonoTime,
-    ) -> Result<Answered, CallError> {
-        self.call_as(
-            to,
-            self.epoch(),
-            request.into(),
-            payload,
-            Traffic::of_request(request, deadline),
-            deadline,
-        )
-        .await
+    pub(super) async fn decode<T>(
+        self,
+        decode: impl FnOnce(PeerReply, Bytes) -> Option<T>,
+    ) -> Result<T, InvokeError> {
+        match self.await? {
+            (PeerReply::Failed(failure), _) => Err(InvokeError::Failed(failure)),
+            (reply, payload) => decode(reply, payload).ok_or(InvokeError::OtherReply),
+        }
     }
 
-    /// A call with an explicit priority. A bulk transfer to another datacenter outlasts its deadline while it makes progress.
-    pub(crate) async fn call_as(
-        &self,
-        to: NodeIndex,
-        planned: Epoch,
-        request: Extended<&PeerRequest>,
-        payload: Bytes,
-        traffic: Traffic,
-        deadline: MonoTime,
-    ) -> Result<Answered, CallError> {
-        let open = self.newest(to).ok_or(CallError::NotSent)?;
-        self.call_on(
-            &PeerLink { peer: to, id: open.id, link: open.link },
-            planned,
-            request,
-            payload,
-            traffic,
-            deadline,
-        )
-        .await
-    }
-
-    /// Makes a call on a specific link.
-    pub(super) async fn call_on(
-        &self,
-        to: &PeerLink,
-        planned: Epoch,
-        request: Extended<&PeerRequest>,
-        payload: Bytes,
-        traffic: Traffic,
-        mut deadline: MonoTime,
-    ) -> Result<Answered, CallError> {
-        let (id, mut reply) = self.calls.register_waiting(to.id);
-        let _forget = Forget { calls: &self.calls, id };
-        let timeout = deadline.since(self.env.mono());
+    /// The reply with its extensions and size.
+    pub(crate) async fn in_full(self) -> Result<Answered, CallError> {
+        let Self { peers, to: peer, message, mut deadline, payload, .. } = self;
+        let newest =
+            || peers.newest(peer).map(|open| PeerLink { peer, id: open.id, link: open.link });
+        let to = self.link.cloned().or_else(newest).ok_or(CallError::NotSent)?;
+        let traffic = self.traffic.unwrap_or_else(|| Traffic::of_request(message, deadline));
+        let planned = self.planned.unwrap_or_else(|| peers.epoch());
+        let mut request = Extended::from(message);
+        request.extensions = self.extensions.cloned().unwrap_or_default();
+        let (id, mut reply) = peers.calls.register_waiting(to.id);
+        let _forget = Forget { calls: &peers.calls, id };
+        let timeout = deadline.since(peers.env.mono());
         let envelope =
-            Envelope { request: id, epoch: self.epoch_of(planned), budget: Some(timeout) };
+            Envelope { request: id, epoch: peers.epoch_of(planned), budget: Some(timeout) };
         let frame = request.to_frame(payload, envelope).map_err(|_| CallError::NotSent)?;
         let sent_bytes = bytes_of(&frame);
-        self.wan.send(to.peer, to.id, &*to.link, frame, traffic).map_err(|_| CallError::NotSent)?;
+        peers
+            .wan
+            .send(to.peer, to.id, &*to.link, frame, traffic)
+            .map_err(|_| CallError::NotSent)?;
         let frame = loop {
-            if let Some(frame) = self.env.until(deadline, &mut reply).await {
+            if let Some(frame) = peers.env.until(deadline, &mut reply).await {
                 break frame.map_err(|_| CallError::Lost)?;
             }
-            let path = self.wan.path_to(to.peer).filter(|_| traffic.class == Class::Bulk);
+            let path = peers.wan.path_to(to.peer).filter(|_| traffic.class == Class::Bulk);
             let extended =
                 path.and_then(|path| path.bulk_progress(to.id)).map(|at| at.after(timeout));
-            deadline = extended.filter(|at| *at > self.env.mono()).ok_or(CallError::Deadline)?;
+            deadline = extended.filter(|at| *at > peers.env.mono()).ok_or(CallError::Deadline)?;
         };
         let decoded = wire::from_extended_frame(&frame).and_then(Extended::refuse_critical);
         let Extended { message: reply, extensions, .. } =
             decoded.map_err(|_| CallError::Malformed)?;
         let wire_bytes = sent_bytes + bytes_of(&frame);
         Ok(Answered { reply, payload: frame.payload, wire_bytes, extensions })
-    }
-
-    /// Gives a reply to the call that waits for it.
-    pub fn complete(&self, reply: Frame) {
-        self.calls.complete(reply);
     }
 }
 

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use atoll_protocol::frame::Frame;
+use atoll_protocol::wire::{Failure, cut_reason};
 use tokio::sync::oneshot;
 
 use crate::mutants::{Mutant, seeded_bug};
@@ -40,6 +41,25 @@ pub enum CallError {
     /// The reply could not be understood.
     #[error("malformed reply")]
     Malformed,
+}
+
+/// Why a call has no result.
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub(crate) enum InvokeError {
+    #[error(transparent)]
+    Call(#[from] CallError),
+    #[error("its release does not support this request")]
+    Unsupported,
+    #[error("{0}")]
+    Failed(Failure),
+    #[error("it answered something else")]
+    OtherReply,
+}
+
+impl From<InvokeError> for String {
+    fn from(error: InvokeError) -> Self {
+        cut_reason(error.to_string())
+    }
 }
 
 /// The calls of one node.

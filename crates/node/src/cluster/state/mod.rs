@@ -15,11 +15,11 @@ use arc_swap::ArcSwap;
 use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::keyspace::KeyspaceMap;
 use atoll_protocol::token::Partition;
-use atoll_protocol::topology::{ClusterVersion, Topology};
-use atoll_protocol::wire::{Feature, Features};
+use atoll_protocol::topology::Topology;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::features::FeatureTable;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::meta::{Meta, MetaError};
 
@@ -60,10 +60,7 @@ pub struct Cluster {
     change: Mutex<()>,
     /// Whether the stored keyspaces may differ from the published ones. Written under `change`.
     in_doubt: AtomicBool,
-    /// The features that every node supports.
-    common: AtomicU64,
-    /// The features that some node is known to lack.
-    lacked: AtomicU64,
+    pub(crate) features: Arc<FeatureTable>,
     seals: Seals,
     /// The epoch in which this node was removed, according to a peer; 0 if none has reported a removal.
     removed_in: AtomicU64,
@@ -88,8 +85,9 @@ impl Cluster {
         let view = ArcSwap::from_pointee(View::new(topology, keyspaces));
         let documents = Documents::default();
         documents.remember(&view.load());
-        let (change, in_doubt, common) =
-            (Mutex::new(()), AtomicBool::default(), AtomicU64::default());
+        let (change, in_doubt) = (Mutex::new(()), AtomicBool::default());
+        let features = Arc::<FeatureTable>::default();
+        features.set_members(own, view.load().topology.clone());
         Self {
             own,
             own_dc,
@@ -101,8 +99,7 @@ impl Cluster {
             epoch_changed,
             change,
             in_doubt,
-            common,
-            lacked: AtomicU64::default(),
+            features,
             seals,
             removed_in: AtomicU64::default(),
             unreadable: AtomicU64::default(),
@@ -164,40 +161,6 @@ impl Cluster {
         self.epoch.store(view.topology.epoch().0, Ordering::Release);
         self.epoch_changed.notify_waiters();
         Ok(view)
-    }
-
-    /// Whether every node, including those that are down, supports `feature`. Until then, nothing that needs it is stored or
-    /// sent. A node that was added but has never started does not count.
-    pub fn all_know(&self, feature: Feature) -> bool {
-        self.common_features().has(feature)
-    }
-
-    /// Whether every node supports [`Feature::RedisExpiry`]. That feature is older than finalization, so a node of a finalized
-    /// cluster can use it before it has reached its peers.
-    pub(crate) fn supports_redis_expiry(&self) -> bool {
-        self.all_know(Feature::RedisExpiry)
-            || self.view.load().topology.cluster_version() >= ClusterVersion::V2
-    }
-
-    /// Whether some node runs a release without `feature`. If neither this nor [`all_know`](Self::all_know) holds, this node has
-    /// yet to learn the features of a peer.
-    pub(crate) fn is_known_to_lack(&self, feature: Feature) -> bool {
-        Features(self.lacked.load(Ordering::Acquire)).has(feature)
-    }
-
-    /// Records the features that all nodes with a known release support.
-    pub(crate) fn set_announced(&self, announced: Features) {
-        self.lacked.store(!announced.0, Ordering::Release);
-    }
-
-    /// The features that every node supports.
-    pub(crate) fn common_features(&self) -> Features {
-        Features(self.common.load(Ordering::Acquire))
-    }
-
-    /// Records the features that every node supports.
-    pub fn set_common(&self, common: Features) {
-        self.common.store(common.0, Ordering::Release);
     }
 
     /// Whether this node may carry out a request for a partition of a keyspace that was planned in the epoch `planned`.
@@ -370,6 +333,7 @@ impl Cluster {
     }
 
     fn replace_view(&self, view: &Arc<View>) {
+        self.features.set_members(self.own, view.topology.clone());
         let before = self.view.swap(view.clone());
         if before.placement_version() != view.placement_version() {
             self.replaced.lock().push(before);

@@ -68,7 +68,7 @@ impl Watcher {
                 return Some((node, self.scaling.signals().await));
             }
             let request = PeerRequest::Scale(ScaleRequest::Signals);
-            let reported = deps.peers.query(node, &request, until, read).await;
+            let reported = deps.peers.invoke(node, &request, until).read(read).await;
             reported.ok().map(|signals| (node, signals))
         });
         join_all(asked).await.into_iter().flatten().collect()
@@ -90,9 +90,12 @@ impl Watcher {
         let asked = refusing.into_iter().map(async |node| {
             let conditions = match node == deps.cluster.own() {
                 true => deps.conditions.list(),
-                false => {
-                    deps.peers.query(node, &PeerRequest::Conditions, until, read).await.ok()?
-                }
+                false => deps
+                    .peers
+                    .invoke(node, &PeerRequest::Conditions, until)
+                    .read(read)
+                    .await
+                    .ok()?,
             };
             Some((node, bottleneck_in(&conditions)?))
         });
@@ -119,7 +122,9 @@ impl Watcher {
         let asked = nodes.into_iter().map(async |node| {
             let has_queue: bool = match node == deps.cluster.own() {
                 true => deps.replica.pacer().has_disk_queue(deps.env.mono()),
-                false => deps.peers.query(node, &PeerRequest::Activity, until, read).await.ok()?,
+                false => {
+                    deps.peers.invoke(node, &PeerRequest::Activity, until).read(read).await.ok()?
+                }
             };
             has_queue.then_some(node)
         });

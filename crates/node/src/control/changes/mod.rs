@@ -27,16 +27,15 @@ use crate::healing::handoff::Handoff;
 /// Executes the operator's topology commands on one node. Cheap to clone.
 #[derive(Clone)]
 pub struct Changes {
-    deps: Deps,
+    pub(crate) deps: Deps,
     epochs: Epochs,
-    directory: Directory,
     handoff: Handoff,
 }
 
 impl Changes {
     /// Starts the worker that finishes removals.
-    pub fn start(deps: &Deps, epochs: Epochs, directory: Directory, handoff: Handoff) -> Self {
-        let changes = Self { deps: deps.clone(), epochs, directory, handoff };
+    pub fn start(deps: &Deps, epochs: Epochs, _directory: Directory, handoff: Handoff) -> Self {
+        let changes = Self { deps: deps.clone(), epochs, handoff };
         deps.workers.start(&deps.tasks, "node-remove", finish::Finisher(changes.clone()));
         changes
     }
@@ -109,23 +108,6 @@ impl Changes {
         }
     }
 
-    /// Checks that all nodes understand `feature`, except those that `edits` remove or declare lost.
-    ///
-    /// # Errors
-    /// [`Reason::NeedsUpgrade`], with their names.
-    pub fn require(&self, feature: Feature, edits: &[Edit]) -> Result<(), Rejection> {
-        let lacking = self.directory.lacking(feature, edits);
-        if lacking.is_empty() {
-            return Ok(());
-        }
-        let detail = format!(
-            "this is not possible while nodes run a release that does not know it, or were never connected: {}; upgrade or \
-             start them first",
-            names(&self.deps.cluster.view(), &lacking)
-        );
-        Err(Rejection::new(Reason::NeedsUpgrade, detail))
-    }
-
     /// Checks that all nodes support `plan`, and drops optional edits that older releases do not.
     fn check_releases(&self, plan: &mut Plan) -> Result<(), Rejection> {
         let needed = [
@@ -137,10 +119,10 @@ impl Changes {
             (true, Feature::Epochs),
         ];
         for (_, feature) in needed.into_iter().filter(|(is_needed, _)| *is_needed) {
-            self.require(feature, &plan.edits)?;
+            self.deps.cluster.features.require(feature, &plan.edits)?;
         }
-        match self.require(Feature::Changes, &plan.edits) {
-            Err(rejection) if !plan.restrict_to_released() => Err(rejection),
+        match self.deps.cluster.features.require(Feature::Changes, &plan.edits) {
+            Err(rejection) if !plan.restrict_to_released() => Err(rejection.into()),
             _ => Ok(()),
         }
     }

@@ -6,10 +6,10 @@ use atoll_protocol::change::{Reason, Rejection};
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Feature, PeerReply, PeerRequest};
-use bytes::Bytes;
 use futures_util::future::{join, join_all};
 
 use super::{Changes, names};
+use crate::cluster::features::Party;
 use crate::cluster::state::View;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
@@ -27,7 +27,7 @@ impl Changes {
         let deadline = env.mono().after(PROBE_TIMEOUT);
         node == cluster.own()
             || (cluster.view().topology.has(node)
-                && peers.call(node, &PeerRequest::Probe, Bytes::new(), deadline).await.is_ok())
+                && peers.invoke(node, &PeerRequest::Probe, deadline).await.is_ok())
     }
 
     /// Checks that none of the `lost` nodes answers.
@@ -67,7 +67,7 @@ impl Changes {
             *other != cluster.own()
                 && !lost.contains(other)
                 && self.deps.lives(*other)
-                && self.directory.knows(*other, Feature::Changes)
+                && peers.supports(Party::Node(*other), Feature::Changes).is_yes()
         };
         let mut witnesses: Vec<NodeIndex> =
             view.topology.node_indices().filter(can_probe).collect();
@@ -78,7 +78,7 @@ impl Changes {
         let asked = witnesses
             .iter()
             .take(WITNESSES_MAX)
-            .map(|witness| peers.call(*witness, &request, Bytes::new(), until));
+            .map(|witness| peers.invoke(*witness, &request, until).into_future());
         let (directly, told) = join(self.reaches(node), join_all(asked)).await;
         directly || told.iter().any(|told| matches!(told, Ok((PeerReply::Reached(true), _))))
     }

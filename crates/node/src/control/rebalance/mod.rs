@@ -47,7 +47,7 @@ use atoll_protocol::wire::{MoveProgress, MoveReply, MoveRequest};
 use crate::control::topology::Epochs;
 use crate::deps::Deps;
 use crate::healing::data_dir::Directory;
-use crate::healing::repair::{MerkleTreeId, Repair, Urgency};
+use crate::healing::repair::{MerkleTreeId, Repair, Transfer, Urgency};
 use crate::telemetry::counters::Counter;
 
 use factors::KeyspaceCopies;
@@ -132,7 +132,7 @@ impl Moves {
     ) -> Vec<MerkleTreeId> {
         self.inner
             .repair
-            .catch_up_by(self.inner.directory.transfer_from(from), from, trees, urgency)
+            .catch_up_by(Transfer::fastest(&self.inner.deps.peers, from), from, trees, urgency)
             .await
     }
 

@@ -36,7 +36,7 @@ impl Moves {
             PeerReply::Moves(reply) => read(reply),
             _ => None,
         };
-        peers.query(node, &request, until, read).await
+        peers.invoke(node, &request, until).read(read).await
     }
 
     /// Sends `request` to all `nodes` concurrently, and omits those that do not reply.

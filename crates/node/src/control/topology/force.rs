@@ -11,7 +11,6 @@ use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Edit, Refusal, Topology};
 use atoll_protocol::wire::{PeerReply, PeerRequest};
-use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::{ChangeError, Epochs};
@@ -90,7 +89,7 @@ impl Epochs {
         deadline: MonoTime,
     ) -> Result<Topology, ChangeError> {
         let Deps { cluster, peers, .. } = &self.inner.deps;
-        let answer = peers.call(node, &PeerRequest::Topology, Bytes::new(), deadline).await;
+        let answer = peers.invoke(node, &PeerRequest::Topology, deadline).await;
         if let Ok((PeerReply::Topology, document)) = answer
             && let Ok(topology) = Topology::from_document(&document)
         {

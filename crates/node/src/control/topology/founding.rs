@@ -9,6 +9,7 @@ use atoll_protocol::wire::{Feature, Features};
 
 use super::tables::keep_only;
 use super::{Epochs, Inner};
+use crate::cluster::features::{Party, Support};
 use crate::mutants::{Mutant, seeded_bug};
 
 impl Epochs {
@@ -16,12 +17,11 @@ impl Epochs {
     pub(crate) fn is_founding(&self, topology: &Topology) -> bool {
         let Inner { deps, directory, hellos, .. } = &*self.inner;
         if seeded_bug(Mutant::FirstDecisionFinalizes) {
-            return directory.lacking(Feature::Finalization, &[]).is_empty();
+            return deps.cluster.features.require(Feature::Finalization, &[]).is_ok();
         }
         let is_new = |node| match hellos.lock().get(&node).copied() {
             Some(hello) => hello.is_founding,
-            None if directory.is_known(node) => directory.knows(node, Feature::Finalization),
-            None => true,
+            None => deps.peers.supports(Party::Node(node), Feature::Finalization) != Support::No,
         };
         deps.env.features().has(Feature::Finalization)
             && directory.is_founding()
@@ -30,9 +30,9 @@ impl Epochs {
 
     /// The edits that finalize a new cluster, at the newest version that all known founders support.
     pub(super) fn founding_edits(&self) -> Vec<Edit> {
-        let Inner { deps, directory, hellos, .. } = &*self.inner;
+        let Inner { deps, hellos, .. } = &*self.inner;
         let mut features = Vec::from_iter(hellos.lock().values().map(|hello| hello.features));
-        features.extend(directory.known_features().into_iter().map(|(_, features)| features));
+        features.extend(deps.cluster.features.known().into_iter().map(|(_, features)| features));
         let common = features.into_iter().fold(deps.env.features(), Features::common);
         let version = common.cluster_version().max(ClusterVersion::V2);
         let mut edits = vec![SectionEdit::Finalize { version }.to_edit()];

@@ -6,12 +6,11 @@ use atoll_protocol::ids::Epoch;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::Topology;
 use atoll_protocol::wire::methods::GetEpochDigest;
-use atoll_protocol::wire::{Call, Feature, PeerReply, PeerRequest, from_json};
-use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
-use super::{Epochs, Inner};
+use super::Epochs;
+use crate::cluster::net::OnNode;
 
 /// Epochs that a node remembers: ten seconds at a hundred decisions per second.
 const EPOCHS_MAX: usize = 1_000;
@@ -45,18 +44,13 @@ impl Epochs {
         if let Some(digest) = self.remembered_digest(epoch) {
             return Some(digest);
         }
-        let Inner { deps, directory, .. } = &*self.inner;
-        let request = PeerRequest::Call(Call::new(&GetEpochDigest::new(epoch)));
+        let (deps, request) = (&self.inner.deps, OnNode(GetEpochDigest::new(epoch)));
         let mut replies = FuturesUnordered::new();
-        for &voter in current.voters() {
-            if voter != deps.cluster.own() && directory.knows(voter, Feature::Extensions) {
-                replies.push(deps.peers.call(voter, &request, Bytes::new(), deadline));
-            }
+        for &voter in current.voters().iter().filter(|voter| **voter != deps.cluster.own()) {
+            replies.push(deps.peers.invoke(voter, &request, deadline).into_future());
         }
         while let Some(reply) = replies.next().await {
-            if let Ok((PeerReply::Call(json), _)) = reply
-                && let Ok(Some(digest)) = from_json(&json)
-            {
+            if let Ok(Some(digest)) = reply {
                 return Some(digest);
             }
         }

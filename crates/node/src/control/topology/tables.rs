@@ -10,11 +10,12 @@ use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::keyspace::Keyspace;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Edit, Refusal, SectionEdit, TableEdit, TableId, Topology};
+use atoll_protocol::wire::Feature;
 use atoll_protocol::wire::methods::GetTablesInUse;
-use atoll_protocol::wire::{Call, Feature, PeerReply, PeerRequest, from_json};
 use futures_util::future::join_all;
 
 use super::{ChangeError, Epochs};
+use crate::cluster::net::OnNode;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
@@ -164,15 +165,8 @@ impl Epochs {
         if node == deps.cluster.own() {
             return self.tables_in_use(epoch);
         }
-        if !self.inner.directory.knows(node, Feature::LargeClusters) {
-            return None;
-        }
-        let request = PeerRequest::Call(Call::new(&GetTablesInUse::new(epoch)));
-        let read = |reply| match reply {
-            PeerReply::Call(json) => from_json::<Option<BTreeSet<TableId>>>(&json).ok().flatten(),
-            _ => None,
-        };
-        deps.peers.query(node, &request, deps.env.mono().after(TIMEOUT), read).await.ok()
+        let request = OnNode(GetTablesInUse::new(epoch));
+        deps.peers.invoke(node, &request, deps.env.mono().after(TIMEOUT)).await.ok()?
     }
 }
 

@@ -21,7 +21,7 @@ impl Epochs {
         edits: &[Edit],
     ) -> Result<Topology, Refusal> {
         let deps = &self.inner.deps;
-        if self.inner.directory.lacking(Feature::LargeClusters, edits).is_empty()
+        if self.inner.deps.cluster.features.require(Feature::LargeClusters, edits).is_ok()
             || deps.cluster.view().prevents_rollback()
         {
             return Ok(next);

@@ -86,7 +86,9 @@ impl Directory {
             self.await_change(RETRY_DELAY).await;
         }
         let transfer = |node| match self.inner.others.standing(node) {
-            ServingState::Serving if deps.lives(node) => self.transfer_from(node),
+            ServingState::Serving if deps.lives(node) => {
+                Transfer::fastest(&self.inner.deps.peers, node)
+            }
             _ => Transfer::Records,
         };
         self.inner.repair.refill(transfer).await;
@@ -142,7 +144,8 @@ impl Directory {
             // Start each peer at a different partition, so that they do not all send the same records.
             let first = trees.len() * position / nodes;
             trees.rotate_left(first);
-            let (repair, transfer) = (self.inner.repair.clone(), self.transfer_from(node));
+            let (repair, transfer) =
+                (self.inner.repair.clone(), Transfer::fastest(&self.inner.deps.peers, node));
             async move { (node, repair.catch_up_by(transfer, node, trees, Urgency::Paced).await) }
         });
         let mut comparisons: FuturesUnordered<_> = comparisons.collect();

@@ -5,7 +5,6 @@ use atoll_protocol::directory::{Opinion, Presented, Progress, ServingState, Verd
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{Failure, Introduction, PeerReply, PeerRequest};
-use bytes::Bytes;
 
 use super::{Directory, Own, REPLY_TIMEOUT};
 use crate::cluster::net::{CallError, PeerLink};
@@ -14,16 +13,15 @@ use crate::telemetry::conditions::ConditionKind;
 impl Directory {
     /// Sends this node's handshake message on a new connection, and records whether the peer accepts our data directory.
     pub async fn introduce(&self, to: &PeerLink) {
-        // Recompute the cluster's features: this peer was ignored if it had never started, and it may run an older release.
-        self.note_features_of(to.peer);
         while !to.link.is_closed() {
             let request = PeerRequest::Introduce(self.introduction());
             let asked = self.inner.deps.env.mono();
             let deadline = asked.after(REPLY_TIMEOUT);
-            match self.inner.deps.peers.ask_on(to, &request, deadline).await {
-                Ok(answered) => {
-                    self.take_reply(to.peer, asked, answered.reply).await;
-                    return self.ask_new_peer_for_features(to.peer).await;
+            match self.inner.deps.peers.invoke(to.peer, &request, deadline).on(to).await {
+                Ok((reply, _)) => {
+                    self.take_reply(to.peer, asked, reply).await;
+                    let reported = self.negotiation().ask_new_peer(to.peer).await;
+                    return self.store_reported(reported).await;
                 }
                 Err(CallError::Deadline) => {}
                 Err(CallError::NotSent | CallError::Lost | CallError::Malformed) => return,
@@ -72,7 +70,6 @@ impl Directory {
                 self.inner.others.take_opinion(from, Opinion::None, ServingState::Serving);
             }
         }
-        self.note_features_of(from);
         self.inner.changed.notify_one();
     }
 
@@ -90,7 +87,7 @@ impl Directory {
         let asked = deps.env.mono();
         let deadline = asked.after(REPLY_TIMEOUT);
         // An unreachable peer gets the handshake message when it reconnects.
-        if let Ok((reply, _)) = deps.peers.call(peer, &request, Bytes::new(), deadline).await {
+        if let Ok((reply, _)) = deps.peers.invoke(peer, &request, deadline).await {
             self.take_reply(peer, asked, reply).await;
         }
     }

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 
 use super::Directory;
 use super::group_commit::GroupCommit;
+use crate::cluster::negotiation::Reported;
 use crate::cluster::net::PeerLink;
 use crate::cluster::state::Cluster;
 use crate::deps::Deps;
@@ -34,8 +35,6 @@ struct Other {
     /// The peer's name; `None` in the entry for this node itself.
     name: Option<Name>,
     known: KnownNode,
-    /// The peer's features according to another node. Used until the peer announces them itself.
-    reported: Option<Features>,
     /// The peer's verdict on this node's directory.
     opinion: Opinion,
     /// Whether the peer answers reads.
@@ -70,6 +69,12 @@ impl Directory {
         standing == ServingState::Serving
     }
 
+    pub(super) async fn store_reported(&self, reported: Reported) {
+        let store =
+            |(node, features)| self.inner.others.store_reported(&self.inner.deps, node, features);
+        futures_util::future::join_all(reported.into_iter().map(store)).await;
+    }
+
     /// Whether the peer has ever sent this node its handshake message.
     pub fn has_met(&self, node: NodeIndex) -> bool {
         self.inner.others.nodes[node].lock().known.directory.is_some()
@@ -79,20 +84,22 @@ impl Directory {
 impl Others {
     /// Initializes the state of each node in the topology from `stored`.
     pub(super) fn new(cluster: &Arc<Cluster>, mut stored: BTreeMap<Name, KnownNode>) -> Self {
-        stored.retain(|name, _| cluster.view().topology.node_by_name(name).is_some());
+        stored.retain(|name, known| {
+            let Some((node, _)) = cluster.view().topology.node_by_name(name) else { return false };
+            match known.directory {
+                Some(_) => cluster.features.announce(node, known.features),
+                None => cluster.features.report(&[(node, known.features)]),
+            }
+            true
+        });
         let (nodes, of) = (cluster.view().topology.nodes().len(), cluster.clone());
         let other = move |index| {
             let view = of.view();
             let name = view.node_name(index).filter(|_| index != of.own()).cloned();
-            let was_added = view.topology.member(index).added.is_some();
-            let features = if was_added { Features::ADDED } else { Features::NONE };
             let known = name.as_ref().and_then(|name| stored.get(name)).copied();
             Mutex::new(Other {
                 name,
-                known: known.unwrap_or(KnownNode { directory: None, features }),
-                reported: known
-                    .filter(|known| known.directory.is_none())
-                    .map(|known| known.features),
+                known: known.unwrap_or(KnownNode { directory: None, features: Features::NONE }),
                 opinion: Opinion::Expected,
                 standing: ServingState::Serving,
                 has_met: false,
@@ -149,29 +156,12 @@ impl Others {
         self.others().filter_map(directory).collect()
     }
 
-    /// The features that `node` supports.
-    pub(super) fn features(&self, node: NodeIndex) -> Features {
-        let other = self.nodes[node].lock();
-        other.reported.filter(|_| other.known.directory.is_none()).unwrap_or(other.known.features)
-    }
-
-    /// Whether the features of `node` have been reported, by itself or by another node.
-    pub(super) fn is_known(&self, node: NodeIndex) -> bool {
-        let other = self.nodes[node].lock();
-        other.known.directory.is_some() || other.reported.is_some()
-    }
-
-    /// Records the features of `node` as reported by another node.
-    pub(super) fn note_reported(&self, node: NodeIndex, features: Features) {
-        self.nodes[node].lock().reported = Some(features);
-    }
-
     /// Stores the reported features of `node`, unless it has announced them itself.
-    pub(super) async fn store_reported(&self, deps: &Deps, node: NodeIndex) {
+    async fn store_reported(&self, deps: &Deps, node: NodeIndex, features: Features) {
         let _alone = self.judging[node].lock().await;
         let entry = {
             let mut other = self.nodes[node].lock();
-            let Some((name, features)) = other.name.clone().zip(other.reported) else { return };
+            let Some(name) = other.name.clone() else { return };
             if other.known.directory.is_some() || other.known.features == features {
                 return;
             }
@@ -191,8 +181,8 @@ impl Others {
 
     /// Records that the peer runs the first release, possibly after a downgrade.
     pub(super) fn forget_features(&self, of: NodeIndex) {
-        let mut other = self.nodes[of].lock();
-        (other.known.features, other.reported) = (Features::NONE, Some(Features::NONE));
+        self.nodes[of].lock().known.features = Features::NONE;
+        self.cluster.features.announce(of, Features::NONE);
     }
 
     /// Checks the directory that `from` presents against the stored state, and persists the new state.
@@ -234,6 +224,7 @@ impl Others {
         {
             self.persist(deps, (name, known)).await;
         }
+        deps.cluster.features.announce(from.peer, theirs.features);
         deps.peers.reset_sequence(from, presented.progress.sequence);
         let mut other = other.lock();
         other.known = known;

@@ -18,7 +18,6 @@
 //! - The start and the end of a refill are persisted before the node acts on them.
 //! - The state of a peer's directory is persisted before the verdict is sent, unless the disk is full.
 
-mod features;
 mod fill;
 mod founding;
 mod introduce;
@@ -42,6 +41,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::cluster::clocks::{ClockComparison, Clocks};
+use crate::cluster::negotiation::Negotiation;
 use crate::cluster::net::PeerLink;
 use crate::deps::Deps;
 use crate::healing::repair::Repair;
@@ -49,7 +49,6 @@ use crate::runtime::workers::{Next, Report, Worker};
 use crate::store::meta::{FirstStart, KnownNode, OwnDirectory};
 use crate::telemetry::conditions::ConditionKind;
 
-use features::FeatureTally;
 pub use founding::FOUNDING_WAIT;
 use founding::Hold;
 use memory::Others;
@@ -60,9 +59,6 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The poll intervals while the node waits for its peers to check its data directory, and afterwards.
 const POLL_UNDECIDED: Duration = Duration::from_millis(50);
 const POLL_SETTLED: Duration = Duration::from_secs(5);
-
-/// The interval between repeated handshake messages to all peers, which also compare clocks.
-const INTRODUCE_EVERY: Duration = Duration::from_secs(30);
 
 /// How long the duplicate-node condition stays raised after the last report.
 const CLAIM_MAX: Duration = Duration::from_secs(15);
@@ -103,10 +99,7 @@ struct Inner {
     first_start: Mutex<Option<FirstStart>>,
     own: Mutex<Own>,
     others: Others,
-    /// Held while the cluster's features are computed and published, so that an older result never replaces a newer one.
-    features: Mutex<FeatureTally>,
-    /// When a new peer was last asked for the features of others.
-    features_asked: Mutex<Option<MonoTime>>,
+    negotiation: Negotiation,
     clock: ClockComparison,
     /// Notified when a peer's verdict on this node's data directory arrives, or a peer's state changes.
     changed: Notify,
@@ -136,7 +129,6 @@ impl Worker for Watcher {
     async fn step(&mut self, _report: &Report) -> Next {
         let directory = &self.directory;
         let deps = &directory.inner.deps;
-        directory.note_features();
         directory.apply_verdicts();
         directory.store_confirmed().await;
         directory.resume().await;
@@ -181,6 +173,7 @@ impl Directory {
         let (started, changed) = (deps.env.mono(), Notify::new());
         let clocks = Clocks::new(base(deps.env.machine_wall(), started));
         let Deps { env, cluster, peers, conditions, .. } = deps.clone();
+        let negotiation = Negotiation::new(env.clone(), cluster.clone(), peers.clone());
         let clock = ClockComparison { env, cluster, peers, conditions, clocks };
         let first_start =
             deps.meta.first_start().unwrap_or_else(|error| deps.env.exit(&error.to_string()));
@@ -202,14 +195,12 @@ impl Directory {
             first_start: Mutex::new(first_start),
             own,
             others,
-            features: Mutex::default(),
-            features_asked: Mutex::default(),
+            negotiation,
             clock,
             changed,
         };
         let this = Self { inner: Arc::new(inner) };
         this.inner.deps.replica.set_standing(standing);
-        this.note_features();
         if let Some(lost) = lost {
             tracing::error!(
                 "ALARM: {lost} of this data directory was lost or replaced; it is filled from other replicas"
@@ -231,7 +222,18 @@ impl Directory {
         tasks.spawn_until_stopped("clock", async move {
             this.inner.clock.watch(|peer| this.introduce_again_to(peer)).await;
         });
-        tasks.spawn_until_stopped("features", self.clone().watch_features());
+        let this = self.clone();
+        tasks.spawn_until_stopped("features", async move {
+            this.negotiation().watch(|reported| this.store_reported(reported)).await;
+        });
+    }
+
+    pub(crate) fn deps(&self) -> &Deps {
+        &self.inner.deps
+    }
+
+    pub(crate) fn negotiation(&self) -> &Negotiation {
+        &self.inner.negotiation
     }
 
     /// Checks a peer's data directory, persists the result and returns the verdict. The caller must have ruled out a duplicate
@@ -246,7 +248,6 @@ impl Directory {
                 "the node has another data directory than before, or an older copy of it: it catches up before it is read"
             );
         }
-        self.note_features_of(from.peer);
         self.inner.changed.notify_one();
         verdict
     }

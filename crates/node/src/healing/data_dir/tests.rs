@@ -8,7 +8,10 @@ use futures_util::FutureExt;
 use tempfile::TempDir;
 
 use super::*;
+use crate::cluster::features::{Party, Support};
+use crate::cluster::net::Peers;
 use crate::cluster::net::fake_link::FakeLink;
+use crate::cluster::state::Cluster;
 use crate::deps::tests::{first_of, first_of_three};
 use crate::healing::repair::RepairPacing;
 
@@ -47,14 +50,31 @@ pub(crate) fn change(deps: &Deps, edit: Edit) {
     deps.cluster.change_topology(deps.cluster.view().topology.after(&[edit]).unwrap()).unwrap();
 }
 
+async fn report(directory: &Directory, reported: Vec<(NodeIndex, Features)>) {
+    directory.deps().cluster.features.report(&reported);
+    directory.store_reported(reported).await;
+}
+
+/// The node after a restart, which leaves only the stored features.
+fn restarted(deps: &Deps) -> Deps {
+    let (view, own) = (deps.cluster.view(), (deps.cluster.own(), deps.cluster.own_dc()));
+    let cluster =
+        Cluster::new(own, view.topology.clone(), view.keyspaces.clone(), deps.meta.clone());
+    let peers = Peers::new(deps.env.clone(), cluster.epoch(), 4, || 0)
+        .with_features(cluster.features.clone());
+    let deps = Deps { cluster: cluster.into(), peers: peers.into(), ..deps.clone() };
+    serving(&deps);
+    deps
+}
+
 /// The first of three upgraded founders, in a cluster with an added node that has not started.
 async fn with_added_node(folder: &TempDir) -> (Deps, Directory) {
     let deps = first_of_three(folder);
     let [add, _] = coordinator_edits();
     change(&deps, add);
     let directory = serving(&deps);
-    assert_eq!(deps.cluster.common_features(), Features::NONE, "the founders are unknown");
-    directory.take_reports([1, 2].map(|node| (NodeIndex(node), Features::OWN)).into()).await;
+    assert_eq!(deps.cluster.features.common(), Features::NONE, "the founders are unknown");
+    report(&directory, [1, 2].map(|node| (NodeIndex(node), Features::OWN)).into()).await;
     (deps, directory)
 }
 
@@ -62,12 +82,11 @@ async fn with_added_node(folder: &TempDir) -> (Deps, Directory) {
 async fn neither_a_node_that_never_started_nor_a_restart_switches_features_off() {
     let folder = TempDir::new().unwrap();
     let (deps, _) = with_added_node(&folder).await;
-    assert_eq!(deps.cluster.common_features(), Features::OWN);
+    assert_eq!(deps.cluster.features.common(), Features::OWN);
 
-    deps.cluster.set_common(Features::NONE);
-    let restarted = serving(&deps);
-    assert_eq!(deps.cluster.common_features(), Features::OWN);
-    assert_eq!(restarted.lacking(Feature::Feeds, &[]), []);
+    let deps = restarted(&deps);
+    assert_eq!(deps.cluster.features.common(), Features::OWN);
+    assert_eq!(deps.cluster.features.lacking(Feature::Feeds, &[]), []);
 }
 
 #[tokio::test]
@@ -78,15 +97,18 @@ async fn a_joining_node_is_sent_no_newer_format_and_counts_with_its_release() {
         let link = FakeLink::create();
         let from = PeerLink { peer: ADDED, id: deps.peers.adopt(ADDED, link.clone()), link };
         assert!(directory.introduce(&from).now_or_never().is_none());
-        assert!(!deps.cluster.all_know(Feature::Extensions));
-        assert!(!deps.cluster.all_know(Feature::Wan));
-        assert!(deps.cluster.all_know(Feature::RedisExpiry));
+        assert!(!deps.peers.supports(Party::Cluster, Feature::Extensions).is_yes());
+        assert!(!deps.peers.supports(Party::Cluster, Feature::Wan).is_yes());
+        assert!(deps.peers.supports(Party::Cluster, Feature::RedisExpiry).is_yes());
 
         directory.judge(&from, Introduction { features, ..directory.introduction() }).await;
-        assert_eq!(deps.cluster.common_features(), features);
-        assert_eq!(deps.cluster.is_known_to_lack(Feature::RedisExpiry), features == OLDER);
-        serving(&deps);
-        assert_eq!(deps.cluster.common_features(), features, "after a restart");
+        assert_eq!(deps.cluster.features.common(), features);
+        assert_eq!(
+            deps.peers.supports(Party::Cluster, Feature::RedisExpiry) == Support::No,
+            features == OLDER
+        );
+        let deps = restarted(&deps);
+        assert_eq!(deps.cluster.features.common(), features, "after a restart");
     }
 }
 
@@ -96,44 +118,30 @@ async fn a_node_that_only_others_have_met_is_neither_old_nor_new_until_they_repo
     let (deps, directory) = with_added_node(&folder).await;
     let version = DirectoryVersion { id: DirectoryId(4), generation: 0 };
     change(&deps, Edit::Directories(vec![(ADDED, version)]));
-    directory.note_features();
-    assert!(!deps.cluster.all_know(Feature::RedisExpiry));
-    assert!(!deps.cluster.is_known_to_lack(Feature::RedisExpiry));
+    assert!(!deps.peers.supports(Party::Cluster, Feature::RedisExpiry).is_yes());
+    assert!(deps.peers.supports(Party::Cluster, Feature::RedisExpiry) == Support::Unknown);
 
-    directory.take_reports(vec![(ADDED, OLDER)]).await;
-    assert!(deps.cluster.is_known_to_lack(Feature::RedisExpiry));
+    report(&directory, vec![(ADDED, OLDER)]).await;
+    assert!(deps.peers.supports(Party::Cluster, Feature::RedisExpiry) == Support::No);
     change(&deps, Edit::Remove { node: "eu-4".parse().unwrap() });
-    assert!(directory.watch_features().now_or_never().is_none());
-    assert_eq!(deps.cluster.common_features(), Features::OWN);
-}
-
-#[tokio::test]
-async fn a_finalized_cluster_has_all_redis_commands_before_any_peer_is_known() {
-    let folder = TempDir::new().unwrap();
-    let deps = first_of_three(&folder);
-    let version = DirectoryVersion { id: DirectoryId(1), generation: 0 };
-    change(&deps, Edit::Directories([0, 1, 2].map(|node| (NodeIndex(node), version)).into()));
-    deps.cluster.set_common(Features::NONE);
-    assert!(!deps.cluster.supports_redis_expiry());
-    change(&deps, SectionEdit::Finalize { version: ClusterVersion::V2 }.to_edit());
-    assert!(deps.cluster.supports_redis_expiry());
+    assert_eq!(deps.cluster.features.common(), Features::OWN);
 }
 
 #[tokio::test]
 async fn a_new_node_waits_for_the_features_of_its_peers_within_the_deadline() {
     let folder = TempDir::new().unwrap();
     let (deps, directory) = with_added_node(&folder).await;
-    assert!(!directory.expects_features(), "a node that never started is not awaited");
+    assert!(!directory.negotiation().is_pending(), "a node that never started is not awaited");
     let version = DirectoryVersion { id: DirectoryId(4), generation: 0 };
     change(&deps, Edit::Directories(vec![(ADDED, version)]));
-    assert!(directory.wait_for_features(deps.env.mono()).now_or_never().is_some());
+    assert!(directory.negotiation().wait(deps.env.mono()).now_or_never().is_some());
 
     let restarted = serving(&deps);
     let deadline = deps.env.mono().after(Duration::from_secs(600));
-    let mut wait = Box::pin(restarted.wait_for_features(deadline));
+    let mut wait = Box::pin(restarted.negotiation().wait(deadline));
     assert!((&mut wait).now_or_never().is_none());
-    restarted.take_reports(vec![(ADDED, Features::OWN)]).await;
-    assert!(!restarted.expects_features());
+    report(&restarted, vec![(ADDED, Features::OWN)]).await;
+    assert!(!restarted.negotiation().is_pending());
     wait.await;
 }
 

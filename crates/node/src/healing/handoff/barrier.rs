@@ -9,16 +9,12 @@ use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::WallTime;
-use atoll_protocol::wire::{
-    Call, Effect, Failure, Feature, HintsWaiting, Method, PeerReply, PeerRequest, Rule, from_json,
-    to_json,
-};
+use atoll_protocol::wire::{Feature, HintsWaiting};
 use serde::{Deserialize, Serialize};
 
 use super::Handoff;
-
-/// The name of the call. Only peers make it.
-pub(crate) const BARRIER_METHOD: &str = "hints.barrier";
+use crate::cluster::features::Party;
+use crate::cluster::net::PeerMethod;
 
 /// The pause between polls: about one round trip between regions.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -28,14 +24,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const IDLE_POLLS_MAX: u32 = 25;
 
 #[derive(Serialize, Deserialize)]
-struct GetUndelivered {
+pub(crate) struct GetUndelivered {
     /// Only writes up to this stamp (a write time, see `stamps.rs`) are reported. It is `None` in the first call, and the
     /// receiver then uses its current stamp.
-    until: Option<WallTime>,
+    pub(crate) until: Option<WallTime>,
 }
 
 #[derive(PartialEq, Eq, Serialize, Deserialize)]
-struct Undelivered {
+pub(crate) struct Undelivered {
     /// A random ID of the replying process, by which the caller detects a restart.
     process: u64,
     until: WallTime,
@@ -45,14 +41,10 @@ struct Undelivered {
     waiting: Vec<HintsWaiting>,
 }
 
-impl Method for GetUndelivered {
-    const NAME: &'static str = BARRIER_METHOD;
-    const EFFECT: Effect = Effect::Report;
+impl PeerMethod for GetUndelivered {
+    const NAME: &'static str = "hints.barrier";
+    const FEATURE: Feature = Feature::Wan;
     type Reply = Undelivered;
-
-    fn rule(&self) -> Rule<'_> {
-        Rule::Admin("purging")
-    }
 }
 
 impl Handoff {
@@ -63,7 +55,7 @@ impl Handoff {
         holder: NodeIndex,
         timeout: Duration,
     ) -> Result<Vec<HintsWaiting>, String> {
-        if !self.inner.cluster.all_know(Feature::Wan) {
+        if !self.inner.peers.supports(Party::Cluster, Feature::Wan).is_yes() {
             return self.waiting_at(holder, timeout).await;
         }
         let mut last = self.undelivered_at(holder, None, timeout).await?;
@@ -78,13 +70,6 @@ impl Handoff {
             last = next;
         }
         Ok(last.waiting)
-    }
-
-    pub(crate) fn answer_barrier(&self, call: &Call) -> PeerReply {
-        match from_json(&call.params) {
-            Ok(GetUndelivered { until }) => PeerReply::Call(to_json(&self.undelivered(until))),
-            Err(error) => PeerReply::Failed(Failure::unsupported(error.to_string())),
-        }
     }
 
     /// Registers a callback that lists the puts in flight: each replica that has yet to acknowledge one, with that put's write
@@ -105,15 +90,11 @@ impl Handoff {
         if holder == self.inner.cluster.own() {
             return Ok(self.undelivered(until));
         }
-        let request = PeerRequest::Call(Call::new(&GetUndelivered { until }));
-        let read = |reply| match reply {
-            PeerReply::Call(json) => from_json(&json).ok(),
-            _ => None,
-        };
-        self.inner.peers.query(holder, &request, self.inner.env.mono().after(timeout), read).await
+        let deadline = self.inner.env.mono().after(timeout);
+        Ok(self.inner.peers.invoke(holder, &GetUndelivered { until }, deadline).await?)
     }
 
-    fn undelivered(&self, until: Option<WallTime>) -> Undelivered {
+    pub(crate) fn undelivered(&self, until: Option<WallTime>) -> Undelivered {
         drop(self.inner.admitting.write());
         let until = until.unwrap_or_else(|| self.stamp());
         let view = self.inner.cluster.view();

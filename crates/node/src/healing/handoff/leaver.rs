@@ -49,7 +49,8 @@ impl Handoff {
         };
         self.inner
             .peers
-            .query(holder, &PeerRequest::Hints(HintsCommand::List), deadline, read)
+            .invoke(holder, &PeerRequest::Hints(HintsCommand::List), deadline)
+            .read(read)
             .await
     }
 }

@@ -71,7 +71,7 @@ use crate::store::replica::{Replica, StoredKey};
 use crate::telemetry::counters::{Counter, Counters};
 
 use backlog::Backlogs;
-pub(crate) use barrier::BARRIER_METHOD;
+pub(crate) use barrier::GetUndelivered;
 use deliver::{Deliverer, PAGES_MAX};
 pub use leaver::due_before_leaving;
 use pass_on::RemovedTargets;

@@ -15,6 +15,7 @@ use atoll_protocol::put::Liveness;
 use atoll_protocol::wire::Feature;
 
 use super::Handoff;
+use crate::cluster::features::Party;
 use crate::store::replica::StoredKey;
 
 impl Handoff {
@@ -66,7 +67,7 @@ impl Handoff {
     }
 
     pub(super) fn uses_relays(&self, target: NodeIndex) -> bool {
-        self.is_remote(target) && self.inner.cluster.all_know(Feature::Wan)
+        self.is_remote(target) && self.inner.peers.supports(Party::Cluster, Feature::Wan).is_yes()
     }
 
     pub(super) fn is_alive(&self, node: NodeIndex) -> bool {

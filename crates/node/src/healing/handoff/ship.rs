@@ -169,7 +169,11 @@ impl Handoff {
         let deadline = inner.env.mono().after(timeout);
         let answer = inner
             .peers
-            .call_as(route.relay, inner.peers.epoch(), request.as_ref(), payload, traffic, deadline)
+            .invoke(route.relay, &request.message, deadline)
+            .extensions(&request.extensions)
+            .payload(payload)
+            .traffic(traffic)
+            .in_full()
             .await
             .ok()?;
         match answer.reply {

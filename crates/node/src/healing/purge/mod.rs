@@ -49,7 +49,6 @@ use atoll_protocol::wire::{
     PURGE_PARTITIONS_MAX, PeerReply, PeerRequest, PurgeReply, PurgeRequest, TombstonesStatus,
     cut_reason,
 };
-use bytes::Bytes;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
 use crate::cluster::state::View;
@@ -230,7 +229,7 @@ impl Purge {
         }
         let deadline = self.deps().env.mono().after(CALL_DEADLINE);
         let request = PeerRequest::Purge(request);
-        let answered = self.deps().peers.call_counted(node, &request, Bytes::new(), deadline).await;
+        let answered = self.deps().peers.invoke(node, &request, deadline).in_full().await;
         let answered = answered.map_err(|error| error.to_string())?;
         if let Some(millis) = answered.extensions.purge_after_ms {
             self.note_announced(node, millis);

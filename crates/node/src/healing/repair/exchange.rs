@@ -350,7 +350,10 @@ impl Initiator {
         let (request, deadline) = (PeerRequest::Tree(request), began.after(CALL_DEADLINE));
         let answered = self
             .peers
-            .call_as(peer, self.peers.epoch(), (&request).into(), payload, traffic, deadline)
+            .invoke(peer, &request, deadline)
+            .payload(payload)
+            .traffic(traffic)
+            .in_full()
             .await;
         self.note_answer(peer, &request, began);
         let answered = match answered {

@@ -97,7 +97,7 @@ pub use ranges::{runs_of, tokens_of};
 pub use records::RecordBatch;
 pub(crate) use records::split;
 pub(crate) use space::is_deletion;
-pub(crate) use sync::Syncs;
+pub(crate) use sync::{Lead, Probe, Syncs};
 pub(crate) use traffic::{scope_of_keys, scope_of_reply, scope_of_request};
 
 /// The maximum number of concurrent partition repairs that one node initiates.

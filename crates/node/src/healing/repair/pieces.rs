@@ -87,7 +87,7 @@ impl Initiator {
         payload: Bytes,
     ) -> Result<(PeerReply, Bytes), RepairError> {
         let deadline = self.env.mono().after(PIECE_DEADLINE);
-        let answered = self.peers.call(peer, request, payload, deadline).await;
+        let answered = self.peers.invoke(peer, request, deadline).payload(payload).await;
         answered.map_err(|error| match error {
             CallError::NotSent | CallError::Lost => RepairError::Gone,
             error => RepairError::Failed(error.to_string()),

@@ -16,6 +16,7 @@ use atoll_protocol::wire::Feature;
 use bytes::Bytes;
 
 use super::owned::MerkleTreeId;
+use crate::cluster::features::Party;
 use crate::cluster::net::Peers;
 use crate::store::replica::Replica;
 
@@ -51,7 +52,7 @@ pub(super) struct PartialRepairs(BTreeMap<MerkleTreeId, (MonoTime, Option<(Intak
 impl Accepts {
     /// Which records `replica` asks `peer` to send: only deletions if its disk is full, unless the peer's release cannot filter.
     pub(super) fn of(replica: &Replica, peers: &Peers, peer: NodeIndex) -> Self {
-        if replica.is_refusing() && peers.link_supports(peer, Feature::Quotas) {
+        if replica.is_refusing() && peers.supports(Party::Link(peer), Feature::Quotas).is_yes() {
             Self::Deletions
         } else {
             Self::Everything

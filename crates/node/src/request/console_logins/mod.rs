@@ -14,9 +14,7 @@ use atoll_protocol::identity::Role;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::PasswordHash;
-use atoll_protocol::wire::{
-    Call, Effect, Feature, Method, NodeMethod, NodeReply, PeerReply, PeerRequest, Rule, from_json,
-};
+use atoll_protocol::wire::{Effect, Feature, Method, NodeMethod, NodeReply, Rule};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use serde::{Deserialize, Serialize};
@@ -24,6 +22,8 @@ use tokio::sync::Semaphore;
 
 use super::console_links::ConsoleLinks;
 use super::parts::ServiceParts;
+use crate::cluster::features::Party;
+use crate::cluster::net::OnNode;
 
 use sessions::Sessions;
 pub use sessions::{ConsoleCredential, ConsoleLogin};
@@ -76,6 +76,7 @@ impl Method for UseToken {
 }
 
 impl NodeMethod for UseToken {
+    const FEATURE: Feature = Feature::Policy;
     type Report = Found;
 }
 
@@ -170,22 +171,14 @@ impl ConsoleLogins {
 
     /// Whether `node` is connected and supports token lookups. The index may come from an unverified token.
     fn can_ask(&self, node: NodeIndex) -> bool {
-        let ServiceParts { deps, directory, .. } = &*self.parts;
+        let deps = &self.parts.deps;
         deps.cluster.view().topology.node(node).is_some()
             && deps.peers.newest_link(node).is_some()
-            && directory.knows(node, Feature::Policy)
+            && deps.peers.supports(Party::Node(node), Feature::Policy).is_yes()
     }
 
     async fn ask(&self, node: NodeIndex, request: UseToken) -> Result<Found, String> {
-        let deadline: MonoTime = self.parts.deps.env.mono().after(LOOKUP_TIMEOUT);
-        let read = |reply: PeerReply| match reply {
-            PeerReply::Call(json) => from_json(&json).ok(),
-            _ => None,
-        };
-        self.parts
-            .deps
-            .peers
-            .query(node, &PeerRequest::Call(Call::new(&request)), deadline, read)
-            .await
+        let deadline = self.parts.deps.env.mono().after(LOOKUP_TIMEOUT);
+        Ok(self.parts.deps.peers.invoke(node, &OnNode(request), deadline).await?)
     }
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::PeerRequest;
-use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
@@ -56,7 +55,7 @@ impl Coordinator {
             if node == cluster.own() {
                 return Some(node);
             }
-            let answer = peers.call(node, &PeerRequest::Probe, Bytes::new(), deadline).await;
+            let answer = peers.invoke(node, &PeerRequest::Probe, deadline).await;
             // Accept a peer with a full outbox, so that the write fails as overloaded.
             (answer.is_ok() || peers.is_full(node)).then_some(node)
         };

@@ -19,6 +19,7 @@ use bytes::Bytes;
 
 use super::driver::Run;
 use super::running_put::{CopyAttempt, PutOperation, RunningPut};
+use crate::cluster::features::Party;
 use crate::request::delta::{self, Chain, SentRecord};
 use crate::store::replica::DELTA_BASE_BYTES_MIN;
 use crate::telemetry::counters::Counter;
@@ -151,7 +152,7 @@ impl RunningPut {
         let minted = self.own_mint();
         minted.bytes.len() >= DELTA_BASE_BYTES_MIN
             && !minted.record.is_serial()
-            && self.coordinator.inner.cluster.all_know(Feature::SenderBases)
+            && self.coordinator.inner.peers.supports(Party::Cluster, Feature::SenderBases).is_yes()
     }
 
     /// The delta for the relay `to`; `None` if it gets the whole record.
@@ -178,7 +179,7 @@ impl RunningPut {
         {
             return Some(delta);
         }
-        if is_paused || !inner.cluster.all_know(Feature::Wan) {
+        if is_paused || !inner.peers.supports(Party::Cluster, Feature::Wan).is_yes() {
             return None;
         }
         let encode = || delta::encode(&replaced.encode(), &minted.bytes);

@@ -217,7 +217,7 @@ impl Coordinator {
         Extended::for_receiver(
             message,
             Extensions::traced(trace),
-            self.inner.cluster.common_features(),
+            self.inner.cluster.features.common(),
         )
     }
 

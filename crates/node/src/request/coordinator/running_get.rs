@@ -34,6 +34,7 @@ use super::replan::Attempt;
 use super::report::Subject;
 use super::request::{Get, GetAnswer};
 use super::timeline::{CallKind, CallOutcome};
+use crate::cluster::features::Party;
 use crate::cluster::net::{CallError, ReadAnswer, ReadCall, SendFailure};
 use crate::store::replica::{ReadSource, ReplicaError};
 use crate::telemetry::counters::Counter;
@@ -261,8 +262,8 @@ impl RunningGet {
         let trace = run.timeline.ask(what, to, None);
         let mut request =
             self.coordinator.traced(PeerRequest::Read { keyspace, key, known }, trace);
-        request.extensions.stored_digest =
-            stored_digest.filter(|_| inner.cluster.all_know(Feature::ReadBatches));
+        request.extensions.stored_digest = stored_digest
+            .filter(|_| inner.peers.supports(Party::Cluster, Feature::ReadBatches).is_yes());
         run.state.replacements.get_or_insert_with(|| inner.operations.replacements());
         let (this, since) = (self.clone(), run.timeline.now);
         let begun = inner.peers.begin_extended_read(
@@ -391,8 +392,8 @@ impl RunningGet {
                     Err(_) => return GetInput::Failed { from: to },
                 }
             }
-            let planned = (to, target.planned());
-            match inner.peers.call_planned(planned, &request, piece, *deadline).await {
+            let call = inner.peers.invoke(to, &request, *deadline);
+            match call.planned(target.planned()).payload(piece).await {
                 Ok((PeerReply::Repaired, _)) => {}
                 Err(CallError::NotSent) if inner.peers.is_full(to) => {
                     return GetInput::Full { from: to };

@@ -107,7 +107,7 @@ async fn traces_are_passed_on_only_when_every_node_understands_them() {
         (Features::OWN, None, None),
     ];
     for (common, trace, expected) in table {
-        deps.cluster.set_common(common);
+        deps.cluster.features.set_common(common);
         let (get, put) = requests(&deps, trace);
         coordinator.get(get, drop);
         coordinator.put(put, Box::new(drop));

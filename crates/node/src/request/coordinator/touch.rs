@@ -13,6 +13,7 @@ use bytes::Bytes;
 use super::driver::Run;
 use super::request::Get;
 use super::running_get::RunningGet;
+use crate::cluster::features::Party;
 use crate::request::delta;
 use crate::telemetry::counters::Counter;
 
@@ -26,7 +27,7 @@ impl RunningGet {
         let base = run.machine.unextended()?;
         let record = run.machine.joined();
         if !inner.peers.has_receipts(to)
-            || !inner.cluster.all_know(Feature::Wan)
+            || !inner.peers.supports(Party::Cluster, Feature::Wan).is_yes()
             || record.encoded_len() > PIECE_BYTES_MAX
         {
             return None;
@@ -61,7 +62,12 @@ impl RunningGet {
             inner.counters.increment(Counter::DeltasSent);
             match inner
                 .peers
-                .call_as(to, target.planned(), request.as_ref(), delta.clone(), traffic, *deadline)
+                .invoke(to, &request.message, *deadline)
+                .extensions(&request.extensions)
+                .planned(target.planned())
+                .payload(delta.clone())
+                .traffic(traffic)
+                .in_full()
                 .await
             {
                 Ok(answer) if answer.reply == PeerReply::Repaired => {

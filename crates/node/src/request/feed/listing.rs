@@ -18,6 +18,7 @@ use futures_util::stream::FuturesUnordered;
 
 use super::Feeds;
 use super::plan::Plan;
+use crate::cluster::features::Party;
 use crate::cluster::state::Impairment;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::Coordinator;
@@ -109,7 +110,9 @@ impl Feeds<'_> {
             since: cursor.position(node),
             keys_max: plan.feed.states_max,
         };
-        let seen = cursor.latest(node).filter(|_| self.supports(node, Feature::FeedHistory));
+        let seen = cursor
+            .latest(node)
+            .filter(|_| self.deps.peers.supports(Party::Node(node), Feature::FeedHistory).is_yes());
         let check = |boot: u64| async move {
             let Some(seen) = seen.filter(|seen| seen.progress.boot != boot) else {
                 return Some(Continuity::Intact);

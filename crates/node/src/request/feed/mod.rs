@@ -40,6 +40,7 @@ use crate::telemetry::counters::Counter;
 use listing::Lists;
 use plan::Plan;
 pub(super) use plan::QuorumChecks;
+pub(super) use serve::AskReplica;
 
 /// Serves change feeds, as a coordinator and as a replica.
 pub(crate) struct Feeds<'a> {

@@ -9,8 +9,29 @@ use atoll_protocol::wire::{Failure, Feature, PeerReply};
 use bytes::Bytes;
 
 use super::Feeds;
-use crate::cluster::net::CallError;
+use crate::cluster::net::{CallError, InvokeError, PeerMethod};
 use crate::store::replica::{ReadSource, ReplicaError};
+
+/// A call whose payload is a [`Query`]. The answer is the payload of the reply.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub(crate) struct AskReplica {}
+
+impl PeerMethod for AskReplica {
+    const NAME: &'static str = peer::METHOD;
+    const FEATURE: Feature = Feature::Feeds;
+    type Reply = Answer;
+
+    fn encode_reply(answer: Answer) -> (PeerReply, Bytes) {
+        match encode_payload(&answer) {
+            Ok(payload) => (PeerReply::Call("{}".to_owned()), payload),
+            Err(error) => (PeerReply::Failed(failure(error)), Bytes::new()),
+        }
+    }
+
+    fn decode_reply(_reply: PeerReply, payload: Bytes) -> Option<Answer> {
+        decode_payload(&payload).ok()
+    }
+}
 
 impl Feeds<'_> {
     /// The answer of `node`, which may be this one; `None` if it fails or is too late.
@@ -29,24 +50,18 @@ impl Feeds<'_> {
                 .await?
                 .ok();
         }
-        let request = peer::request();
         let payload = encode_payload(&query).ok()?;
-        let call =
-            || self.deps.peers.call_planned((node, planned), &request, payload.clone(), deadline);
-        let reply = match call().await {
-            // Retry once: if the peer has restarted, the call succeeds on its new connection.
-            Err(CallError::Lost) => call().await,
-            reply => reply,
+        let call = || {
+            self.deps
+                .peers
+                .invoke(node, &AskReplica {}, deadline)
+                .planned(planned)
+                .payload(payload.clone())
         };
-        let Ok((PeerReply::Call(_), payload)) = reply else { return None };
-        decode_payload(&payload).ok()
-    }
-
-    /// Whether `feature` can be used with `node`, which may be this one.
-    pub(super) fn supports(&self, node: NodeIndex, feature: Feature) -> bool {
-        match node == self.deps.cluster.own() {
-            true => self.deps.env.features().has(feature),
-            false => self.directory.knows(node, feature),
+        match call().await {
+            // Retry once: if the peer has restarted, the call succeeds on its new connection.
+            Err(InvokeError::Call(CallError::Lost)) => call().await.ok(),
+            answer => answer.ok(),
         }
     }
 
@@ -56,17 +71,10 @@ impl Feeds<'_> {
         query: &[u8],
         planned: Epoch,
         deadline: MonoTime,
-    ) -> (PeerReply, Bytes) {
-        let answered = async {
-            let query = decode_payload(query).map_err(|error| error.to_string())?;
-            let answer =
-                self.answer(query, planned, deadline).await.map_err(|error| error.to_string())?;
-            encode_payload(&answer).map_err(|error| error.to_string())
-        };
-        match answered.await {
-            Ok(payload) => (PeerReply::Call("{}".to_owned()), payload),
-            Err(detail) => (PeerReply::Failed(Failure::Storage { detail }), Bytes::new()),
-        }
+    ) -> Result<Answer, Failure> {
+        self.answer(decode_payload(query).map_err(failure)?, planned, deadline)
+            .await
+            .map_err(failure)
     }
 
     async fn answer(
@@ -140,4 +148,8 @@ impl Feeds<'_> {
         }
         Ok(self.directory.start_position())
     }
+}
+
+fn failure(error: impl std::error::Error) -> Failure {
+    Failure::Storage { detail: error.to_string() }
 }

@@ -12,6 +12,7 @@ use atoll_protocol::wire::{self, Envelope, Kind, PeerReply, PeerRequest};
 use tempfile::TempDir;
 
 use super::*;
+use crate::cluster::net::PeerMethod;
 use crate::cluster::net::fake_link::FakeLink;
 use crate::deps::tests::first_of_three;
 use crate::healing::data_dir::tests::serving;
@@ -39,6 +40,7 @@ impl Node {
     fn new() -> Self {
         let folder = TempDir::new().unwrap();
         let deps = first_of_three(&folder);
+        deps.cluster.features.report(&[1, 2].map(|node| (NodeIndex(node), wire::Features::OWN)));
         Self {
             coordinator: coordinator(&folder, &deps),
             directory: serving(&deps),
@@ -65,11 +67,14 @@ impl Node {
         }
         let replica = &self.deps.replica;
         let (reply, payload) = match wire::from_frame(&frame).ok()? {
-            PeerRequest::Call(_) => {
-                self.feeds()
-                    .answer_peer(&frame.payload, frame.epoch, self.deps.env.mono().after(HOUR))
-                    .await
-            }
+            PeerRequest::Call(_) => self
+                .feeds()
+                .answer_peer(&frame.payload, frame.epoch, self.deps.env.mono().after(HOUR))
+                .await
+                .map_or_else(
+                    |failure| (PeerReply::Failed(failure), Bytes::new()),
+                    AskReplica::encode_reply,
+                ),
             PeerRequest::Read { .. } if !self.refuses_reads => {
                 match replica.read_own(key).await.unwrap() {
                     Some(record) => (PeerReply::Record, record.encode()),

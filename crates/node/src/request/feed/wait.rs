@@ -13,6 +13,7 @@ use futures_util::stream::FuturesUnordered;
 
 use super::plan::Plan;
 use super::{Feed, Feeds};
+use crate::cluster::features::Party;
 
 /// The polling interval for a live node that cannot be waited on: it has failed, or has a write that the last pass could not cover.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -60,8 +61,10 @@ impl Feeds<'_> {
         let Ok(plan) = Plan::new(feed, self.deps.cluster.view(), feed.deadline) else { return };
         let deadline = self.patience(&plan);
         let nodes = plan.nodes.iter().copied();
-        let nodes = nodes
-            .filter(|node| self.deps.lives(*node) && self.supports(*node, Feature::FeedHistory));
+        let nodes = nodes.filter(|node| {
+            self.deps.lives(*node)
+                && self.deps.peers.supports(Party::Node(*node), Feature::FeedHistory).is_yes()
+        });
         join_all(nodes.map(|node| self.ask(node, Query::EndWait(id), plan.epoch(), deadline)))
             .await;
     }

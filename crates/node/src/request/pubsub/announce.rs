@@ -9,12 +9,12 @@ use std::time::Duration;
 use atoll_protocol::backoff::Backoff;
 use atoll_protocol::codec;
 use atoll_protocol::ids::NodeIndex;
-use atoll_protocol::pubsub::{Announcement, Destination, RelayedInterest};
-use atoll_protocol::wire::{Feature, Features};
+use atoll_protocol::pubsub::{Announcement, Destination, InterestUpdate, RelayedInterest};
+use atoll_protocol::wire::{Feature, Features, Method};
 
 use super::relay::{traffic_of, transfer_time};
 use super::{Peer, PubSub, State};
-use crate::cluster::net::PeerLink;
+use crate::cluster::net::{PeerLink, PeerMethod};
 use crate::mutants::{Mutant, seeded_bug};
 
 /// How long a subscription waits for the peers: several round trips between regions.
@@ -22,6 +22,12 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The pause after a failed direct update.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(20), CONFIRM_TIMEOUT);
+
+impl PeerMethod for InterestUpdate {
+    const NAME: &'static str = <Self as Method>::NAME;
+    const FEATURE: Feature = Feature::PubSub;
+    type Reply = <Self as Method>::Reply;
+}
 
 impl PubSub {
     /// Handles the handshake message of the process `boot` of a peer. It comes on every new connection, and is repeated
@@ -35,7 +41,7 @@ impl PubSub {
                 return state.forget(node);
             }
             state.interest.on_connected(node, boot);
-            let before = state.peers.insert(node, Peer { link: from.id, boot, features });
+            let before = state.peers.insert(node, Peer { link: from.id, boot });
             if before.is_some_and(|peer| peer.boot != boot) {
                 for route in Vec::from_iter(state.senders.keys().copied()) {
                     state.with_sender(route, |sender, _| sender.give_up(node));
@@ -67,7 +73,7 @@ impl PubSub {
         loop {
             let announced = self.announced.notified();
             let is_confirmed =
-                !self.state.lock().audience.lacking(version).any(|node| self.deps.lives(node));
+                !self.state.lock().audience.lacking(version).any(|node| self.reaches(node));
             if is_confirmed || env.mono() >= deadline {
                 return;
             }
@@ -127,8 +133,9 @@ impl PubSub {
             let deadline =
                 self.deps.env.mono().after(CONFIRM_TIMEOUT + transfer_time(payload.len()));
             let traffic = traffic_of(&sent.counts, deadline);
-            let reply = self.call(node, &sent.update, payload, traffic, deadline).await;
-            return BTreeSet::from_iter((reply != Ok(Some(true))).then_some(node));
+            let call = self.deps.peers.invoke(node, &sent.update, deadline);
+            let reply = call.payload(payload).traffic(traffic).await;
+            return BTreeSet::from_iter((reply != Ok(true)).then_some(node));
         }
         let call = RelayedInterest::new(own, sent.update, sent.recipients.clone());
         if to == Destination::Group(self.deps.cluster.own_dc()) {

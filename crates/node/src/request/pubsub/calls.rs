@@ -8,11 +8,12 @@ use std::time::Duration;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::pubsub::{Batch, Outcome, RetainedBatch};
 use atoll_protocol::wan::{Class, PROBE_INTERVAL, Scope, Traffic};
-use atoll_protocol::wire::Feature;
+use atoll_protocol::wire::{Feature, Method};
 use bytes::Bytes;
 
 use super::{Peer, PubSub, State};
-use crate::cluster::net::CallError;
+use crate::cluster::features::Party;
+use crate::cluster::net::{CallError, InvokeError, PeerMethod};
 
 /// The pause before a batch is offered again to a full connection.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -25,11 +26,31 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What the publisher's node does with a batch that is not confirmed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum OnLoss {
+pub(crate) enum OnLoss {
     /// The node resends the batch, so recipients never skip it.
     Resend,
     /// The node may run an older release, which drops the batch.
     Skip,
+}
+
+impl PeerMethod for Batch {
+    const NAME: &'static str = <Self as Method>::NAME;
+    const FEATURE: Feature = Feature::PubSub;
+    type Reply = <Self as Method>::Reply;
+
+    fn traffic(&self) -> Option<Traffic> {
+        Some(Traffic::new(Class::Replication, Scope::Keyspace(self.origin.keyspace)))
+    }
+}
+
+impl PeerMethod for RetainedBatch {
+    const NAME: &'static str = <Self as Method>::NAME;
+    const FEATURE: Feature = Feature::PubSubResend;
+    type Reply = <Self as Method>::Reply;
+
+    fn traffic(&self) -> Option<Traffic> {
+        self.batch.traffic()
+    }
 }
 
 impl PubSub {
@@ -47,10 +68,12 @@ impl PubSub {
         if self.deps.peers.boot(to).is_some_and(|boot| boot != peer.boot) {
             return Outcome::NotSent;
         }
-        let traffic = Traffic::new(Class::Replication, Scope::Keyspace(batch.origin.keyspace));
+        let peers = &self.deps.peers;
         let deadline = self.deps.env.mono().after(CALL_TIMEOUT);
-        let missed = if on_loss == OnLoss::Resend && peer.features.has(Feature::PubSubResend) {
-            self.call(to, &RetainedBatch::new(batch.clone()), payload, traffic, deadline).await
+        let missed = if on_loss == OnLoss::Resend
+            && peers.supports(Party::Node(to), Feature::PubSubResend).is_yes()
+        {
+            peers.invoke(to, &RetainedBatch::new(batch.clone()), deadline).payload(payload).await
         } else {
             // If an older release is the only recipient, take any answer as a confirmation. It also answers `false` to a
             // duplicate, so resending would never end.
@@ -58,18 +81,18 @@ impl PubSub {
             let missed = |is_confirmed: bool| {
                 BTreeSet::from_iter(batch.nodes().filter(|_| !is_confirmed && !is_final))
             };
-            self.call(to, batch, payload, traffic, deadline).await.map(|reply| reply.map(missed))
+            peers.invoke(to, batch, deadline).payload(payload).await.map(missed)
         };
         match missed {
-            Ok(Some(missed)) => Outcome::Answered(missed),
-            Err(CallError::NotSent) => Outcome::NotSent,
-            Ok(None) | Err(_) => Outcome::Failed,
+            Ok(missed) => Outcome::Answered(missed),
+            Err(InvokeError::Call(CallError::NotSent)) => Outcome::NotSent,
+            Err(_) => Outcome::Failed,
         }
     }
 
     /// The state from the last handshake of `node`, if it is a live member.
     pub(super) fn reachable(&self, state: &State, node: NodeIndex) -> Option<Peer> {
-        let is_live = || self.deps.cluster.view().topology.has(node) && self.deps.lives(node);
+        let is_live = || self.deps.cluster.view().topology.has(node) && self.reaches(node);
         state.peers.get(&node).copied().filter(|_| is_live())
     }
 
@@ -77,7 +100,7 @@ impl PubSub {
     pub(super) async fn overdue(&self, node: NodeIndex, timeout: Duration) {
         let queued = self.deps.env.mono();
         let mut waited = Duration::ZERO;
-        while waited < timeout && self.deps.lives(node) {
+        while waited < timeout && self.reaches(node) {
             self.deps.env.sleep(PROGRESS_INTERVAL).await;
             if self.deps.peers.progress(node, Class::Replication).has_received(queued) {
                 waited += PROGRESS_INTERVAL;

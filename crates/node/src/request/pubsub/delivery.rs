@@ -28,7 +28,7 @@ const SKIP_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl PubSub {
     /// Delivers and relays a peer's batch. Returns the recipients that have not confirmed it.
-    pub(super) async fn on_batch(
+    pub(crate) async fn on_batch(
         self: &Arc<Self>,
         batch: &Batch,
         payload: &Bytes,

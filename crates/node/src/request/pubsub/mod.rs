@@ -19,22 +19,17 @@ use std::sync::{Arc, Once};
 use atoll_protocol::codec;
 use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::pubsub::{
-    Audience, Batch, Destination, Inbox, InterestIndex, InterestUpdate, RelayedInterest,
-    RetainedBatch, Sender, Topic, topics_in,
+    Audience, Destination, Inbox, InterestIndex, InterestUpdate, Sender, Topic, topics_in,
 };
-use atoll_protocol::time::MonoTime;
-use atoll_protocol::wan::Traffic;
-use atoll_protocol::wire::{
-    Call, Failure, Features, Method, PeerReply, PeerRequest, from_json, to_json,
-};
-use bytes::Bytes;
+use atoll_protocol::wire::Failure;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 
 use super::grants::right_to;
-use crate::cluster::net::{CallError, LinkId};
+use crate::cluster::net::{LinkId, QUIET_AFTER};
 use crate::deps::Deps;
-use calls::OnLoss;
+use crate::mutants::{Mutant, seeded_bug};
+pub(super) use calls::OnLoss;
 use registry::Registry;
 
 pub(super) use registry::Owner;
@@ -88,8 +83,6 @@ struct State {
 struct Peer {
     link: LinkId,
     boot: u64,
-    /// The features that both ends support.
-    features: Features,
 }
 
 /// Counts of the messages that were published at this node.
@@ -122,38 +115,16 @@ impl PubSub {
         }
     }
 
-    /// Whether `call` is for [`Self::answer`].
-    pub(super) fn serves(call: &Call) -> bool {
-        [RetainedBatch::NAME, Batch::NAME, InterestUpdate::NAME, RelayedInterest::NAME]
-            .contains(&call.method.as_str())
-    }
-
-    /// Executes a peer's call.
-    pub(super) async fn answer(
-        self: &Arc<Self>,
+    /// Applies a peer's update of its subscriber counts, and returns whether it was accepted.
+    pub(super) fn on_interest(
+        &self,
         from: NodeIndex,
-        call: &Call,
-        payload: Bytes,
-    ) -> PeerReply {
-        let result = async {
-            Ok::<_, codec::CodecError>(if call.method == Batch::NAME {
-                let batch = from_json(&call.params)?;
-                to_json(&self.on_batch(&batch, &payload, OnLoss::Skip).await.is_empty())
-            } else if call.method == RetainedBatch::NAME {
-                let RetainedBatch { batch, .. } = from_json(&call.params)?;
-                to_json(&self.on_batch(&batch, &payload, OnLoss::Resend).await)
-            } else if call.method == RelayedInterest::NAME {
-                to_json(&self.relay_interest(&from_json(&call.params)?, &payload).await)
-            } else {
-                let update = from_json(&call.params)?;
-                let counts = codec::decode_payload(&payload)?;
-                to_json(&self.state.lock().interest.apply(from, update, counts))
-            })
-        };
-        match result.await {
-            Ok(json) => PeerReply::Call(json),
-            Err(error) => PeerReply::Failed(Failure::unsupported(error.to_string())),
-        }
+        update: InterestUpdate,
+        counts: &[u8],
+    ) -> Result<bool, Failure> {
+        let counts = codec::decode_payload(counts)
+            .map_err(|error| Failure::unsupported(error.to_string()))?;
+        Ok(self.state.lock().interest.apply(from, update, counts))
     }
 
     /// The subscribers of each topic of `keyspace`, at this node and at its live peers.
@@ -163,7 +134,7 @@ impl PubSub {
             let mut sums =
                 BTreeMap::from_iter(local.map(|(topic, all)| (topic.clone(), all.len() as u64)));
             for (topic, nodes) in topics_in(state.interest.topics(), keyspace) {
-                for (_, count) in nodes.iter().filter(|(node, _)| self.deps.lives(**node)) {
+                for (_, count) in nodes.iter().filter(|(node, _)| self.reaches(**node)) {
                     *sums.entry(topic.clone()).or_default() += count;
                 }
             }
@@ -205,6 +176,14 @@ impl PubSub {
         result
     }
 
+    /// Whether messages can reach `node`. Other nodes may have marked it down although this one still hears it.
+    fn reaches(&self, node: NodeIndex) -> bool {
+        let Deps { env, peers, .. } = &self.deps;
+        let is_heard =
+            || peers.is_connected(node) && env.mono().since(peers.last_heard(node)) <= QUIET_AFTER;
+        self.deps.lives(node) || (is_heard() && !seeded_bug(Mutant::PubSubSkipsHeardNode))
+    }
+
     fn reason_to_close(&self, owner: &Owner) -> Option<Closed> {
         let view = self.deps.cluster.view();
         let database = view.topology.database(owner.database);
@@ -217,26 +196,6 @@ impl PubSub {
                 .is_none()
                 .then_some(Closed::GrantRevoked)
         }
-    }
-
-    /// Calls a peer. The result is `None` if the peer has replied with an error.
-    async fn call<M: Method>(
-        &self,
-        to: NodeIndex,
-        params: &M,
-        payload: Bytes,
-        traffic: Traffic,
-        deadline: MonoTime,
-    ) -> Result<Option<M::Reply>, CallError> {
-        let peers = &self.deps.peers;
-        if !self.state.lock().peers.contains_key(&to) {
-            return Err(CallError::NotSent);
-        }
-        let request = PeerRequest::Call(Call::new(params));
-        let answered =
-            peers.call_as(to, peers.epoch(), (&request).into(), payload, traffic, deadline).await?;
-        let PeerReply::Call(json) = answered.reply else { return Ok(None) };
-        Ok(from_json(&json).ok())
     }
 }
 

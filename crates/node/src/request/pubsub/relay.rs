@@ -11,10 +11,12 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::pubsub::{Counts, RelayedInterest};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wan::{Class, Scope, Traffic};
+use atoll_protocol::wire::{Feature, Method};
 use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::PubSub;
+use crate::cluster::net::PeerMethod;
 
 /// How long a relay waits for the nodes of its datacenter: an eighth of what a subscription waits.
 const FORWARD_TIMEOUT: Duration = Duration::from_millis(250);
@@ -24,6 +26,12 @@ const BYTES_PER_SECOND_MIN: u64 = 32 << 10;
 
 /// Transfer times within a datacenter are divided by this factor, which assumes 1 MiB/s instead of `BYTES_PER_SECOND_MIN`.
 pub(super) const LOCAL_SPEEDUP: u32 = 32;
+
+impl PeerMethod for RelayedInterest {
+    const NAME: &'static str = <Self as Method>::NAME;
+    const FEATURE: Feature = Feature::LargeClusters;
+    type Reply = <Self as Method>::Reply;
+}
 
 impl PubSub {
     /// Asks one recipient to relay `call`. Returns the recipients that have not confirmed it, or `None` if the relay has failed.
@@ -46,11 +54,12 @@ impl PubSub {
             .min_by_key(|node| (peers.is_quiet(*node, now), peers.is_impaired(*node, now)))?;
         let expected = peers.rtt(relay).unwrap_or_default() + FORWARD_TIMEOUT;
         let deadline = now.after(expected * 3 / 2 + transfer_time(payload.len()));
-        self.call(relay, call, payload, traffic_of(counts, deadline), deadline).await.ok()?
+        let call = peers.invoke(relay, call, deadline);
+        call.payload(payload).traffic(traffic_of(counts, deadline)).await.ok()
     }
 
     /// Gives each recipient its own copy, and returns those that have not confirmed it.
-    pub(super) async fn relay_interest(
+    pub(crate) async fn relay_interest(
         &self,
         call: &RelayedInterest,
         payload: &Bytes,
@@ -74,8 +83,9 @@ impl PubSub {
                 return Some(node);
             }
             let copy = RelayedInterest::new(call.origin, call.update, vec![node]);
-            let reply = self.call(node, &copy, payload.clone(), traffic, deadline).await;
-            (reply != Ok(Some(BTreeSet::new()))).then_some(node)
+            let call = self.deps.peers.invoke(node, &copy, deadline);
+            let reply = call.payload(payload.clone()).traffic(traffic).await;
+            (reply != Ok(BTreeSet::new())).then_some(node)
         });
         join_all(copies).await.into_iter().flatten().collect()
     }

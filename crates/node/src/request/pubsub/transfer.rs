@@ -23,6 +23,7 @@ use super::calls::{OnLoss, RETRY_PAUSE};
 use super::delivery::DELIVERY_TIMEOUT;
 use super::relay::transfer_time;
 use super::{PubSub, Route, State};
+use crate::cluster::features::Party;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::overloaded;
 
@@ -53,7 +54,7 @@ impl PubSub {
             let mut remote = 0;
             let topics = matching(state.interest.topics(), keyspace, &publication.channel);
             for (&node, count) in topics.flat_map(|(_, nodes)| nodes) {
-                if let Some(member) = view.topology.node(node).filter(|_| self.deps.lives(node)) {
+                if let Some(member) = view.topology.node(node).filter(|_| self.reaches(node)) {
                     routes.entry((member.dc, keyspace)).or_default().insert(node);
                     remote += count;
                 }
@@ -121,7 +122,8 @@ impl PubSub {
         let now = self.deps.env.mono();
         let best = nodes.iter().copied().min_by_key(|node| {
             let peer = self.reachable(state, *node);
-            let is_older = peer.is_none_or(|peer| !peer.features.has(Feature::PubSubResend));
+            let is_older =
+                !self.deps.peers.supports(Party::Node(*node), Feature::PubSubResend).is_yes();
             (peer.is_none(), self.deps.peers.is_impaired(*node, now), is_older)
         });
         best.expect("a batch has a recipient")

@@ -3,10 +3,11 @@
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::large::{HINT_TARGETS_MAX, shorten_hints};
 use atoll_protocol::wire::{
-    Call, Failure, HintsCommand, HintsReport, Invalid, PeerReply, PeerRequest, Reply,
+    Failure, HintsCommand, HintsReport, Invalid, PeerReply, PeerRequest, Reply,
 };
 
 use super::{NodeAnswer, Reports, ShortReport};
+use crate::cluster::net::InvokeError;
 
 impl Reports {
     /// Runs `command` on every node.
@@ -19,18 +20,18 @@ impl Reports {
                 format!("node {name} is not in the topology; `atoll status` lists the nodes");
             return Reply::Failed(Failure::from(Invalid::Message { detail }));
         }
-        let read = |reply| match reply {
-            PeerReply::Hints(mut status) => {
-                shorten_hints(&mut status, HINT_TARGETS_MAX);
-                Some(status)
-            }
-            _ => None,
-        };
         let own = self.parts.handoff.command(command.clone());
-        let request = PeerRequest::Hints(command.clone());
-        let short = ShortReport::Hints(command.clone());
-        let short = self.is_large().then(|| PeerRequest::Call(Call::new(&short)));
-        let answers = self.everyone_short(&request, short.as_ref(), deadline, own, read).await;
+        let full = &PeerRequest::Hints(command.clone());
+        let short = &self.is_large().then(|| ShortReport::Hints(command.clone()));
+        let ask = |node| async move {
+            let reply = self.short_or_full(node, short.as_ref(), full, deadline).await?;
+            let PeerReply::Hints(mut status) = reply else {
+                return Err(InvokeError::OtherReply.into());
+            };
+            shorten_hints(&mut status, HINT_TARGETS_MAX);
+            Ok(status)
+        };
+        let answers = self.ask_each(own, ask).await;
         let report = |NodeAnswer { node, dc, told }| HintsReport { node, dc, told };
         Reply::Hints(answers.into_iter().map(report).collect())
     }

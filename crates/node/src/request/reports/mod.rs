@@ -20,14 +20,13 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::large::is_large;
-use atoll_protocol::wire::{Feature, HintsCommand, PeerReply, PeerRequest, RepairCommand, Reply};
+use atoll_protocol::wire::{HintsCommand, PeerReply, PeerRequest, RepairCommand, Reply};
 use futures_util::future::{join, join_all};
 
 use super::accounts::Accounts;
 use super::console_logins::ConsoleLogins;
 use super::parts::ServiceParts;
 use super::sizes::Sizes;
-use crate::cluster::net::CallError;
 use crate::telemetry::audit::AuditLog;
 use crate::telemetry::protocols::Protocols;
 
@@ -112,28 +111,19 @@ impl Reports {
         own: impl Future<Output = T>,
         read: impl Fn(PeerReply) -> Option<T>,
     ) -> Vec<NodeAnswer<T>> {
-        self.everyone_short(request, None, deadline, own, read).await
+        let peers = &self.parts.deps.peers;
+        self.ask_each(own, |node| peers.invoke(node, request, deadline).read(&read)).await
     }
 
-    /// Like `everyone`, but sends the request `short` to the peers that support it.
-    async fn everyone_short<T>(
+    /// Like `everyone`, with any call.
+    pub(super) async fn ask_each<T, F: Future<Output = Result<T, String>>>(
         &self,
-        request: &PeerRequest,
-        short: Option<&PeerRequest>,
-        deadline: MonoTime,
         own: impl Future<Output = T>,
-        read: impl Fn(PeerReply) -> Option<T>,
+        ask: impl Fn(NodeIndex) -> F,
     ) -> Vec<NodeAnswer<T>> {
-        let view = self.parts.deps.cluster.view();
-        let (own_index, peers) = (self.parts.deps.cluster.own(), &self.parts.deps.peers);
+        let (view, own_index) = (self.parts.deps.cluster.view(), self.parts.deps.cluster.own());
         let others = view.topology.node_indices().filter(|&index| index != own_index);
-        let asked = others.map(async |index| match self.check_supports(index, request) {
-            Ok(()) => {
-                let request = if self.shortens(index) { short.unwrap_or(request) } else { request };
-                (index, peers.query(index, request, deadline, &read).await)
-            }
-            Err(reason) => (index, Err(reason)),
-        });
+        let asked = others.map(async |index| (index, ask(index).await));
         let (own, mut told) = join(own, join_all(asked)).await;
         told.push((own_index, Ok(own)));
         told.sort_unstable_by_key(|(index, _)| *index);
@@ -142,22 +132,6 @@ impl Reports {
             Some(NodeAnswer { node: node.name.clone(), dc: view.dc_name(node.dc)?.clone(), told })
         };
         told.into_iter().filter_map(named).collect()
-    }
-
-    fn shortens(&self, node: NodeIndex) -> bool {
-        self.parts.directory.knows(node, Feature::LargeClusters)
-    }
-
-    /// Checks that a call is sent only to a node that decodes it.
-    fn check_supports(&self, node: NodeIndex, request: &PeerRequest) -> Result<(), String> {
-        let directory = &self.parts.directory;
-        if !matches!(request, PeerRequest::Call(_)) || directory.knows(node, Feature::Extensions) {
-            return Ok(());
-        }
-        Err(match directory.is_known(node) {
-            true => "its release does not support this request".to_owned(),
-            false => CallError::NotSent.to_string(),
-        })
     }
 
     /// The number of open client connections.

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::methods::{GetReplication, ReplicationLink};
-use atoll_protocol::wire::{Call, Feature, PeerReply, PeerRequest, from_json};
 use futures_util::future::join_all;
 
 use super::Reports;
+use crate::cluster::net::OnNode;
 
 impl Reports {
     /// The reports that arrive in time. Nodes that are marked down are not asked, and no node is asked if there is only one
@@ -38,13 +38,9 @@ impl Reports {
         if node == deps.cluster.own() {
             return Some(self.parts.coordinator.replication_links());
         }
-        if !deps.lives(node) || !self.parts.directory.knows(node, Feature::Wan) {
+        if !deps.lives(node) {
             return None;
         }
-        let request = PeerRequest::Call(Call::new(&GetReplication::default()));
-        match deps.peers.query(node, &request, deadline, Some).await {
-            Ok(PeerReply::Call(json)) => from_json(&json).ok(),
-            _ => None,
-        }
+        deps.peers.invoke(node, &OnNode(GetReplication::default()), deadline).await.ok()
     }
 }

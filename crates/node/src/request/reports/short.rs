@@ -3,11 +3,15 @@
 use std::collections::BTreeSet;
 
 use atoll_protocol::ids::{Name, NodeIndex};
+use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::large::{HINT_TARGETS_MAX, shorten_hints, shorten_status};
-use atoll_protocol::wire::{Effect, HintsCommand, Method, PeerReply, Rule};
+use atoll_protocol::wire::{Feature, HintsCommand, PeerReply, PeerRequest};
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::Reports;
+use crate::cluster::features::Party;
+use crate::cluster::net::PeerMethod;
 use crate::cluster::state::View;
 
 /// A request for a report with truncated lists, sent only to peers with `Feature::LargeClusters`. They answer with the same
@@ -23,17 +27,36 @@ pub(crate) enum ShortReport {
     Hints(HintsCommand),
 }
 
-impl Method for ShortReport {
+impl PeerMethod for ShortReport {
     const NAME: &'static str = "node.short_report";
-    const EFFECT: Effect = Effect::Report;
-    type Reply = ();
+    const FEATURE: Feature = Feature::LargeClusters;
+    type Reply = PeerReply;
 
-    fn rule(&self) -> Rule<'_> {
-        Rule::Admin("gathering reports")
+    fn encode_reply(reply: PeerReply) -> (PeerReply, Bytes) {
+        (reply, Bytes::new())
+    }
+
+    fn decode_reply(reply: PeerReply, _payload: Bytes) -> Option<PeerReply> {
+        Some(reply)
     }
 }
 
 impl Reports {
+    /// Asks `node` for the `short` report if there is one that it supports, or else for the `full` one.
+    pub(super) async fn short_or_full(
+        &self,
+        node: NodeIndex,
+        short: Option<&ShortReport>,
+        full: &PeerRequest,
+        deadline: MonoTime,
+    ) -> Result<PeerReply, String> {
+        let peers = &self.parts.deps.peers;
+        match short.filter(|_| peers.supports(Party::Node(node), ShortReport::FEATURE).is_yes()) {
+            Some(short) => Ok(peers.invoke(node, short, deadline).await?),
+            None => peers.invoke(node, full, deadline).read(Some).await,
+        }
+    }
+
     pub(crate) async fn own_short(&self, report: ShortReport) -> PeerReply {
         match report {
             ShortReport::Status { coordinator, down } => {

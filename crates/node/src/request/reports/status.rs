@@ -13,9 +13,9 @@ use atoll_protocol::record::Record;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::large::{fits_meta, shorten_status};
 use atoll_protocol::wire::{
-    Call, Explanation, Failure, NodeReport, NodeState, NodeStatus, PathStatus, PeerReply,
-    PeerRequest, PeerStatus, ReplicaReport, ReplicaState, Reply, SpeculationStatus,
-    SuspicionStatus, VersionSummary,
+    Explanation, Failure, NodeReport, NodeState, NodeStatus, PathStatus, PeerReply, PeerRequest,
+    PeerStatus, ReplicaReport, ReplicaState, Reply, SpeculationStatus, SuspicionStatus,
+    VersionSummary,
 };
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -39,7 +39,7 @@ const CONNECTION_BYTES: usize = 28;
 
 /// The parameters for requesting statuses with truncated peer lists.
 struct Shortening {
-    request: PeerRequest,
+    request: ShortReport,
     coordinator: Name,
     down: BTreeSet<Name>,
 }
@@ -54,7 +54,7 @@ impl Reports {
         let shortening = Shortening {
             down: names(&view, &down),
             coordinator: coordinator.clone(),
-            request: PeerRequest::Call(Call::new(&ShortReport::Status { coordinator, down })),
+            request: ShortReport::Status { coordinator, down },
         };
         let short = (!may_fit(&view, up.len())).then_some(&shortening);
         let reports =
@@ -83,12 +83,11 @@ impl Reports {
         let mut state = if index == self.parts.deps.cluster.own() {
             NodeState::Up(self.own_status())
         } else {
-            let full = PeerRequest::Status;
-            let request = short.filter(|_| self.shortens(index)).map_or(&full, |of| &of.request);
-            match self.parts.deps.peers.call(index, request, Bytes::new(), deadline).await {
-                Ok((PeerReply::Status(status), _)) => NodeState::Up(status),
+            let short = short.map(|of| &of.request);
+            match self.short_or_full(index, short, &PeerRequest::Status, deadline).await {
+                Ok(PeerReply::Status(status)) => NodeState::Up(status),
                 Ok(_) => self.down(index, "it answered something else"),
-                Err(error) => self.down(index, &error.to_string()),
+                Err(error) => self.down(index, &error),
             }
         };
         if let Some(short) = short {
@@ -253,7 +252,7 @@ impl Reports {
             known: None,
         };
         let unreachable = |reason: String| ReplicaState::Unreachable { reason };
-        match self.parts.deps.peers.call(index, &request, Bytes::new(), deadline).await {
+        match self.parts.deps.peers.invoke(index, &request, deadline).await {
             Ok((PeerReply::Absent, _)) => ReplicaState::Absent,
             Ok((PeerReply::Record, payload)) => match Record::decode(payload) {
                 Ok(record) => replica_state(Some(&record)),

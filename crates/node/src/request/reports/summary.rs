@@ -8,6 +8,7 @@ use atoll_protocol::wire::{DcLinks, Feature, NodeSummary, PeerReply, PeerRequest
 use futures_util::future::join_all;
 
 use super::Reports;
+use crate::cluster::features::{Party, Support};
 
 /// The summary of a node, or why there is none.
 #[derive(Clone, Debug)]
@@ -37,18 +38,19 @@ impl Reports {
     }
 
     async fn summary_of(&self, node: NodeIndex, deadline: MonoTime) -> SummaryAnswer {
-        let (deps, directory) = (&self.parts.deps, &self.parts.directory);
+        let deps = &self.parts.deps;
         if node == deps.cluster.own() {
             return SummaryAnswer::Summary(self.own_summary());
         }
-        if deps.lives(node) && directory.is_known(node) {
-            if !directory.knows(node, Feature::Console) {
-                return SummaryAnswer::Unsupported;
+        match deps.lives(node).then(|| deps.peers.supports(Party::Node(node), Feature::Console)) {
+            Some(Support::Yes) => {
+                let reply = deps.peers.invoke(node, &PeerRequest::Summary, deadline).await;
+                if let Ok((PeerReply::Summary(summary), _)) = reply {
+                    return SummaryAnswer::Summary(summary);
+                }
             }
-            let reply = deps.peers.query(node, &PeerRequest::Summary, deadline, Some).await;
-            if let Ok(PeerReply::Summary(summary)) = reply {
-                return SummaryAnswer::Summary(summary);
-            }
+            Some(Support::No) => return SummaryAnswer::Unsupported,
+            Some(Support::Unknown) | None => {}
         }
         if deps.lives(node) {
             return SummaryAnswer::Silent;

@@ -26,6 +26,7 @@ use parking_lot::Mutex;
 use super::ServiceParts;
 use super::keyspace_digests::{BucketDigests, RecentExchanges};
 use super::params::BUDGET_DEFAULT;
+use crate::cluster::features::Party;
 use crate::cluster::state::{ChangeError, View};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::meta::MetaError;
@@ -247,7 +248,7 @@ impl KeyspaceSync {
         deadline: MonoTime,
     ) -> Option<()> {
         let cluster = &self.parts.deps.cluster;
-        if self.parts.directory.knows(peer, Feature::LargeClusters) {
+        if self.parts.deps.peers.supports(Party::Node(peer), Feature::LargeClusters).is_yes() {
             let ours = self.digests(&cluster.view()).encode();
             let theirs = self.send_keyspaces(peer, new.clone(), ours, deadline).await?;
             // A peer that was just downgraded replies without digests, and gets the full exchange below.
@@ -260,7 +261,7 @@ impl KeyspaceSync {
                 }
                 return Some(());
             }
-        } else if !cluster.all_know(Feature::Introductions) {
+        } else if !self.parts.deps.peers.supports(Party::Cluster, Feature::Introductions).is_yes() {
             self.send_keyspaces(peer, KeyspaceMap::default(), Bytes::new(), deadline).await?;
         }
         let ours = cluster.view().keyspaces.clone();
@@ -276,7 +277,7 @@ impl KeyspaceSync {
         deadline: MonoTime,
     ) -> Option<Bytes> {
         let request = PeerRequest::Keyspaces(keyspaces);
-        match self.parts.deps.peers.call(peer, &request, digests, deadline).await {
+        match self.parts.deps.peers.invoke(peer, &request, deadline).payload(digests).await {
             Ok((PeerReply::Keyspaces(theirs), payload)) => {
                 self.merge_keyspaces(theirs).await.map(|_| payload)
             }

@@ -8,14 +8,14 @@ use std::time::Duration;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::quota::{Collector, SizeCursor, SizeUpdate};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{
-    Call, Effect, Feature, Method, PeerReply, PeerRequest, Rule, from_json,
-};
+use atoll_protocol::wire::Feature;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
 use super::local::LocalSizes;
+use crate::cluster::features::Party;
+use crate::cluster::net::PeerMethod;
 use crate::request::parts::ServiceParts;
 
 /// The time between measurements in a cluster of up to 100 nodes.
@@ -44,14 +44,10 @@ pub(crate) struct Exchange {
     collector: Arc<Mutex<(Collector, MonoTime)>>,
 }
 
-impl Method for PollSizes {
+impl PeerMethod for PollSizes {
     const NAME: &'static str = "node.sizes";
-    const EFFECT: Effect = Effect::Report;
+    const FEATURE: Feature = Feature::Quotas;
     type Reply = Option<SizeUpdate>;
-
-    fn rule(&self) -> Rule<'_> {
-        Rule::Admin("polling the sizes of keyspaces")
-    }
 }
 
 impl Exchange {
@@ -89,7 +85,15 @@ impl Exchange {
                 return Some(self.collect(known).await);
             }
             let deadline: MonoTime = deps.env.mono().after(2 * SHARE_TIMEOUT);
-            if let Some(update) = self.ask(node, PollSizes::Totals(known), deadline).await {
+            if let Some(update) = self
+                .parts
+                .deps
+                .peers
+                .invoke(node, &PollSizes::Totals(known), deadline)
+                .await
+                .ok()
+                .flatten()
+            {
                 return Some(update);
             }
         }
@@ -98,11 +102,12 @@ impl Exchange {
 
     /// The live nodes that measure sizes. The first one collects the results of all.
     fn participants(&self) -> Vec<NodeIndex> {
-        let ServiceParts { deps, directory, .. } = &*self.parts;
+        let deps = &self.parts.deps;
         let view = deps.cluster.view();
         let measures = |node: &NodeIndex| {
             *node == deps.cluster.own()
-                || (deps.lives(*node) && directory.knows(*node, Feature::Quotas))
+                || (deps.lives(*node)
+                    && deps.peers.supports(Party::Node(*node), Feature::Quotas).is_yes())
         };
         view.topology.node_indices().filter(measures).collect()
     }
@@ -143,7 +148,7 @@ impl Exchange {
         if node == deps.cluster.own() {
             return deps.env.until(deadline, self.own_share(known)).await.flatten();
         }
-        self.ask(node, PollSizes::Share(known), deadline).await
+        self.parts.deps.peers.invoke(node, &PollSizes::Share(known), deadline).await.ok().flatten()
     }
 
     async fn own_share(&self, known: SizeCursor) -> Option<SizeUpdate> {
@@ -152,19 +157,5 @@ impl Exchange {
         let deadline: MonoTime = env.mono().after(SHARE_TIMEOUT);
         let mut local = env.until(deadline, self.local.clone().lock_owned()).await?;
         env.blocking(move || local.measure(&deps, known)).await
-    }
-
-    async fn ask(
-        &self,
-        node: NodeIndex,
-        poll: PollSizes,
-        deadline: MonoTime,
-    ) -> Option<SizeUpdate> {
-        let request = PeerRequest::Call(Call::new(&poll));
-        let read = |reply: PeerReply| match reply {
-            PeerReply::Call(json) => from_json::<Option<SizeUpdate>>(&json).ok(),
-            _ => None,
-        };
-        self.parts.deps.peers.query(node, &request, deadline, read).await.ok().flatten()
     }
 }

@@ -1,6 +1,6 @@
 //! The wall clock as the node uses it: the cluster's time, and how far it can be trusted.
 //!
-//! `healing/data_dir/clock.rs` publishes both. Every call compares the machine's clock with them, so the first request after a
+//! `cluster/clocks/comparison.rs` publishes both. Every call compares the machine's clock with them, so the first request after a
 //! clock step notices it. Times are stored as *bases*: wall-clock time minus monotonic time (`protocol::clocks`).
 
 use std::ops::RangeInclusive;

@@ -15,6 +15,7 @@ use atoll_quic::PeerVerifier;
 use rustls_pki_types::CertificateDer;
 
 use super::{LocalConnector, Node};
+use crate::cluster::features::Party;
 use crate::control::pki::reload::Certificates;
 use crate::deps::Deps;
 use crate::request::service::{
@@ -140,7 +141,7 @@ impl GatewayHost {
 
     /// Whether every node reads version 2 of session tokens.
     pub fn all_read_compact_sessions(&self) -> bool {
-        self.deps.cluster.common_features().has(Feature::Policy)
+        self.deps.peers.supports(Party::Cluster, Feature::Policy).is_yes()
     }
 
     /// Uses up this node's console link with this token; returns the certificate chain of the admin who created it.

@@ -328,7 +328,7 @@ impl Node {
         };
         let handed_over = async {
             if !seeded_bug(Mutant::StopWithoutHandover) {
-                hand_over(&self.deps, &self.directory, env.mono().after(DRAIN_MAX)).await;
+                hand_over(&self.deps, env.mono().after(DRAIN_MAX)).await;
             }
         };
         futures_util::future::join(handed_over, drained).await;

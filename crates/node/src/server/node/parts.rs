@@ -96,7 +96,10 @@ pub(super) fn deps(parts: &NodeParts) -> Deps {
         conditions: Conditions::new(env.clone()),
         tracer: parts.tracer.clone(),
         meta: meta.clone(),
-        peers: Arc::new(Peers::new(env.clone(), cluster.epoch(), topology.nodes().len(), sequence)),
+        peers: Arc::new(
+            Peers::new(env.clone(), cluster.epoch(), topology.nodes().len(), sequence)
+                .with_features(cluster.features.clone()),
+        ),
         cluster: Arc::new(cluster),
         frontiers: FrontierStore::new(env.clone(), replica.clone(), meta.clone()),
         replica,

@@ -105,7 +105,7 @@ struct Watcher {
 
 impl Certificates {
     /// Starts the workers that watch the files and propagate revocations to other nodes.
-    pub fn start(deps: &Deps, directory: Directory, loaded: Loaded) -> Self {
+    pub fn start(deps: &Deps, _directory: Directory, loaded: Loaded) -> Self {
         let Loaded { endpoint, paths, stamp, credentials, stored } = loaded;
         let (clients, reload_requested) = (Mutex::default(), Notify::new());
         let own = Mutex::new(credentials.clone());
@@ -134,7 +134,7 @@ impl Certificates {
         let Deps { workers, tasks, .. } = &certificates.inner.deps;
         workers.start(tasks, "certificates", watcher);
         let sent = BTreeMap::new();
-        let sender = RevocationSender { certificates: certificates.clone(), directory, sent };
+        let sender = RevocationSender { certificates: certificates.clone(), sent };
         workers.start(tasks, "revocations", sender);
         certificates
     }

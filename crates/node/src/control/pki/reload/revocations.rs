@@ -16,12 +16,11 @@ use std::time::Duration;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::wire::{Failure, Feature, Invalid, PeerReply, PeerRequest};
 use atoll_quic::Revoked;
-use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::{Certificates, POLL_INTERVAL};
+use crate::cluster::features::Party;
 use crate::cluster::net::LinkId;
-use crate::healing::data_dir::Directory;
 use crate::runtime::workers::{Next, Report, Worker};
 use crate::store::meta::MetaError;
 
@@ -32,7 +31,6 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct RevocationSender {
     pub(super) certificates: Certificates,
     /// Used to look up which peers support revocation lists.
-    pub(super) directory: Directory,
     /// For each peer, the link last used and the digest of the lists sent on it.
     pub(super) sent: BTreeMap<NodeIndex, (LinkId, [u8; 32])>,
 }
@@ -91,7 +89,7 @@ impl RevocationSender {
         let (env, peers) = (&self.certificates.inner.deps.env, &self.certificates.inner.deps.peers);
         let (request, deadline) =
             (PeerRequest::Revocations { lists }, env.mono().after(REPLY_TIMEOUT));
-        let problem = match peers.call(node, &request, Bytes::new(), deadline).await {
+        let problem = match peers.invoke(node, &request, deadline).await {
             Ok((PeerReply::Revocations { lists }, _)) => {
                 self.certificates.revoke(&lists).await.err().map(|failure| failure.to_string())
             }
@@ -122,7 +120,8 @@ impl Worker for RevocationSender {
         let outdated = others.filter_map(|node| {
             let news = (peers.newest_link(node)?, digest);
             let is_due = self.sent.get(&node) != Some(&news);
-            (is_due && self.directory.knows(node, Feature::Revocations)).then_some((node, news))
+            (is_due && peers.supports(Party::Node(node), Feature::Revocations).is_yes())
+                .then_some((node, news))
         });
         let exchanges = outdated.map(async |(node, news)| {
             self.exchange(node, lists.clone()).await.map(|()| (node, news))

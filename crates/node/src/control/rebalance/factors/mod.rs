@@ -38,6 +38,7 @@ use super::plan::Copied;
 use super::step_size::StepSize;
 use super::take_over::{POLL_INTERVAL, SEAL_MAX, SPREAD};
 use super::transfers::Transfers;
+use crate::cluster::features::Party;
 use crate::cluster::state::View;
 use crate::deps::Deps;
 use crate::healing::repair::{MerkleTreeId, Urgency};
@@ -262,12 +263,12 @@ impl Moves {
         keyspace: KeyspaceId,
         left: &[&Share],
     ) -> BTreeMap<NodeIndex, BTreeSet<Partition>> {
-        let (own, directory) = (self.inner.deps.cluster.own(), &self.inner.directory);
+        let (own, peers) = (self.inner.deps.cluster.own(), &self.inner.deps.peers);
         let mut first: BTreeSet<NodeIndex> = left.iter().filter_map(|share| share.first).collect();
         first.retain(|&node| {
             node != own
                 && self.inner.deps.lives(node)
-                && directory.knows(node, Feature::CopiesNearby)
+                && peers.supports(Party::Node(node), Feature::CopiesNearby).is_yes()
         });
         let request = MoveRequest::KeyspaceCopied(keyspace);
         self.ask_all(first, &request, |reply| match reply {

@@ -10,11 +10,11 @@ use atoll_protocol::quorum::Level;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::{Edit, InternalEdit, Refusal, Topology};
 use atoll_protocol::wire::{Failure, Feature, Invalid, PeerReply, PeerRequest};
-use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use super::Epochs;
+use crate::cluster::features::{Party, Support};
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::meta::MetaError;
@@ -187,16 +187,19 @@ fn always_needs_vote(edits: &[Edit]) -> bool {
         || (edits.iter().any(Edit::changes_passwords) && !seeded_bug(Mutant::StaleNodeSkipsRevoke))
 }
 
-/// Whether the moves caused by `edits` may use [`Edit::Scatter`]. Every node that may see the vote must support it. `knows`
-/// returns whether a node does, or `None` if it has never announced its features. Such a new node makes no proposals yet.
+/// Whether the moves caused by `edits` may use [`Edit::Scatter`]. Every node that may see the vote must support it. An unknown
+/// node without a vote is new, and makes no proposals yet.
 fn may_scatter(
     topology: &Topology,
     edits: &[Edit],
-    knows: impl Fn(NodeIndex) -> Option<bool>,
+    support: impl Fn(NodeIndex) -> Support,
 ) -> bool {
     let mut nodes = topology.node_indices().filter(|node| !topology.is_lost(*node));
     edits.iter().any(Edit::moves_data)
-        && nodes.all(|node| knows(node).unwrap_or(!topology.voters().contains(&node)))
+        && nodes.all(|node| match support(node) {
+            Support::Unknown => !topology.voters().contains(&node),
+            known => known.is_yes(),
+        })
 }
 
 impl Epochs {
@@ -386,10 +389,11 @@ impl Epochs {
                 edits.extend(self.founding_edits());
             }
         }
-        if may_scatter(topology, &edits, |node| self.knows_scatter(node)) {
+        let scatters = |node| self.inner.deps.peers.supports(Party::Node(node), Feature::Scatter);
+        if may_scatter(topology, &edits, scatters) {
             edits.push(Edit::Scatter);
         }
-        if self.inner.directory.lacking(Feature::Changes, &edits).is_empty() {
+        if self.inner.deps.cluster.features.require(Feature::Changes, &edits).is_ok() {
             if topology.is_out_of_numbers(&edits) {
                 edits.push(Edit::Internal(InternalEdit::IgnoreRemoved));
             }
@@ -414,14 +418,6 @@ impl Epochs {
             .node_indices()
             .filter(|node| deps.lives(*node) && is_heard(*node) && directory.serves(*node))
             .collect()
-    }
-
-    fn knows_scatter(&self, node: NodeIndex) -> Option<bool> {
-        let super::Inner { deps, directory, .. } = &*self.inner;
-        if node == deps.cluster.own() {
-            return Some(true);
-        }
-        directory.has_met(node).then(|| directory.knows(node, Feature::Scatter))
     }
 
     /// Computes the next topology on a blocking thread, because that takes seconds with many nodes and partitions.
@@ -522,7 +518,7 @@ impl Epochs {
             return (voter, Some(self.vote(request).await));
         }
         let request = PeerRequest::Ballot(request);
-        match peers.call(voter, &request, Bytes::new(), until).await {
+        match peers.invoke(voter, &request, until).await {
             Ok((PeerReply::Ballot(reply), _)) => (voter, Some(reply)),
             Ok(_) | Err(_) => (voter, None),
         }

@@ -59,17 +59,17 @@ fn moves_are_scattered_only_if_all_can_read_the_vote() {
     let (voter, newcomer) = (NodeIndex(1), NodeIndex(3));
     let weigh = [Edit::Weigh { node: name("eu-4"), capacity: 100 }];
     for (node, knows, expected) in [
-        (voter, Some(true), true),
-        (voter, Some(false), false),
-        (voter, None, false),
-        (newcomer, Some(false), false),
-        (newcomer, None, true),
+        (voter, Support::Yes, true),
+        (voter, Support::No, false),
+        (voter, Support::Unknown, false),
+        (newcomer, Support::No, false),
+        (newcomer, Support::Unknown, true),
     ] {
-        let of = |other| if other == node { knows } else { Some(true) };
+        let of = |other| if other == node { knows } else { Support::Yes };
         assert_eq!(may_scatter(&topology, &weigh, of), expected, "{node:?} {knows:?}");
     }
     let remove = [Edit::Remove { node: name("eu-4") }];
-    assert!(!may_scatter(&topology, &remove, |_| Some(true)), "no data moves");
+    assert!(!may_scatter(&topology, &remove, |_| Support::Yes), "no data moves");
 }
 
 #[test]

@@ -8,11 +8,11 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::difference::{self, KnownTopology};
 use atoll_protocol::topology::{DirectoryVersion, Edit, Topology};
-use atoll_protocol::wire::{Extended, Feature, PeerReply, PeerRequest};
-use bytes::Bytes;
+use atoll_protocol::wire::{Extensions, Feature, PeerReply, PeerRequest};
 
 use super::Epochs;
 use super::decide::ChangeError;
+use crate::cluster::features::Party;
 use crate::cluster::state::Audience;
 use crate::deps::Deps;
 use crate::runtime::workers::{Next, Report, Worker};
@@ -172,14 +172,13 @@ impl Epochs {
         let Deps { env, peers, cluster, .. } = &self.inner.deps;
         let (view, deadline) = (cluster.view(), env.mono().after(REPLY_TIMEOUT));
         let (epoch, base) = (view.topology.epoch(), view.document().clone());
-        let mut request = Extended::from(&PeerRequest::Topology);
-        if env.features().has(Feature::LargeClusters)
-            && self.inner.directory.knows(node, Feature::LargeClusters)
-        {
+        let mut extensions = Extensions::default();
+        if peers.supports(Party::Node(node), Feature::LargeClusters).is_yes() {
             let known = KnownTopology::new(epoch, &base, view.keyspaces_digest());
-            request.extensions.known_topology = Some(Box::new(known));
+            extensions.known_topology = Some(Box::new(known));
         }
-        let answer = peers.call_extended(node, epoch, request, Bytes::new(), deadline).await;
+        let call = peers.invoke(node, &PeerRequest::Topology, deadline);
+        let answer = call.planned(epoch).extensions(&extensions).await;
         let Ok((PeerReply::Topology, update)) = answer else { return Ok(()) };
         let (epochs, latest) = (self.clone(), peers.latest_epoch());
         let decoded = cluster.with_documents(env, Audience::Peer, move |_| {
@@ -197,7 +196,7 @@ impl Epochs {
     fn lacks_voters(&self, topology: &Topology) -> bool {
         self.inner.deps.is_first_live_voter(topology)
             && topology.lacks_voters(&self.alive(topology))
-            && self.inner.directory.lacking(Feature::Changes, &[]).is_empty()
+            && self.inner.deps.cluster.features.require(Feature::Changes, &[]).is_ok()
     }
 
     /// This node's latest stored vote.
@@ -240,7 +239,8 @@ impl Epochs {
         let own = self.inner.deps.cluster.own();
         let directories = self.inner.directory.directories();
         let is_ready = |&voter: &NodeIndex| {
-            let knows = voter == own || self.inner.directory.knows(voter, Feature::Epochs);
+            let knows = voter == own
+                || self.inner.deps.peers.supports(Party::Node(voter), Feature::Epochs).is_yes();
             knows && directories.iter().any(|(node, _)| *node == voter)
         };
         let is_undetermined = self.is_founding(topology) && !self.have_voters_greeted(topology);

@@ -90,7 +90,7 @@ impl Epochs {
             cluster.is_duplicate.store(false, Ordering::Relaxed);
         }
         let ours = self.hello();
-        for (peer, introduced) in self.inner.directory.known_features() {
+        for (peer, introduced) in cluster.features.known() {
             let Some(mut theirs) = self.inner.hellos.lock().get(&peer).copied() else { continue };
             if !theirs.features.has(Feature::Finalization) {
                 theirs.features.0 |= introduced.0;

@@ -15,7 +15,7 @@ use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::merkle::{LEAVES, Leaf, PlacementGroup};
 use atoll_protocol::token::{Partition, Token};
-use atoll_protocol::wire::{RepairReply, RepairRequest, decode_piece};
+use atoll_protocol::wire::{Feature, RepairReply, RepairRequest, decode_piece};
 use atoll_storage::{Packer, Unpacker};
 use bytes::Bytes;
 use futures_util::future::{OptionFuture, join};
@@ -24,6 +24,8 @@ use super::claims::Side;
 use super::error::{RepairError, unexpected};
 use super::ranges::{runs_of, tokens_of};
 use super::state::{Initiator, LocalReplica};
+use crate::cluster::features::Party;
+use crate::cluster::net::Peers;
 use crate::runtime::pacer::WorkClass;
 use crate::store::replica::{RecordIngest, StoredKey};
 use crate::telemetry::counters::Counter;
@@ -62,6 +64,16 @@ pub(crate) enum Transfer {
     Bulk,
     /// Whole token ranges are copied before the comparison, and compressed values are sent as they are stored.
     Packed,
+}
+
+impl Transfer {
+    /// The fastest transfer that `node` supports.
+    pub(crate) fn fastest(peers: &Peers, node: NodeIndex) -> Self {
+        [(Feature::PackedPieces, Self::Packed), (Feature::Bulk, Self::Bulk)]
+            .into_iter()
+            .find(|(feature, _)| peers.supports(Party::Node(node), *feature).is_yes())
+            .map_or(Self::Records, |(_, transfer)| transfer)
+    }
 }
 
 /// The state of a transfer in progress.

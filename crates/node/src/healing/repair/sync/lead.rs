@@ -3,18 +3,19 @@
 use std::sync::Arc;
 
 use atoll_protocol::ids::{DcIndex, Epoch};
-use atoll_protocol::wire::{Effect, Method, Rule};
+use atoll_protocol::wire::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::copy::Pass;
 use super::jobs::SharedJob;
 use super::plan::{Obstacles, PlacedTree, Plan, Runs};
 use super::{OTHER_TOPOLOGY, Syncs};
+use crate::cluster::net::PeerMethod;
 use crate::deps::Deps;
 
 /// A peer-only call that asks a target node to sync the trees that it leads. All nodes that accept it compute the same leaders.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Lead {
+pub(crate) struct Lead {
     pub(super) id: u64,
     pub(super) source: DcIndex,
     pub(super) epoch: Epoch,
@@ -25,23 +26,19 @@ pub(super) struct Lead {
 
 /// The progress of one leader.
 #[derive(Serialize, Deserialize)]
-pub(super) struct LeaderProgress {
+pub(crate) struct LeaderProgress {
     pub(super) finished: u64,
     pub(super) obstacles: Obstacles,
 }
 
-impl Method for Lead {
+impl PeerMethod for Lead {
     const NAME: &'static str = "repair.sync_lead";
-    const EFFECT: Effect = Effect::Report;
+    const FEATURE: Feature = Feature::Feeds;
     type Reply = Result<LeaderProgress, String>;
-
-    fn rule(&self) -> Rule<'_> {
-        Rule::Admin("synchronizing datacenters")
-    }
 }
 
 impl Syncs {
-    pub(super) async fn lead(self: &Arc<Self>, lead: &Lead) -> Result<LeaderProgress, String> {
+    pub(crate) async fn lead(self: &Arc<Self>, lead: &Lead) -> Result<LeaderProgress, String> {
         let Deps { env, cluster, tasks, .. } = &self.deps;
         let view = cluster.view();
         if view.topology.epoch() != lead.epoch || view.sets_digest() != lead.keyspaces {

@@ -27,15 +27,14 @@ use std::sync::Arc;
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{Call, Failure, Method, PeerReply, PeerRequest, from_json, to_json};
-use serde::de::DeserializeOwned;
 
 use super::state::Initiator;
+use crate::cluster::net::PeerMethod;
 use crate::deps::Deps;
 
 use jobs::Jobs;
-use lead::Lead;
-use probe::Probe;
+pub(crate) use lead::Lead;
+pub(crate) use probe::Probe;
 
 /// The reason reported for a node whose answer is ignored because a topology change is still propagating.
 const OTHER_TOPOLOGY: &str = "its topology or keyspaces differ; a change is still spreading";
@@ -52,24 +51,7 @@ impl Syncs {
         Self { deps: deps.clone(), initiator, jobs: Jobs::default() }
     }
 
-    /// Whether [`answer`](Self::answer) handles `call`.
-    pub(crate) fn serves(call: &Call) -> bool {
-        [Probe::NAME, Lead::NAME].contains(&call.method.as_str())
-    }
-
-    /// Answers the call of a peer.
-    pub(crate) async fn answer(self: &Arc<Self>, call: &Call) -> PeerReply {
-        let answer = async {
-            Some(match call.method == Probe::NAME {
-                true => to_json(&self.answer_probe(&from_json(&call.params).ok()?).await),
-                false => to_json(&self.lead(&from_json(&call.params).ok()?).await),
-            })
-        };
-        let malformed = || PeerReply::Failed(Failure::unsupported("malformed sync request"));
-        answer.await.map_or_else(malformed, PeerReply::Call)
-    }
-
-    async fn call_peer<T: DeserializeOwned, M: Method<Reply = Result<T, String>>>(
+    async fn call_peer<T, M: PeerMethod<Reply = Result<T, String>>>(
         &self,
         peer: NodeIndex,
         params: &M,
@@ -78,10 +60,6 @@ impl Syncs {
         if !self.deps.lives(peer) {
             return Err("it is down or unreachable".to_owned());
         }
-        let read = |reply: PeerReply| match reply {
-            PeerReply::Call(json) => from_json::<M::Reply>(&json).ok(),
-            _ => None,
-        };
-        self.deps.peers.query(peer, &PeerRequest::Call(Call::new(params)), deadline, read).await?
+        self.deps.peers.invoke(peer, params, deadline).await?
     }
 }

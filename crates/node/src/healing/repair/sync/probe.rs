@@ -5,16 +5,17 @@ use atoll_protocol::ids::{Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
-use atoll_protocol::wire::{Effect, Method, Rule};
+use atoll_protocol::wire::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::Syncs;
+use crate::cluster::net::PeerMethod;
 use crate::deps::Deps;
 use crate::store::replica::Replica;
 
 /// A peer-only call that checks whether a node is ready.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Probe {
+pub(crate) struct Probe {
     pub(super) planned: Epoch,
     /// The trees that were just repaired with the receiver. It must confirm that they are durable and have not been handed over.
     pub(super) repaired: Option<(PlacementGroup, Vec<Partition>)>,
@@ -22,7 +23,7 @@ pub(super) struct Probe {
 
 /// The answer of a node that serves reads.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Ready {
+pub(crate) struct Ready {
     pub(super) run: u64,
     /// The replying node's `View::sets_digest`, by which the caller checks that both nodes have the same keyspaces.
     pub(super) keyspaces: u64,
@@ -30,14 +31,10 @@ pub(super) struct Ready {
     pub(super) confirmed: Vec<Partition>,
 }
 
-impl Method for Probe {
+impl PeerMethod for Probe {
     const NAME: &'static str = "repair.sync_probe";
-    const EFFECT: Effect = Effect::Report;
+    const FEATURE: Feature = Feature::Feeds;
     type Reply = Result<Ready, String>;
-
-    fn rule(&self) -> Rule<'_> {
-        Rule::Admin("synchronizing datacenters")
-    }
 }
 
 impl Syncs {
@@ -54,7 +51,7 @@ impl Syncs {
         }
     }
 
-    pub(super) async fn answer_probe(&self, probe: &Probe) -> Result<Ready, String> {
+    pub(crate) async fn answer_probe(&self, probe: &Probe) -> Result<Ready, String> {
         let Deps { env, cluster, replica, .. } = &self.deps;
         let mut confirmed: Vec<Partition> = Vec::new();
         if let Some((group, partitions)) = &probe.repaired {

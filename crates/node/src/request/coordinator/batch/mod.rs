@@ -17,6 +17,7 @@ use atoll_protocol::ids::{Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::wire::Feature;
 
 use super::{Answer, Coordinator, Get, GetAnswer, OperationSlot, Target};
+use crate::cluster::features::Party;
 use crate::cluster::state::PerReplica;
 use crate::runtime::env::Sizing;
 use crate::runtime::sharded::{Sharded, thread_number};
@@ -86,7 +87,7 @@ impl Coordinator {
             && replicas.handovers.is_empty()
             && replicas.next.is_none()
             && get.local == self.inner.cluster.own_dc()
-            && self.inner.cluster.all_know(Feature::ReadBatches)
+            && self.inner.peers.supports(Party::Cluster, Feature::ReadBatches).is_yes()
     }
 
     fn read_unbatched(&self, Member { slot, get, answer }: Member) {

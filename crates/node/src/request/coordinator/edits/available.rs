@@ -18,6 +18,7 @@ use atoll_protocol::wire::{Acknowledged, Failure, Feature, QuorumKind, SerialRep
 use bytes::Bytes;
 
 use super::{Decided, Edits, Pending, SerialChange};
+use crate::cluster::features::{Party, Support};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::{Get, Put, Target, answer_of};
 use crate::store::replica::Expiry;
@@ -141,14 +142,12 @@ impl Edits<'_> {
     /// The update for `key` in the newest format that all nodes read. The older format has weaker rules for expiry, so a node that
     /// has not learned all features yet leaves such a change to another replica.
     fn readable_update(&self, merged: &Merged<'_>, key: &Key) -> Result<Update, Failure> {
-        let cluster = self.cluster;
-        if cluster.supports_redis_expiry() {
+        let support = self.peers.supports(Party::Cluster, Feature::RedisExpiry);
+        if support.is_yes() {
             return Ok(merged.update_as(key, LineageVersion::V2));
         }
         let older = merged.update_as(key, LineageVersion::V1);
-        if cluster.is_known_to_lack(Feature::RedisExpiry)
-            || older == merged.update_as(key, LineageVersion::V2)
-        {
+        if support == Support::No || older == merged.update_as(key, LineageVersion::V2) {
             return Ok(older);
         }
         Err(self.node.not_serving("it does not know the releases of all other nodes yet"))

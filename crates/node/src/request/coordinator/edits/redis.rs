@@ -8,10 +8,11 @@ use atoll_protocol::serial::{Action, Change, is_settled, write_level};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Token;
 use atoll_protocol::types::{Key, Merged, Reply, Rules};
-use atoll_protocol::wire::{Failure, Invalid};
+use atoll_protocol::wire::{Failure, Feature, Invalid};
 use bytes::Bytes;
 
 use super::{Edits, SerialChange};
+use crate::cluster::features::Party;
 use crate::request::coordinator::{Answer, Coordinator, Found, Get, Scan, Target};
 use crate::store::replica::StoredKey;
 use crate::telemetry::Arrival;
@@ -111,7 +112,7 @@ impl Coordinator {
     pub fn redis_write(&self, call: RedisCall, answer: Answer<Vec<Reply>>) {
         if call.target.key.is_empty() {
             self.edits().run_without_key(call, answer);
-        } else if !self.inner.cluster.supports_redis_expiry() {
+        } else if !self.inner.peers.supports(Party::Cluster, Feature::RedisExpiry).is_yes() {
             self.edits().write_during_upgrade(call, answer);
         } else if call.target.keyspace.id.is_serial()
             && call.operations.iter().all(Operation::is_deletion)

@@ -35,8 +35,14 @@ impl Coordinator {
             _ => (None, encode_payload(&spans).ok()?),
         };
         let request = PeerRequest::Range(request);
-        let call =
-            || inner.peers.call_planned((node, planned), &request, payload.clone(), deadline);
+        let call = || {
+            inner
+                .peers
+                .invoke(node, &request, deadline)
+                .planned(planned)
+                .payload(payload.clone())
+                .into_future()
+        };
         let answer = match call().await {
             // Retry once: if the peer has restarted, the call succeeds on its new connection.
             Err(CallError::Lost) => call().await,

@@ -40,6 +40,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, StreamExt};
 
 use super::{Coordinator, Target, quorum_spec};
+use crate::cluster::features::Party;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::place;
 use crate::store::replica::StoredKey;
@@ -321,7 +322,7 @@ impl Coordinator {
         let soon = began.after(WORK_MAX + rtt * ROUND_TRIPS).min(latest);
         let (mut at_once, mut rounds) = (1, 0);
         let partitions = self.inner.replica.partitions();
-        let is_batched = self.inner.cluster.all_know(Feature::LargeClusters);
+        let is_batched = self.inner.peers.supports(Party::Cluster, Feature::LargeClusters).is_yes();
         while let Some(start) = filling.page.next.clone() {
             let mut window = Window::new(partitions, start..scan.range.end.clone(), at_once);
             window.is_batched = is_batched;

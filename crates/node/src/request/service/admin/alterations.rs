@@ -22,7 +22,6 @@ use atoll_protocol::topology::{
 use atoll_protocol::wire::{
     ChangeReport, Failure, Feature, Invalid, KeyspaceReport, PeerRequest, Reply,
 };
-use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 
@@ -66,7 +65,8 @@ impl AdminService {
                 .require_version(version, setting)
                 .map_err(|refusal| Invalid::Keyspace { detail: refusal.to_string() })?;
         }
-        Feature::required_by(settings).try_for_each(|feature| self.parts.check_versions(feature))
+        Feature::required_by(settings)
+            .try_for_each(|feature| Ok(self.parts.features().require(feature, &[])?))
     }
 
     /// Atomically alters, drops, restores or erases the keyspace `name` for `client`.
@@ -146,7 +146,7 @@ impl AdminService {
         let alive = topology.node_indices().filter(|&of| peers.liveness(of) == Liveness::Alive);
         let request = PeerRequest::FetchTopology;
         let ask =
-            |node| peers.call_planned((node, topology.epoch()), &request, Bytes::new(), until);
+            |node| peers.invoke(node, &request, until).planned(topology.epoch()).into_future();
         join_all(alive.map(ask)).await;
     }
 
@@ -187,7 +187,7 @@ impl AdminService {
         {
             return Ok(wanted);
         }
-        self.parts.check_versions(Feature::Keyspaces)?;
+        self.parts.features().require(Feature::Keyspaces, &[])?;
         let is_free = |definition: &Keyspace| match view.keyspaces.by_name(&definition.name) {
             None => view.keyspaces.by_id(definition.id).is_none(),
             // Reuse a definition that an earlier attempt created but did not rename.

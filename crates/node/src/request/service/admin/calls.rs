@@ -1,26 +1,30 @@
-//! Dispatches administrative calls to their handlers in `methods.rs`.
+//! Dispatches the named calls of clients and peers to their handlers in `methods.rs`.
 //!
 //! A call is decoded before admission, because its authorization rule may depend on its parameters.
 //!
-//! Invariant: a peer can call only a [`NodeMethod`], a [`ShortReport`] or [`PollSizes`], and the call is not forwarded further.
+//! Invariant: a peer can call only a [`PeerMethod`], and a client only a [`Method`].
 
 use std::sync::Arc;
 
 use atoll_protocol::identity::Identity;
+use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{
-    Access, Call, Class, Effect, Failure, Method, NodeMethod, NodeReply, PeerReply, PeerRequest,
-    Reply, cut_reason, from_json, to_json,
+    Access, Call, Class, Effect, Failure, Method, NodeMethod, NodeReply, PeerReply, Reply,
+    cut_reason, from_json, to_json,
 };
+use bytes::Bytes;
 use futures_util::future::join;
+use serde::de::DeserializeOwned;
 
 use super::methods::METHODS;
 use super::topology::rejected;
 use super::{AdminService, late, unknown};
+use crate::cluster::net::{OnNode, PeerMethod};
 use crate::control::topology::ChangeError;
-use crate::request::reports::{NodeAnswer, Reports, ShortReport};
+use crate::request::pubsub::PubSub;
+use crate::request::reports::{NodeAnswer, Reports};
 use crate::request::service::reply::ReplyTo;
-use crate::request::sizes::PollSizes;
 use crate::runtime::env::BoxFuture;
 
 /// The context passed to a handler.
@@ -68,32 +72,56 @@ pub(in crate::request::service) trait ClientCall: Send + Sync {
 }
 
 type Decode = fn(&Call) -> Result<Box<dyn ClientCall>, Failure>;
-type ServePeer =
-    for<'a> fn(&'a Reports, &'a Call, MonoTime) -> BoxFuture<'a, Result<String, Failure>>;
+type ServePeer = fn(PeerCall<'_>) -> BoxFuture<'_, Result<(PeerReply, Bytes), Failure>>;
+
+/// A peer's call, and what its handler needs.
+pub(in crate::request::service) struct PeerCall<'a> {
+    pub(crate) reports: &'a Reports,
+    pub(crate) pubsub: &'a Arc<PubSub>,
+    pub(crate) from: NodeIndex,
+    pub(crate) call: Call,
+    pub(crate) payload: Bytes,
+    pub(crate) planned: Epoch,
+    pub(crate) deadline: MonoTime,
+}
+
+/// The route of a [`PeerMethod`]. The body is async, and may fail with `?`.
+macro_rules! from_peer {
+    (|$params:tt: $method:ty, $call:ident| $body:expr) => {
+        Route::peer(<$method as PeerMethod>::NAME, |$call| {
+            Box::pin(async move {
+                let $params: $method = call_params(&$call.call)?;
+                Ok(<$method>::encode_reply($body))
+            })
+        })
+    };
+}
+pub(super) use from_peer;
 
 /// An entry of the method table.
 pub(super) struct Route {
     name: &'static str,
-    decode: Decode,
+    /// `None` if clients cannot call the method.
+    decode: Option<Decode>,
+    /// `None` if peers cannot call it.
     serve_peer: Option<ServePeer>,
 }
 
 impl Route {
     pub(super) const fn new<M: Handler>() -> Self {
-        Self {
-            name: M::NAME,
-            decode: |call| Ok(Box::new(call_params::<M>(call)?)),
-            serve_peer: None,
-        }
+        let decode: Decode = |call| Ok(Box::new(call_params::<M>(call)?));
+        Self { name: M::NAME, decode: Some(decode), serve_peer: None }
+    }
+
+    pub(super) const fn peer(name: &'static str, serve: ServePeer) -> Self {
+        Self { name, decode: None, serve_peer: Some(serve) }
     }
 
     pub(super) const fn on_every_node<M: NodeHandler>() -> Self {
-        let serve: ServePeer = |reports, call, deadline| {
-            Box::pin(async move {
-                Ok(to_json(&call_params::<M>(call)?.handle_locally(reports, deadline).await))
-            })
-        };
-        Self { serve_peer: Some(serve), ..Self::new::<M>() }
+        let part = from_peer!(|part: OnNode<M>, call| {
+            part.0.handle_locally(call.reports, call.deadline).await
+        });
+        Self { serve_peer: part.serve_peer, ..Self::new::<M>() }
     }
 }
 
@@ -115,34 +143,17 @@ impl AdminService {
 pub(in crate::request::service) fn decode_call(
     call: &Call,
 ) -> Result<Box<dyn ClientCall>, Failure> {
-    (route(call).ok_or_else(|| no_method(call))?.decode)(call)
+    route(call).and_then(|route| route.decode).ok_or_else(|| no_method(call))?(call)
 }
 
-/// Executes a call that a peer has authorized.
-pub(in crate::request::service) async fn serve_peer_call(
-    reports: &Reports,
-    call: &Call,
-    deadline: MonoTime,
-) -> PeerReply {
-    if call.method == ShortReport::NAME {
-        return match call_params(call) {
-            Ok(report) => reports.own_short(report).await,
-            Err(failure) => PeerReply::Failed(failure),
+impl PeerCall<'_> {
+    /// Executes the call, which the peer has authorized.
+    pub(in crate::request::service) async fn serve(self) -> (PeerReply, Bytes) {
+        let served = match route(&self.call).and_then(|route| route.serve_peer) {
+            Some(serve) => serve(self).await,
+            None => Err(no_method(&self.call)),
         };
-    }
-    if call.method == PollSizes::NAME {
-        return match call_params(call) {
-            Ok(poll) => {
-                PeerReply::Call(to_json(&Box::pin(reports.sizes.exchange.serve(poll)).await))
-            }
-            Err(failure) => PeerReply::Failed(failure),
-        };
-    }
-    match route(call).and_then(|route| route.serve_peer) {
-        Some(serve) => {
-            serve(reports, call, deadline).await.map_or_else(PeerReply::Failed, PeerReply::Call)
-        }
-        None => PeerReply::Failed(no_method(call)),
+        served.unwrap_or_else(|failure| (PeerReply::Failed(failure), Bytes::new()))
     }
 }
 
@@ -167,14 +178,11 @@ impl<M: Handler> ClientCall for M {
 impl<M: NodeHandler> Handler for M {
     async fn handle(&self, context: &Context) -> Result<Self::Reply, ChangeError> {
         let reports = &context.admin.reports;
-        let request = PeerRequest::Call(Call::new(self));
+        let (peers, part) = (&reports.parts.deps.peers, &OnNode(self.clone()));
         let deadline = reports.gather_deadline(context.deadline);
         let own = self.handle_locally(reports, deadline);
-        let read = |reply| match reply {
-            PeerReply::Call(json) => from_json(&json).ok(),
-            _ => None,
-        };
-        let answers = reports.everyone(&request, deadline, own, read);
+        let answers = reports
+            .ask_each(own, |node| async move { Ok(peers.invoke(node, part, deadline).await?) });
         let (answers, removed) = join(answers, self.removed_nodes(reports, deadline)).await;
         let mut replies: Vec<_> = answers
             .into_iter()
@@ -198,7 +206,9 @@ fn route(call: &Call) -> Option<&'static Route> {
 }
 
 /// Decodes the parameters of a call of `M`.
-pub(in crate::request::service) fn call_params<M: Method>(call: &Call) -> Result<M, Failure> {
+pub(in crate::request::service) fn call_params<M: DeserializeOwned>(
+    call: &Call,
+) -> Result<M, Failure> {
     from_json(&call.params).map_err(|error| Failure::unsupported(cut_reason(error.to_string())))
 }
 

@@ -1,6 +1,7 @@
 //! Handlers for the client policy, the clients' traffic and the audit log.
 
 use atoll_protocol::change::Plan;
+use atoll_protocol::change::Rejection;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::limits::META_BYTES_MAX;
 use atoll_protocol::quorum::Level;
@@ -14,6 +15,7 @@ use atoll_protocol::wire::methods::{
 use atoll_protocol::wire::{Feature, NodeReply};
 
 use super::calls::{Context, Handler, NodeHandler};
+use crate::cluster::features::Party;
 use crate::cluster::state::View;
 use crate::control::topology::ChangeError;
 use crate::request::grants::right_to;
@@ -97,7 +99,9 @@ impl NodeHandler for GetAudit {
 
 /// The size limit of this node's report. Unless the coordinator is sure to merge the reports, all must fit one message.
 fn report_bytes_max(reports: &Reports) -> usize {
-    if reports.is_large() && reports.parts.deps.cluster.all_know(Feature::LargeClusters) {
+    if reports.is_large()
+        && reports.parts.deps.peers.supports(Party::Cluster, Feature::LargeClusters).is_yes()
+    {
         return MERGED_REPORT_BYTES;
     }
     META_BYTES_MAX / 2 / reports.parts.deps.cluster.view().topology.node_indices().count().max(1)
@@ -110,7 +114,11 @@ async fn decide(
     let Context { admin, deadline, .. } = context;
     let plan = |view: &View| {
         let edit: SectionEdit = edit(view);
-        admin.parts.changes.require(Feature::required_by_edit(&edit), &[])?;
+        admin
+            .parts
+            .features()
+            .require(Feature::required_by_edit(&edit), &[])
+            .map_err(Rejection::from)?;
         Ok(Plan { edits: vec![edit.to_edit()], ..Plan::default() })
     };
     let (_, topology) = admin.parts.changes.decide(plan, *deadline).await?;

@@ -61,12 +61,12 @@ impl AdminService {
     ) -> Result<(KeyspaceId, u16), Failure> {
         let grouping = request.grouping;
         if grouping != Grouping::WholeKey {
-            self.parts.check_versions(Feature::Scans)?;
+            self.parts.features().require(Feature::Scans, &[])?;
         }
         let name = request.name.clone();
         let mut wanted = self.define(request.clone())?;
         if request.serial {
-            self.parts.check_versions(Feature::Serial)?;
+            self.parts.features().require(Feature::Serial, &[])?;
             wanted.conflict = Conflict::Lww;
             wanted.id = wanted.derive_grouped_id(grouping).to_serial();
         }

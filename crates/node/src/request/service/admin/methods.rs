@@ -1,5 +1,6 @@
-//! The table of administrative methods, and their handlers. `protocol::wire::methods` defines them.
+//! The table of all named methods, and the handlers of the administrative ones, which `protocol::wire::methods` defines.
 
+use atoll_protocol::pubsub::{Batch, InterestUpdate, RelayedInterest, RetainedBatch};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::LinkChange;
 use atoll_protocol::wire::NodeReply;
@@ -13,12 +14,19 @@ use atoll_protocol::wire::methods::{
 };
 
 use super::alterations::Alteration;
-use super::calls::{Context, Handler, NodeHandler, Route};
+use super::calls::{Context, Handler, NodeHandler, Route, call_params, from_peer};
 use crate::build;
+use crate::cluster::net::PeerMethod;
+use crate::control::handover::{Handover, answer_handover};
 use crate::control::topology::ChangeError;
+use crate::healing::handoff::GetUndelivered;
+use crate::healing::repair::{Lead, Probe};
 use crate::request::console_logins::UseToken;
+use crate::request::feed::AskReplica;
 use crate::request::grants::right_to;
-use crate::request::reports::Reports;
+use crate::request::pubsub::OnLoss;
+use crate::request::reports::{Reports, ShortReport};
+use crate::request::sizes::PollSizes;
 
 pub(super) const METHODS: &[Route] = &[
     Route::new::<AlterKeyspace>(),
@@ -46,6 +54,29 @@ pub(super) const METHODS: &[Route] = &[
     Route::on_every_node::<GetTablesInUse>(),
     Route::on_every_node::<GetReplication>(),
     Route::on_every_node::<UseToken>(),
+    from_peer!(|report: ShortReport, call| call.reports.own_short(report).await),
+    from_peer!(|poll: PollSizes, call| call.reports.sizes.exchange.serve(poll).await),
+    from_peer!(|get: GetUndelivered, call| call.reports.parts.handoff.undelivered(get.until)),
+    from_peer!(|probe: Probe, call| call.reports.parts.repair.syncs().answer_probe(&probe).await),
+    from_peer!(|lead: Lead, call| call.reports.parts.repair.syncs().lead(&lead).await),
+    from_peer!(|_: Handover, call| {
+        answer_handover(&call.reports.parts.deps, call.from, call.deadline).await
+    }),
+    from_peer!(|_: AskReplica, call| {
+        call.reports.parts.feeds().answer_peer(&call.payload, call.planned, call.deadline).await?
+    }),
+    from_peer!(|batch: Batch, call| {
+        call.pubsub.on_batch(&batch, &call.payload, OnLoss::Skip).await.is_empty()
+    }),
+    from_peer!(|retained: RetainedBatch, call| {
+        call.pubsub.on_batch(&retained.batch, &call.payload, OnLoss::Resend).await
+    }),
+    from_peer!(|update: InterestUpdate, call| {
+        call.pubsub.on_interest(call.from, update, &call.payload)?
+    }),
+    from_peer!(|relayed: RelayedInterest, call| {
+        call.pubsub.relay_interest(&relayed, &call.payload).await
+    }),
 ];
 
 impl Handler for AlterKeyspace {
@@ -100,7 +131,7 @@ impl Handler for GetClusterIdentity {
         let known = parts.directory.directories().into_iter().map(|(_, directory)| directory);
         let mut identity = ClusterIdentity::default();
         identity.directories = known.map(|directory| directory.id.0).collect();
-        identity.features = parts.deps.cluster.common_features();
+        identity.features = parts.deps.cluster.features.common();
         Ok(identity)
     }
 }

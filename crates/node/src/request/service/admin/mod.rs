@@ -36,7 +36,7 @@ use crate::request::reports::{Report, Reports};
 use crate::telemetry::audit::Action;
 use calls::ClientCall;
 
-pub(super) use calls::{call_params, decode_call, serve_peer_call};
+pub(super) use calls::{PeerCall, call_params, decode_call};
 pub(super) use topology::Form;
 
 /// An administrative request. A new one is a method (`methods.rs`), not a variant.
@@ -77,7 +77,7 @@ impl AdminService {
         let view: Arc<View> = self.parts.deps.cluster.view();
         let action: Option<Action> = request.action(&view);
         // Commands check the releases of all nodes, so a node that has just joined must first wait to learn them.
-        let must_wait: bool = action.is_some() && self.parts.directory.expects_features();
+        let must_wait = action.is_some() && self.parts.directory.negotiation().is_pending();
         let action: Option<Action> =
             action.filter(|_| self.reports.audit.is_stored() && !request.is_poll(&view));
         if action.is_none() && !must_wait {
@@ -85,7 +85,7 @@ impl AdminService {
         }
         let service: Arc<Self> = self.clone();
         self.parts.deps.tasks.spawn("audit-start", async move {
-            service.parts.directory.wait_for_features(deadline).await;
+            service.parts.directory.negotiation().wait(deadline).await;
             if let Some(action) = action {
                 to.audit =
                     Some(service.reports.audit.begin(&caller_of(&**to.link()), action).await);

@@ -14,7 +14,7 @@ use crate::request::service::ServiceParts;
 impl Handler for StartSync {
     async fn handle(&self, context: &Context) -> Result<Self::Reply, ChangeError> {
         let parts: &ServiceParts = &context.admin.parts;
-        parts.check_versions(Feature::Feeds)?;
+        parts.features().require(Feature::Feeds, &[]).map_err(Failure::from)?;
         let view = parts.deps.cluster.view();
         let mut to: BTreeSet<Name> = self.to.clone();
         if to.is_empty() {
@@ -31,7 +31,7 @@ impl Handler for StartSync {
 impl Handler for PollSync {
     async fn handle(&self, context: &Context) -> Result<Self::Reply, ChangeError> {
         let parts: &ServiceParts = &context.admin.parts;
-        parts.check_versions(Feature::Feeds)?;
+        parts.features().require(Feature::Feeds, &[]).map_err(Failure::from)?;
         let view = parts.deps.cluster.view();
         let (source, targets): (DcIndex, Vec<DcIndex>) = resolve(&view, &self.from, &self.to)?;
         let mut progress: SyncProgress =

@@ -138,7 +138,7 @@ impl ClientService {
     }
 
     fn check_feed(&self, request: &ReadFeed, params: RequestParams) -> Result<Feed, Failure> {
-        self.parts.check_versions(Feature::Feeds)?;
+        self.parts.features().require(Feature::Feeds, &[])?;
         let level = request.level.unwrap_or(Level::LocalQuorum);
         let invalid = |detail: String| Err(Invalid::Message { detail }.into());
         if !matches!(level, Level::LocalQuorum | Level::Quorum | Level::EachQuorum | Level::All) {

@@ -166,9 +166,9 @@ impl ClientService {
         mut reply_to: ReplyTo,
     ) {
         if ttl.is_some()
-            && let Err(failure) = self.parts.check_versions(Feature::Keyspaces)
+            && let Err(unsupported) = self.parts.features().require(Feature::Keyspaces, &[])
         {
-            return reply_to.fail(failure);
+            return reply_to.fail(unsupported.into());
         }
         let RequestParams { local, deadline, arrival, .. } = params;
         self.parts.deps.replica.pacer().note_request(arrival.at);
@@ -217,9 +217,9 @@ impl ClientService {
         mut reply_to: ReplyTo,
     ) {
         if let Action::PutTyped(..) = request.change.action
-            && let Err(failure) = self.parts.check_versions(Feature::Redis)
+            && let Err(unsupported) = self.parts.features().require(Feature::Redis, &[])
         {
-            return reply_to.fail(failure);
+            return reply_to.fail(unsupported.into());
         }
         self.parts.deps.replica.pacer().note_request(params.arrival.at);
         let level = level_of_change(&self.parts.deps.cluster.view(), &request);
@@ -243,8 +243,8 @@ impl ClientService {
     fn check_body(&self, body: PutBody) -> Result<(), Failure> {
         match body {
             PutBody::Value | PutBody::Tombstone => Ok(()),
-            PutBody::ValueUntil(_) => self.parts.check_versions(Feature::Keyspaces),
-            PutBody::Typed(..) => self.parts.check_versions(Feature::Redis),
+            PutBody::ValueUntil(_) => Ok(self.parts.features().require(Feature::Keyspaces, &[])?),
+            PutBody::Typed(..) => Ok(self.parts.features().require(Feature::Redis, &[])?),
         }
     }
 

@@ -268,8 +268,10 @@ impl RedisService {
             .topology
             .node_indices()
             .filter(|node| *node != deps.cluster.own() && deps.lives(*node));
-        join_all(others.map(|node| deps.peers.call(node, &request, source.clone(), deadline)))
-            .await;
+        join_all(others.map(|node| {
+            deps.peers.invoke(node, &request, deadline).payload(source.clone()).into_future()
+        }))
+        .await;
     }
 
     pub(super) async fn admit(

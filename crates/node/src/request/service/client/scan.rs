@@ -81,7 +81,7 @@ impl ClientService {
             mut pace,
         } = request;
         let invalid = |detail: String| Failure::from(Invalid::Message { detail });
-        self.parts.check_versions(Feature::Scans)?;
+        self.parts.features().require(Feature::Scans, &[])?;
         let view = self.parts.deps.cluster.view();
         let Some(keyspace) = view.keyspace(&name).cloned() else {
             return Err(Invalid::UnknownKeyspace { name }.into());

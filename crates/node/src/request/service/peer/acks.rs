@@ -12,6 +12,7 @@ use smallvec::SmallVec;
 
 use super::PeerService;
 use super::apply::Planned;
+use crate::cluster::features::Party;
 use crate::store::replica::{Acknowledger, PeerAnswer, PeerOutcome, ReplicaError, Ticket};
 use crate::telemetry::SpanKind;
 
@@ -93,7 +94,9 @@ impl PeerService {
 
     fn send_group(&self, Group { route, first, others }: Group) {
         let peers = &self.parts.deps.peers;
-        if !others.is_empty() && peers.link_supports(route.coordinator, Feature::GroupedAcks) {
+        if !others.is_empty()
+            && peers.supports(Party::Link(route.coordinator), Feature::GroupedAcks).is_yes()
+        {
             let notice: PeerNotice = route.success(first);
             let mut ack = Extended::from(&notice);
             ack.extensions.other_operations = Some(others.into());

@@ -78,7 +78,7 @@ impl PeerService {
             let mut extensions = Extensions::traced(span.map(|span| span.context()));
             extensions.is_asynchronous = incoming.class == Class::Replication;
             let copy =
-                Extended::for_receiver(incoming.copy(), extensions, cluster.common_features());
+                Extended::for_receiver(incoming.copy(), extensions, cluster.features.common());
             let sent = peers.notify_extended(
                 neighbour,
                 incoming.planned,

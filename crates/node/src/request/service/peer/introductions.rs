@@ -86,14 +86,14 @@ impl PeerService {
     async fn reject_duplicate(&self, from: &PeerLink, rival: &str) {
         let (env, peers) = (&self.parts.deps.env, &self.parts.deps.peers);
         let deadline = env.mono().after(REJECT_DELAY);
-        if peers.ask_on(from, &PeerRequest::Status, deadline).await.is_err() {
+        if peers.invoke(from.peer, &PeerRequest::Status, deadline).on(from).await.is_err() {
             // The process has exited. Its message was delayed, and the name is held by its restarted successor.
             return from.link.close(LinkClose::Replaced);
         }
         let request = PeerRequest::ClaimedTwice { address: from.link.remote() };
         let deadline = env.mono().after(REJECT_DELAY);
         // Best effort: older releases do not support this message.
-        let _ = peers.call(from.peer, &request, bytes::Bytes::new(), deadline).await;
+        let _ = peers.invoke(from.peer, &request, deadline).await;
         env.sleep_until(deadline).await;
         let reason = format!(
             "another process, at {rival}, is connected as {}; give each machine a name, a certificate and a data directory of \

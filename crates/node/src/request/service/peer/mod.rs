@@ -16,7 +16,6 @@ use std::sync::Arc;
 
 use atoll_protocol::codec::CodecError;
 use atoll_protocol::directory::ServingState;
-use atoll_protocol::feed;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::get::batch;
 use atoll_protocol::ids::Epoch;
@@ -30,15 +29,14 @@ use atoll_protocol::wire::{
 use bytes::Bytes;
 
 use super::ServiceParts;
-use super::admin::serve_peer_call;
+use super::admin::PeerCall;
 use super::keyspace_sync::KeyspaceSync;
 use super::params::RequestParams;
 use super::put::{Forwarded, Origin, PutRouter};
+use crate::cluster::features::Party;
 use crate::cluster::net::PeerLink;
 use crate::cluster::state::Audience;
-use crate::control::handover::{HANDOVER_METHOD, answer_handover};
 use crate::deps::Deps;
-use crate::healing::handoff::BARRIER_METHOD;
 use crate::healing::repair;
 use crate::request::coordinator::{ScriptId, answer_of, overloaded};
 use crate::request::delta::ReceivedRecords;
@@ -291,32 +289,17 @@ impl PeerService {
                 let (reply, update) = self.topology_since(extensions.known_topology).await;
                 (reply.into(), update)
             }
-            (PeerRequest::Call(call), _) if call.method == BARRIER_METHOD => {
-                (handoff.answer_barrier(&call).into(), Bytes::new())
-            }
-            (PeerRequest::Call(call), _) if call.method == HANDOVER_METHOD => (
-                answer_handover(&self.parts.deps, from.peer, params.deadline).await.into(),
-                Bytes::new(),
-            ),
-            (PeerRequest::Call(call), _) if PubSub::serves(&call) => {
-                let reply = Box::pin(self.pubsub.answer(from.peer, &call, payload));
-                (reply.await.into(), Bytes::new())
-            }
-            (PeerRequest::Call(call), _) if repair::Syncs::serves(&call) => {
-                (Box::pin(self.parts.repair.syncs().answer(&call)).await.into(), Bytes::new())
-            }
-            (PeerRequest::Call(call), _) if call.method == feed::peer::METHOD => {
-                let feeds = self.parts.feeds();
-                let answer = Box::pin(feeds.answer_peer(&payload, frame.epoch, params.deadline));
-                let (reply, payload) = answer.await;
-                (reply.into(), payload)
-            }
             (request, _) => {
                 let (reply, payload) =
                     self.answer_peer(from, request, payload, params, frame.epoch).await;
                 let mut reply = Extended::from(reply);
                 if matches!(reply.message, PeerReply::Purge(PurgeReply::Cut(_)))
-                    && self.parts.directory.knows(from.peer, Feature::Feeds)
+                    && self
+                        .parts
+                        .deps
+                        .peers
+                        .supports(Party::Node(from.peer), Feature::Feeds)
+                        .is_yes()
                 {
                     reply.extensions.purge_after_ms = self.parts.purge.announced_millis();
                 }
@@ -382,13 +365,18 @@ impl PeerService {
             PeerRequest::Probe => PeerReply::Noted,
             PeerRequest::Script(id) => self.cache_script(id, &payload),
             PeerRequest::Reach(node) => PeerReply::Reached(self.parts.changes.reaches(node).await),
-            PeerRequest::Features => PeerReply::Features(self.parts.directory.known_features()),
+            PeerRequest::Features => PeerReply::Features(self.parts.features().known()),
             PeerRequest::Activity => PeerReply::Activity(self.reports.own_activity()),
             PeerRequest::Tombstones => PeerReply::Tombstones(self.parts.purge.status()),
             PeerRequest::Status => PeerReply::Status(self.reports.own_status()),
             PeerRequest::Summary => PeerReply::Summary(self.reports.own_summary()),
             PeerRequest::Storage => PeerReply::Storage(self.reports.own_storage().await),
-            PeerRequest::Call(call) => serve_peer_call(&self.reports, &call, deadline).await,
+            PeerRequest::Call(call) => {
+                let (reports, pubsub, from) = (&*self.reports, &self.pubsub, from.peer);
+                return PeerCall { reports, pubsub, from, call, payload, planned, deadline }
+                    .serve()
+                    .await;
+            }
             PeerRequest::Keyspaces(map) => return self.keyspaces.answer(map, &payload).await,
         };
         (reply, Bytes::new())

@@ -62,7 +62,7 @@ impl PutRouter {
         edit.check(target.kind())?;
         // Skip the version check for a keyspace with data types, which can exist only once all nodes support edits.
         if !target.has_data_types() {
-            self.parts.check_versions(Feature::DataTypes)?;
+            self.parts.features().require(Feature::DataTypes, &[])?;
         }
         match self.sizes.check_quota(target) {
             Err(failure) if Operation::from(edit.clone()).may_grow() => Err(failure),

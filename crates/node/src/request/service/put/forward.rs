@@ -19,6 +19,7 @@ use atoll_protocol::wire::{
 use bytes::Bytes;
 
 use super::PutRouter;
+use crate::cluster::features::Party;
 use crate::cluster::net::CallError;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
@@ -127,8 +128,9 @@ impl PutRouter {
     }
 
     fn takes_extensions(&self, node: NodeIndex) -> bool {
-        let Deps { cluster, peers, .. } = &self.parts.deps;
-        cluster.all_know(Feature::Extensions) || peers.link_supports(node, Feature::Extensions)
+        let peers = &self.parts.deps.peers;
+        peers.supports(Party::Cluster, Feature::Extensions).is_yes()
+            || peers.supports(Party::Link(node), Feature::Extensions).is_yes()
     }
 
     /// The live replicas, nearest first. A remote replica coordinates only if no local one is healthy; it then reports if too few

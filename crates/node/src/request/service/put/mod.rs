@@ -46,9 +46,9 @@ impl PutRouter {
             Err(failure) => return answer(Err(failure)),
         };
         if context.is_backfill()
-            && let Err(failure) = self.parts.check_versions(Feature::Recovery)
+            && let Err(unsupported) = self.parts.features().require(Feature::Recovery, &[])
         {
-            return answer(Err(failure));
+            return answer(Err(unsupported.into()));
         }
         if target.keyspace.id.is_serial() {
             return self.put_serial(target, &put, &context, value, params, Box::new(answer));
