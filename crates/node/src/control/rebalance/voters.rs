@@ -10,7 +10,7 @@ use atoll_protocol::wire::{MoveReply, MoveRequest, PeerReply, PeerRequest};
 use futures_util::future::join_all;
 
 use super::Moves;
-use crate::control::topology::ChangeError;
+use crate::control::topology::{ChangeError, Source};
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 
@@ -68,7 +68,7 @@ impl Moves {
             current.epoch() == planned.epoch()
                 || steps.iter().all(|step| is_still_valid(step, planned, current))
         };
-        self.inner.epochs.change_if(steps.clone(), until, are_valid).await
+        self.inner.epochs.change_if(steps.clone(), Source::New, until, are_valid).await
     }
 }
 

@@ -48,6 +48,7 @@ use follow::Follower;
 use tables::TableKeeper;
 
 pub use decide::ChangeError;
+pub(crate) use decide::Source;
 
 /// The condition message of a node that was removed from the cluster.
 const REMOVED: &str = "this node was removed from the cluster: stop it. To have it back, empty its data directory, set `join = true`, \

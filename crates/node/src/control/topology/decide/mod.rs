@@ -103,7 +103,7 @@ impl From<ChangeError> for Failure {
 
 /// Where the edits of a proposal come from.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Source {
+pub(crate) enum Source {
     /// This node is proposing the edits for the first time, so they are validated first.
     New,
     /// A voter has already accepted the edits. They may be decided, so they must be completed even if they exceed the size
@@ -126,7 +126,7 @@ enum Attempt {
 }
 
 /// The condition under which edits that were derived from `planned` are still valid.
-fn has_epoch_of(planned: &Topology) -> impl Fn(&Topology) -> bool {
+pub(super) fn has_epoch_of(planned: &Topology) -> impl Fn(&Topology) -> bool {
     |topology| topology.epoch() == planned.epoch() || seeded_bug(Mutant::OldPlanCounts)
 }
 
@@ -227,31 +227,11 @@ impl Epochs {
         edits: Vec<Edit>,
         deadline: MonoTime,
     ) -> Result<(), ChangeError> {
-        self.change_if(edits, deadline, has_epoch_of(planned)).await
+        self.change_if(edits, Source::New, deadline, has_epoch_of(planned)).await
     }
 
-    /// Commits `edits` if the topology that they would change `is_suitable`, and otherwise drops them.
+    /// Commits `edits` if the current topology satisfies `may_change`, and otherwise drops them without an error.
     pub(crate) async fn change_if(
-        &self,
-        edits: Vec<Edit>,
-        deadline: MonoTime,
-        is_suitable: impl Fn(&Topology) -> bool,
-    ) -> Result<(), ChangeError> {
-        self.decide_or_drop(edits, Source::New, deadline, is_suitable).await
-    }
-
-    /// Completes the `edits` of `planned` that this node has accepted as a voter.
-    pub(super) async fn complete_accepted(
-        &self,
-        planned: &Topology,
-        edits: Vec<Edit>,
-        deadline: MonoTime,
-    ) -> Result<(), ChangeError> {
-        self.decide_or_drop(edits, Source::Accepted, deadline, has_epoch_of(planned)).await
-    }
-
-    /// Like [`decide`](Self::decide), but it is not an error if another change makes `edits` obsolete.
-    async fn decide_or_drop(
         &self,
         edits: Vec<Edit>,
         source: Source,

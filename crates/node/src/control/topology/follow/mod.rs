@@ -11,7 +11,7 @@ use atoll_protocol::topology::{DirectoryVersion, Edit, Topology};
 use atoll_protocol::wire::{Extensions, Feature, PeerReply, PeerRequest};
 
 use super::Epochs;
-use super::decide::ChangeError;
+use super::decide::{ChangeError, Source, has_epoch_of};
 use crate::cluster::features::Party;
 use crate::cluster::state::Audience;
 use crate::deps::Deps;
@@ -129,7 +129,8 @@ impl Follower {
         let before = std::mem::replace(&mut self.unfinished, vote.clone());
         if let Some(edits) = abandoned(before, vote) {
             // Complete the change only in this epoch. In a later one, it may already have been made and reverted.
-            return self.epochs.complete_accepted(&topology, edits, deadline).await;
+            let is_current = has_epoch_of(&topology);
+            return self.epochs.change_if(edits, Source::Accepted, deadline, is_current).await;
         }
         let unrecorded = self.epochs.unrecorded_directories(&topology);
         if unrecorded.len() > SINGLE_DIRECTORIES_MAX {
