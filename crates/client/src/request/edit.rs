@@ -8,13 +8,12 @@
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use atoll_protocol::codec;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::ValueType;
-use atoll_protocol::redis;
 use atoll_protocol::topology::Right;
 use atoll_protocol::types::{self, EditAction, FieldEdit, KeyEdit};
 use atoll_protocol::wire::{RedisRequest, Reply, Request};
+use atoll_protocol::{codec, redis};
 use bytes::Bytes;
 
 use super::{Limits, RequestFuture, Target};

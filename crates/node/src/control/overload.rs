@@ -53,7 +53,7 @@ pub(crate) struct Bottleneck {
 
 /// Takes the sample that was `due`, and updates the conditions.
 pub(super) fn sample_overload(deps: &Deps, detector: &mut BottleneckDetector, due: MonoTime) {
-    let now: MonoTime = deps.env.mono();
+    let now = deps.env.mono();
     let mut sample: Sample = read_counters(deps);
     sample.timer_delay = now.since(due);
     if detector.is_shedding(&sample.usage) {
@@ -99,7 +99,7 @@ fn read_counters(Deps { env, replica, .. }: &Deps) -> Sample {
 
 fn link_delay(deps: &Deps, now: MonoTime) -> Duration {
     let delay = |node| {
-        let since: MonoTime = deps.peers.progress(node, Class::Request).undelivered_since?;
+        let since = deps.peers.progress(node, Class::Request).undelivered_since?;
         Some(now.since(since).saturating_sub(deps.peers.rtt(node)?))
     };
     let view = deps.cluster.view();

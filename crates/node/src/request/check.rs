@@ -58,7 +58,7 @@ pub(super) fn check_typed(
 ) -> Result<(), Invalid> {
     let (keyspace, name) = (&target.keyspace, value_type.name());
     let has_largest_limit = keyspace.record_bytes_max as usize == RECORD_BYTES_MAX_CEILING;
-    let is_merged: bool = match (target.kind(), Requirement::of_type(value_type)) {
+    let is_merged = match (target.kind(), Requirement::of_type(value_type)) {
         (Kind::Available | Kind::DataTypes, Requirement::Fields)
         | (Kind::DataTypes, Requirement::DataTypes) => true,
         (Kind::Serial, _) | (_, Requirement::Any) => false,
@@ -71,7 +71,7 @@ pub(super) fn check_typed(
         }
     };
     // A value merged from siblings can exceed the size limit. Exempt it, so that its backup can still be restored.
-    let is_exempt: bool = is_merged && has_largest_limit && value.len() < PIECE_BYTES_MIN;
+    let is_exempt = is_merged && has_largest_limit && value.len() < PIECE_BYTES_MIN;
     if !is_exempt {
         check_size(keyspace, &target.key, value)?;
     }

@@ -12,8 +12,7 @@ use super::verdicts::LOOK;
 use super::{Command, RESTART_AFTER, World};
 use crate::disk::{Loss, SimDisk};
 use crate::exec::{Death, Owner};
-use crate::history::Affected;
-use crate::history::{Forgetting, LossKind};
+use crate::history::{Affected, Forgetting, LossKind};
 
 /// Start attempts on a damaged disk before it is replaced. Retries rule out transient errors.
 const ATTEMPTS_DAMAGED: u32 = 3;

@@ -6,17 +6,16 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use atoll_protocol::frame::Frame;
 use atoll_protocol::health::Avoidance;
-use atoll_protocol::ids::{Epoch, NodeIndex};
+use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wan::Traffic;
-use atoll_protocol::wire::{self, Envelope, Extended, Extensions, Failure, PeerReply, PeerRequest};
+use atoll_protocol::wire::{Extensions, Failure, PeerReply};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use super::peers::Peers;
+use super::requests::{Answered, Invocation};
 use super::rpc::CallError;
 
 /// The state of one peer.
@@ -113,19 +112,11 @@ impl Peers {
     }
 
     /// Forwards a write, and waits for its reply.
-    pub(crate) async fn forward(
-        self: &Arc<Self>,
-        to: NodeIndex,
-        planned: Epoch,
-        request: Extended<&PeerRequest>,
-        payload: Bytes,
-        deadline: MonoTime,
-    ) -> ForwardAnswer {
+    pub(crate) async fn forward(self: &Arc<Self>, request: Invocation<'_>) -> ForwardAnswer {
         let (sender, reply) = oneshot::channel();
-        let then = move |answer: ForwardAnswer| drop(sender.send(answer));
-        let call: ForwardCall =
-            self.begin_forward(to, planned, request, payload, deadline, then)?;
-        let answer: ForwardAnswer = match self.env.until(deadline, reply).await {
+        let deadline = request.deadline;
+        let call = self.begin_forward(request, move |answer| drop(sender.send(answer)))?;
+        let answer = match self.env.until(deadline, reply).await {
             Some(reply) => reply.unwrap_or(Err(CallError::Lost)),
             None => Err(CallError::Deadline),
         };
@@ -137,22 +128,15 @@ impl Peers {
     /// The caller needs its own timer for the deadline.
     pub(crate) fn begin_forward(
         self: &Arc<Self>,
-        to: NodeIndex,
-        planned: Epoch,
-        request: Extended<&PeerRequest>,
-        payload: Bytes,
-        deadline: MonoTime,
+        request: Invocation<'_>,
         then: impl FnOnce(ForwardAnswer) + Send + 'static,
     ) -> Result<ForwardCall, CallError> {
-        let open = self.newest(to).ok_or(CallError::NotSent)?;
-        self.slots[to].forwarding.begin()?;
-        let id: u64 = self.calls.register(open.id, Box::new(move |frame| then(decode(frame))));
-        let call = ForwardCall { peers: self.clone(), to, id };
-        let budget = Some(deadline.since(self.env.mono()));
-        let envelope = Envelope { request: id, epoch: self.epoch_of(planned), budget };
-        let traffic = Traffic::of_request(request.message, deadline);
-        let frame: Frame = request.to_frame(payload, envelope).map_err(|_| CallError::NotSent)?;
-        self.wan.send(to, open.id, &*open.link, frame, traffic).map_err(|_| CallError::NotSent)?;
+        let to = request.link().ok_or(CallError::NotSent)?;
+        self.slots[to.peer].forwarding.begin()?;
+        let then = move |frame| then(Answered::decode(frame, 0).map(|of| (of.reply, of.payload)));
+        let id = self.calls.register(to.id, Box::new(then));
+        let call = ForwardCall { peers: self.clone(), to: to.peer, id };
+        request.send(&to, id, self.env.mono()).map_err(|_| CallError::NotSent)?;
         Ok(call)
     }
 
@@ -170,13 +154,4 @@ impl Peers {
             drained.await;
         }
     }
-}
-
-/// Decodes a reply. `None` means that the link broke.
-fn decode(frame: Option<Frame>) -> ForwardAnswer {
-    let frame: Frame = frame.ok_or(CallError::Lost)?;
-    let reply: Extended<PeerReply> = wire::from_extended_frame(&frame)
-        .and_then(Extended::refuse_critical)
-        .map_err(|_| CallError::Malformed)?;
-    Ok((reply.message, frame.payload))
 }

@@ -144,7 +144,7 @@ impl LinkServer {
                 path.detach(id);
             }
             let after = server.peers.drop_link(peer, id, &why);
-            let was_last: bool = after == AfterDrop::Disconnected;
+            let was_last = after == AfterDrop::Disconnected;
             tracing::info!(peer = %link.identity(), why, was_last, "peer disconnected");
             if after != AfterDrop::Unused {
                 // Report the loss even if another link is open, because the frames in flight on this one are lost.

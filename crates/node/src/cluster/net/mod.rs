@@ -68,6 +68,7 @@ pub use peers::{PeerState, Peers};
 pub use quic::QuicTransport;
 pub use reads::{ReadAnswer, ReadCall};
 pub use requests::Answered;
+pub(crate) use requests::variant;
 pub(crate) use rpc::InvokeError;
 pub use rpc::{CallError, LinkId};
 pub(crate) use wan::{HeardBy, OutageBacklog, silence_digest};

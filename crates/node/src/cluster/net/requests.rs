@@ -7,10 +7,18 @@ use atoll_protocol::wan::{Class, Traffic};
 use atoll_protocol::wire::{self, Envelope, Extended, Extensions, PeerReply, PeerRequest};
 use bytes::Bytes;
 
-use super::PeerLink;
-use super::peers::Peers;
+use super::peers::{OpenLink, Peers};
 use super::rpc::{CallError, Calls, InvokeError};
+use super::{PeerLink, SendFailure};
 use crate::runtime::env::BoxFuture;
+
+/// A function that extracts the contents of the expected variant of a reply.
+macro_rules! variant {
+    ($pattern:pat => $contents:expr) => {
+        |reply| if let $pattern = reply { Some($contents) } else { None }
+    };
+}
+pub(crate) use variant;
 
 /// A peer's answer.
 #[derive(Clone, Debug)]
@@ -27,7 +35,7 @@ pub struct Answered {
 
 /// A call that is sent when it is awaited. Dropping the future forgets the call; the peer may still carry it out.
 #[must_use]
-pub(crate) struct Invocation<'a, M> {
+pub(crate) struct Invocation<'a, M = PeerRequest> {
     pub(super) peers: &'a Peers,
     pub(super) to: NodeIndex,
     pub(super) message: &'a M,
@@ -92,13 +100,13 @@ impl<'a, M> Invocation<'a, M> {
     }
 
     /// The same call with its encoded `message`.
-    pub(super) fn encoded(self, message: &'a PeerRequest) -> Invocation<'a, PeerRequest> {
+    pub(super) fn encoded(self, message: &'a PeerRequest) -> Invocation<'a> {
         let Self { peers, to, deadline, traffic, planned, payload, extensions, link, .. } = self;
         Invocation { peers, to, message, deadline, traffic, planned, payload, extensions, link }
     }
 }
 
-impl<'a> IntoFuture for Invocation<'a, PeerRequest> {
+impl<'a> IntoFuture for Invocation<'a> {
     type Output = Result<(PeerReply, Bytes), CallError>;
     type IntoFuture = BoxFuture<'a, Self::Output>;
 
@@ -107,7 +115,7 @@ impl<'a> IntoFuture for Invocation<'a, PeerRequest> {
     }
 }
 
-impl Invocation<'_, PeerRequest> {
+impl Invocation<'_> {
     /// Converts the reply with `read`. An error message is truncated to the wire format's limit.
     pub(crate) async fn read<T>(
         self,
@@ -116,7 +124,7 @@ impl Invocation<'_, PeerRequest> {
         Ok(self.decode(|reply, _| read(reply)).await?)
     }
 
-    pub(super) async fn decode<T>(
+    pub(crate) async fn decode<T>(
         self,
         decode: impl FnOnce(PeerReply, Bytes) -> Option<T>,
     ) -> Result<T, InvokeError> {
@@ -128,39 +136,55 @@ impl Invocation<'_, PeerRequest> {
 
     /// The reply with its extensions and size.
     pub(crate) async fn in_full(self) -> Result<Answered, CallError> {
-        let Self { peers, to: peer, message, mut deadline, payload, .. } = self;
-        let newest =
-            || peers.newest(peer).map(|open| PeerLink { peer, id: open.id, link: open.link });
-        let to = self.link.cloned().or_else(newest).ok_or(CallError::NotSent)?;
-        let traffic = self.traffic.unwrap_or_else(|| Traffic::of_request(message, deadline));
-        let planned = self.planned.unwrap_or_else(|| peers.epoch());
-        let mut request = Extended::from(message);
-        request.extensions = self.extensions.cloned().unwrap_or_default();
+        let Self { peers, mut deadline, .. } = self;
+        let (to, class) = (self.link().ok_or(CallError::NotSent)?, self.priority().class);
         let (id, mut reply) = peers.calls.register_waiting(to.id);
         let _forget = Forget { calls: &peers.calls, id };
-        let timeout = deadline.since(peers.env.mono());
-        let envelope =
-            Envelope { request: id, epoch: peers.epoch_of(planned), budget: Some(timeout) };
-        let frame = request.to_frame(payload, envelope).map_err(|_| CallError::NotSent)?;
-        let sent_bytes = bytes_of(&frame);
-        peers
-            .wan
-            .send(to.peer, to.id, &*to.link, frame, traffic)
-            .map_err(|_| CallError::NotSent)?;
-        let frame = loop {
+        let now = peers.env.mono();
+        let timeout = deadline.since(now);
+        let sent_bytes = self.send(&to, id, now).map_err(|_| CallError::NotSent)?;
+        loop {
             if let Some(frame) = peers.env.until(deadline, &mut reply).await {
-                break frame.map_err(|_| CallError::Lost)?;
+                return Answered::decode(frame.ok(), sent_bytes);
             }
-            let path = peers.wan.path_to(to.peer).filter(|_| traffic.class == Class::Bulk);
+            let path = peers.wan.path_to(to.peer).filter(|_| class == Class::Bulk);
             let extended =
                 path.and_then(|path| path.bulk_progress(to.id)).map(|at| at.after(timeout));
             deadline = extended.filter(|at| *at > peers.env.mono()).ok_or(CallError::Deadline)?;
-        };
+        }
+    }
+
+    pub(super) fn link(&self) -> Option<PeerLink> {
+        let link =
+            |open: &OpenLink| PeerLink { peer: self.to, id: open.id, link: open.link.clone() };
+        self.link.cloned().or_else(|| self.peers.with_newest(self.to, link))
+    }
+
+    /// Queues the request under the registered `id`, and returns its size.
+    pub(super) fn send(self, to: &PeerLink, id: u64, now: MonoTime) -> Result<usize, SendFailure> {
+        let (peers, traffic) = (self.peers, self.priority());
+        let epoch = self.planned.map_or_else(|| peers.epoch(), |epoch| peers.epoch_of(epoch));
+        let envelope = Envelope { request: id, epoch, budget: Some(self.deadline.since(now)) };
+        let mut request = Extended::from(self.message);
+        request.extensions = self.extensions.cloned().unwrap_or_default();
+        let frame = request.to_frame(self.payload, envelope).map_err(|_| SendFailure::TooLarge)?;
+        let bytes = bytes_of(&frame);
+        peers.wan.send(to.peer, to.id, &*to.link, frame, traffic).map(|()| bytes)
+    }
+
+    fn priority(&self) -> Traffic {
+        self.traffic.unwrap_or_else(|| Traffic::of_request(self.message, self.deadline))
+    }
+}
+
+impl Answered {
+    /// Decodes the reply to a request of `sent_bytes`. `None` means that the link broke.
+    pub(super) fn decode(frame: Option<Frame>, sent_bytes: usize) -> Result<Self, CallError> {
+        let frame = frame.ok_or(CallError::Lost)?;
         let decoded = wire::from_extended_frame(&frame).and_then(Extended::refuse_critical);
-        let Extended { message: reply, extensions, .. } =
-            decoded.map_err(|_| CallError::Malformed)?;
+        let Extended { message, extensions, .. } = decoded.map_err(|_| CallError::Malformed)?;
         let wire_bytes = sent_bytes + bytes_of(&frame);
-        Ok(Answered { reply, payload: frame.payload, wire_bytes, extensions })
+        Ok(Self { reply: message, payload: frame.payload, wire_bytes, extensions })
     }
 }
 

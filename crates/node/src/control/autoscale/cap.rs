@@ -49,7 +49,7 @@ impl RequestCap {
             bucket.charge(now, rate * (BURST.as_secs() - 1), rate);
             bucket
         });
-        let is_admitted: bool = bucket.wait(now, rate, burst).is_zero();
+        let is_admitted = bucket.wait(now, rate, burst).is_zero();
         if is_admitted {
             bucket.charge(now, 1, rate);
         }

@@ -15,6 +15,7 @@ use futures_util::future::join_all;
 
 use super::event_times::EventTimes;
 use super::{Scaling, WATCHERS};
+use crate::cluster::net::variant;
 use crate::cluster::state::View;
 use crate::control::overload::{HAS_DISK_QUEUE, bottleneck_in};
 use crate::runtime::workers::{Next, Report, Worker};
@@ -58,10 +59,7 @@ impl Watcher {
     async fn ask(&self, topology: &Topology) -> BTreeMap<NodeIndex, Signals> {
         let deps = &self.scaling.inner.deps;
         let (own, until) = (deps.cluster.own(), deps.env.mono().after(REPLY_TIMEOUT));
-        let read = |reply| match reply {
-            PeerReply::Scale(ScaleReply::Signals(signals)) => Some(signals),
-            _ => None,
-        };
+        let read = variant!(PeerReply::Scale(ScaleReply::Signals(signals)) => signals);
         let nodes = topology.nodes_in(deps.cluster.own_dc());
         let asked = nodes.filter(|node| deps.lives(*node)).map(async |node| {
             if node == own {
@@ -81,21 +79,14 @@ impl Watcher {
     ) -> BTreeMap<NodeIndex, Resource> {
         let deps = &self.scaling.inner.deps;
         let until = deps.env.mono().after(REPLY_TIMEOUT);
-        let read = |reply| match reply {
-            PeerReply::Conditions(conditions) => Some(conditions),
-            _ => None,
-        };
+        let read = variant!(PeerReply::Conditions(conditions) => conditions);
+        let ask = |node| deps.peers.invoke(node, &PeerRequest::Conditions, until).read(read);
         let refusing: Vec<NodeIndex> =
             reported.iter().filter(|(_, of)| of.refused > 0).map(|(node, _)| *node).collect();
         let asked = refusing.into_iter().map(async |node| {
             let conditions = match node == deps.cluster.own() {
                 true => deps.conditions.list(),
-                false => deps
-                    .peers
-                    .invoke(node, &PeerRequest::Conditions, until)
-                    .read(read)
-                    .await
-                    .ok()?,
+                false => ask(node).await.ok()?,
             };
             Some((node, bottleneck_in(&conditions)?))
         });
@@ -115,12 +106,10 @@ impl Watcher {
     async fn with_disk_queue(&self, nodes: Vec<NodeIndex>) -> Vec<NodeIndex> {
         let deps = &self.scaling.inner.deps;
         let until = deps.env.mono().after(REPLY_TIMEOUT);
-        let read = |reply| match reply {
-            PeerReply::Activity(activity) => Some(activity.counter(HAS_DISK_QUEUE) == Some(1)),
-            _ => None,
-        };
+        let read =
+            variant!(PeerReply::Activity(activity) => activity.counter(HAS_DISK_QUEUE) == Some(1));
         let asked = nodes.into_iter().map(async |node| {
-            let has_queue: bool = match node == deps.cluster.own() {
+            let has_queue = match node == deps.cluster.own() {
                 true => deps.replica.pacer().has_disk_queue(deps.env.mono()),
                 false => {
                     deps.peers.invoke(node, &PeerRequest::Activity, until).read(read).await.ok()?

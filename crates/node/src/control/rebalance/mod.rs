@@ -67,7 +67,6 @@ struct Inner {
     deps: Deps,
     repair: Repair,
     epochs: Epochs,
-    directory: Directory,
     taken_over: TakenOver,
     keyspace_copies: KeyspaceCopies,
     transfers: tokio::sync::Mutex<Option<Arc<Transfers>>>,
@@ -76,12 +75,11 @@ struct Inner {
 }
 
 impl Moves {
-    fn new(deps: &Deps, repair: Repair, epochs: Epochs, directory: Directory) -> Self {
+    fn new(deps: &Deps, repair: Repair, epochs: Epochs) -> Self {
         let inner = Inner {
             deps: deps.clone(),
             repair,
             epochs,
-            directory,
             taken_over: TakenOver::default(),
             keyspace_copies: KeyspaceCopies::default(),
             transfers: tokio::sync::Mutex::default(),
@@ -91,8 +89,8 @@ impl Moves {
     }
 
     /// Starts the workers that move data to and from this node.
-    pub fn start(deps: &Deps, repair: Repair, epochs: Epochs, directory: Directory) -> Self {
-        let moves = Self::new(deps, repair, epochs, directory);
+    pub fn start(deps: &Deps, repair: Repair, epochs: Epochs, _directory: Directory) -> Self {
+        let moves = Self::new(deps, repair, epochs);
         let Deps { workers, tasks, .. } = &moves.inner.deps;
         workers.start(tasks, "move-copy", take_over::Copier::new(moves.clone()));
         workers.start(tasks, "move-finish", take_over::Finisher::new(moves.clone()));

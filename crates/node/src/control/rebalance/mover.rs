@@ -11,6 +11,7 @@ use atoll_protocol::wire::{MoveProgress, MoveReply, MoveRequest};
 
 use super::Moves;
 use super::readiness::Readiness;
+use crate::cluster::net::variant;
 use crate::cluster::state::View;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
@@ -186,10 +187,7 @@ impl Worker for Mover {
         };
         let (mut newcomers, empty, mut observations) = deps.env.walk(count, find).await;
         newcomers.retain(|node| deps.lives(*node));
-        let read = |reply| match reply {
-            MoveReply::Progress(progress) => Some(progress),
-            _ => None,
-        };
+        let read = variant!(MoveReply::Progress(progress) => progress);
         let reported = self.moves.ask_all(newcomers, &MoveRequest::Progress, read).await;
         let stood_in = self.moves.stand_in(&empty, epoch).await;
         let moves = self.moves.clone();

@@ -13,6 +13,7 @@ use futures_util::future::join_all;
 
 use super::Moves;
 use super::take_over::SEAL_MAX;
+use crate::cluster::net::variant;
 
 /// The part of a move that waits for a new owner that is down and has nothing to copy.
 pub(super) struct EmptyMove {
@@ -53,10 +54,7 @@ impl Moves {
         seals: Vec<(Partition, Epoch)>,
         epoch: Epoch,
     ) -> Option<(NodeIndex, Confirmation)> {
-        let read = |reply| match reply {
-            MoveReply::Sealed(sealed) => Some(BTreeSet::from_iter(sealed)),
-            _ => None,
-        };
+        let read = variant!(MoveReply::Sealed(sealed) => BTreeSet::from_iter(sealed));
         let deadline = self.inner.deps.env.mono().after(SEAL_MAX);
         let sealed = self.ask(source, &MoveRequest::Seal(seals), deadline, read).await.ok()?;
         let used = self.inner.epochs.tables_in_use_at(source, epoch).await?;

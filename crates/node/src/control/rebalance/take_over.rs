@@ -14,6 +14,7 @@ use super::Moves;
 use super::plan::{Copied, Incoming, by_source, near_first, next_copies};
 use super::step_size::StepSize;
 use super::transfers::Transfers;
+use crate::cluster::net::variant;
 use crate::deps::Deps;
 use crate::healing::repair::{MerkleTreeId, Urgency};
 use crate::mutants::{Mutant, seeded_bug};
@@ -258,10 +259,8 @@ impl Moves {
     ) -> BTreeSet<Partition> {
         let request = MoveRequest::Seal(partitions);
         let until = self.inner.deps.env.mono().after(SEAL_MAX);
-        let sealed = self.ask(from, &request, until, |reply| match reply {
-            MoveReply::Sealed(partitions) => Some(partitions),
-            _ => None,
-        });
+        let sealed =
+            self.ask(from, &request, until, variant!(MoveReply::Sealed(partitions) => partitions));
         match sealed.await {
             Ok(partitions) => partitions.into_iter().collect(),
             Err(error) => {

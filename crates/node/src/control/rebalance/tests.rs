@@ -140,7 +140,7 @@ async fn a_new_owner_reports_no_progress_until_its_directory_is_confirmed() {
     let folder = tempfile::tempdir().unwrap();
     let deps = first_of_three(&folder);
     let repair = Repair::new(&deps, RepairPacing { cycle: Duration::MAX });
-    let moves = Moves::new(&deps, repair, Epochs::start(&deps, serving(&deps)), serving(&deps));
+    let moves = Moves::new(&deps, repair, Epochs::start(&deps, serving(&deps)));
     // This changes owners only for replication factors that no keyspace uses, so there is nothing to copy.
     let weigh = Edit::Weigh { node: "eu-1".parse().unwrap(), capacity: 200 };
     deps.cluster.change_topology(deps.cluster.view().topology.after(&[weigh]).unwrap()).unwrap();
@@ -156,7 +156,7 @@ async fn a_full_node_takes_over_no_data() {
     let deps = first_of_three(&folder);
     keep_one_replica(&deps);
     let repair = Repair::new(&deps, RepairPacing { cycle: Duration::MAX });
-    let moves = Moves::new(&deps, repair, Epochs::start(&deps, serving(&deps)), serving(&deps));
+    let moves = Moves::new(&deps, repair, Epochs::start(&deps, serving(&deps)));
     let weigh = Edit::Weigh { node: "eu-1".parse().unwrap(), capacity: 200 };
     deps.cluster.change_topology(deps.cluster.view().topology.after(&[weigh]).unwrap()).unwrap();
     let without_data: Vec<Partition> = moves.progress().await.copied;
@@ -239,7 +239,7 @@ async fn purge_frontiers_are_dropped_with_their_records() {
     let keyspace = DEFAULT_KEYSPACE_ID;
     keep_one_replica(&deps);
     let repair = Repair::new(&deps, RepairPacing { cycle: Duration::MAX });
-    let moves = Moves::new(&deps, repair, Epochs::start(&deps, serving(&deps)), serving(&deps));
+    let moves = Moves::new(&deps, repair, Epochs::start(&deps, serving(&deps)));
     let view = deps.cluster.view();
     let is_owned = |of: &Partition| moves.owns(&view, view.keyspaces.by_id(keyspace).unwrap(), *of);
     let (owned, lost): (Vec<_>, Vec<_>) = view.topology.partitions().iter().partition(is_owned);

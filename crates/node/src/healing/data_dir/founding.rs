@@ -104,7 +104,7 @@ impl Directory {
         let topology = &deps.cluster.view().topology;
         // Once the initial wait has ended, only a sole founder still counts as new. One of several founders may simply have
         // missed the later epochs, but no epoch can have been decided without a sole founder.
-        let is_new: bool = matches!(*hold, Hold::Founding(_) | Hold::Contacted)
+        let is_new = matches!(*hold, Hold::Founding(_) | Hold::Contacted)
             && topology.epoch() == Epoch(1)
             && (hold.is_active(deps.env.mono()) || topology.nodes().len() == 1);
         if is_new {

@@ -302,7 +302,7 @@ impl Directory {
             false => standing(now, stored, &opinions),
         };
         let cluster_exists = deps.peers.epoch() > Epoch(1) || next == ServingState::Filling;
-        let has_ended: bool = match *hold {
+        let has_ended = match *hold {
             Hold::Founding(_) => cluster_exists,
             Hold::Contacted => cluster_exists || deps.cluster.is_removed(),
             Hold::None | Hold::Rejoining => false,

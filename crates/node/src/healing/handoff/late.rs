@@ -40,7 +40,7 @@ impl Handoff {
         let frontier = replica.frontiers().of(&key, replica.partitions())?;
         let record: Record = Record::decode(record.clone()).ok()?;
         let written: Timestamp = record.timestamp_max();
-        let is_lww: bool = record.conflict() == Conflict::Lww && !record.is_serial();
+        let is_lww = record.conflict() == Conflict::Lww && !record.is_serial();
         (is_lww && written <= frontier.timestamp()).then_some((key, written))
     }
 

@@ -10,6 +10,7 @@ use atoll_protocol::topology::Topology;
 use atoll_protocol::wire::{HintsCommand, HintsWaiting, PeerReply, PeerRequest};
 
 use super::Handoff;
+use crate::cluster::net::variant;
 use crate::mutants::{Mutant, seeded_bug};
 
 /// Selects the backlogs in `waiting` that `leaver` must deliver before it is removed.
@@ -43,15 +44,9 @@ impl Handoff {
             return Ok(self.status().waiting);
         }
         let deadline = self.inner.env.mono().after(timeout);
-        let read = |reply| match reply {
-            PeerReply::Hints(status) => Some(status.waiting),
-            _ => None,
-        };
-        self.inner
-            .peers
-            .invoke(holder, &PeerRequest::Hints(HintsCommand::List), deadline)
-            .read(read)
-            .await
+        let read = variant!(PeerReply::Hints(status) => status.waiting);
+        let request = PeerRequest::Hints(HintsCommand::List);
+        self.inner.peers.invoke(holder, &request, deadline).read(read).await
     }
 }
 

@@ -167,15 +167,8 @@ impl Handoff {
         let mut request = Extended::from(PeerRequest::Handoff(request));
         request.extensions.replicas = (!is_direct).then(|| route.targets.as_slice().into());
         let deadline = inner.env.mono().after(timeout);
-        let answer = inner
-            .peers
-            .invoke(route.relay, &request.message, deadline)
-            .extensions(&request.extensions)
-            .payload(payload)
-            .traffic(traffic)
-            .in_full()
-            .await
-            .ok()?;
+        let call = inner.peers.invoke(route.relay, &request.message, deadline).payload(payload);
+        let answer = call.extensions(&request.extensions).traffic(traffic).in_full().await.ok()?;
         match answer.reply {
             PeerReply::Handoff(
                 reply @ (HandoffReply::Wanted { rest, .. } | HandoffReply::Held { rest }),

@@ -113,7 +113,7 @@ impl Handoff {
                 self.inner.env.blocking(move || handoff.choose(from, &keys, &digests)).await
             }
             HandoffRequest::Deliver { keys, mut lengths } => {
-                let holds_data: bool = self.inner.cluster.view().topology.holds_data(from);
+                let holds_data = self.inner.cluster.view().topology.holds_data(from);
                 if !holds_data && let Some(records) = split(&keys, &lengths, payload.clone()) {
                     let batch = self.without_superseded(records).await?;
                     (lengths, payload) = (batch.lengths, batch.payload.into());

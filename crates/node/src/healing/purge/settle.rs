@@ -67,7 +67,7 @@ impl Purge {
     }
 
     async fn finish_settling(&self, view: &View, family: &Family, settling: &mut Settling) {
-        let now: MonoTime = self.deps().env.mono();
+        let now = self.deps().env.mono();
         let ranges: Vec<Range> = settling
             .agreed
             .iter()

@@ -116,8 +116,8 @@ impl Purge {
     async fn delete_keys(&self, keys: &[StoredKey]) {
         let Some(sweeper) = self.inner.key_sweeper.get() else { return };
         for keys in keys.chunks(DELETIONS_MAX) {
-            let began: MonoTime = self.deps().env.mono();
-            let deadline: MonoTime = began.after(CALL_DEADLINE.min(self.get_max()));
+            let began = self.deps().env.mono();
+            let deadline = began.after(CALL_DEADLINE.min(self.get_max()));
             let deletions =
                 Vec::from_iter(keys.iter().map(|key| sweeper.sweep(key.clone(), deadline)));
             if let Some(failure) = join_all(deletions).await.into_iter().find_map(Result::err) {

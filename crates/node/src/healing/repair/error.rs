@@ -2,6 +2,7 @@
 
 use atoll_protocol::wire::{Failure, Invalid};
 
+use crate::cluster::net::CallError;
 use crate::store::replica::ReplicaError;
 
 /// Why a comparison failed.
@@ -24,6 +25,15 @@ pub(super) enum RepairError {
 impl From<ReplicaError> for RepairError {
     fn from(error: ReplicaError) -> Self {
         Self::Failed(error.to_string())
+    }
+}
+
+impl From<CallError> for RepairError {
+    fn from(error: CallError) -> Self {
+        match error {
+            CallError::NotSent | CallError::Lost => Self::Gone,
+            error => Self::Failed(error.to_string()),
+        }
     }
 }
 

@@ -31,7 +31,6 @@ use super::records::{Joined, split};
 use super::space::{Accepts, Intake, Roots};
 use super::state::Initiator;
 use super::traffic::scope_of_request;
-use crate::cluster::net::CallError;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::replica::{ReadSource, ReplicaError, StoredKey};
 use crate::telemetry::counters::Counter;
@@ -348,19 +347,10 @@ impl Initiator {
         let began = self.env.mono();
         let traffic = Traffic::new(Class::Bulk, scope_of_request(&request));
         let (request, deadline) = (PeerRequest::Tree(request), began.after(CALL_DEADLINE));
-        let answered = self
-            .peers
-            .invoke(peer, &request, deadline)
-            .payload(payload)
-            .traffic(traffic)
-            .in_full()
-            .await;
+        let call = self.peers.invoke(peer, &request, deadline).payload(payload);
+        let answered = call.traffic(traffic).in_full().await;
         self.note_answer(peer, &request, began);
-        let answered = match answered {
-            Ok(answered) => answered,
-            Err(CallError::NotSent | CallError::Lost) => return Err(RepairError::Gone),
-            Err(error) => return Err(RepairError::Failed(error.to_string())),
-        };
+        let answered = answered?;
         self.counters.add(Counter::RepairBytes, answered.wire_bytes as u64);
         if self.cluster.view().topology.node(peer).is_some_and(|of| of.dc != self.cluster.own_dc())
         {

@@ -68,7 +68,7 @@ impl Initiator {
     pub(super) async fn recover(&self, lost: &[KeyRange]) -> Recovery {
         let (view, own) = (self.cluster.view(), self.cluster.own());
         let mut recovery = Recovery::default();
-        let are_keys: bool = lost.iter().all(|range| range.first == range.last);
+        let are_keys = lost.iter().all(|range| range.first == range.last);
         for unit in lost.chunks(if are_keys { 1 } else { lost.len() }) {
             match self.obstacle_to(&view, &Plan::of(&view, own, unit)) {
                 None => recovery.ranges.extend_from_slice(unit),

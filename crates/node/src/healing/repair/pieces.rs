@@ -9,7 +9,6 @@ use bytes::Bytes;
 
 use super::error::{RepairError, malformed, unexpected};
 use super::state::Initiator;
-use crate::cluster::net::CallError;
 use crate::store::replica::{ReadSource, StoredKey};
 
 /// The timeout for one piece: 16 MiB over a shared link.
@@ -43,7 +42,8 @@ impl Initiator {
             let own = own.await?.map(Record::decode).transpose().map_err(|_| malformed())?;
             let known = own.map(|own| Known { digest: own.digest(), version: own.version() });
             let request = PeerRequest::Read { keyspace, key: user_key.clone(), known };
-            let (reply, piece) = self.call(peer, &request, Bytes::new()).await?;
+            let deadline = self.env.mono().after(PIECE_DEADLINE);
+            let (reply, piece) = self.peers.invoke(peer, &request, deadline).await?;
             match reply {
                 PeerReply::Record => {
                     let length = piece.len();
@@ -71,27 +71,14 @@ impl Initiator {
         let record = Record::decode(record).map_err(|_| malformed())?;
         for piece in record.pieces() {
             let request = PeerRequest::Repair { keyspace, key: user_key.clone() };
-            match self.call(peer, &request, piece.encode()).await?.0 {
+            let deadline = self.env.mono().after(PIECE_DEADLINE);
+            match self.peers.invoke(peer, &request, deadline).payload(piece.encode()).await?.0 {
                 PeerReply::Repaired => {}
                 PeerReply::Failed(failure) => return Err(RepairError::Failed(failure.to_string())),
                 _ => return Err(unexpected()),
             }
         }
         Ok(())
-    }
-
-    async fn call(
-        &self,
-        peer: NodeIndex,
-        request: &PeerRequest,
-        payload: Bytes,
-    ) -> Result<(PeerReply, Bytes), RepairError> {
-        let deadline = self.env.mono().after(PIECE_DEADLINE);
-        let answered = self.peers.invoke(peer, request, deadline).payload(payload).await;
-        answered.map_err(|error| match error {
-            CallError::NotSent | CallError::Lost => RepairError::Gone,
-            error => RepairError::Failed(error.to_string()),
-        })
     }
 }
 

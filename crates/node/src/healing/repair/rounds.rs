@@ -10,14 +10,13 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::ROOTS_MAX;
 
-use super::POLL_INTERVAL;
 use super::divergence::Convergence;
 use super::due::Due;
 use super::error::RepairError;
 use super::owned::MerkleTreeId;
-use super::plan;
 use super::space::{Accepts, Intake, PartialRepairs, Roots};
 use super::state::Initiator;
+use super::{POLL_INTERVAL, plan};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 use crate::telemetry::counters::Counter;
@@ -342,8 +341,7 @@ impl Initiator {
             self.rest_after(step).await;
         }
         if !waiting.is_empty() {
-            let full: NodeIndex =
-                if intake.ours == Accepts::Deletions { self.cluster.own() } else { peer };
+            let full = if intake.ours == Accepts::Deletions { self.cluster.own() } else { peer };
             let detail: String = format!(
                 "the disk of {} is full: it receives only deletions until space is freed",
                 self.cluster.view().label(full)

@@ -106,7 +106,7 @@ impl Scrub {
             Some(Gathered::Busy | Gathered::Complete(_)) | None => Outcome::Again,
         };
         // An SSTable is salvaged only once all its lost ranges are recovered, because the rewrite drops every unreadable block.
-        let is_table: bool = Path::new(file).extension().is_some_and(|suffix| suffix == "sst");
+        let is_table = Path::new(file).extension().is_some_and(|suffix| suffix == "sst");
         if ranges.is_empty() || (is_table && ranges.len() < lost.len()) {
             return unfinished;
         }

@@ -115,7 +115,7 @@ impl Gates {
             if own > most {
                 *largest = Arc::downgrade(account);
             }
-            let is_light: bool = load.priority != Priority::Exempt
+            let is_light = load.priority != Priority::Exempt
                 && own * 2 + LIGHT_MARGIN <= most
                 && held * 2 <= total + LIGHT_MARGIN;
             if is_light { Priority::Light } else { load.priority }

@@ -149,12 +149,12 @@ impl Accounts {
         }
         let failure: Option<&Failure> =
             failure.filter(|failure| !matches!(failure, Failure::Invalid(_)));
-        let is_flood: bool = slot.account.in_flight.load(Relaxed) >= FLOOD_MIN;
+        let is_flood = slot.account.in_flight.load(Relaxed) >= FLOOD_MIN;
         if failure.is_none() && !is_flood && slot.pass.is_none() {
             return;
         }
-        let at: MonoTime = now();
-        let is_shedding: bool = slot
+        let at = now();
+        let is_shedding = slot
             .pass
             .take()
             .is_some_and(|pass| self.gates.finish(&slot.account, &pass, failure, at));
@@ -165,7 +165,7 @@ impl Accounts {
         }
         // Cap the busiest clients only if admission control is not shedding, because shedding already favours clients with little
         // load.
-        let is_full: bool = matches!(failure, Some(Failure::Overloaded { .. }));
+        let is_full = matches!(failure, Some(Failure::Overloaded { .. }));
         if !is_shedding && (is_full || (is_flood && at >= slot.slow_at)) {
             let mut share = self.share.lock();
             share.on_overload(at, || self.competitors(at));
@@ -225,7 +225,7 @@ impl Accounts {
             slow_at: at.after(demand.slow_after),
             pass: None,
         };
-        let is_exempt: bool = demand.load.is_some_and(|load| load.priority == Priority::Exempt);
+        let is_exempt = demand.load.is_some_and(|load| load.priority == Priority::Exempt);
         if held >= SHARE_MIN && !is_exempt && self.is_capped.load(Relaxed) {
             let share = self.share.lock();
             match share.cap(at) {

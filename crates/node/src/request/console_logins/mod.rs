@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use atoll_protocol::identity::Role;
 use atoll_protocol::ids::NodeIndex;
-use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::PasswordHash;
 use atoll_protocol::wire::{Effect, Feature, Method, NodeMethod, NodeReply, Rule};
 use futures_util::StreamExt;
@@ -145,7 +144,7 @@ impl ConsoleLogins {
 
     /// Executes `request` on this node.
     pub(super) fn serve(&self, request: UseToken) -> Found {
-        let now: MonoTime = self.parts.deps.env.mono();
+        let now = self.parts.deps.env.mono();
         let mut found = Found::default();
         match request {
             UseToken::RedeemLink(token) => {

@@ -266,16 +266,9 @@ impl RunningGet {
             .filter(|_| inner.peers.supports(Party::Cluster, Feature::ReadBatches).is_yes());
         run.state.replacements.get_or_insert_with(|| inner.operations.replacements());
         let (this, since) = (self.clone(), run.timeline.now);
-        let begun = inner.peers.begin_extended_read(
-            to,
-            target.planned(),
-            request.as_ref(),
-            Bytes::new(),
-            *deadline,
-            move |answer| {
-                this.take_answer(to, answer);
-            },
-        );
+        let call = inner.peers.invoke(to, &request.message, *deadline);
+        let call = call.planned(target.planned()).extensions(&request.extensions);
+        let begun = inner.peers.begin_extended_read(call, move |reply| this.take_answer(to, reply));
         match begun {
             Ok(call) => {
                 run.state.reads.push(PeerRead { node: to, since, call: Some(call) });

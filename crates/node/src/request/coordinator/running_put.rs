@@ -366,7 +366,7 @@ impl RunningPut {
     fn seen(&self, record: &Record, cells: usize) -> Context {
         let context = &self.operation.context;
         // With data types, a put also replaces the cells that the client has not read.
-        let has_replaced_all: bool = cells == 1 && record.is_mergeable();
+        let has_replaced_all = cells == 1 && record.is_mergeable();
         if has_replaced_all || cells > 1 && seeded_bug(Mutant::AckCoversRecord) {
             return record.context(context.token());
         }

@@ -32,7 +32,7 @@ impl Coordinator {
                 && (slot.dc == plan.spec.local() || !plan.spec.level().is_local())
         };
         let mut peers = plan.replicas.iter().filter(is_usable).peekable();
-        let is_congested: bool =
+        let is_congested =
             peers.peek().is_some() && peers.all(|slot| self.inner.peers.has_read_queue(slot.node));
         let mut machine: GetMachine = GetMachine::admit(plan)?;
         if is_congested {

@@ -60,16 +60,9 @@ impl RunningGet {
         let attempts = if class == Class::Replication { 2 } else { 1 };
         for _ in 0..attempts {
             inner.counters.increment(Counter::DeltasSent);
-            match inner
-                .peers
-                .invoke(to, &request.message, *deadline)
-                .extensions(&request.extensions)
-                .planned(target.planned())
-                .payload(delta.clone())
-                .traffic(traffic)
-                .in_full()
-                .await
-            {
+            let call = inner.peers.invoke(to, &request.message, *deadline).payload(delta.clone());
+            let call = call.extensions(&request.extensions).planned(target.planned());
+            match call.traffic(traffic).in_full().await {
                 Ok(answer) if answer.reply == PeerReply::Repaired => {
                     return Some(GetInput::Repaired { from: to });
                 }

@@ -51,16 +51,10 @@ impl Feeds<'_> {
                 .ok();
         }
         let payload = encode_payload(&query).ok()?;
-        let call = || {
-            self.deps
-                .peers
-                .invoke(node, &AskReplica {}, deadline)
-                .planned(planned)
-                .payload(payload.clone())
-        };
-        match call().await {
+        let call = || self.deps.peers.invoke(node, &AskReplica {}, deadline).planned(planned);
+        match call().payload(payload.clone()).await {
             // Retry once: if the peer has restarted, the call succeeds on its new connection.
-            Err(InvokeError::Call(CallError::Lost)) => call().await.ok(),
+            Err(InvokeError::Call(CallError::Lost)) => call().payload(payload).await.ok(),
             answer => answer.ok(),
         }
     }

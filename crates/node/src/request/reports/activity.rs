@@ -1,29 +1,14 @@
 //! Reports the background workers and counters of each node.
 
-use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{
-    Activity, ActivityReport, CounterStatus, PeerReply, PeerRequest, Reply, Unit,
-};
+use atoll_protocol::wire::{Activity, CounterStatus, Unit};
 
-use super::{NodeAnswer, Reports};
+use super::Reports;
 use crate::control::overload::HAS_DISK_QUEUE;
 use crate::runtime::disk::DiskSpace;
 use crate::telemetry::counters::{HAS_REQUESTS, REQUESTS_LOAD, TIMED_REQUESTS};
 use crate::telemetry::value_sizes;
 
 impl Reports {
-    /// Asks every node for its workers and counters.
-    pub(super) async fn activity(&self, deadline: MonoTime) -> Reply {
-        let read = |reply| match reply {
-            PeerReply::Activity(activity) => Some(activity),
-            _ => None,
-        };
-        let own = async { self.own_activity() };
-        let answers = self.everyone(&PeerRequest::Activity, deadline, own, read).await;
-        let report = |NodeAnswer { node, dc, told }| ActivityReport { node, dc, told };
-        Reply::Activity(answers.into_iter().map(report).collect())
-    }
-
     /// The workers and counters of this node.
     pub(crate) fn own_activity(&self) -> Activity {
         let room = self.parts.facts.data_dir.as_deref().and_then(DiskSpace::of);

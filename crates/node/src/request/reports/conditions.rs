@@ -1,24 +1,12 @@
 //! Reports the conditions (active problems) of each node.
 
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wire::{Condition, ConditionsReport, PeerReply, PeerRequest, Reply};
+use atoll_protocol::wire::Condition;
 
-use super::{NodeAnswer, Reports};
+use super::Reports;
 use crate::telemetry::conditions::ConditionKind;
 
 impl Reports {
-    /// Gathers the conditions of every node. Older releases do not support the request, which is not itself a problem.
-    pub(super) async fn conditions(&self, deadline: MonoTime) -> Reply {
-        let read = |reply| match reply {
-            PeerReply::Conditions(conditions) => Some(conditions),
-            _ => None,
-        };
-        let own = self.own_conditions(deadline);
-        let answers = self.everyone(&PeerRequest::Conditions, deadline, own, read).await;
-        let report = |NodeAnswer { node, dc, told }| ConditionsReport { node, dc, told };
-        Reply::Conditions(answers.into_iter().map(report).collect())
-    }
-
     /// This node's conditions. After startup it first waits for its peers to verify its data directory, so that an operator does
     /// not move on to the next node while this one may be outdated.
     pub(crate) async fn own_conditions(&self, deadline: MonoTime) -> Vec<Condition> {

@@ -4,14 +4,11 @@ mod activity;
 mod conditions;
 mod hints;
 mod listeners;
-mod repair;
 mod replication;
 mod revocations;
-mod scaling;
 mod status;
 mod storage;
 mod summary;
-mod tombstones;
 mod short;
 
 use std::sync::Arc;
@@ -20,13 +17,16 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::large::is_large;
-use atoll_protocol::wire::{HintsCommand, PeerReply, PeerRequest, RepairCommand, Reply};
+use atoll_protocol::wire::{
+    self, HintsCommand, PeerReply, PeerRequest, RepairCommand, Reply, ScaleReply, ScaleRequest,
+};
 use futures_util::future::{join, join_all};
 
 use super::accounts::Accounts;
 use super::console_logins::ConsoleLogins;
 use super::parts::ServiceParts;
 use super::sizes::Sizes;
+use crate::cluster::net::variant;
 use crate::telemetry::audit::AuditLog;
 use crate::telemetry::protocols::Protocols;
 
@@ -70,15 +70,45 @@ impl Reports {
     /// Gathers the reports that `request` is for.
     pub(super) async fn gather(&self, request: Report, deadline: MonoTime) -> Reply {
         let deadline = self.gather_deadline(deadline);
+        /// Gathers the replies of one variant, as a `$report` for each node.
+        macro_rules! each {
+            ($variant:ident $(($command:expr))?, $report:ident, $own:expr) => {{
+                let request = PeerRequest::$variant$(($command))?;
+                let read = variant!(PeerReply::$variant(report) => report);
+                let answers = self.everyone(&request, deadline, async { $own }, read).await;
+                let report = |NodeAnswer { node, dc, told }| wire::$report { node, dc, told };
+                answers.into_iter().map(report).collect()
+            }};
+        }
+        let ServiceParts { repair, purge, scaling, .. } = &*self.parts;
         match request {
-            Report::Repair(command) => self.repair(command, deadline).await,
+            Report::Repair(command) => {
+                Reply::Repair(each!(Repairs(command), RepairReport, repair.command(command)))
+            }
+            Report::Tombstones => {
+                Reply::Tombstones(each!(Tombstones, TombstonesReport, purge.status()))
+            }
+            Report::Conditions => {
+                let own = self.own_conditions(deadline);
+                Reply::Conditions(each!(Conditions, ConditionsReport, own.await))
+            }
+            Report::Activity => {
+                Reply::Activity(each!(Activity, ActivityReport, self.own_activity()))
+            }
+            Report::Listeners => {
+                Reply::Listeners(each!(Listeners, ListenersReport, self.own_listeners()))
+            }
+            Report::Storage => {
+                Reply::Storage(each!(Storage, StorageReport, self.own_storage().await))
+            }
             Report::Hints(command) => self.hints(&command, deadline).await,
-            Report::Tombstones => self.tombstones(deadline).await,
-            Report::Conditions => self.conditions(deadline).await,
-            Report::Activity => self.activity(deadline).await,
-            Report::Listeners => self.listeners(deadline).await,
-            Report::Storage => self.storage(deadline).await,
-            Report::Scaling => self.scaling(deadline).await,
+            Report::Scaling => {
+                // Only the node that makes a datacenter's scaling decisions returns a status.
+                let read = variant!(PeerReply::Scale(ScaleReply::Status(status)) => status);
+                let request = PeerRequest::Scale(ScaleRequest::Status);
+                let all = self.everyone(&request, deadline, async { scaling.status() }, read).await;
+                Reply::Scaling(all.into_iter().filter_map(|of| of.told.ok().flatten()).collect())
+            }
             Report::Revocations { lists } => self.revocations(&lists, deadline).await,
             Report::Status => self.status(deadline).await,
         }

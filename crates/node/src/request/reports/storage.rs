@@ -3,28 +3,14 @@
 //! Invariants
 //! - A reply fits one frame for any topology: levels and error messages are truncated to the wire format's limits.
 
-use atoll_protocol::time::MonoTime;
 use atoll_protocol::wire::{
-    CacheUsageStatus, FilesStatus, LEVELS_MAX, PeerReply, PeerRequest, Reply, ScrubStatus,
-    StorageReport, StorageStatus, SyncStatus, WorkStatus,
+    CacheUsageStatus, FilesStatus, LEVELS_MAX, ScrubStatus, StorageStatus, SyncStatus, WorkStatus,
 };
 use atoll_storage::{CacheUsage, Statistics};
 
-use super::{NodeAnswer, Reports};
+use super::Reports;
 
 impl Reports {
-    /// Gathers the storage statistics of every node.
-    pub(super) async fn storage(&self, deadline: MonoTime) -> Reply {
-        let read = |reply| match reply {
-            PeerReply::Storage(status) => Some(status),
-            _ => None,
-        };
-        let own = self.own_storage();
-        let answers = self.everyone(&PeerRequest::Storage, deadline, own, read).await;
-        let report = |NodeAnswer { node, dc, told }| StorageReport { node, dc, told };
-        Reply::Storage(answers.into_iter().map(report).collect())
-    }
-
     /// This node's storage statistics. They are collected on a blocking thread, because that iterates over all files.
     pub(crate) async fn own_storage(&self) -> StorageStatus {
         let replica = self.parts.deps.replica.clone();

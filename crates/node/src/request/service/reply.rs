@@ -187,7 +187,7 @@ impl ReplyTo {
         failure: Option<&Failure>,
     ) {
         let parts: &ServiceParts = &self.context.parts;
-        let now: MonoTime = parts.deps.env.mono();
+        let now = parts.deps.env.mono();
         parts.scaling.durations().record(kind, now.since(begun), failure);
         self.finished = Some(now);
     }

@@ -51,7 +51,7 @@ pub(super) fn values(
             bytes,
         )))
     };
-    let is_merged: bool = record.is_mergeable() && !seeded_bug(Mutant::SiblingSumsShown);
+    let is_merged = record.is_mergeable() && !seeded_bug(Mutant::SiblingSumsShown);
     if form == ValueForm::Bytes && !is_merged {
         let siblings = record.distinct_values(now).into_iter();
         return siblings.filter_map(|(dot, cell)| convert(dot, cell)).collect();

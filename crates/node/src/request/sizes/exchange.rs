@@ -84,16 +84,9 @@ impl Exchange {
             if node == deps.cluster.own() {
                 return Some(self.collect(known).await);
             }
-            let deadline: MonoTime = deps.env.mono().after(2 * SHARE_TIMEOUT);
-            if let Some(update) = self
-                .parts
-                .deps
-                .peers
-                .invoke(node, &PollSizes::Totals(known), deadline)
-                .await
-                .ok()
-                .flatten()
-            {
+            let deadline = deps.env.mono().after(2 * SHARE_TIMEOUT);
+            let poll = PollSizes::Totals(known);
+            if let Ok(Some(update)) = self.parts.deps.peers.invoke(node, &poll, deadline).await {
                 return Some(update);
             }
         }
@@ -154,7 +147,7 @@ impl Exchange {
     async fn own_share(&self, known: SizeCursor) -> Option<SizeUpdate> {
         let (env, deps) = (&self.parts.deps.env, self.parts.deps.clone());
         // Wait for the lock with a timeout, so that calls do not pile up behind a stalled disk.
-        let deadline: MonoTime = env.mono().after(SHARE_TIMEOUT);
+        let deadline = env.mono().after(SHARE_TIMEOUT);
         let mut local = env.until(deadline, self.local.clone().lock_owned()).await?;
         env.blocking(move || local.measure(&deps, known)).await
     }

@@ -64,7 +64,7 @@ impl DiskReads {
         env: &Env,
         deadline: MonoTime,
     ) -> Option<OwnedSemaphorePermit> {
-        let now: MonoTime = env.mono();
+        let now = env.mono();
         if now >= deadline {
             return None;
         }
@@ -78,7 +78,7 @@ impl DiskReads {
         if queued >= WAITING_READS_MAX || !fits_queue(queued, DISK_READS_MAX, round, left) {
             return None;
         }
-        let latest_start: MonoTime = now.after(left.saturating_sub(round));
+        let latest_start = now.after(left.saturating_sub(round));
         let permit = env.until(latest_start, self.permits.clone().acquire_owned()).await?;
         self.last_turn.store(env.mono().as_nanos(), Relaxed);
         permit.ok()

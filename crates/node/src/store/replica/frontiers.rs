@@ -174,7 +174,7 @@ impl Frontiers {
         time: Timestamp,
     ) -> bool {
         let mut settled = self.settled.write();
-        let is_intact: bool = self.is_later(id, partition, time).is_some();
+        let is_intact = self.is_later(id, partition, time).is_some();
         if is_intact {
             let known: &mut Timestamp = settled.entry((keyspace, partition)).or_default();
             *known = time.max(*known);

@@ -446,7 +446,7 @@ impl Replica {
     ) -> Result<(), Limit> {
         let index: usize = self.stripe_of(key.partition(self.inner.partitions));
         let stripe = self.stripes.get(index).zip(self.inner.batch_times.get(index));
-        let fits: bool = stripe.is_some_and(|(jobs, batch_time)| {
+        let fits = stripe.is_some_and(|(jobs, batch_time)| {
             // The stripe has already taken one batch from the queue, so subtract the time for that batch from the time left.
             let queued: usize = jobs.max_capacity() - jobs.capacity();
             let left: Duration = deadline.since(now).saturating_sub(batch_time.get());

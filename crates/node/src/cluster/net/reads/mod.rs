@@ -18,11 +18,11 @@ use std::time::Duration;
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::wan::Traffic;
-use atoll_protocol::wire::{self, Envelope, Extended, PeerNotice, PeerReply, PeerRequest};
+use atoll_protocol::wire::{self, Envelope, PeerNotice, PeerReply, PeerRequest};
 use bytes::Bytes;
 
 use super::peers::Peers;
+use super::requests::Invocation;
 use super::rpc::CallError;
 use super::{Link, SendFailure};
 
@@ -52,56 +52,31 @@ impl Peers {
         deadline: MonoTime,
         then: impl FnOnce(ReadAnswer) + Send + 'static,
     ) -> Result<ReadCall, SendFailure> {
-        self.begin_extended_read(to, planned, request.into(), Bytes::new(), deadline, then)
+        self.begin_extended_read(self.invoke(to, request, deadline).planned(planned), then)
     }
 
     /// [`begin_read`](Peers::begin_read) with extensions and a payload.
     pub(crate) fn begin_extended_read(
         self: &Arc<Self>,
-        to: NodeIndex,
-        planned: Epoch,
-        request: Extended<&PeerRequest>,
-        payload: Bytes,
-        deadline: MonoTime,
+        request: Invocation<'_>,
         then: impl FnOnce(ReadAnswer) + Send + 'static,
     ) -> Result<ReadCall, SendFailure> {
-        let open = self.newest(to).ok_or(SendFailure::Closed)?;
+        let link = request.link().ok_or(SendFailure::Closed)?;
+        let (peers, to, deadline) = (self.clone(), request.to, request.deadline);
         let began = self.env.mono();
-        let peers = self.clone();
         self.reads_of(to).begin(began);
-        let id = self.calls.register(
-            open.id,
-            Box::new(move |frame| then(peers.complete_read((to, began), frame))),
-        );
-        // From here on, dropping `call` unregisters it and decrements the in-flight count.
-        let call = ReadCall { peers: self.clone(), to, id, began, deadline, link: open.link };
-        let envelope = Envelope {
-            request: id,
-            epoch: self.epoch_of(planned),
-            budget: Some(deadline.since(began)),
+        let complete = move |frame: Option<Frame>| {
+            peers.reads_of(to).end();
+            let Some(frame) = frame else { return then(Err(CallError::Lost)) };
+            peers.note_read(to, began);
+            let reply = wire::from_frame(&frame).map_err(|_| CallError::Malformed);
+            then(reply.map(|reply| (reply, frame.payload)));
         };
-        let frame = request.to_frame(payload, envelope).map_err(|_| SendFailure::TooLarge)?;
-        self.wan.send(
-            to,
-            open.id,
-            &*call.link,
-            frame,
-            Traffic::of_request(request.message, deadline),
-        )?;
-        Ok(call)
-    }
-
-    /// Completes a read: updates the peer's statistics and decodes the reply.
-    fn complete_read(
-        &self,
-        (to, began): (NodeIndex, MonoTime),
-        frame: Option<Frame>,
-    ) -> ReadAnswer {
-        self.reads_of(to).end();
-        let frame = frame.ok_or(CallError::Lost)?;
-        self.note_read(to, began);
-        let reply = wire::from_frame(&frame).map_err(|_| CallError::Malformed)?;
-        Ok((reply, frame.payload))
+        let id = self.calls.register(link.id, Box::new(complete));
+        let sent = request.send(&link, id, began);
+        // After a failure, dropping `call` unregisters it and decrements the in-flight count.
+        let call = ReadCall { peers: self.clone(), to, id, began, deadline, link: link.link };
+        sent.map(|_| call)
     }
 
     /// The 99th percentile of the read latency of `peer`; `None` with too few samples.

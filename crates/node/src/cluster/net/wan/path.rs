@@ -246,7 +246,7 @@ impl WanPath {
         let compressors: usize = self.env.sizing().wan_compressors();
         let mut pending: VecDeque<oneshot::Receiver<Compressed>> = VecDeque::new();
         loop {
-            let has_room: bool = pending.len() < compressors;
+            let has_room = pending.len() < compressors;
             let next = if has_room { self.state.lock().next(self.env.mono()) } else { Err(None) };
             match next {
                 // While other bundles are being compressed, even a small one must queue behind them, to keep their order.

@@ -9,6 +9,7 @@ use atoll_protocol::token::Partition;
 use atoll_protocol::topology::Edit;
 use atoll_protocol::wire::{KeyspaceProgress, MoveReply, MoveRequest};
 
+use crate::cluster::net::variant;
 use crate::cluster::state::View;
 use crate::control::rebalance::Moves;
 use crate::control::rebalance::mover::{JOINT_AWAY_MAX, POLL_INTERVAL};
@@ -104,10 +105,7 @@ impl Worker for FactorDecider {
         if count == 0 || !self.moves.inner.deps.is_first_live_voter(&topology) {
             return Next::Wait(POLL_INTERVAL);
         }
-        let read = |reply| match reply {
-            MoveReply::KeyspaceProgress(progress) => Some(progress),
-            _ => None,
-        };
+        let read = variant!(MoveReply::KeyspaceProgress(progress) => progress);
         let request = MoveRequest::KeyspaceProgress;
         let reported = self.moves.ask_all(topology.holders(), &request, read).await;
         let edit = self.next_step(&view, &reported).await;

@@ -39,6 +39,7 @@ use super::step_size::StepSize;
 use super::take_over::{POLL_INTERVAL, SEAL_MAX, SPREAD};
 use super::transfers::Transfers;
 use crate::cluster::features::Party;
+use crate::cluster::net::variant;
 use crate::cluster::state::View;
 use crate::deps::Deps;
 use crate::healing::repair::{MerkleTreeId, Urgency};
@@ -271,10 +272,11 @@ impl Moves {
                 && peers.supports(Party::Node(node), Feature::CopiesNearby).is_yes()
         });
         let request = MoveRequest::KeyspaceCopied(keyspace);
-        self.ask_all(first, &request, |reply| match reply {
-            MoveReply::KeyspaceCopied(partitions) => Some(partitions.into_iter().collect()),
-            _ => None,
-        })
+        self.ask_all(
+            first,
+            &request,
+            variant!(MoveReply::KeyspaceCopied(partitions) => partitions.into_iter().collect()),
+        )
         .await
     }
 
@@ -358,10 +360,8 @@ impl Moves {
     async fn has_sealed(&self, from: NodeIndex, (keyspace, since): (KeyspaceId, Epoch)) -> bool {
         let request = MoveRequest::SealKeyspace(keyspace, since);
         let until = self.inner.deps.env.mono().after(SEAL_MAX);
-        let sealed = self.ask(from, &request, until, |reply| match reply {
-            MoveReply::KeyspaceSealed(sealed) => Some(sealed),
-            _ => None,
-        });
+        let sealed =
+            self.ask(from, &request, until, variant!(MoveReply::KeyspaceSealed(sealed) => sealed));
         sealed.await.unwrap_or(false)
     }
 }

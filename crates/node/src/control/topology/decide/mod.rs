@@ -14,7 +14,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use super::Epochs;
-use crate::cluster::features::{Party, Support};
+use crate::cluster::features::{Party, Support, Unsupported};
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::meta::MetaError;
@@ -200,6 +200,12 @@ fn may_scatter(
             Support::Unknown => !topology.voters().contains(&node),
             known => known.is_yes(),
         })
+}
+
+impl From<Unsupported> for ChangeError {
+    fn from(unsupported: Unsupported) -> Self {
+        Rejection::from(unsupported).into()
+    }
 }
 
 impl Epochs {

@@ -70,7 +70,7 @@ impl Pass<'_> {
         trees: Vec<&'t PlacedTree>,
     ) -> Vec<(&'t PlacedTree, Runs)> {
         let Some(group) = trees.first().map(|tree| tree.id.sets) else { return Vec::new() };
-        let own: NodeIndex = self.syncs.deps.cluster.own();
+        let own = self.syncs.deps.cluster.own();
         let leader: Runs = self.plan.ready.get(&own).map(|run| (own, *run)).into_iter().collect();
         let mut trees: Vec<(&PlacedTree, Runs)> =
             trees.into_iter().map(|tree| (tree, leader.clone())).collect();

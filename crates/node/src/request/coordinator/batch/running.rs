@@ -118,14 +118,11 @@ impl Batch {
     ) -> Option<Arc<SharedCall>> {
         let keys = members.iter().map(|member| member.get.target.stored.as_bytes());
         let this = self.clone();
-        let call = self.coordinator.inner.peers.begin_extended_read(
-            to,
-            members.first()?.get.target.planned(),
-            (&PeerRequest::Call(batch::call())).into(),
-            batch::encode_request(form, keys),
-            self.plan.deadline,
-            move |reply| this.on_reply(to, reply),
-        );
+        let (peers, request) = (&self.coordinator.inner.peers, PeerRequest::Call(batch::call()));
+        let planned = members.first()?.get.target.planned();
+        let call = peers.invoke(to, &request, self.plan.deadline).planned(planned);
+        let call = call.payload(batch::encode_request(form, keys));
+        let call = peers.begin_extended_read(call, move |reply| this.on_reply(to, reply));
         call.ok().map(SharedCall::new)
     }
 

@@ -29,6 +29,8 @@ type Answers = (Vec<Vec<Reply>>, Acknowledged);
 /// The operations of one request.
 type Commands = (Rules, Vec<Operation>);
 
+pub(super) const RELEASES_UNKNOWN: &str = "it does not know the releases of all other nodes yet";
+
 impl Edits<'_> {
     pub(super) async fn merge_and_write(&self, batch: Vec<Pending>) {
         let requests = Vec::from_iter(batch.iter().map(|pending| &pending.request));
@@ -150,7 +152,7 @@ impl Edits<'_> {
         if support == Support::No || older == merged.update_as(key, LineageVersion::V2) {
             return Ok(older);
         }
-        Err(self.node.not_serving("it does not know the releases of all other nodes yet"))
+        Err(self.node.not_serving(RELEASES_UNKNOWN))
     }
 
     /// Executes `update` as a put or a touch. Returns the acknowledgement if it is a put.

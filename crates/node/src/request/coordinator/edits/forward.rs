@@ -110,14 +110,9 @@ impl Edits<'_> {
         let receiver: Arc<Attempt> = attempt.clone();
         // Lock before sending, because another thread may receive the reply at once.
         let mut state = attempt.state.lock();
-        let Ok(call) = self.peers.begin_forward(
-            proposer,
-            target.planned(),
-            (&request).into(),
-            value.clone(),
-            deadline,
-            move |answer| receiver.end(answer),
-        ) else {
+        let call = self.peers.invoke(proposer, &request, deadline);
+        let call = call.planned(target.planned()).payload(value.clone());
+        let Ok(call) = self.peers.begin_forward(call, move |answer| receiver.end(answer)) else {
             drop(state);
             return self.try_next_proposer(route);
         };

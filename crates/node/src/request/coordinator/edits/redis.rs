@@ -11,8 +11,9 @@ use atoll_protocol::types::{Key, Merged, Reply, Rules};
 use atoll_protocol::wire::{Failure, Feature, Invalid};
 use bytes::Bytes;
 
+use super::available::RELEASES_UNKNOWN;
 use super::{Edits, SerialChange};
-use crate::cluster::features::Party;
+use crate::cluster::features::{Party, Support};
 use crate::request::coordinator::{Answer, Coordinator, Found, Get, Scan, Target};
 use crate::store::replica::StoredKey;
 use crate::telemetry::Arrival;
@@ -174,6 +175,11 @@ impl Edits<'_> {
     /// the others are executed.
     fn write_during_upgrade(&self, mut call: RedisCall, answer: Answer<Vec<Reply>>) {
         let checks = Vec::from_iter(call.operations.iter().map(Operation::check_for_old_nodes));
+        if checks.iter().any(Result::is_err)
+            && self.peers.supports(Party::Cluster, Feature::RedisExpiry) != Support::No
+        {
+            return answer(Err(self.node.not_serving(RELEASES_UNKNOWN)));
+        }
         call.operations.retain(|operation| operation.check_for_old_nodes().is_ok());
         let with_refusals = move |replies: Vec<Reply>| {
             let mut replies = replies.into_iter();

@@ -35,17 +35,10 @@ impl Coordinator {
             _ => (None, encode_payload(&spans).ok()?),
         };
         let request = PeerRequest::Range(request);
-        let call = || {
-            inner
-                .peers
-                .invoke(node, &request, deadline)
-                .planned(planned)
-                .payload(payload.clone())
-                .into_future()
-        };
-        let answer = match call().await {
+        let call = || inner.peers.invoke(node, &request, deadline).planned(planned);
+        let answer = match call().payload(payload.clone()).await {
             // Retry once: if the peer has restarted, the call succeeds on its new connection.
-            Err(CallError::Lost) => call().await,
+            Err(CallError::Lost) => call().payload(payload).await,
             answer => answer,
         };
         match (answer.ok()?, single) {

@@ -53,7 +53,7 @@ impl AdminService {
             .map_err(|refusal| Invalid::Keyspace { detail: refusal.to_string() })?;
         let view = self.parts.deps.cluster.view();
         // The first decision of a new cluster also finalizes it, at the version that all its nodes support.
-        let is_new: bool =
+        let is_new =
             !view.topology.has_known_voters() && self.parts.epochs.is_founding(&view.topology);
         let versions: [Option<(ClusterVersion, &str)>; 2] = [
             (settings.data_types == Some(true))

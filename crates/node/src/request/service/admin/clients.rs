@@ -1,7 +1,6 @@
 //! Handlers for the client policy, the clients' traffic and the audit log.
 
 use atoll_protocol::change::Plan;
-use atoll_protocol::change::Rejection;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::limits::META_BYTES_MAX;
 use atoll_protocol::quorum::Level;
@@ -114,11 +113,7 @@ async fn decide(
     let Context { admin, deadline, .. } = context;
     let plan = |view: &View| {
         let edit: SectionEdit = edit(view);
-        admin
-            .parts
-            .features()
-            .require(Feature::required_by_edit(&edit), &[])
-            .map_err(Rejection::from)?;
+        admin.parts.features().require(Feature::required_by_edit(&edit), &[])?;
         Ok(Plan { edits: vec![edit.to_edit()], ..Plan::default() })
     };
     let (_, topology) = admin.parts.changes.decide(plan, *deadline).await?;

@@ -26,7 +26,7 @@ impl AdminService {
         request: CreateKeyspace,
         deadline: MonoTime,
     ) -> Result<u16, Failure> {
-        let has_data_types: bool = request.settings.data_types == Some(true);
+        let has_data_types = request.settings.data_types == Some(true);
         if has_data_types && (request.serial || request.conflict != Conflict::Siblings) {
             let detail = "data types need the conflict mode siblings; omit --conflict, or omit --data-types: a serial keyspace \
                           has counters, maps and sets without it";

@@ -116,7 +116,7 @@ impl Handler for GetKeyspaceSettings {
 impl Handler for GetKeyspaceSizes {
     async fn handle(&self, context: &Context) -> Result<Self::Reply, ChangeError> {
         let (deps, sizes) = (&context.admin.parts.deps, &context.admin.reports.sizes);
-        let now: MonoTime = deps.env.mono();
+        let now = deps.env.mono();
         sizes.refresh(now.after(context.deadline.since(now) / 2)).await;
         let view = deps.cluster.view();
         let ids = view.in_use.iter().map(|keyspace| keyspace.id);

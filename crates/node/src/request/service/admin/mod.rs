@@ -29,11 +29,9 @@ use super::ServiceParts;
 use super::audited::caller_of;
 use super::keyspace_sync::KeyspaceSync;
 use super::reply::ReplyTo;
-use crate::cluster::state::View;
 use crate::request::console_links::{ConsoleLinks, LINK_LIFETIME};
 use crate::request::grants::{hides_keyspaces, right_to, without_names};
 use crate::request::reports::{Report, Reports};
-use crate::telemetry::audit::Action;
 use calls::ClientCall;
 
 pub(super) use calls::{PeerCall, call_params, decode_call};
@@ -74,12 +72,11 @@ impl AdminService {
         deadline: MonoTime,
         mut to: ReplyTo,
     ) {
-        let view: Arc<View> = self.parts.deps.cluster.view();
-        let action: Option<Action> = request.action(&view);
+        let view = self.parts.deps.cluster.view();
+        let action = request.action(&view);
         // Commands check the releases of all nodes, so a node that has just joined must first wait to learn them.
         let must_wait = action.is_some() && self.parts.directory.negotiation().is_pending();
-        let action: Option<Action> =
-            action.filter(|_| self.reports.audit.is_stored() && !request.is_poll(&view));
+        let action = action.filter(|_| self.reports.audit.is_stored() && !request.is_poll(&view));
         if action.is_none() && !must_wait {
             return self.dispatch(request, deadline, to);
         }

@@ -1,6 +1,5 @@
 //! Handlers for link settings, local addresses and emulated rate limits.
 
-use atoll_protocol::change::Rejection;
 use atoll_protocol::change::{self, Change, NewNode, Plan};
 use atoll_protocol::topology::{Edit, LinkChange, SectionEdit};
 use atoll_protocol::wire::methods::{
@@ -55,11 +54,7 @@ async fn decide(
 ) -> Result<NetworkSettings, ChangeError> {
     let Context { admin, deadline, .. } = context;
     let plan = |view: &View| {
-        admin
-            .parts
-            .features()
-            .require(Feature::required_by_edit(&edit), &[])
-            .map_err(Rejection::from)?;
+        admin.parts.features().require(Feature::required_by_edit(&edit), &[])?;
         let mut plan = match &first {
             Some(first) => change::plan(first, &view.topology, &view.keyspaces)?,
             None => Plan::default(),

@@ -202,7 +202,7 @@ impl ClientService {
             Permission::Anyone | Permission::Admin(_) => None,
         };
         let count: u32 = u32::try_from(request.count.clamp(1, BATCH_KEYS_MAX)).unwrap_or(u32::MAX);
-        let is_local: bool = view.topology.dcs().len() == 1
+        let is_local = view.topology.dcs().len() == 1
             || matches!(request.kind, Some(RequestKind::Get(level) | RequestKind::Put(level)) if level.is_local());
         let slow_after = if is_local { SLOW_LOCAL } else { SLOW_REMOTE };
         let load: Option<Load> = data

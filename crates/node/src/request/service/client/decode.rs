@@ -102,7 +102,7 @@ pub(super) fn decode(
         requirements = Access { rule: cancel.rule(), class: Class::Discovery }.into();
     }
     let trace = request.extensions.trace.filter(|trace| trace.is_sampled());
-    let is_renewal: bool = request.extensions.is_renewal
+    let is_renewal = request.extensions.is_renewal
         && matches!(operation, Operation::Serial(_) | Operation::Get { .. });
     Ok(ClientRequest {
         priority: if is_renewal { Priority::Exempt } else { Priority::Normal },
@@ -200,7 +200,7 @@ impl Operation {
 
 /// The level at which `request` runs. An addition needs no majority in a keyspace with data types.
 pub(super) fn level_of_change(view: &View, request: &SerialRequest) -> Level {
-    let is_edit: bool = matches!(request.change.action, Action::Add(_))
+    let is_edit = matches!(request.change.action, Action::Add(_))
         && view
             .keyspace(&request.keyspace)
             .is_some_and(|keyspace| view.topology.has_data_types(keyspace.id));

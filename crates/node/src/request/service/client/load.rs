@@ -40,7 +40,7 @@ impl ClientService {
         count: usize,
     ) -> Option<Load> {
         let KeyRequest { level, bytes, deadline, priority, is_step } = request;
-        let has_one_dc: bool = view.topology.dcs().len() == 1;
+        let has_one_dc = view.topology.dcs().len() == 1;
         let cost: u32 = cost(count, bytes);
         // Skip the keyspace lookup for a plain read within one datacenter, whose class does not depend on the keyspace.
         match level.filter(|_| right == Right::Read && !is_step) {
@@ -55,7 +55,7 @@ impl ClientService {
         let keyspace = view.keyspace(keyspace)?;
         let level: Level = level.unwrap_or_else(|| Kind::of(keyspace).level());
         // Admit the read and the write of a serial key separately, because they may have different consistency levels.
-        let is_step: bool = is_step && !keyspace.id.is_serial();
+        let is_step = is_step && !keyspace.id.is_serial();
         let write =
             if keyspace.id.is_serial() { AccessKind::SerialWrite } else { AccessKind::Write };
         let (access, then, priority): (AccessKind, Option<AccessKind>, Priority) = match right {
@@ -64,7 +64,7 @@ impl ClientService {
             _ => (write, None, priority),
         };
         let own: DcIndex = self.parts.deps.cluster.own_dc();
-        let is_remote: bool = needs_other_dcs(view, keyspace, level, own);
+        let is_remote = needs_other_dcs(view, keyspace, level, own);
         let class = RequestClass { level, access, is_remote };
         Some(Load { class, cost, deadline, priority, then })
     }

@@ -33,7 +33,7 @@ impl ClientService {
         reply_to: ReplyTo,
     ) {
         let describe = || {
-            let action: Option<Action> = match operation {
+            let action = match operation {
                 Operation::Admin(admin) => admin.action(&self.parts.deps.cluster.view()),
                 _ => None,
             };
@@ -74,7 +74,7 @@ impl ClientService {
         describe: impl FnOnce() -> (Caller, Option<Action>),
     ) {
         let Reports { accounts, audit, .. } = &*self.admin.reports;
-        let now: MonoTime = self.parts.deps.env.mono();
+        let now = self.parts.deps.env.mono();
         match failure {
             Failure::Overloaded { what: Limit::ClientRate, .. } => {
                 accounts.count(role, now, |counts| &mut counts.rate_limited);

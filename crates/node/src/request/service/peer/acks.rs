@@ -73,7 +73,7 @@ impl PeerService {
     pub(super) fn refuse(&self, ticket: &Ticket, error: &ReplicaError) {
         self.close_span(ticket, Some(error));
         // Do not log each write that a full disk rejects: `store/replica/refusal.rs` logs that condition once.
-        let is_known: bool = ticket.keyspace.is_serial() || matches!(error, ReplicaError::Moved);
+        let is_known = ticket.keyspace.is_serial() || matches!(error, ReplicaError::Moved);
         if !is_known && !self.parts.deps.replica.is_refusing() {
             tracing::warn!(%error, "record from a peer refused");
         }

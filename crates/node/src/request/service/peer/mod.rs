@@ -24,7 +24,7 @@ use atoll_protocol::topology::difference::KnownTopology;
 use atoll_protocol::wan::{Class, Traffic};
 use atoll_protocol::wire::{
     self, ErrorCode, Extended, Extensions, Failure, Feature, HandoffRequest, Invalid, Kind,
-    Message, PeerNotice, PeerReply, PeerRequest, PurgeReply, PutRequest,
+    Message, PeerNotice, PeerReply, PeerRequest, PurgeReply, PutRequest, RepairRequest,
 };
 use bytes::Bytes;
 
@@ -60,6 +60,14 @@ pub(super) struct PeerService {
     cancelled: Cancelled,
     gossip_order: GossipOrder,
     recent: ReceivedRecords,
+}
+
+/// What a request of a peer comes with.
+struct Asked<'a> {
+    from: &'a PeerLink,
+    payload: Bytes,
+    params: RequestParams,
+    planned: Epoch,
 }
 
 impl PeerService {
@@ -131,13 +139,8 @@ impl PeerService {
         }
         let request = match request {
             PeerRequest::Propose { request, keyspace, hops } if self.is_ready_for(frame.epoch) => {
-                return self.propose_now(
-                    to,
-                    request,
-                    frame.payload,
-                    Forwarded { keyspace, hops },
-                    params,
-                );
+                let by = Forwarded { keyspace, hops };
+                return self.propose_now(to, request, frame.payload, by, params);
             }
             request => request,
         };
@@ -151,8 +154,9 @@ impl PeerService {
                 PeerRequest::Tree(request) => repair::scope_of_request(request),
                 _ => to.traffic.scope,
             };
-            let (reply, payload) =
-                service.answer_extended(&to.from, request, extensions, frame, params).await;
+            let with =
+                Asked { from: &to.from, payload: frame.payload, params, planned: frame.epoch };
+            let (reply, payload) = service.answer_extended(request, extensions, with).await;
             if let PeerReply::Tree(reply) = &reply.message
                 && service.parts.deps.peers.has_receipts(to.from.peer)
             {
@@ -257,19 +261,17 @@ impl PeerService {
     /// Handles the extensions of a request, and then the request.
     async fn answer_extended(
         self: &Arc<Self>,
-        from: &PeerLink,
         request: PeerRequest,
         extensions: Extensions,
-        frame: Frame,
-        params: RequestParams,
+        asked: Asked<'_>,
     ) -> (Extended<PeerReply>, Bytes) {
+        let Asked { from, mut payload, params, planned } = asked;
         if let PeerRequest::Read { keyspace, key, known: Some(_) } = &request
             && let Some(digest) = extensions.stored_digest.filter(|_| extensions.trace.is_none())
-            && self.has_digest(*keyspace, key, digest, frame.epoch, params.deadline).await
+            && self.has_digest(*keyspace, key, digest, planned, params.deadline).await
         {
             return (PeerReply::Same.into(), Bytes::new());
         }
-        let mut payload = frame.payload;
         if let PeerRequest::Extend { keyspace, key, .. } = &request
             && extensions.is_delta
         {
@@ -280,7 +282,7 @@ impl PeerService {
             };
             payload = record;
         }
-        let handoff = &self.parts.handoff;
+        let (handoff, peers) = (&self.parts.handoff, &self.parts.deps.peers);
         match (request, extensions.replicas) {
             (PeerRequest::Handoff(request), Some(targets)) => {
                 (handoff.answer_as_relay(from.peer, request, payload, &targets).await, Bytes::new())
@@ -290,16 +292,10 @@ impl PeerService {
                 (reply.into(), update)
             }
             (request, _) => {
-                let (reply, payload) =
-                    self.answer_peer(from, request, payload, params, frame.epoch).await;
+                let (reply, payload) = self.answer(request, Asked { payload, ..asked }).await;
                 let mut reply = Extended::from(reply);
                 if matches!(reply.message, PeerReply::Purge(PurgeReply::Cut(_)))
-                    && self
-                        .parts
-                        .deps
-                        .peers
-                        .supports(Party::Node(from.peer), Feature::Feeds)
-                        .is_yes()
+                    && peers.supports(Party::Node(from.peer), Feature::Feeds).is_yes()
                 {
                     reply.extensions.purge_after_ms = self.parts.purge.announced_millis();
                 }
@@ -308,14 +304,13 @@ impl PeerService {
         }
     }
 
-    async fn answer_peer(
+    async fn answer(
         self: &Arc<Self>,
-        from: &PeerLink,
         request: PeerRequest,
-        payload: Bytes,
-        params: RequestParams,
-        planned: Epoch,
+        asked: Asked<'_>,
     ) -> (PeerReply, Bytes) {
+        let Asked { from, params, planned, .. } = asked;
+        let payload = asked.payload.clone();
         let deadline = params.deadline;
         let reply = match request {
             PeerRequest::Read { keyspace, key, known } => {
@@ -328,7 +323,7 @@ impl PeerService {
             PeerRequest::Extend { keyspace, key, before } => {
                 return repaired(self.extend(keyspace, &key, payload, before, planned).await);
             }
-            PeerRequest::Tree(tree) => return self.answer_on_trees(from, tree, payload).await,
+            PeerRequest::Tree(tree) => return self.answer_on_trees(tree, asked).await,
             PeerRequest::Ballot(ballot) => PeerReply::Ballot(self.parts.epochs.vote(ballot).await),
             PeerRequest::Topology => return self.topology_since(None).await,
             PeerRequest::Range(range) => return self.list(range, payload, deadline, planned).await,
@@ -338,17 +333,16 @@ impl PeerService {
             }
             PeerRequest::Forward { request, local } => {
                 let params = RequestParams { local, ..params };
-                self.put_for_peer(from, request, payload, params, planned).await
+                self.put_for_peer(request, Asked { params, ..asked }).await
             }
             PeerRequest::Propose { request, keyspace, hops } => {
-                let by = Forwarded { keyspace, hops };
-                return self.propose(from, request, payload, by, params, planned).await;
+                return self.propose(request, Forwarded { keyspace, hops }, asked).await;
             }
             PeerRequest::TracedRead { .. } | PeerRequest::TracedForward { .. } => {
                 unreachable!("the trace was split off")
             }
             PeerRequest::Repairs(command) => PeerReply::Repairs(self.parts.repair.command(command)),
-            PeerRequest::Handoff(request) => self.answer_on_hints(from, request, payload).await,
+            PeerRequest::Handoff(request) => self.answer_on_hints(request, asked).await,
             PeerRequest::Hints(hints) => PeerReply::Hints(self.parts.handoff.command(hints).await),
             PeerRequest::Purge(request) => {
                 PeerReply::Purge(self.parts.purge.answer(request, planned).await)
@@ -387,23 +381,13 @@ impl PeerService {
         PeerReply::Noted
     }
 
-    async fn answer_on_hints(
-        &self,
-        from: &PeerLink,
-        request: HandoffRequest,
-        payload: Bytes,
-    ) -> PeerReply {
-        let answer = self.parts.handoff.answer(from.peer, request, payload).await;
+    async fn answer_on_hints(&self, request: HandoffRequest, asked: Asked<'_>) -> PeerReply {
+        let answer = self.parts.handoff.answer(asked.from.peer, request, asked.payload).await;
         answer.map_or_else(PeerReply::Failed, PeerReply::Handoff)
     }
 
-    async fn answer_on_trees(
-        &self,
-        from: &PeerLink,
-        request: wire::RepairRequest,
-        payload: Bytes,
-    ) -> (PeerReply, Bytes) {
-        match self.parts.repair.answer(from.peer, request, payload).await {
+    async fn answer_on_trees(&self, tree: RepairRequest, asked: Asked<'_>) -> (PeerReply, Bytes) {
+        match self.parts.repair.answer(asked.from.peer, tree, asked.payload).await {
             Ok((reply, payload)) => (PeerReply::Tree(reply), payload),
             Err(failure) => (PeerReply::Failed(failure), Bytes::new()),
         }
@@ -421,14 +405,8 @@ impl PeerService {
     }
 
     /// Coordinates a put that another node has forwarded.
-    async fn put_for_peer(
-        &self,
-        from: &PeerLink,
-        put: PutRequest,
-        value: Bytes,
-        params: RequestParams,
-        planned: Epoch,
-    ) -> PeerReply {
+    async fn put_for_peer(&self, put: PutRequest, asked: Asked<'_>) -> PeerReply {
+        let Asked { from, payload: value, params, planned } = asked;
         let deadline = params.deadline;
         self.parts.wait_for_peers(deadline).await;
         self.catch_up_with(from, planned, deadline).await;

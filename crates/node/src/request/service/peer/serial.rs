@@ -1,16 +1,13 @@
 //! Handles forwarded changes of serial keys.
 
 use atoll_protocol::directory::ServingState;
-use atoll_protocol::ids::Epoch;
 use atoll_protocol::types::encode_replies;
 use atoll_protocol::wire::{Failure, PeerReply, SerialRequest};
 use bytes::Bytes;
 
-use super::PeerService;
 use super::asker::Asker;
-use crate::cluster::net::PeerLink;
-use crate::request::coordinator::Decided;
-use crate::request::coordinator::answer_of;
+use super::{Asked, PeerService};
+use crate::request::coordinator::{Decided, answer_of};
 use crate::request::service::params::RequestParams;
 use crate::request::service::put::Forwarded;
 
@@ -18,12 +15,9 @@ impl PeerService {
     /// Proposes a change that another node has forwarded.
     pub(super) async fn propose(
         &self,
-        from: &PeerLink,
         request: SerialRequest,
-        value: Bytes,
         by: Forwarded,
-        params: RequestParams,
-        planned: Epoch,
+        Asked { from, payload: value, params, planned }: Asked<'_>,
     ) -> (PeerReply, Bytes) {
         // A node that is still starting cannot vote. Wait only a quarter of the remaining time for its start, so that the sender
         // can still try another proposer.

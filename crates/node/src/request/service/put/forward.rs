@@ -88,9 +88,9 @@ impl PutRouter {
             }
             let mut request = request.as_ref();
             request.extensions.expected_keyspace = expected.filter(|_| self.takes_extensions(node));
-            let reply =
-                peers.forward(node, target.planned(), request, value.clone(), deadline).await;
-            let result = match reply {
+            let call = peers.invoke(node, request.message, deadline).planned(target.planned());
+            let call = call.extensions(&request.extensions).payload(value.clone());
+            let result = match peers.forward(call).await {
                 Ok((PeerReply::Forwarded(acknowledged), _)) => Ok(acknowledged),
                 // The peer does not know the keyspace yet and has written nothing, so try the next replica.
                 Ok((PeerReply::Failed(Failure::Invalid(Invalid::UnknownKeyspace { .. })), _))

@@ -143,7 +143,7 @@ impl Worker for Helper {
 
     async fn step(&mut self, _report: &Report) -> Next {
         let engine = self.maintenance.engine.clone();
-        let has_helped: bool = self.maintenance.run_job(move || engine.help()).await;
+        let has_helped = self.maintenance.run_job(move || engine.help()).await;
         if has_helped { Next::Step } else { Next::Wait(HELPER_PAUSE) }
     }
 

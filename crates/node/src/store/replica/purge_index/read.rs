@@ -113,7 +113,7 @@ impl Reader {
         let index: &PurgeIndex = &self.inner.purge_index;
         let takes = |key: &[u8]| {
             let Some((keyspace, partition, leaf)) = index.locate(key) else { return false };
-            let is_selected: bool = self.keyspaces.contains(&keyspace);
+            let is_selected = self.keyspaces.contains(&keyspace);
             if !is_selected && self.candidates.unknown.contains(leaf) {
                 // This record is skipped, so mark its keyspace as still needing a scan of this leaf.
                 index.unlist(keyspace, partition, leaf);

@@ -112,7 +112,7 @@ pub(super) async fn run(worker: Worker, jobs: mpsc::Receiver<Job>, tasks: Tasks)
         {
             batch.push(job);
         }
-        let began: MonoTime = stripe.inner.env.mono();
+        let began = stripe.inner.env.mono();
         stripe.work(&mut batch, &mut draft).await;
         stripe.slow_down().await;
         batch_time.record(stripe.inner.env.mono().since(began));
@@ -260,7 +260,7 @@ impl Stripe {
         self.may_mint(key, space::purpose_of_put(&request.body), request.deadline)?;
         let unread = seeded_bug(Mutant::OnlyNewCellShipped) && draft.get(key).is_none();
         // With data types, the record must be read even if its version is cached, because the new cell depends on the old value.
-        let has_data_types: bool = minter.has_data_types();
+        let has_data_types = minter.has_data_types();
         let mut record: Record = match self.superseded_by_put(draft, key, request) {
             _ if unread => Record::empty(request.conflict),
             Some(placeholder) if !has_data_types => placeholder,
@@ -354,7 +354,7 @@ impl Stripe {
             return Err(ReplicaError::Storage(space::DISK_FULL.to_owned()));
         }
         draft.note(key, purpose);
-        let replaces_all: bool = self.is_superseded(draft, key, &incoming);
+        let replaces_all = self.is_superseded(draft, key, &incoming);
         if !replaces_all && (incoming.conflict() == Conflict::Lww || self.hot_keys.count(key)) {
             match self.current(draft, key, incoming.conflict()) {
                 Ok(mut record) => {

@@ -135,7 +135,7 @@ impl Stripe {
         batch.set_purpose(draft.purpose.unwrap_or_default());
         draft.deleted.iter().for_each(|key| batch.note_deleted(key.bytes().clone()));
         for Pending { key, write, .. } in draft.writes() {
-            let was_cached: bool = self.note_version(key, write);
+            let was_cached = self.note_version(key, write);
             let Some(image) = write.image() else {
                 batch.delete(key.as_bytes());
                 continue;
@@ -169,7 +169,7 @@ impl Stripe {
         }
         for Pending { key, write, is_minted } in draft.writes() {
             // A whole record includes the unwritten cells. A peer's record that is written without a read does not.
-            let has_own_cells: bool = *is_minted
+            let has_own_cells = *is_minted
                 || (matches!(write, Write::Whole(_)) && self.unwritten.contains_key(key));
             let Some(image) = write.image().filter(|_| has_own_cells) else { continue };
             if written.is_ok() {
