@@ -704,4 +704,9 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a counter that outlives many restarts.
     NeverFolds = "never-folds", "Atoll design", "P9", Tests("scenarios", "data_types::an_era"),
         "tallies grow without bound";
+
+    /// A forced change chooses its voters without regard to whether they serve (`topology/voters`).
+    /// Circumstance: a node is lost while another one refills.
+    ForcePicksFillingVoter = "force-picks-filling-voter", "Atoll 2027-01", "P9", Tests("atoll_protocol", "topology::edit::"),
+        "the only voter waits for a change that needs its vote";
 }

@@ -29,17 +29,26 @@ impl Topology {
                 && self.member(node).directory.is_some()
                 && self.node(node).is_some_and(Node::holds_data)
         });
+        self.most_tolerant_voters(&candidates, self.voters().len())
+            .filter(|voters| self.tolerance(voters) > self.tolerance(self.voters()))
+    }
+
+    /// Chooses `count` of the `candidates`, or three if those tolerate more failures; `None` if there are too few.
+    pub(super) fn most_tolerant_voters(
+        &self,
+        candidates: &[NodeIndex],
+        count: usize,
+    ) -> Option<Vec<NodeIndex>> {
         // Also try just three voters. In datacenters of 3, 1 and 1 nodes, three voters survive the loss of any one, and five do
         // not.
-        let counts = [self.voters().len().min(3), self.voters().len()];
+        let counts = [count.min(3), count];
         // Try both orders of balancing, because with two datacenters, balancing racks first can tolerate more failures. On a tie,
         // `max_by_key` takes the last, which balances datacenters first.
         [[Domain::Rack, Domain::Datacenter], [Domain::Datacenter, Domain::Rack]]
             .into_iter()
-            .flat_map(|order| counts.map(|count| self.balanced_voters(&candidates, order, count)))
+            .flat_map(|order| counts.map(|count| self.balanced_voters(candidates, order, count)))
             .flatten()
             .max_by_key(|voters| self.tolerance(voters))
-            .filter(|voters| self.tolerance(voters) > self.tolerance(self.voters()))
     }
 
     /// Whether `chosen` has more nodes than the current voters. From cluster version 2, it must also tolerate more failures.

@@ -5,7 +5,8 @@
 //! 2. Voters are assigned to datacenters round-robin, largest first. Within a datacenter, racks without a voter are preferred.
 //! 3. Voters change as nodes join and leave: the voters of an epoch need not have voted on the previous one.
 //!
-//! Invariant: the choice depends only on the topology, so all nodes of a new cluster choose the same voters.
+//! Invariant: the choice depends only on the topology, so all nodes of a new cluster choose the same voters. A forced
+//! change is exempt: one node computes it, and the others fetch the result.
 
 use super::{DirectoryVersion, Edit, Member, Node, Refusal, Topology};
 use crate::ids::{DcIndex, Epoch, Name, NodeIndex};
@@ -54,10 +55,37 @@ impl Topology {
         self.has_known_voters() && self.voters().len() - replaced < self.votes_needed()
     }
 
-    /// Forces a new epoch with new voters, without a vote, because the `lost` nodes will never vote again.
+    /// Forces a new epoch with new voters, without a vote, because the `lost` nodes will never vote again. The voters
+    /// are chosen among the `serving` nodes, because a node that refills may wait for the very change that needs its vote. If
+    /// none of them remains, they are chosen among the others.
     ///
     /// The epoch jumps far enough to override anything that the lost nodes may still decide. `chance` is a random number, so that
     /// concurrent forced changes get different epochs, and the higher one wins.
+    ///
+    /// # Errors
+    /// A node name is unknown, or no remaining node holds data.
+    pub fn forced_preferring(
+        &self,
+        serving: &[NodeIndex],
+        lost: &[Name],
+        directories: &[(NodeIndex, DirectoryVersion)],
+        chance: u64,
+    ) -> Result<Self, Refusal> {
+        self.force(lost, directories, chance, |next, excluded| {
+            let mut left = Vec::from_iter(next.node_indices());
+            left.retain(|node| {
+                !excluded.contains(node) && next.node(*node).is_some_and(Node::holds_data)
+            });
+            if left.iter().any(|node| serving.contains(node))
+                && !seeded_bug(Mutant::ForcePicksFillingVoter)
+            {
+                left.retain(|node| serving.contains(node));
+            }
+            next.most_tolerant_voters(&left, voter_count(left.len())).unwrap_or_default()
+        })
+    }
+
+    /// Like [`forced_preferring`](Self::forced_preferring), but chooses the voters as for a new cluster, as releases up to 0.1.2 do.
     ///
     /// # Errors
     /// A node name is unknown, or no remaining node holds data.
@@ -66,6 +94,17 @@ impl Topology {
         lost: &[Name],
         directories: &[(NodeIndex, DirectoryVersion)],
         chance: u64,
+    ) -> Result<Self, Refusal> {
+        self.force(lost, directories, chance, Self::choose_voters_without)
+    }
+
+    /// `choose` gets the forced topology and the nodes that must not vote, and returns the voters.
+    fn force(
+        &self,
+        lost: &[Name],
+        directories: &[(NodeIndex, DirectoryVersion)],
+        chance: u64,
+        choose: impl FnOnce(&Self, &[NodeIndex]) -> Vec<NodeIndex>,
     ) -> Result<Self, Refusal> {
         let lost = lost.iter().map(|name| match self.node_by_name(name) {
             Some((index, _)) => Ok(index),
@@ -78,7 +117,7 @@ impl Topology {
         assert!(next.epoch > self.epoch, "it overrules this one");
         // Exclude nodes that were added but never started: the next decision would need their vote.
         lost.extend(next.node_indices().filter(|node| next.member(*node).never_came()));
-        next.membership.voters = next.choose_voters_without(&lost);
+        next.membership.voters = choose(&next, &lost);
         match next.voters().is_empty() {
             true => Err(Refusal::new(
                 "no node would be left to vote",
@@ -137,12 +176,7 @@ impl Topology {
         let mut dcs: Vec<(DcIndex, Vec<NodeIndex>)> =
             self.dc_indices().map(|dc| (dc, holders(dc))).collect();
         dcs.sort_by_key(|(dc, nodes)| (std::cmp::Reverse(nodes.len()), *dc));
-        let wanted = match dcs.iter().map(|(_, nodes)| nodes.len()).sum() {
-            0 => 0,
-            1 | 2 => 1,
-            3 | 4 => 3,
-            _ => VOTERS_MAX,
-        };
+        let wanted = voter_count(dcs.iter().map(|(_, nodes)| nodes.len()).sum());
         let mut voters = Vec::with_capacity(wanted);
         while voters.len() < wanted {
             for (_, nodes) in &mut dcs {
@@ -166,5 +200,15 @@ impl Topology {
             voters.iter().filter(|&&voter| place(voter) == here).count()
         };
         (0..nodes.len()).min_by_key(covered).unwrap_or(0)
+    }
+}
+
+/// The number of voters for this many eligible nodes.
+fn voter_count(nodes: usize) -> usize {
+    match nodes {
+        0 => 0,
+        1 | 2 => 1,
+        3 | 4 => 3,
+        _ => VOTERS_MAX,
     }
 }

@@ -17,7 +17,7 @@ use super::{ChangeError, Epochs};
 use crate::deps::Deps;
 
 impl Epochs {
-    /// Replaces the `lost` voters with other nodes, and returns the resulting topology.
+    /// Replaces the `lost` voters with other nodes, preferably serving ones, and returns the resulting topology.
     ///
     /// # Errors
     /// [`ChangeError`]; nothing was changed, unless it could not be stored.
@@ -49,7 +49,10 @@ impl Epochs {
             let gone = Vec::from_iter(lost.iter().map(|node| Edit::Lose { node: node.clone() }));
             newest = Arc::new(self.check_decided(decided, &gone).await?);
         }
-        let forced = newest.forced(lost, &self.inner.directory.directories(), env.random_u64())?;
+        let directories = self.inner.directory.directories();
+        let mut serving = Vec::from_iter(directories.iter().map(|(node, _)| *node));
+        serving.retain(|node| self.inner.directory.serves(*node));
+        let forced = newest.forced_preferring(&serving, lost, &directories, env.random_u64())?;
         Ok(self.install(forced).await?.topology.clone())
     }
 

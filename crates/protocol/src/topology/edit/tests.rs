@@ -206,6 +206,31 @@ fn a_node_that_never_came_gets_no_vote_by_force() {
     let lost: Vec<Name> = founded().nodes()[1..].iter().map(|node| node.name.clone()).collect();
     let forced = before.forced(&lost[1..], &all, 0).unwrap();
     assert_eq!((forced.voters().len(), forced.votes_needed()), (1, 1));
+    let (extra, _) = before.node_by_name(&name("extra")).unwrap();
+    let forced = before.forced_preferring(&[extra], &lost[1..], &all, 0).unwrap();
+    assert!(forced.voters().len() == 1 && forced.voters() != [extra]);
+}
+
+#[test]
+fn force_prefers_serving_nodes_and_balances_them() {
+    let directory = DirectoryVersion { id: DirectoryId(1), generation: 0 };
+    let all: Vec<_> = founded().node_indices().map(|node| (node, directory)).collect();
+    let before = founded().after(&[Edit::Directories(all.clone())]).unwrap();
+    let names = |text: &str| Vec::from_iter(text.split_whitespace().map(name));
+    let nodes = |text: &str| {
+        Vec::from_iter(names(text).iter().map(|node| before.node_by_name(node).unwrap().0))
+    };
+    for (lost, serving, voters) in [
+        ("eu-2 us-1 us-2 us-3", "eu-3", "eu-3"),
+        ("eu-1", "eu-1 eu-3 us-2 us-3", "eu-3 us-2 us-3"),
+        ("us-1", "eu-1 eu-2 eu-3 us-3", "eu-1 eu-2 us-3"),
+        ("us-1 us-2 us-3", "us-1", "eu-1 eu-2 eu-3"),
+    ] {
+        let forced = before.forced_preferring(&nodes(serving), &names(lost), &all, 0).unwrap();
+        assert_eq!(forced.voters(), nodes(voters), "without {lost}");
+    }
+    let everybody = "eu-1 eu-2 eu-3 us-1 us-2 us-3";
+    assert!(before.forced_preferring(&nodes(everybody), &names(everybody), &all, 0).is_err());
 }
 
 #[test]
