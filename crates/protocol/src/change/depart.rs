@@ -21,6 +21,7 @@ const ORDINARY: u32 = 100;
 const KEYSPACES_NAMED: usize = 4;
 
 const LAST_REPLICAS: &str = "the last replicas of keys";
+const MAJORITY: &str = "a majority of the replicas of keys";
 
 /// The plan for edits that a client has composed.
 pub(super) fn check_edits(
@@ -268,6 +269,7 @@ fn depart(
 }
 
 /// Adds `nodes` to the lost ones of `plan`, and records the keys that lose their last replica, or their majority if they are serial.
+/// Warns of a lost majority in any keyspace.
 ///
 /// # Errors
 /// Keys lose their last replica, and `removal` does not accept that.
@@ -307,9 +309,10 @@ fn record_loss(
     let affected =
         |is_affected| count_partitions(&plan.lost, topology, keyspaces, &placement, is_affected);
     let mut without_replica = affected(|lost, all| lost == all);
-    // A serial keyspace can lose data once a majority of its replicas is lost, because the survivors may lack a write.
-    let mut without_majority = affected(|lost, all| lost > all / 2);
-    without_majority.retain(|(id, _)| id.is_serial());
+    // A keyspace can lose data once a majority of its replicas is lost, because the survivors may lack a write.
+    let (serial, mut plain): (Vec<_>, Vec<_>) =
+        affected(|lost, all| lost > all / 2).into_iter().partition(|(id, _)| id.is_serial());
+    plain.retain(|count| !without_replica.contains(count));
     let nodes = Vec::from_iter(
         plan.lost.iter().filter_map(|node| Some(topology.node(*node)?.name.clone())),
     );
@@ -328,12 +331,23 @@ fn record_loss(
         plan.actions
             .push(Action::new("data-lost", format!("data is lost: {described}. {reminder}")));
     }
-    let mut loss = Loss { nodes, keyspaces: without_majority };
+    let mut warnings = Vec::new();
+    // These keyspaces are not recorded: in a `Loss`, one that is not serial has lost its last replicas.
+    if !plain.is_empty() {
+        warnings.push(format!(
+            "{}. Acknowledged writes may be lost, even at QUORUM: check recent writes, and restore them from a backup if needed",
+            describe_replicas(MAJORITY, &plain, &all_lost(topology, plan), topology, keyspaces)
+        ));
+    }
+    let mut loss = Loss { nodes, keyspaces: serial };
     if !loss.keyspaces.is_empty() {
-        let detail = format!(
-            "warning: {}. Acknowledged writes may be lost: counters can go back, and held leases can be granted again. {reminder}",
+        warnings.push(format!(
+            "{}. Acknowledged writes may be lost: counters can go back, and held leases can be granted again. {reminder}",
             describe_loss(&loss, topology, keyspaces)
-        );
+        ));
+    }
+    if !warnings.is_empty() {
+        let detail = format!("warning: {}", warnings.join(". Also, "));
         plan.actions.push(Action::new("majority-lost", detail));
     }
     without_replica.retain(|(id, _)| !id.is_serial());
@@ -342,6 +356,13 @@ fn record_loss(
         plan.edits.push(Edit::Internal(InternalEdit::RecordLoss(loss)));
     }
     Ok(())
+}
+
+/// The nodes that are lost once `plan` is decided.
+fn all_lost(topology: &Topology, plan: &Plan) -> Vec<Name> {
+    let lost =
+        topology.node_indices().filter(|node| topology.is_lost(*node) || plan.lost.contains(node));
+    lost.filter_map(|node| Some(topology.node(node)?.name.clone())).collect()
 }
 
 /// Counts by keyspace the partitions that have a replica on a `lost` node, and for which `is_affected(lost replicas, all replicas)`.

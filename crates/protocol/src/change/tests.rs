@@ -153,6 +153,23 @@ fn giving_up_a_majority_of_a_serial_keyspace_warns_and_stays_on_record() {
 }
 
 #[test]
+fn giving_up_a_majority_of_any_keyspace_warns() {
+    let mut cluster = Cluster::of(&[("eu", 3, 3)]);
+    cluster.make(&remove("eu-1", Removal::Lost)).unwrap();
+    let second =
+        plan(&remove("eu-2", Removal::Lost), &cluster.topology, &cluster.keyspaces).unwrap();
+    let Action { code, detail } = &second.actions[0];
+    assert_eq!(code, "majority-lost");
+    assert!(detail.contains("`default` (8 of 8 partitions) were on eu-1, eu-2"), "{detail}");
+    cluster.decide(&second.edits);
+    assert_eq!(
+        cluster.topology.losses(),
+        [],
+        "a record would mean that the last replicas are lost"
+    );
+}
+
+#[test]
 fn a_second_loss_counts_the_first_one() {
     let mut cluster = Cluster::of(&[("eu", 2, 2), ("us", 1, 1)]);
     cluster.make(&remove("eu-1", Removal::Lost)).unwrap();
