@@ -4,7 +4,7 @@ use std::fs;
 
 use atoll_client::NodeState;
 
-use crate::harness::{Cluster, Seats, replicas_equal};
+use crate::harness::{Cluster, Seats, replicas_equal, until};
 use crate::topology::{Newcomer, decided, read_all, settled, succeeds, write_all};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -80,17 +80,25 @@ async fn a_lost_machine_and_an_emptied_disk_do_not_wait_for_each_other() {
     cli.ok(&["set", "k", "v", "--level", "ALL"]).await;
     decided(&cli).await;
     cluster.kill(1);
-    cluster.kill(2);
-    fs::remove_dir_all(cluster.path("eu-2")).unwrap();
-    cluster.restart(2).await;
-    cluster.node(2).prints(&["it is filled from them"]).await;
+    // The emptied node sorts first, so a choice by index would make it the only voter.
+    cluster.kill(0);
+    fs::remove_dir_all(cluster.path("eu-0")).unwrap();
+    cluster.restart(0).await;
+    cluster.node(0).prints(&["it is filled from them"]).await;
     // Only one of three voters has kept its data directory.
+    until("the status counts neither the emptied replica nor its vote", async || {
+        let status = cli.run(&["status", "-o", "json"]).await;
+        let codes = ["no-quorum", "no-voter-majority", "cannot-vote"];
+        let is_shown = codes.iter().all(|code| status.text().contains(code));
+        if is_shown { Ok(()) } else { Err(status.to_string()) }
+    })
+    .await;
     succeeds(&cli, &["topology", "force", "--lost", "eu-1"]).await;
     let newcomer = Newcomer::prepare(&cluster, ["eu", "b", "eu-4"]);
     let _process = newcomer.start();
     let address = newcomer.address.to_string();
     // The emptied node has never met the lost one, and does not know its release.
-    let emptied = cluster.members[2].address.to_string();
+    let emptied = cluster.members[0].address.to_string();
     let at_emptied = cluster.cli_with(|profile| profile.seeds = vec![emptied.clone()]);
     at_emptied.ok(&["topology", "replace", "eu-1", "eu/b/eu-4", &address, "--lost"]).await;
     let client = cluster.client().await;

@@ -771,4 +771,24 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a node is cut off from all but a new one.
     PubSubSkipsHeardNode = "pubsub-skips-heard-node", "pubsub Atoll 2027-01", "P11", Cluster,
         "a subscriber misses messages although its connection works";
+
+    /// A founder with a new data directory stops waiting although the cluster is declared to exist (`healing/data_dir/founding`).
+    /// Circumstance: emptied founders reach each other, but no member.
+    ReinstalledFounderTimesOut = "reinstalled-founder-times-out", "Atoll 2027-01", "P3", Tests("atoll_node", "healing::data_dir::"),
+        "late DNS records split the cluster";
+
+    /// The status counts every running node as a working replica (`cluster/state/quorums`).
+    /// Circumstance: one replica is down, and another one refills or has a full disk.
+    RunningCountsAsWorking = "running-counts-as-working", "Atoll 2027-01", "P11", Tests("atoll_node", "request::service::availability::"),
+        "the status reports a quorum while requests fail";
+
+    /// The repair of a damaged file keeps all older cells behind the damage (`store/replica/remains`).
+    /// Circumstance: a damaged block holds the purge of a value that an older table still has.
+    SalvageUncoversPurged = "salvage-uncovers-purged", "Atoll 2027-01", "P6", Tests("atoll_node", "replica::remains::"),
+        "a flipped bit brings deleted keys back";
+
+    /// The repair of a damaged file waits for a node that is declared lost (`healing/repair/gather`).
+    /// Circumstance: a table is damaged while another replica is being replaced.
+    SalvageAwaitsLostNode = "salvage-awaits-lost-node", "Atoll 2027-01", "P8", Tests("atoll_node", "repair::gather::"),
+        "neither the repair nor the replacement ends";
 }

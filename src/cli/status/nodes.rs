@@ -22,7 +22,7 @@ pub(super) fn lines(cluster: &Status) -> Vec<(Mark, String)> {
     let header = rows.next().unwrap_or_default();
     for dc in &cluster.dcs {
         lines.push((Mark::Well, String::new()));
-        lines.push((Mark::of(dc.nodes - dc.up), heading(dc)));
+        lines.push((Mark::of(dc.nodes - dc.up + usize::from(dc.without_quorum > 0)), heading(dc)));
         lines.push((Mark::Well, header.clone()));
         let reports = cluster.answers.statuses.iter().filter(|report| report.dc == dc.dc);
         let mark = |report: &NodeReport| match report.state {

@@ -598,3 +598,39 @@ fn a_large_cluster_is_summarized_with_its_problems_first() {
     assert!(lines.len() < 30, "{lines:#?}");
     assert_eq!(status.degraded().len(), 13, "JSON and --all name every node");
 }
+
+/// The status in which the nodes in `down` do not answer, and others report one condition each.
+fn reporting(down: &[&str], codes: &[(&str, &str)]) -> Status {
+    let condition = |code: &str| atoll_client::Condition {
+        code: code.to_owned(),
+        severity: atoll_client::Severity::Degraded,
+        detail: String::new(),
+        since: Duration::ZERO,
+    };
+    let conditions = codes.iter().map(|(node, code)| (name(node), vec![condition(code)])).collect();
+    evaluate(Answers { conditions, ..status(down).answers })
+}
+
+#[test]
+fn a_quorum_needs_replicas_that_serve_reads_and_replicas_that_accept_writes() {
+    for (code, refused) in [("filling", "Reads"), ("disk-full", "Writes")] {
+        let status = reporting(&["us-2"], &[("us-1", code)]);
+        assert_eq!(status.verdict(), "DEGRADED (1 node down, quorum lost in us)");
+        assert!(nodes::heading(&status.dcs[1]).contains("2/3 up   rf 3   LOCAL_QUORUM 0/256"));
+        let remedy = listed(&status, "no-quorum", "remedy").concat();
+        assert!(remedy.starts_with(&format!("{refused} are refused by us-1.")), "{remedy}");
+    }
+    let status = reporting(&[], &[("us-1", "filling"), ("us-2", "disk-full")]);
+    assert_eq!(status.verdict(), "DEGRADED (0 nodes down, quorum intact everywhere)");
+    assert_eq!((status.dcs[1].without_all, status.dcs[1].all_share), (256, Some(0.0)));
+}
+
+#[test]
+fn only_voters_that_may_vote_make_a_majority() {
+    for (code, is_lost) in [("filling", true), ("cannot-vote", true), ("disk-full", false)] {
+        let status = reporting(&["eu-1", "us-1"], &[("us-2", code)]);
+        let remedy = listed(&status, "no-voter-majority", "remedy").concat();
+        let expected = if is_lost { "Restore eu-1, us-1, the vote of us-2" } else { "" };
+        assert_eq!(remedy.split('.').next(), Some(expected), "{code}");
+    }
+}

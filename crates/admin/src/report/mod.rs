@@ -27,6 +27,7 @@ use serde::Serialize;
 
 pub use answers::Answers;
 pub(crate) use answers::optional;
+pub(crate) use node::access_by_index;
 pub use node::{Connections, Liveness, NodeHealth};
 pub(crate) use problems::{Cause, name_keyspaces};
 pub use problems::{ClusterProblem, ProblemGroup, ProblemSeverity};
@@ -139,10 +140,13 @@ impl ClusterReport {
         let observer =
             topology.node(own).expect("a node keeps its index even after removal").name.clone();
         let nodes = nodes(&topology);
+        let access = access_by_index(&topology, &Vec::from_iter(&nodes));
         let upgrade = Some(host.upgrade_status(&topology));
         Self {
             upgrade,
-            ..Self::with_serial(topology, observer, nodes, |is_cut| host.availability(is_cut))
+            ..Self::with_serial(topology, observer, nodes, |is_cut| {
+                host.availability_with(&access, is_cut)
+            })
         }
     }
 

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use atoll_client::{Condition, Name, Topology};
+use atoll_node::cluster::state::ReplicaAccess;
 use atoll_node::request::service::SummaryAnswer;
+use atoll_node::telemetry::conditions::ConditionKind;
+use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::wire::methods::ReplicationLink;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -98,6 +101,17 @@ impl NodeHealth {
         Some(node)
     }
 
+    /// The requests that it serves while it is reachable.
+    pub(super) fn access(&self) -> ReplicaAccess {
+        ReplicaAccess::of(&self.conditions)
+    }
+
+    /// Whether it votes while it is a reachable voter. A full disk normally has room for votes.
+    pub(super) fn may_vote(&self) -> bool {
+        self.access().reads()
+            && self.conditions.iter().all(|of| of.code != ConditionKind::CannotVote.code())
+    }
+
     /// The peers that it has no connection to, if the source names them.
     pub fn disconnected_from(&self) -> &[Name] {
         match &self.connections {
@@ -105,4 +119,14 @@ impl NodeHealth {
             Some(Connections::Counts(_)) | None => &[],
         }
     }
+}
+
+/// The access to the `running` nodes, by their index in `topology`. Other nodes serve nothing.
+pub(crate) fn access_by_index(
+    topology: &Topology,
+    running: &[&NodeHealth],
+) -> impl Fn(NodeIndex) -> ReplicaAccess + use<> {
+    let by_name = BTreeMap::from_iter(running.iter().map(|node| (&node.name, node.access())));
+    let all = Vec::from_iter(topology.nodes().iter().map(|node| by_name.get(&node.name).copied()));
+    move |node| all.get(usize::from(node.0)).copied().flatten().unwrap_or(ReplicaAccess::None)
 }

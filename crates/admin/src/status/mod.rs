@@ -16,7 +16,8 @@ use futures_util::future::join_all;
 
 use crate::operator::{PendingFactors, pending_factors};
 use crate::report::{
-    Answers, ClusterProblem, ClusterReport, Liveness, ProblemGroup, cut_off_nodes, optional,
+    Answers, ClusterProblem, ClusterReport, Liveness, ProblemGroup, access_by_index, cut_off_nodes,
+    optional,
 };
 pub use replicas::DcReplicas;
 
@@ -92,25 +93,19 @@ impl Status {
         let up = Vec::from_iter(states.map(|state| matches!(state, Some(NodeState::Up(_)))));
         let is_up = |node: NodeIndex| up.get(usize::from(node.0)) == Some(&true);
         let nodes = answers.nodes(topology);
-        let mut running = cut_off_nodes(&nodes, &view.answered_by);
-        running.extend(
-            nodes
-                .iter()
-                .filter(|node| node.liveness != Liveness::Down)
-                .map(|node| node.name.clone()),
-        );
-        let running =
-            Vec::from_iter(view.topology.nodes().iter().map(|node| running.contains(&node.name)));
-        let is_running = |node: NodeIndex| running.get(usize::from(node.0)) == Some(&true);
+        let cut_off = cut_off_nodes(&nodes, &view.answered_by);
+        let mut running = Vec::from_iter(&nodes);
+        running.retain(|node| node.liveness != Liveness::Down || cut_off.contains(&node.name));
+        let access = access_by_index(&view.topology, &running);
         let report = ClusterReport::with_serial(
             topology.clone().into(),
             view.answered_by.clone(),
             nodes,
-            |is_cut| ClusterAvailability::of_cluster(view, &is_running, is_cut),
+            |is_cut| ClusterAvailability::with_access(view, &access, is_cut),
         );
         Self {
             problems: report.problems(),
-            dcs: replicas::count(view, &report, &is_up, &is_running),
+            dcs: replicas::count(view, &report, &is_up, &access),
             report,
             answers,
             factor_changes: Vec::new(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use atoll_client::{ClusterView, Level};
-use atoll_node::cluster::state::count_lacking;
+use atoll_node::cluster::state::{ReplicaAccess, count_unusable};
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::keyspace::DEFAULT_KEYSPACE_NAME;
 use atoll_protocol::topology::Placement;
@@ -24,10 +24,10 @@ pub struct DcReplicas {
     pub replication_factor: u8,
     /// Number of partitions.
     pub partitions: u32,
-    /// Partitions where some keyspace has no majority of its replicas up.
+    /// Partitions where some keyspace has no majority of its replicas for reads, or none for writes.
     #[serde(rename = "partitions_without_quorum")]
     pub without_quorum: u32,
-    /// Partitions where some keyspace has a replica down in this datacenter.
+    /// Partitions where some keyspace has a replica in this datacenter that fails reads or writes.
     #[serde(rename = "partitions_without_all")]
     pub without_all: u32,
     /// The share of partitions that clients here can use at `ALL`, which needs the other datacenters too.
@@ -39,12 +39,12 @@ pub struct DcReplicas {
     pub(super) without_quorum_by_factor: BTreeMap<u8, u32>,
 }
 
-/// One entry per datacenter that has nodes. A replica counts if it `is_running`, even if it has not answered.
+/// One entry per datacenter that has nodes. A replica counts according to `access`, even if it has not answered.
 pub(super) fn count(
     view: &ClusterView,
     report: &ClusterReport,
     is_up: &dyn Fn(NodeIndex) -> bool,
-    is_running: &dyn Fn(NodeIndex) -> bool,
+    access: &dyn Fn(NodeIndex) -> ReplicaAccess,
 ) -> Vec<DcReplicas> {
     let topology = &view.topology;
     let partitions = topology.partitions();
@@ -57,9 +57,9 @@ pub(super) fn count(
             factors.filter_map(|&(_, factor)| Some((factor, placement.table(index, factor)?))),
         );
         let (without_quorum, without_all) =
-            count_lacking(tables.values().copied(), partitions, is_running);
+            count_unusable(tables.values().copied(), partitions, access);
         let by_factor = tables.into_iter().map(|(factor, table)| {
-            (factor, count_lacking(std::iter::once(table), partitions, is_running).0)
+            (factor, count_unusable(std::iter::once(table), partitions, access).0)
         });
         let all = report.availability.iter().find(|of| of.level == Level::All && of.dc == dc.name);
         DcReplicas {

@@ -67,6 +67,10 @@ pub enum ConditionKind {
     QuotaNearlyFull,
     /// Damaged files are not repaired yet.
     FilesDamaged,
+    /// This voter may have lost earlier votes with its data directory, or cannot store new ones.
+    CannotVote,
+    /// A damaged file was repaired from too few intact replicas to rule out a loss.
+    RepairedWithoutQuorum,
 }
 
 /// The conditions of one node. Cheap to clone.
@@ -100,6 +104,8 @@ impl ConditionKind {
             Self::OverloadedReplicas => "overloaded-replicas",
             Self::QuotaNearlyFull => "quota-nearly-full",
             Self::FilesDamaged => "files-damaged",
+            Self::CannotVote => "cannot-vote",
+            Self::RepairedWithoutQuorum => "repaired-without-quorum",
             Self::Filling => "filling",
             Self::DataMayBeLost => "data-may-be-lost",
             Self::DataLost => "data-lost",
@@ -121,6 +127,7 @@ impl ConditionKind {
         match self {
             Self::KeyspaceDefinedTwice
             | Self::AdminPortTaken
+            | Self::RepairedWithoutQuorum
             | Self::QuotaNearlyFull
             | Self::CertificateEnds
             | Self::CertificatesRefused => Severity::Notice,
@@ -134,6 +141,7 @@ impl ConditionKind {
             | Self::OverloadedLink
             | Self::OverloadedReplicas
             | Self::FilesDamaged
+            | Self::CannotVote
             | Self::Filling
             | Self::DataMayBeLost
             | Self::DataLost

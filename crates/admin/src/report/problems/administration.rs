@@ -26,7 +26,10 @@ impl ClusterReport {
                 || cut_off.contains(&&node.dc)
         });
         let total = running.len() + down.len();
-        let missing = listed(down.iter().map(|node| &node.name));
+        let (running, unable): (Vec<_>, Vec<_>) =
+            running.into_iter().partition(|node| node.may_vote());
+        let votes = unable.iter().map(|node| format!("the vote of {}", node.name));
+        let missing = listed(down.iter().map(|node| node.name.to_string()).chain(votes));
         let Some(spare) = running.len().checked_sub(total / 2 + 1) else {
             return (total > 0).then(|| self.no_majority(running.len(), total, &missing));
         };
@@ -42,7 +45,7 @@ impl ClusterReport {
             "Losing {} would leave no majority of the voters, and stop administration.",
             critical.join(" or ")
         );
-        let remedy = match down.is_empty() {
+        let remedy = match running.len() == total {
             true => self.spreading_advice(total).to_owned(),
             false => format!("Restore {missing} before you stop another voter."),
         };
@@ -72,7 +75,7 @@ impl ClusterReport {
 
     fn no_majority(&self, running: usize, total: usize, missing: &str) -> ClusterProblem {
         let detail = format!(
-            "No majority of the voters is reachable ({running} of {total}), so nodes, grants and passwords cannot be changed."
+            "No majority of the voters can vote ({running} of {total}), so nodes, grants and passwords cannot be changed."
         );
         let remedy = format!(
             "Restore {missing}. Use `atoll topology force` only for voters that are permanently gone."

@@ -7,7 +7,7 @@ use atoll_client::{KeyspaceDefinition, Level, Name};
 use atoll_protocol::keyspace::DEFAULT_KEYSPACE_NAME;
 use atoll_protocol::topology::Factors;
 
-use super::{Cause, ClusterProblem};
+use super::{Cause, ClusterProblem, limited_replicas};
 use crate::plan::target_factors;
 use crate::report::{ClusterReport, DcHealth};
 use crate::text::listed;
@@ -31,11 +31,22 @@ impl ClusterReport {
                     .extend(group.keyspaces.iter().map(Arc::as_ref));
             }
         }
+        let limited = limited_replicas(self.nodes.iter());
+        let replica = if limited.is_some() { "fully working replica" } else { "replica" };
+        let remedy = "Restore the missing nodes or links. Until then, reads of these keys fail at every level.";
         let problems = by_origin.into_iter().filter_map(|(origins, keyspaces)| {
             let names = name_keyspaces("keyspace", &keyspaces);
-            let detail = format!("Keys of {names} have no replica that is reachable from {}.", listed(origins));
-            let problem = ClusterProblem::new("keyspace-unavailable", first_name(&keyspaces)?, detail, Cause::NoReplica);
-            Some(problem.remedy("Restore the missing nodes or links. Until then, reads of these keys fail at every level."))
+            let detail = format!(
+                "Keys of {names} have no {replica} that is reachable from {}.",
+                listed(origins)
+            );
+            let problem = ClusterProblem::new(
+                "keyspace-unavailable",
+                first_name(&keyspaces)?,
+                detail,
+                Cause::NoReplica,
+            );
+            Some(problem.remedy(limited.as_deref().unwrap_or(remedy)))
         });
         problems.collect()
     }

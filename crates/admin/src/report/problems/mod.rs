@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use super::reachability::DETECTION_MAX;
 use super::{ClusterReport, DcHealth, LinkState, Liveness, NodeHealth};
-use crate::text::{counted, millis, span};
+use crate::text::{counted, listed, millis, span};
 pub use groups::ProblemGroup;
 pub(crate) use keyspaces::name_keyspaces;
 
@@ -67,9 +67,9 @@ pub(crate) enum Cause {
     Condition(Name, Condition),
     /// A datacenter is behind another one.
     Lag,
-    /// Some keys have no reachable replica.
+    /// Some keys have no reachable replica for reads, or none for writes.
     NoReplica,
-    /// Too few voters are reachable.
+    /// Too few voters are reachable and may vote.
     NoVoterMajority,
     /// Nothing has failed, but the operator may want to act.
     Advice,
@@ -192,15 +192,19 @@ impl ClusterReport {
         let share = self.serial_availability.get(dc).filter(|share| **share < 1.0)?;
         let total = self.topology.partitions().count();
         let lost = (1.0 - share) * f64::from(total);
-        let mut failing = self.failing_keyspaces(Level::Quorum, dc);
+        let mut failing =
+            self.keyspaces_where(|group| group.serial.get(dc).is_some_and(|share| *share < 1.0));
         failing.retain(|keyspace| keyspace.id.is_serial());
         let keyspaces = name_keyspaces("serial keyspace", &failing);
+        let limited = limited_replicas(self.nodes.iter());
+        let majority = if limited.is_some() { "working majority" } else { "majority" };
         let detail = format!(
-            "{lost:.0} of {total} partitions have no majority reachable from {dc} for {keyspaces}."
+            "{lost:.0} of {total} partitions have no {majority} reachable from {dc} for {keyspaces}."
         );
         let problem =
             ClusterProblem::new("no-serial-quorum", dc, detail, Cause::SerialQuorum(dc.clone()));
-        Some(problem.remedy("Restore the missing nodes or links. Until then, these keys can only be read, at ONE or LOCAL_ONE."))
+        let remedy = "Restore the missing nodes or links. Until then, these keys can only be read, at ONE or LOCAL_ONE.";
+        Some(problem.remedy(limited.as_deref().unwrap_or(remedy)))
     }
 
     fn lost_quorum(&self, Availability { dc, share, .. }: &Availability) -> Option<ClusterProblem> {
@@ -211,7 +215,9 @@ impl ClusterReport {
             "{lost:.0} of {total} partitions have no LOCAL_QUORUM in {dc} for {keyspaces}."
         );
         let problem = ClusterProblem::new("no-quorum", dc, detail, Cause::Quorum(dc.clone()));
-        Some(problem.remedy("Restore its nodes, or move its clients to another datacenter."))
+        let limited = limited_replicas(self.nodes.iter().filter(|node| node.dc == *dc));
+        let remedy = "Restore its nodes, or move its clients to another datacenter.";
+        Some(problem.remedy(limited.as_deref().unwrap_or(remedy)))
     }
 }
 
@@ -241,7 +247,7 @@ impl ClusterProblem {
         matches!(self.cause, Cause::NoReplica)
     }
 
-    /// Whether it says that no majority of the voters is reachable.
+    /// Whether it says that no majority of the voters can vote.
     pub fn stops_administration(&self) -> bool {
         matches!(self.cause, Cause::NoVoterMajority)
     }
@@ -274,6 +280,24 @@ impl From<Severity> for ProblemSeverity {
             Severity::Notice => Self::Notice,
         }
     }
+}
+
+/// The remedy for an unavailable level if some of `nodes` run, but refuse reads or writes.
+fn limited_replicas<'a>(nodes: impl Iterator<Item = &'a NodeHealth>) -> Option<String> {
+    let (mut no_reads, mut no_writes) = (Vec::new(), Vec::new());
+    for node in nodes.filter(|node| node.holds_data) {
+        no_reads.extend((!node.access().reads()).then_some(&node.name));
+        no_writes.extend((!node.access().writes()).then_some(&node.name));
+    }
+    let mut refusals = String::new();
+    for (requests, names) in [("Reads", no_reads), ("Writes", no_writes)] {
+        refusals.extend(
+            (!names.is_empty()).then(|| format!("{requests} are refused by {}. ", listed(names))),
+        );
+    }
+    (!refusals.is_empty()).then(|| {
+        refusals + "Resolve the conditions reported there, and restore any missing nodes or links."
+    })
 }
 
 /// An outage of nodes without data is only a notice, so that a drained node can be stopped.

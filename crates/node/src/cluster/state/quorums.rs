@@ -5,8 +5,57 @@ use std::sync::Arc;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::placement::Table;
 use atoll_protocol::token::Partitions;
+use atoll_protocol::wire::Condition;
 
 use super::View;
+use crate::mutants::{Mutant, seeded_bug};
+use crate::telemetry::conditions::ConditionKind;
+
+/// The requests that the replicas on a node serve.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ReplicaAccess {
+    /// Neither reads nor writes.
+    None,
+    /// Only reads, as with a full disk.
+    Read,
+    /// Only writes, as during a refill.
+    Write,
+    /// Reads and writes.
+    ReadWrite,
+}
+
+impl ReplicaAccess {
+    /// The access to a running node that reports `conditions`.
+    pub fn of(conditions: &[Condition]) -> Self {
+        let has = |kind: ConditionKind| {
+            conditions.iter().any(|of| of.code == kind.code())
+                && !seeded_bug(Mutant::RunningCountsAsWorking)
+        };
+        match (has(ConditionKind::Filling), has(ConditionKind::DiskFull)) {
+            _ if has(ConditionKind::Removed) => Self::None,
+            (true, true) => Self::None,
+            (true, false) => Self::Write,
+            (false, true) => Self::Read,
+            (false, false) => Self::ReadWrite,
+        }
+    }
+
+    /// Whether the node serves reads.
+    pub fn reads(self) -> bool {
+        matches!(self, Self::Read | Self::ReadWrite)
+    }
+
+    /// Whether the node accepts writes.
+    pub fn writes(self) -> bool {
+        matches!(self, Self::Write | Self::ReadWrite)
+    }
+
+    /// Assumes that every node that `is_up` serves all requests.
+    pub(crate) fn by_liveness(is_up: impl Fn(NodeIndex) -> bool) -> impl Fn(NodeIndex) -> Self {
+        move |node| if is_up(node) { Self::ReadWrite } else { Self::None }
+    }
+}
 
 impl View {
     /// Returns how many partitions of `dc` lack a live majority in some keyspace, and how many have any replica down.
@@ -52,10 +101,27 @@ pub fn count_lacking<'a>(
     partitions: Partitions,
     is_up: impl Fn(NodeIndex) -> bool,
 ) -> (u32, u32) {
+    count_unusable(tables, partitions, ReplicaAccess::by_liveness(is_up))
+}
+
+/// Returns how many partitions lack a majority for reads or for writes in one of `tables`, and how many lack any replica.
+pub fn count_unusable<'a>(
+    tables: impl Iterator<Item = &'a Arc<Table>> + Clone,
+    partitions: Partitions,
+    access: impl Fn(NodeIndex) -> ReplicaAccess,
+) -> (u32, u32) {
+    let usable = |row: &[NodeIndex]| {
+        let (mut readers, mut writers) = (0, 0);
+        for replica in row.iter().map(|node| access(*node)) {
+            readers += usize::from(replica.reads());
+            writers += usize::from(replica.writes());
+        }
+        usize::min(readers, writers)
+    };
     let (mut without_quorum, mut without_all) = (0, 0);
     for partition in partitions.iter() {
         let rows = tables.clone().map(|table| table.row(partition)).filter(|row| !row.is_empty());
-        let counts = rows.map(|row| (row.iter().filter(|&&node| is_up(node)).count(), row.len()));
+        let counts = rows.map(|row| (usable(row), row.len()));
         let (lacks_quorum, lacks_one) = counts.fold((false, false), |(quorum, one), (up, all)| {
             (quorum || up <= all / 2, one || up < all)
         });

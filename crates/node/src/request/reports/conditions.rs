@@ -20,6 +20,7 @@ impl Reports {
 
     pub(super) fn current_conditions(&self) -> Vec<Condition> {
         self.parts.changes.report_losses();
+        self.parts.epochs.report_vote();
         self.report_collisions();
         self.parts.deps.conditions.list()
     }

@@ -1,8 +1,9 @@
 //! Which consistency levels are available. The node's status page and the cluster report of `atoll-admin` share this rule.
 //!
-//! 1. Count the live replicas of each partition, once per datacenter and replication factor.
+//! 1. Count the replicas of each partition that serve reads or accept writes, once per datacenter and replication factor.
 //! 2. For each placement group, add up the datacenters that clients reach. Datacenters that reach the same ones share the result.
-//! 3. Serial keyspaces need `QUORUM` whatever the level of the request, so they are also reported separately.
+//! 3. Serial keyspaces need `QUORUM` whatever the level of the request, and count only replicas that do both. They are
+//!    also reported separately.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use atoll_protocol::quorum::{Level, QuorumSpec};
 use atoll_protocol::wire::{ClusterView, Condition};
 
 use super::Service;
-use crate::cluster::state::View;
+use crate::cluster::state::{ReplicaAccess, View};
 
 /// The levels that operators ask about; the others lie between them.
 const LEVELS: [Level; 5] =
@@ -52,6 +53,8 @@ pub struct GroupAvailability {
     pub keyspaces: Vec<Arc<Keyspace>>,
     /// The availability for each consistency level and datacenter.
     pub levels: Vec<Availability>,
+    /// The fraction of partitions that have a majority for serial requests, by datacenter. Empty without serial keyspaces.
+    pub serial: BTreeMap<Name, f64>,
 }
 
 /// The cluster as one node sees it.
@@ -89,9 +92,20 @@ pub struct NodeOverview {
 /// The replicas in one datacenter at one replication factor.
 struct DcReplicas {
     all: u8,
-    /// The number of live replicas of each partition.
-    up: Vec<u8>,
+    /// For each partition, the number of replicas that serve reads, that accept writes, and that do both.
+    readers: Vec<u8>,
+    writers: Vec<u8>,
+    both: Vec<u8>,
 }
+
+/// Selects the replicas that count for one kind of request.
+type Counted = fn(&DcReplicas) -> &[u8];
+
+/// Reads and writes must each meet the level, possibly with different replicas.
+const PLAIN: &[Counted] = &[|of| &of.readers, |of| &of.writers];
+
+/// A vote on a serial key reads and writes at the same replica.
+const SERIAL: &[Counted] = &[|of| &of.both];
 
 /// The replicas of a placement group, in the datacenters that have any.
 type GroupReplicas<'a> = BTreeMap<DcIndex, &'a DcReplicas>;
@@ -126,19 +140,32 @@ impl Service {
             cluster: view.topology.cluster().clone(),
             node: self.parts.facts.node.clone(),
             obstacles: self.obstacles(),
-            availability: availability(&view, &|node| deps.lives(node), is_cut).levels,
+            availability: self.availability(&|node| self.known_access(node), is_cut).levels,
             nodes: nodes.collect(),
             conditions: deps.conditions.list(),
         }
     }
 
-    /// The availability of the cluster as this node sees it.
+    /// What this node knows of a running `node` without asking it. Peers announce a refill, but not a full disk.
+    pub(crate) fn known_access(&self, node: NodeIndex) -> ReplicaAccess {
+        if node == self.parts.deps.cluster.own() {
+            ReplicaAccess::of(&self.parts.deps.conditions.list())
+        } else if self.parts.directory.is_peer_filling(node) {
+            ReplicaAccess::Write
+        } else {
+            ReplicaAccess::ReadWrite
+        }
+    }
+
+    /// The availability of the cluster as this node sees it, given the `access` to the nodes that are up.
     pub(crate) fn availability(
         &self,
+        access: &dyn Fn(NodeIndex) -> ReplicaAccess,
         is_cut: &dyn Fn(&Name, &Name) -> bool,
     ) -> ClusterAvailability {
         let deps = &self.parts.deps;
-        availability(&deps.cluster.view(), &|node| deps.lives(node), is_cut)
+        let access = |node| if deps.lives(node) { access(node) } else { ReplicaAccess::None };
+        availability(&deps.cluster.view(), &access, is_cut)
     }
 }
 
@@ -163,8 +190,18 @@ impl ClusterAvailability {
         is_up: &dyn Fn(NodeIndex) -> bool,
         is_cut: &dyn Fn(&Name, &Name) -> bool,
     ) -> Self {
+        Self::with_access(cluster, &ReplicaAccess::by_liveness(is_up), is_cut)
+    }
+
+    /// The same, for nodes that may serve only reads or only writes.
+    #[doc(hidden)]
+    pub fn with_access(
+        cluster: &ClusterView,
+        access: &dyn Fn(NodeIndex) -> ReplicaAccess,
+        is_cut: &dyn Fn(&Name, &Name) -> bool,
+    ) -> Self {
         let view = View::new(cluster.topology.clone().into(), cluster.keyspaces.clone());
-        availability(&view, is_up, is_cut)
+        availability(&view, access, is_cut)
     }
 }
 
@@ -178,14 +215,22 @@ impl GroupAvailability {
 /// Computes the availability of each level from each datacenter.
 fn availability(
     view: &View,
-    is_up: &dyn Fn(NodeIndex) -> bool,
+    access: &dyn Fn(NodeIndex) -> ReplicaAccess,
     is_cut: &dyn Fn(&Name, &Name) -> bool,
 ) -> ClusterAvailability {
     let topology = &view.topology;
-    let is_up = view.snapshot_liveness(is_up);
+    let reads = view.snapshot_liveness(|node| access(node).reads());
+    let writes = view.snapshot_liveness(|node| access(node).writes());
+    // Usually all three counts are equal, and one pass over the partitions is enough.
+    let is_uniform = topology.node_indices().all(|node| reads(node) == writes(node));
     let tables = view.keyspaces.pairs(topology).into_iter().filter_map(|(dc, factor)| {
-        let (all, up) = view.live_replicas(dc, factor, &is_up)?;
-        Some(((dc, factor), DcReplicas { all, up }))
+        let (all, both) = view.live_replicas(dc, factor, |node| reads(node) && writes(node))?;
+        let count = |is_counted: &dyn Fn(NodeIndex) -> bool| match is_uniform {
+            true => Some(both.clone()),
+            false => Some(view.live_replicas(dc, factor, is_counted)?.1),
+        };
+        let (readers, writers) = (count(&reads)?, count(&writes)?);
+        Some(((dc, factor), DcReplicas { all, readers, writers, both }))
     });
     let tables = BTreeMap::from_iter(tables);
     let mut groups = Vec::new();
@@ -195,26 +240,36 @@ fn availability(
         let Some(first) = members.first().filter(|_| !keyspaces.is_empty()) else { continue };
         let replicas: GroupReplicas<'_> =
             first.pairs(topology).filter_map(|pair| Some((pair.0, tables.get(&pair)?))).collect();
-        let mut known = BTreeMap::new();
-        let levels = tabulate(view, &LEVELS, |level, local, name| {
-            let mut cut = Vec::from_iter(replicas.keys().copied());
-            cut.retain(|dc| view.dc_name(*dc).is_some_and(|other| is_cut(name, other)));
-            let position = LEVELS.iter().position(|of| *of == level);
-            let key = (position, level.is_local().then_some(local), cut);
-            *known.entry(key).or_insert_with_key(|(_, _, cut)| share(&replicas, cut, level, local))
-        });
-        groups.push(GroupAvailability { keyspaces, levels });
+        let shares = |levels: &[Level], kinds: &[Counted]| {
+            let mut known = BTreeMap::new();
+            tabulate(view, levels, |level, local, name| {
+                let mut cut = Vec::from_iter(replicas.keys().copied());
+                cut.retain(|dc| view.dc_name(*dc).is_some_and(|other| is_cut(name, other)));
+                let position = LEVELS.iter().position(|of| *of == level);
+                let key = (position, level.is_local().then_some(local), cut);
+                *known
+                    .entry(key)
+                    .or_insert_with_key(|(_, _, cut)| share(&replicas, kinds, cut, level, local))
+            })
+        };
+        let levels = shares(&LEVELS, if is_uniform { SERIAL } else { PLAIN });
+        let serial = match keyspaces.iter().any(|of| of.id.is_serial()) {
+            true => by_dc(shares(&[Level::Quorum], SERIAL)),
+            false => BTreeMap::new(),
+        };
+        groups.push(GroupAvailability { keyspaces, levels, serial });
     }
     let levels = tabulate(view, &LEVELS, |level, _, dc| {
         groups.iter().filter_map(|group| group.share(level, dc)).min_by(f64::total_cmp)
     });
-    let serial = tabulate(view, &[Level::Quorum], |level, _, dc| {
-        let serial =
-            groups.iter().filter(|group| group.keyspaces.iter().any(|of| of.id.is_serial()));
-        serial.filter_map(|group| group.share(level, dc)).min_by(f64::total_cmp)
-    });
-    let serial = serial.into_iter().filter_map(|of| Some((of.dc, of.share?))).collect();
+    let serial = by_dc(tabulate(view, &[Level::Quorum], |_, _, dc| {
+        groups.iter().filter_map(|group| group.serial.get(dc).copied()).min_by(f64::total_cmp)
+    }));
     ClusterAvailability { levels, serial, groups }
+}
+
+fn by_dc(level: Vec<Availability>) -> BTreeMap<Name, f64> {
+    level.into_iter().filter_map(|of| Some((of.dc, of.share?))).collect()
 }
 
 /// Evaluates `share` for each of `levels` and each datacenter that has nodes.
@@ -239,6 +294,7 @@ fn tabulate(
 /// The fraction of partitions that one of [`LEVELS`] can serve for clients in `local`, who cannot reach the `cut` datacenters.
 fn share(
     replicas: &GroupReplicas<'_>,
+    kinds: &[Counted],
     cut: &[DcIndex],
     level: Level,
     local: DcIndex,
@@ -248,27 +304,72 @@ fn share(
     dcs.retain(|(dc, ..)| !level.is_local() || *dc == local);
     let counts = Vec::from_iter(dcs.iter().map(|(_, of, _)| of.all));
     let spec = QuorumSpec::new(level, &counts, DcIndex(0)).ok()?;
-    let live = |partition: usize, position: DcIndex| match dcs.get(usize::from(position.0)) {
-        Some((_, of, false)) => of.up.get(partition).copied().map_or(0, u16::from),
+    let live = |kind: &Counted, partition: usize, position: DcIndex| match dcs
+        .get(usize::from(position.0))
+    {
+        Some((_, of, false)) => kind(of).get(partition).copied().map_or(0, u16::from),
         _ => 0,
     };
-    let partitions = dcs.first()?.1.up.len();
-    let served = (0..partitions).filter(|partition| spec.is_met_by(|dc| live(*partition, dc)));
+    let partitions = dcs.first()?.1.both.len();
+    let served = (0..partitions).filter(|partition| {
+        kinds.iter().all(|kind| spec.is_met_by(|dc| live(kind, *partition, dc)))
+    });
     Some(served.count() as f64 / partitions as f64)
 }
 
 #[cfg(test)]
 mod tests {
+    use atoll_protocol::ids::KeyspaceId;
+    use atoll_protocol::keyspace::KeyspaceMap;
     use atoll_protocol::quorum::{Tally, Verdict};
+    use atoll_protocol::topology::{Addresses, TopologyFile};
+    use atoll_protocol::wire::Severity;
 
     use super::*;
+
+    fn working(all: u8, up: Vec<u8>) -> DcReplicas {
+        DcReplicas { all, readers: up.clone(), writers: up.clone(), both: up }
+    }
+
+    #[test]
+    fn reads_and_writes_each_need_their_replicas_and_serial_keys_need_both() {
+        let mut text =
+            "cluster = 'c'\npartitions = 8\n[[dc]]\nname = 'eu'\nreplication_factor = 3\n"
+                .to_owned();
+        text.extend((0..3).map(|n| format!("[[node]]\nid = 'n{n}'\ndc = 'eu'\nrack = 'a'\n")));
+        let topology = TopologyFile::parse(&text).unwrap().check(Addresses::Optional).unwrap();
+        let mut keyspaces = KeyspaceMap::new(&topology);
+        let (id, name) = (KeyspaceId(2).to_serial(), Name::new("exact").unwrap());
+        keyspaces.insert_new(Keyspace { id, name, ..Keyspace::default_for(&topology) }).unwrap();
+        let view = View::new(topology.into(), keyspaces);
+        let condition = |code: &str| Condition {
+            code: code.to_owned(),
+            severity: Severity::Degraded,
+            detail: String::new(),
+            since: Duration::ZERO,
+        };
+        for (codes, quorum, serial) in [
+            (["", "clock-wrong", "filling"], 1.0, 1.0),
+            (["", "disk-full", "filling"], 1.0, 0.0),
+            (["", "removed", "filling"], 0.0, 0.0),
+            (["", "disk-full", "disk-full"], 0.0, 0.0),
+        ] {
+            let access =
+                |node: NodeIndex| ReplicaAccess::of(&[condition(codes[usize::from(node.0)])]);
+            let found = availability(&view, &access, &|_, _| false);
+            let levels = Vec::from_iter(found.levels.iter().map(|of| of.share));
+            assert_eq!(levels, [1.0, quorum, quorum, quorum, 0.0].map(Some), "{codes:?}");
+            assert_eq!(found.serial.into_values().next(), Some(serial), "{codes:?}");
+        }
+    }
 
     #[test]
     fn levels_serve_what_their_replicas_allow() {
         // Three local replicas and one remote. Half the partitions have lost two local ones, and the remote one is cut off.
-        let dcs = [DcReplicas { all: 3, up: vec![3, 1] }, DcReplicas { all: 1, up: vec![1, 1] }];
+        let dcs = [working(3, vec![3, 1]), working(1, vec![1, 1])];
         let replicas = (0..).map(DcIndex).zip(&dcs).collect();
-        let shares = |dc| LEVELS.map(|level| share(&replicas, &[DcIndex(1)], level, DcIndex(dc)));
+        let shares =
+            |dc| LEVELS.map(|level| share(&replicas, PLAIN, &[DcIndex(1)], level, DcIndex(dc)));
         assert_eq!(shares(0), [1.0, 0.5, 0.5, 0.0, 0.0].map(Some));
         assert_eq!(shares(1), [1.0, 0.0, 0.5, 0.0, 0.0].map(Some));
     }
@@ -277,7 +378,7 @@ mod tests {
     fn a_level_is_available_exactly_when_a_request_can_meet_it() {
         let counts = || (0..=4_u8).flat_map(|all| (0..=all).map(move |up| (all, up)));
         for pattern in counts().flat_map(|one| counts().map(move |other| [one, other])) {
-            let dcs = pattern.map(|(all, up)| DcReplicas { all, up: vec![up] });
+            let dcs = pattern.map(|(all, up)| working(all, vec![up]));
             let replicas = (0..).map(DcIndex).zip(&dcs).filter(|(_, of)| of.all > 0).collect();
             for level in Level::NAMED {
                 let spec = QuorumSpec::new(level, &pattern.map(|(all, _)| all), DcIndex(1));
@@ -289,7 +390,7 @@ mod tests {
                     f64::from(tally.verdict(&spec) != Verdict::Unreachable)
                 });
                 assert_eq!(
-                    share(&replicas, &[], level, DcIndex(1)),
+                    share(&replicas, PLAIN, &[], level, DcIndex(1)),
                     expected,
                     "{level} {pattern:?}"
                 );

@@ -16,6 +16,7 @@ use rustls_pki_types::CertificateDer;
 
 use super::{LocalConnector, Node};
 use crate::cluster::features::Party;
+use crate::cluster::state::ReplicaAccess;
 use crate::control::pki::reload::Certificates;
 use crate::deps::Deps;
 use crate::request::service::{
@@ -92,7 +93,16 @@ impl GatewayHost {
 
     /// The availability of each level, including for serial keyspaces. `is_cut` is as for [`overview`](Self::overview).
     pub fn availability(&self, is_cut: &dyn Fn(&Name, &Name) -> bool) -> ClusterAvailability {
-        self.service.availability(is_cut)
+        self.availability_with(&|node| self.service.known_access(node), is_cut)
+    }
+
+    /// The same, with the `access` that each node has reported. A node that is marked down does not count.
+    pub fn availability_with(
+        &self,
+        access: &dyn Fn(NodeIndex) -> ReplicaAccess,
+        is_cut: &dyn Fn(&Name, &Name) -> bool,
+    ) -> ClusterAvailability {
+        self.service.availability(access, is_cut)
     }
 
     /// Asks every node for its summary. [Redact](Self::redact_conditions) the conditions before a caller sees them.

@@ -74,6 +74,7 @@ impl Worker for Follower {
             report.error(format!("the newest topology is not stored: {error}"));
         }
         self.epochs.recheck_peers();
+        self.epochs.report_vote();
         if env.mono().since(self.started) < SETTLE {
             return Next::Wait(POLL_INTERVAL);
         }
