@@ -92,7 +92,13 @@ class Pod(threading.Thread):
         fields = {"metadata.name": self.name, "status.podIP": self.address}
         env = {"KUBERNETES_SERVICE_HOST": BRIDGE, "KUBERNETES_SERVICE_PORT": str(PORT)}
         for entry in spec.get("env", []):
-            source = entry.get("valueFrom")
+            source = entry.get("valueFrom", {})
+            if reference := source.get("configMapKeyRef"):
+                path = f"{self.kubelet.prefix}/configmaps/{reference['name']}"
+                data = self.kubelet.api.call("GET", path)["data"]
+                if reference["key"] in data or not reference.get("optional"):
+                    env[entry["name"]] = data[reference["key"]]
+                continue
             env[entry["name"]] = (
                 fields[source["fieldRef"]["fieldPath"]] if source else entry["value"]
             )

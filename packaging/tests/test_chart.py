@@ -118,6 +118,15 @@ def test_external_addresses_change_neither_the_pods_nor_the_bootstrap_file() -> 
     assert services.count("publishNotReadyAddresses: true") == 3
 
 
+def test_an_upgrade_declares_that_the_cluster_exists_without_changing_the_pods() -> None:
+    files, pods = (f"--show-only=templates/{name}.yaml" for name in ("configmap", "statefulsets"))
+    assert " cluster-exists:" not in render("", files)
+    assert ' cluster-exists: "true"' in render("", files, "--is-upgrade")
+    installed = render(VALUES["manual"], pods)
+    assert installed == render(VALUES["manual"], pods, "--is-upgrade")
+    assert "key: cluster-exists, optional: true" in installed and "OTEL_" in installed
+
+
 def test_redis_and_memcached_use_tls_and_need_no_http():
     manifests = render(VALUES["protocols"])
     for name, port in (("redis", 6379), ("memcached", 11211)):

@@ -50,6 +50,7 @@ def test_nodes_start_in_any_order_and_survive_new_addresses(release, api):
 
     old = {second: release.pod(second).address}
     release.shell(f"kubectl delete pvc/data-{second} pod/{second}")
+    release.wait_for_log(second, "ATOLL_CLUSTER_EXISTS is set")
     wait_for_new_addresses(release, old)
     release.assert_data()
 

@@ -76,6 +76,21 @@ def test_started_pods_are_replaced_one_at_a_time(tmp_path: Path, pods: str, repl
 
 
 @pytest.mark.parametrize(
+    ("epoch", "state", "code", "patches"),
+    [(1, "unready", 0, 0), (1, "ready", 0, 1), (2, "unready", 0, 1), (2, "ready", 22, 2)],
+)
+def test_the_cluster_is_recorded_once_it_has_formed(
+    tmp_path: Path, epoch: int, state: str, code: int, patches: int
+) -> None:
+    write_stateful_set(tmp_path, {"name": "a"})
+    (tmp_path / "pods.json").write_text(json.dumps({"items": [pod("a-0", f"new-{state}")]}))
+    (tmp_path / "topology.json").write_text(json.dumps({"epoch": epoch}))
+    script = f'api() {{ echo "$*" >&2; return {code}; }}; record_cluster || :; record_cluster'
+    result = hook(tmp_path, "rollout", script, RELEASE="a", NODES='[{"name": "a-0"}]')
+    assert (result.returncode, result.stderr.count("PATCH api/v1 configmaps/a")) == (code, patches)
+
+
+@pytest.mark.parametrize(
     ("address", "local", "wanted", "change"),
     [
         (POD, None, POD, ""),

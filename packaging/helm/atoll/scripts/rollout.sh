@@ -26,6 +26,17 @@ replace_unready_pods() {
     done
 }
 
+# Sets ATOLL_CLUSTER_EXISTS once the cluster has formed, so that seeds which lose their volumes found no second one.
+record_cluster() {
+    local has_formed
+    [ -z "${is_recorded:-}" ] || return 0
+    has_formed=$(query 'topology.epoch > 1 or wanted - ready == []') || return
+    [ "$has_formed" = true ] || return 0
+    echo "recording that the cluster exists"
+    api PATCH api/v1 "configmaps/$RELEASE" --header 'Content-Type: application/merge-patch+json' \
+        --data '{"data": {"cluster-exists": "true"}}' >/dev/null && is_recorded=1
+}
+
 # Adds all new nodes in one change, so that data moves only once.
 add_nodes() {
     local changes arguments
@@ -80,7 +91,8 @@ reconcile() {
         none '[sets | select(.status.observedGeneration != .metadata.generation).metadata.name]' "waiting for StatefulSets" &&
         replace_unready_pods &&
         none 'wanted - running' "waiting for pods to start" &&
-        read_topology || return
+        read_topology &&
+        record_cluster || return
     none 'members - wanted' "members without a pod" ||
         refuse "these nodes were not drained; raise replicas to include them, then scale in with helm upgrade"
     update_addresses &&

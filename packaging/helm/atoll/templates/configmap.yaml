@@ -14,6 +14,12 @@
 {{- range include "atoll.nodes" . | fromJsonArray }}
 {{- $forJoining = replace (quote .local) (quote .address) $forJoining }}
 {{- end }}
+{{- /*
+The rollout hook adds `cluster-exists` once the cluster has formed. If the hook owns the key, no manifest has it: a rollback or an
+Argo CD sync then keeps it, and an upgrade can still repair a failed installation. Any other upgrade sets it at once.
+*/}}
+{{- $installed := lookup "v1" "ConfigMap" .Release.Namespace .Release.Name }}
+{{- $isSetByHook := or .Release.IsInstall (dig "metadata" "annotations" "atoll/cluster-exists" "" $installed) }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -21,7 +27,13 @@ metadata:
   labels: {{- include "atoll.labels" (list . "node") | nindent 4 }}
   annotations:
     argocd.argoproj.io/sync-wave: "-2"
+    {{- if $isSetByHook }}
+    atoll/cluster-exists: set-by-hook
+    {{- end }}
 data:
+  {{- if not $isSetByHook }}
+  cluster-exists: "true"
+  {{- end }}
   fixed-values.json: {{ include "atoll.fixedValues" . | quote }}
   topology.toml: | {{- trim $topology | nindent 4 }}
   join.toml: | {{- trim $forJoining | nindent 4 }}

@@ -86,9 +86,14 @@ spec:
         - name: atoll
           {{- include "atoll.container" . | nindent 10 }}
           args: [node, --config, /etc/atoll/node/atoll.toml, --log-format, json]
-          {{- with .Values.env }}
-          env: {{- toYaml . | nindent 12 }}
-          {{- end }}
+          env:
+            # Read at each container start, so setting it restarts no pod.
+            - name: ATOLL_CLUSTER_EXISTS
+              valueFrom:
+                configMapKeyRef: {name: {{ .Release.Name }}, key: cluster-exists, optional: true}
+            {{- with .Values.env }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
           {{- with .Values.envFrom }}
           envFrom: {{- toYaml . | nindent 12 }}
           {{- end }}
