@@ -1,6 +1,17 @@
 # What a machine is told when it is made: which node it is, and how it becomes that node (`node/prepare`).
 
+# No node starts before `scripts/fill-secrets`. A machine created after that is a replacement, unlike one that a repeated first
+# apply creates. This reads version IDs, not the secret.
+data "aws_secretsmanager_secret_versions" "node" {
+  region    = local.region
+  for_each  = local.nodes
+  secret_id = aws_secretsmanager_secret.node[each.key].arn
+}
+
 locals {
+  # The provider returns null for a secret without versions.
+  is_replacement = { for id, secret in data.aws_secretsmanager_secret_versions.node : id => try(length(secret.versions) > 0, false) }
+
   # Who a machine is that comes with the traffic follows from its number in the cloud (`node/prepare`).
   machine    = "@NODE@"
   runs_ready = [["systemctl", "daemon-reload"], ["systemctl", "enable", "--now", "--no-block", "atoll-prepare.service", "atoll-refresh.timer"]]
@@ -52,6 +63,11 @@ locals {
       {
         path    = "/etc/systemd/system/var-lib-atoll.mount"
         content = templatefile("${path.module}/node/var-lib-atoll.mount.tftpl", { disk = aws_ebs_volume.node[id].id })
+      },
+      {
+        # systemd reads environment.conf later, so `var.environment` overrides this.
+        path    = "/etc/systemd/system/atoll.service.d/cluster.conf"
+        content = "[Service]\nEnvironment=ATOLL_CLUSTER_EXISTS=${local.is_replacement[id]}\n"
       },
       { path = "/usr/local/lib/atoll/is-blank", permissions = "0755", content = file("${path.module}/node/is-blank") },
     ])

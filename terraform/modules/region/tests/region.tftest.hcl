@@ -72,6 +72,26 @@ run "node" {
   }
 }
 
+run "a_first_machine_may_found_the_cluster" {
+  command = plan
+  assert {
+    condition     = strcontains(local.user_data["eu-a-1"], "ATOLL_CLUSTER_EXISTS=false")
+    error_message = "the node would wait for a cluster that does not exist"
+  }
+}
+
+run "a_replacement_waits_for_the_cluster" {
+  command = plan
+  override_data {
+    target = data.aws_secretsmanager_secret_versions.node
+    values = { versions = [{ version_id = "one" }] }
+  }
+  assert {
+    condition     = strcontains(local.user_data["eu-a-1"], "ATOLL_CLUSTER_EXISTS=true")
+    error_message = "the node could found a second cluster"
+  }
+}
+
 run "no_servers_come_by_themselves_unless_allowed" {
   assert {
     condition     = length(aws_autoscaling_group.rack) + length(aws_kms_key.signer) == 0 && output.elastic == null
