@@ -14,6 +14,7 @@ x-node: &node
       condition: service_completed_successfully
   environment: &environment
     ATOLL_PROFILE: /setup/config/client.toml
+    ATOLL_CLUSTER_EXISTS: ${ATOLL_CLUSTER_EXISTS:-false}
   healthcheck:
     test: [CMD, curl, --silent, --fail-with-body, --noproxy, "*", "http://127.0.0.1:7401/readyz"]
     interval: 5s
