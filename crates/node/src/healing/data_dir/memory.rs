@@ -69,11 +69,6 @@ impl Directory {
         standing == ServingState::Serving
     }
 
-    /// Whether the peer refills according to its last report.
-    pub(crate) fn is_peer_filling(&self, node: NodeIndex) -> bool {
-        self.inner.others.standing(node) == ServingState::Filling
-    }
-
     pub(super) async fn store_reported(&self, reported: Reported) {
         let store =
             |(node, features)| self.inner.others.store_reported(&self.inner.deps, node, features);
