@@ -19,6 +19,7 @@ use atoll_console::{DevCluster, web_console};
 use atoll_gateway::BoundGateway;
 use atoll_lua::LuaEngine;
 use atoll_node::cluster::net::FaultPolicy;
+use atoll_node::healing::data_dir::Founding;
 use atoll_node::runtime::env::{Env, RealEnv, spare_processors, stop_at_panics};
 use atoll_node::server::config::{Config, ConfigFile, GatewayConfig, ScaleConfig, check_log_level};
 use atoll_node::server::node::{NodeOptions, Wan};
@@ -56,9 +57,14 @@ pub(super) struct NodeArgs {
     #[arg(long)]
     watch_stdin: bool,
     /// Declare that the cluster does not exist yet, so that an empty founder serves without waiting 5 s to be contacted. Use it
-    /// only for a first start, never in a service definition
+    /// only for a first start, never in a service definition. Overrides --cluster-exists
     #[arg(long, action = ArgAction::SetTrue, value_parser = flag(FirstStart::FromFile, FirstStart::NewCluster))]
     new_cluster: FirstStart,
+    /// Declare that the cluster exists, so that an empty founder waits until a member contacts it. In a service definition, set
+    /// `ATOLL_CLUSTER_EXISTS=true` instead: older releases ignore it
+    #[arg(long, env = "ATOLL_CLUSTER_EXISTS", hide_env_values = true)]
+    #[arg(action = ArgAction::SetTrue, value_parser = flag(Founding::Allowed, Founding::Forbidden))]
+    cluster_exists: Founding,
     /// Number of worker threads that serve requests [default: number of CPUs minus one]
     #[arg(long, value_name = "COUNT", env = WORKERS_VARIABLE, hide_env_values = true)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=WORKERS_MAX))]
@@ -81,6 +87,18 @@ impl NodeArgs {
     /// Threads that serve requests.
     pub(super) fn workers(&self) -> usize {
         self.workers.map_or_else(|| spare_processors(1), usize::from)
+    }
+
+    /// Whether this node may found a cluster. Logs if one option overrides the other.
+    fn founding(&self) -> Founding {
+        if (self.new_cluster, self.cluster_exists) == (FirstStart::NewCluster, Founding::Forbidden)
+        {
+            tracing::warn!(
+                "--new-cluster overrides ATOLL_CLUSTER_EXISTS: with a new data directory, this node founds a cluster"
+            );
+            return Founding::Allowed;
+        }
+        self.cluster_exists
     }
 
     /// Has a node of `atoll dev` scale with its supervisor.
@@ -127,7 +145,7 @@ pub(super) async fn node(args: NodeArgs) -> Result<(), Error> {
     }
     let engine = script_engine(&gateway, env.clone());
     let gateway = BoundGateway::bind(&gateway).map_err(Error::Gateway)?;
-    let node = options.start(env, &config, network).await?;
+    let node = options.start_with_founding(env, &config, network, args.founding()).await?;
     node.install_script_engine(engine);
     let console = web_console(&node.gateway_host(), args.dev_dir.as_deref().map(dev_cluster));
     let gateway = gateway

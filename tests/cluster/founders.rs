@@ -1,6 +1,7 @@
 //! A cluster is founded once: a reinstalled founder joins it again, or is refused by its nodes and clients.
 
 use std::fs;
+use std::process::{Command, Stdio};
 
 use atoll_client::Level;
 use atoll_node::server::config::Config;
@@ -140,7 +141,13 @@ async fn a_second_cluster_is_refused_and_keeps_its_data() {
     let first = cluster.cli_with(|profile| profile.seeds = vec![newcomer.address.to_string()]);
     until("status names the node", async || {
         let status = first.run(&["status", "--check"]).await;
-        let is_named = status.to_string().contains("eu-0 and eu-9 belong to different clusters");
+        let text = Vec::from_iter(status.to_string().split_whitespace()).join(" ");
+        let parts = [
+            "eu-0 and eu-9 belong to different clusters. Export both",
+            "1 node, at least",
+            "2 nodes, at least",
+        ];
+        let is_named = parts.iter().all(|part| text.contains(part));
         if is_named && status.code != Some(0) { Ok(()) } else { Err(status.to_string()) }
     })
     .await;
@@ -209,4 +216,27 @@ async fn a_second_cluster_serves_only_exports_once_the_first_one_reaches_it() {
     cluster.node(0).prints(&["belong to different clusters"]).await;
     second.run(&["set", "k", "lost"]).await.expect_words(&["has founded a second cluster"]);
     assert!(second.ok(&["export"]).await.text().contains("second"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_founder_of_an_existing_cluster_founds_another_only_on_request() {
+    let mut cluster = Cluster::single().await;
+    erase(&mut cluster, 0).await;
+    let start = |arguments: &[&str]| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_atoll"));
+        command.args(["node", "--watch-stdin", "--config"]).arg(cluster.config("eu-0"));
+        command.args(arguments).env("ATOLL_CLUSTER_EXISTS", "true").stdin(Stdio::piped());
+        Process::spawn(&mut command, &cluster.log("eu-0")).unwrap()
+    };
+    let mut founder = start(&[]);
+    // This is logged after the default wait has passed.
+    founder.prints(&["waiting for the cluster"]).await;
+    let write = cluster.cli().run(&["set", "k", "lost", "--deadline", "1s"]).await;
+    assert_ne!(write.code, Some(0), "{write}");
+    assert!(founder.terminate().await.success());
+
+    let founder = start(&["--new-cluster"]);
+    founder.prints(&["--new-cluster overrides ATOLL_CLUSTER_EXISTS"]).await;
+    succeeds(&cluster.cli(), &["set", "k", "v"]).await;
 }

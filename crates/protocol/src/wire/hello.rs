@@ -26,6 +26,12 @@ pub struct Hello {
     pub is_founding: bool,
     /// Whether nodes were added to the sender's cluster. If two clusters have the same name, this decides which stops serving.
     pub growth: Growth,
+    /// The number of nodes in the sender's cluster. Sent only while it refuses another cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nodes: Option<usize>,
+    /// A lower bound on the age of the sender's cluster. Sent only while it refuses another cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub age_seconds: Option<u64>,
 }
 
 /// Whether a cluster has more nodes than its topology file.
@@ -62,7 +68,7 @@ impl Hello {
         let (ancestry, required) = (topology.ancestry(), Features::required_by(topology));
         let has_grown = topology.node_indices().any(|node| topology.member(node).added.is_some());
         let growth = if has_grown { Growth::Grown } else { Growth::None };
-        Self { ancestry, features, required, index: None, is_founding: false, growth }
+        Self { ancestry, required, growth, ..Self::of_older_release(ancestry.epoch, features) }
     }
 
     /// A substitute hello for a peer whose release sends none.
@@ -75,6 +81,8 @@ impl Hello {
             index: None,
             is_founding: false,
             growth: Growth::None,
+            nodes: None,
+            age_seconds: None,
         }
     }
 

@@ -7,23 +7,39 @@
 //!    limit, however long it takes to fetch the topology.
 //! 3. If a connecting peer has a topology that records a different data directory for this node, the node stops serving reads,
 //!    adopts that topology, and is refilled from the other replicas. This also applies after the wait has ended.
+//!
+//! Invariant: under [`Founding::Forbidden`], neither time nor another waiting founder ends the wait.
 
 use std::time::Duration;
 
-use atoll_protocol::directory::ServingState;
+use atoll_protocol::directory::{Opinion, ServingState, Verdict};
 use atoll_protocol::ids::Epoch;
-use atoll_protocol::time::MonoTime;
+use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::DirectoryVersion;
 
 use super::Directory;
 use crate::deps::Deps;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::meta::FirstStart;
+use crate::telemetry::conditions::ConditionKind;
 
 /// How long a founder with a new data directory waits for incoming connections. After a quick restart, its peers' old
 /// connections are reset within 1 s (`server/node/reset_secret.rs`), or time out after 4 s if its secret has changed. They then
 /// redial after 0.1 s, and at least every 1.5 s.
 pub const FOUNDING_WAIT: Duration = Duration::from_secs(5);
+
+const AWAITING: &str = "the data directory is new, and ATOLL_CLUSTER_EXISTS is set: this node serves nothing until a member of the \
+                        cluster reaches it. Check DNS and the network. If no node has data, start all founders once with --new-cluster";
+
+/// Whether a founder with a new data directory may create a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Founding {
+    /// It does so unless a member contacts it within [`FOUNDING_WAIT`].
+    Allowed,
+    /// The cluster exists already, so it waits for a member without a time limit.
+    Forbidden,
+}
 
 /// Why this node does not yet act on its peers' verdicts about its data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +49,8 @@ pub(super) enum Hold {
     Founding(MonoTime),
     /// A founder knows that the cluster exists, and waits for its topology.
     Contacted,
+    /// The operator has declared that the cluster exists. The node waits for a member, and then continues in this state.
+    Awaiting(ServingState),
     /// The topology is being replaced by that of the cluster.
     Rejoining,
 }
@@ -57,12 +75,84 @@ impl Hold {
         match self {
             Self::None => false,
             Self::Founding(until) => now < until,
-            Self::Contacted | Self::Rejoining => true,
+            Self::Contacted | Self::Awaiting(_) | Self::Rejoining => true,
         }
     }
 }
 
 impl Directory {
+    /// Sets the serving state at startup, or defers it if the node must wait for its cluster.
+    pub(super) fn begin(&self, standing: ServingState, founding: Founding) {
+        let deps = &self.inner.deps;
+        let stored = self.inner.own.lock().directory.standing;
+        let must_wait = founding == Founding::Forbidden
+            && stored == ServingState::Unconfirmed
+            && *self.inner.first_start.lock() != Some(FirstStart::NewCluster)
+            && !seeded_bug(Mutant::ReinstalledFounderTimesOut);
+        if !must_wait {
+            deps.replica.set_standing(standing);
+            return;
+        }
+        *self.inner.hold.lock() = Hold::Awaiting(standing);
+        deps.replica.set_standing(ServingState::Undecided);
+        if deps.peers.epoch() == Epoch(1) {
+            deps.conditions.raise(ConditionKind::Filling, "", AWAITING);
+        }
+    }
+
+    /// Ends [`Hold::Awaiting`] if the node has heard from its cluster.
+    pub(super) fn end_awaiting(&self, hold: &mut Hold) {
+        let Hold::Awaiting(standing) = *hold else { return };
+        let Deps { cluster, conditions, peers, replica, .. } = &self.inner.deps;
+        let topology = &cluster.view().topology;
+        let has_topology = topology.epoch().min(peers.epoch()) > Epoch(1);
+        if !(has_topology || cluster.is_removed() || self.is_remembered_by_member()) {
+            return;
+        }
+        // The topology may come from another emptied founder, whose verdict cannot show that this directory was replaced.
+        let is_replaced =
+            !cluster.is_removed() && self.replaces(topology.member(cluster.own()).directory);
+        conditions.clear(ConditionKind::Filling, "");
+        replica.set_standing(if is_replaced { ServingState::Filling } else { standing });
+        *hold = Hold::None;
+    }
+
+    /// Whether a peer knows an earlier directory of this node. A waiting founder does not count: it may have met only an empty one.
+    fn is_remembered_by_member(&self) -> bool {
+        let others = &self.inner.others;
+        others.opinions().into_iter().any(|(node, opinion)| {
+            matches!(opinion, Opinion::Said(Verdict::Outdated { .. }))
+                && others.standing(node) != ServingState::Undecided
+        })
+    }
+
+    /// Whether this directory has taken the place of `named`, and has not been refilled since.
+    fn replaces(&self, named: Option<DirectoryVersion>) -> bool {
+        let own = self.own();
+        named.is_some_and(|named| named.id != own.id && named.generation >= own.generation)
+    }
+
+    /// Whether the node waits for a member because it must not found a cluster.
+    pub(crate) fn awaits_cluster(&self) -> bool {
+        matches!(*self.inner.hold.lock(), Hold::Awaiting(_))
+    }
+
+    /// Records when the data directory was first used.
+    pub(crate) fn note_first_use(&self, time: Option<WallTime>) {
+        *self.inner.first_use.lock() = time;
+    }
+
+    /// A lower bound on the cluster's age: that of this directory or of the oldest keyspace. No founding time is stored.
+    pub(crate) fn cluster_age(&self) -> Option<Duration> {
+        let Deps { env, cluster, .. } = &self.inner.deps;
+        let (view, first_use) = (cluster.view(), *self.inner.first_use.lock());
+        // The keyspace `default` has no creation time.
+        let created = view.in_use.iter().map(|keyspace| keyspace.created);
+        let oldest =
+            created.chain(first_use.map(WallTime::as_micros)).filter(|time| *time > 0).min()?;
+        Some(Duration::from_micros(env.machine_wall().as_micros().saturating_sub(oldest)))
+    }
+
     /// Whether this node is founding a cluster: this release created its directory, and nothing shows that it had an earlier one.
     pub(crate) fn is_founding(&self) -> bool {
         let deps = &self.inner.deps;
@@ -122,10 +212,8 @@ impl Directory {
         named: Option<DirectoryVersion>,
         install: impl Future<Output = Result<T, E>>,
     ) -> Option<Result<T, E>> {
-        let (replica, own) = (&self.inner.deps.replica, self.own());
-        let is_outdated =
-            named.is_some_and(|named| named.id != own.id && named.generation >= own.generation);
-        if !is_outdated || replica.standing() == ServingState::Filling {
+        let replica = &self.inner.deps.replica;
+        if !self.replaces(named) || replica.standing() == ServingState::Filling {
             return Some(install.await);
         }
         {

@@ -34,7 +34,7 @@ use atoll_protocol::clocks::base;
 use atoll_protocol::directory::{Opinion, Origin, Progress, ServingState, Verdict, standing};
 use atoll_protocol::feed::{Position, StartHistory};
 use atoll_protocol::ids::{Epoch, Incarnation, Name, NodeIndex};
-use atoll_protocol::time::MonoTime;
+use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Partition;
 use atoll_protocol::wire::{Feature, Introduction};
 use parking_lot::Mutex;
@@ -49,8 +49,8 @@ use crate::runtime::workers::{Next, Report, Worker};
 use crate::store::meta::{FirstStart, KnownNode, OwnDirectory};
 use crate::telemetry::conditions::ConditionKind;
 
-pub use founding::FOUNDING_WAIT;
 use founding::Hold;
+pub use founding::{FOUNDING_WAIT, Founding};
 use memory::Others;
 
 /// The timeout for a peer's reply to a handshake message. The peer must first persist this node's state on a possibly busy disk.
@@ -97,6 +97,7 @@ struct Inner {
     /// While this hold is active, the node serves no reads, even if its peers have confirmed its directory (`founding.rs`).
     hold: Mutex<Hold>,
     first_start: Mutex<Option<FirstStart>>,
+    first_use: Mutex<Option<WallTime>>,
     own: Mutex<Own>,
     others: Others,
     negotiation: Negotiation,
@@ -163,6 +164,17 @@ impl Directory {
     /// Creates the state for the `opened` directory. A founder with a new one first waits for connections from an existing
     /// cluster.
     pub fn new(deps: &Deps, repair: Repair, boot: u64, opened: Opened) -> Self {
+        Self::open(deps, repair, boot, opened, Founding::Allowed)
+    }
+
+    /// Like [`new`](Self::new); `founding` decides whether that wait has a time limit.
+    pub(crate) fn open(
+        deps: &Deps,
+        repair: Repair,
+        boot: u64,
+        opened: Opened,
+        founding: Founding,
+    ) -> Self {
         if opened.origin == Origin::Blank {
             repair.note_empty_start();
         }
@@ -193,6 +205,7 @@ impl Directory {
             history,
             hold,
             first_start: Mutex::new(first_start),
+            first_use: Mutex::default(),
             own,
             others,
             negotiation,
@@ -200,7 +213,7 @@ impl Directory {
             changed,
         };
         let this = Self { inner: Arc::new(inner) };
-        this.inner.deps.replica.set_standing(standing);
+        this.begin(standing, founding);
         if let Some(lost) = lost {
             tracing::error!(
                 "ALARM: {lost} of this data directory was lost or replaced; it is filled from other replicas"
@@ -293,6 +306,7 @@ impl Directory {
         self.forget_claims();
         // Keep the lock until the serving state is set, so that this cannot override a concurrent decision to suspend serving.
         let mut hold = self.inner.hold.lock();
+        self.end_awaiting(&mut hold);
         let now = deps.replica.standing();
         let stored = self.inner.own.lock().directory.standing;
         let opinions = self.opinions();
@@ -305,7 +319,7 @@ impl Directory {
         let has_ended = match *hold {
             Hold::Founding(_) => cluster_exists,
             Hold::Contacted => cluster_exists || deps.cluster.is_removed(),
-            Hold::None | Hold::Rejoining => false,
+            Hold::None | Hold::Awaiting(_) | Hold::Rejoining => false,
         };
         if has_ended {
             *hold = Hold::None;

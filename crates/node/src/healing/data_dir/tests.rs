@@ -22,17 +22,33 @@ const OLDER: Features = Features(0xffff);
 
 /// A directory that serves reads, with the peer state stored in the metadata.
 pub(crate) fn serving(deps: &Deps) -> Directory {
-    let standing = ServingState::Serving;
+    open(deps, ServingState::Serving, ServingState::Serving, Founding::Allowed)
+}
+
+fn open(
+    deps: &Deps,
+    stored: ServingState,
+    standing: ServingState,
+    founding: Founding,
+) -> Directory {
     let (id, memory) = (DirectoryId(1), Memory::Complete);
     let opened = Opened {
-        directory: OwnDirectory { id, generation: 0, starts: 1, sequence: 0, standing, memory },
+        directory: OwnDirectory {
+            id,
+            generation: 0,
+            starts: 1,
+            sequence: 0,
+            standing: stored,
+            memory,
+        },
         standing,
         origin: Origin::Used,
         resumable: None,
         lost: None,
         known_nodes: deps.meta.known_nodes().unwrap(),
     };
-    Directory::new(deps, Repair::new(deps, RepairPacing { cycle: Duration::MAX }), 1, opened)
+    let repair = Repair::new(deps, RepairPacing { cycle: Duration::MAX });
+    Directory::open(deps, repair, 1, opened, founding)
 }
 
 /// The edits that add a coordinator-only node to three founders, and that record its start.
@@ -183,4 +199,66 @@ async fn a_refill_waits_for_a_coordinator_only_node_once_it_has_started() {
     assert!(!others.have_met());
     meet(ADDED);
     assert!(others.have_met());
+}
+
+/// A founder with a new directory in a cluster that is declared to exist.
+fn reinstalled(deps: &Deps, standing: ServingState) -> Directory {
+    deps.meta.store_first_start(FirstStart::FromFile).unwrap();
+    open(deps, ServingState::Unconfirmed, standing, Founding::Forbidden)
+}
+
+/// Applies the `verdict` of both other founders, which are in the state `theirs`. Returns this node's state.
+fn hear(directory: &Directory, verdict: Verdict, theirs: ServingState) -> ServingState {
+    for node in [NodeIndex(1), NodeIndex(2)] {
+        directory.inner.others.take_opinion(node, Opinion::Said(verdict), theirs);
+    }
+    directory.apply_verdicts();
+    directory.deps().replica.standing()
+}
+
+#[tokio::test]
+async fn only_a_member_ends_the_wait_of_a_reinstalled_founder() {
+    // A directory that has lost only its metadata is opened as `Filling`.
+    for opened in [ServingState::Undecided, ServingState::Filling] {
+        let folder = TempDir::new().unwrap();
+        let deps = first_of_three(&folder);
+        let directory = reinstalled(&deps, opened);
+        let outdated = Verdict::Outdated { generation: 1 };
+        for verdict in [Verdict::Unknown, Verdict::Confirmed, outdated] {
+            assert_eq!(hear(&directory, verdict, ServingState::Undecided), ServingState::Undecided);
+            assert!(
+                directory
+                    .inner
+                    .hold
+                    .lock()
+                    .is_active(deps.env.mono().after(FOUNDING_WAIT * 1_000_000))
+            );
+        }
+        assert_eq!(hear(&directory, outdated, ServingState::Serving), ServingState::Filling);
+    }
+}
+
+#[tokio::test]
+async fn a_reinstalled_founder_is_refilled_if_the_topology_records_another_directory() {
+    for (id, expected) in [(1, ServingState::Serving), (9, ServingState::Filling)] {
+        let folder = TempDir::new().unwrap();
+        let deps = first_of_three(&folder);
+        let directory = reinstalled(&deps, ServingState::Undecided);
+        let recorded = DirectoryVersion { id: DirectoryId(id), generation: 0 };
+        change(&deps, Edit::Directories((0..3).map(|node| (NodeIndex(node), recorded)).collect()));
+        assert_eq!(hear(&directory, Verdict::Unknown, ServingState::Filling), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_used_directory_or_one_of_a_new_cluster_waits_for_no_member() {
+    for (stored, start) in [
+        (ServingState::Serving, FirstStart::FromFile),
+        (ServingState::Unconfirmed, FirstStart::NewCluster),
+    ] {
+        let folder = TempDir::new().unwrap();
+        let deps = first_of_three(&folder);
+        deps.meta.store_first_start(start).unwrap();
+        assert!(!open(&deps, stored, ServingState::Undecided, Founding::Forbidden).is_on_hold());
+    }
 }

@@ -54,7 +54,7 @@ use crate::control::pki::reload::Certificates;
 use crate::control::rebalance::Moves;
 use crate::control::topology::Epochs;
 use crate::deps::Deps;
-use crate::healing::data_dir::{Directory, FOUNDING_WAIT};
+use crate::healing::data_dir::{Directory, FOUNDING_WAIT, Founding};
 use crate::healing::handoff::{Handoff, HintStore};
 use crate::healing::purge::Purge;
 use crate::healing::repair::Repair;
@@ -202,13 +202,18 @@ impl Node {
 
     /// Starts serving on `parts`, and keeps an audit log in the data directory `root`.
     pub fn start_with_audit_log(parts: NodeParts, root: Option<Arc<dyn Disk>>) -> Self {
+        Self::assemble(parts, root, Founding::Allowed)
+    }
+
+    fn assemble(parts: NodeParts, root: Option<Arc<dyn Disk>>, founding: Founding) -> Self {
         let (deps, dial_tasks) = (deps(&parts), Tasks::new(parts.env.clone()));
         let NodeParts { transport, engine, hints, facts, .. } = parts;
         let (boot, repair) = (facts.boot, Repair::new(&deps, parts.repair));
         let handoff = Handoff::start(&deps, repair.clone(), hints.clone(), parts.hint_limits);
         handoff.recover(&parts.life.directory, facts.data_dir.as_deref());
         let purge = Purge::start(&deps, repair.clone(), handoff.clone(), parts.purge);
-        let directory = Directory::new(&deps, repair.clone(), boot, parts.life.directory);
+        let directory =
+            Directory::open(&deps, repair.clone(), boot, parts.life.directory, founding);
         let scrub = Scrub::start(&deps, engine.clone(), repair.clone(), parts.scrub);
         let coordinator = start_coordinator(&deps, handoff.clone(), &purge);
         let (detection, inputs) = Detection::new();
@@ -272,9 +277,12 @@ impl Node {
     }
 
     /// Resolves once the node knows which cluster it belongs to: at once, unless it is a founder with a new data directory.
+    /// A hold without a time limit outlasts this call, so that the process can handle signals.
     async fn founded(&self) {
         if self.directory.is_on_hold() {
-            tracing::info!(wait = %humantime::format_duration(FOUNDING_WAIT), "the data directory is new: waiting for calls from an existing cluster");
+            if !self.directory.awaits_cluster() {
+                tracing::info!(wait = %humantime::format_duration(FOUNDING_WAIT), "the data directory is new: waiting for calls from an existing cluster");
+            }
             let Deps { env, replica, cluster, conditions, .. } = &self.deps;
             tokio::select! {
                 biased;

@@ -12,7 +12,9 @@ use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
+use std::time::UNIX_EPOCH;
 
+use atoll_protocol::time::WallTime;
 use aws_lc_rs::hmac;
 
 /// The secret's file in the data directory, and its temporary name.
@@ -32,6 +34,13 @@ pub(super) fn keep(data_dir: &Path, key_file: &Path, listen: SocketAddr) -> Opti
             None
         }
     }
+}
+
+/// When the secret was stored. That happens once, so it dates the first start on `data_dir`.
+pub(super) fn written_at(data_dir: &Path) -> Option<WallTime> {
+    let modified = fs::metadata(data_dir.join(FILE)).ok()?.modified().ok()?;
+    let micros = modified.duration_since(UNIX_EPOCH).ok()?.as_micros();
+    u64::try_from(micros).ok().map(WallTime::from_micros)
 }
 
 /// Computes the secret of the node that has the private key in `key_file`, and listens on `listen`.

@@ -24,6 +24,7 @@ use super::{Node, NodeParts, Pacing, reset_secret, topology};
 use crate::cluster::net::{FaultPolicy, QuicTransport};
 use crate::control::autoscale::{Command, Provider, RequestCap, ScalingParts};
 use crate::control::pki::reload::Loaded;
+use crate::healing::data_dir::Founding;
 use crate::healing::handoff::HandoffLimits;
 use crate::healing::purge::PurgePacing;
 use crate::healing::repair::RepairPacing;
@@ -73,6 +74,20 @@ impl NodeOptions {
         env: Env,
         config: &Config,
         network: NetworkConfig,
+    ) -> Result<Node, StartError> {
+        self.start_with_founding(env, config, network, Founding::Allowed).await
+    }
+
+    /// Like [`start`](Self::start). If `founding` is forbidden, the returned node may still be waiting for its cluster.
+    ///
+    /// # Errors
+    /// Those of [`start`].
+    pub async fn start_with_founding(
+        self,
+        env: Env,
+        config: &Config,
+        network: NetworkConfig,
+        founding: Founding,
     ) -> Result<Node, StartError> {
         let topology = Arc::new(topology::choose(config)?);
         let own = find_own(config, &topology)?;
@@ -128,14 +143,17 @@ impl NodeOptions {
             tracer,
             scaling: ScalingParts::of(config),
         };
-        let node = Node::start_with_audit_log(parts, Some(data.root));
+        let node = Node::assemble(parts, Some(data.root), founding);
+        node.directory.note_first_use(reset_secret::written_at(&config.data_dir));
         if let Some(admin) = admin {
             node.open_admin_port(admin);
         }
         emulation::follow_topology(&node.deps, faults, self);
         export_telemetry(&node, config, spans);
         node.founded().await;
-        tracing::info!(node = %config.node, listen = %config.listen, epoch = %node.topology().epoch(), "serving");
+        let state =
+            if node.directory.awaits_cluster() { "waiting for the cluster" } else { "serving" };
+        tracing::info!(node = %config.node, listen = %config.listen, epoch = %node.topology().epoch(), "{state}");
         Ok(node)
     }
 }

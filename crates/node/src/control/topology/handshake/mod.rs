@@ -39,12 +39,16 @@ impl Epochs {
     /// # Errors
     /// The reason for closing the link.
     pub(crate) async fn handshake(&self, link: &dyn Link) -> Result<AdmittedPeer, String> {
-        let Deps { env, cluster, peers, .. } = &self.inner.deps;
+        let Deps { env, cluster, conditions, peers, .. } = &self.inner.deps;
         let identity = link.identity();
         let is_node = identity.cluster == *cluster.view().topology.cluster()
             && matches!(identity.role, Role::Node { .. });
         let mut exchange = Exchange::new(&self.inner.deps, link);
-        let ours = self.hello();
+        // A refused peer connects again within seconds, and then learns the size and age of this cluster.
+        let ours = match conditions.has(ConditionKind::OtherCluster) {
+            true => self.detailed_hello(),
+            false => self.hello(),
+        };
         // The simulator runs older releases as this code with fewer features. They send no hello.
         let theirs = match admit_peer(cluster, identity) {
             Err(reason) if !is_node => return Err(reason),
@@ -96,6 +100,14 @@ impl Epochs {
         }
         hello.index = Some(cluster.own());
         hello.is_founding = self.inner.directory.is_founding();
+        hello
+    }
+
+    /// The hello, with the details by which an operator tells two clusters apart.
+    fn detailed_hello(&self) -> Hello {
+        let mut hello = self.hello();
+        hello.nodes = Some(self.inner.deps.cluster.view().topology.node_indices().count());
+        hello.age_seconds = self.inner.directory.cluster_age().map(|age| age.as_secs());
         hello
     }
 

@@ -44,9 +44,10 @@ impl Epochs {
             Err(_) => (
                 ConditionKind::OtherCluster,
                 format!(
-                    "nodes {name} and {} belong to different clusters of one name. Export what you need from the wrong one, \
-                     then stop it and empty its data directory",
-                    cluster.view().label(cluster.own())
+                    "nodes {name} and {} belong to different clusters. Export both before you empty either. The former: {}. The latter: {}",
+                    cluster.view().label(cluster.own()),
+                    describe_cluster(theirs),
+                    describe_cluster(&self.detailed_hello())
                 ),
             ),
         };
@@ -118,5 +119,37 @@ impl Epochs {
         let mut refused = self.inner.refused.lock();
         let ended = refused.extract_if(.., |(_, name), at| has_ended(name, env.mono().since(*at)));
         ended.for_each(|((kind, name), _)| conditions.clear(kind, name.as_str()));
+    }
+}
+
+/// The ID, size and age of the sender's cluster. Two descriptions must fit into the 256 bytes of a condition.
+fn describe_cluster(hello: &Hello) -> String {
+    let id = hello.ancestry.id.map_or_else(|| "no ID".to_owned(), |(id, _)| format!("ID {id}"));
+    let nodes = match hello.nodes {
+        None => String::new(),
+        Some(1) => ", 1 node".to_owned(),
+        Some(count) => format!(", {count} nodes"),
+    };
+    let Some(seconds) = hello.age_seconds else { return format!("{id}{nodes}, age unknown") };
+    let mut units = [(86_400, "d"), (3_600, "h"), (60, "min")].into_iter();
+    let (length, unit) = units.find(|(length, _)| seconds >= 2 * length).unwrap_or((1, "s"));
+    format!("{id}{nodes}, at least {} {unit} old", seconds / length)
+}
+
+#[cfg(test)]
+mod tests {
+    use atoll_protocol::wire::{Features, to_json};
+
+    use super::*;
+
+    #[test]
+    fn size_and_age_are_optional() {
+        let mut hello = Hello::of_older_release(Epoch(2), Features::OWN);
+        assert!(to_json(&hello).ends_with(r#""growth":"none"}"#));
+        assert_eq!(describe_cluster(&hello), "no ID, age unknown");
+        for (seconds, age) in [(119, "119 s"), (120, "2 min"), (86_400, "24 h"), (300_000, "3 d")] {
+            (hello.nodes, hello.age_seconds) = (Some(3), Some(seconds));
+            assert_eq!(describe_cluster(&hello), format!("no ID, 3 nodes, at least {age} old"));
+        }
     }
 }
