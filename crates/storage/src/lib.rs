@@ -90,7 +90,7 @@ pub use cache::{CacheStatistics, CacheUsage};
 pub use disk::{Disk, DiskFile, Lock, LockError, OpenHow, RealDisk, SyncError};
 pub use engine::{
     Budget, ChangePage, Debt, DigestPage, Engine, INGEST_SEQUENCE_GAP, Ingest, LengthPage,
-    LevelShape, Pending, PreparedIngest, Progress, Reclaim, Revision, Salvaged, ScanLimit,
+    LevelShape, Pending, PreparedIngest, Progress, Reclaim, Remains, Revision, Salvaged, ScanLimit,
     ScanPage, ScrubPosition, ScrubStep, Snapshot, Statistics, Status, Survey, ValueSizes, Work,
 };
 pub use error::{Error, Limit, exhausted};

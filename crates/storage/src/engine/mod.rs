@@ -33,6 +33,8 @@ mod changes;
 
 mod lengths;
 
+mod remains;
+
 mod read;
 
 mod debt;
@@ -100,6 +102,7 @@ pub use lengths::LengthPage;
 pub use progress::{Budget, Pending, Progress, Work};
 pub use reclaim::Reclaim;
 pub(crate) use recovery::{live_segments, refuse_headless_store};
+pub use remains::Remains;
 pub use scan::{DigestPage, ScanLimit, ScanPage};
 pub use scrub::{ScrubPosition, ScrubStep};
 pub use snapshot::Snapshot;
@@ -342,6 +345,12 @@ impl Engine {
         scrub::scrub(&self.store, from, on_read)
     }
 
+    /// The position of a scrub that has read `bytes`, over any number of cycles, and the approximate bytes of one cycle. Reads
+    /// nothing from disk.
+    pub fn scrub_position_after(&self, bytes: u128) -> (ScrubPosition, u64) {
+        scrub::position_after(&self.store, bytes)
+    }
+
     /// Finds the keys that are unreadable because of damage to `file`, a name reported by the scrub or an error.
     ///
     /// Cost: reads a table; for a value file, all tables that point into it and the values that they point to there. `on_read`
@@ -357,8 +366,8 @@ impl Engine {
     /// Rewrites one table that depends on the damaged `file`: the file itself, or a table that points into it. Unreadable entries
     /// within `repaired` (ascending, without overlap) are discarded. Repeat while it returns [`Salvaged::More`].
     ///
-    /// Discarded entries are lost, and older entries of their keys become visible again. This is safe for joined values once the
-    /// caller has written everything that other replicas hold for these keys.
+    /// Discarded entries are lost, and older entries of their keys become visible again. That can undo a delete, so the caller
+    /// should first check their [`remains`](Engine::remains) and overwrite them.
     ///
     /// Cost: reads and writes one table and its values in `file`. Waits for a running compaction, and blocks new ones.
     ///

@@ -76,6 +76,22 @@ pub(super) fn scrub(
     Ok(ScrubStep { file: Some(name), bytes, damages, next })
 }
 
+/// The file that contains offset `bytes` of the endlessly repeated live files, and their total size.
+pub(super) fn position_after(store: &Store, bytes: u128) -> (ScrubPosition, u64) {
+    let version = store.tree.version();
+    let tables = version.tables().map(|(_, live)| (live.file_id(), live.table.meta().bytes));
+    let values = version.values().iter().map(|(id, live)| (*id, live.live_bytes));
+    let mut files: Vec<(u64, u64)> = tables.chain(values).collect();
+    files.sort_unstable();
+    let total: u64 = files.iter().map(|(_, size)| size).sum();
+    let (offset, mut end) = (bytes % u128::from(total.max(1)), 0);
+    let reached = files.into_iter().find(|(_, size)| {
+        end += u128::from(*size);
+        end > offset
+    });
+    (ScrubPosition(reached.map_or(0, |(id, _)| id)), total)
+}
+
 impl Live {
     fn name(&self) -> String {
         match self {

@@ -120,6 +120,11 @@ impl Stack {
         self.reached_floor = false;
     }
 
+    /// The entries, newest first.
+    pub(crate) fn into_entries(self) -> impl Iterator<Item = Entry> {
+        self.entries.into_iter()
+    }
+
     /// The sequence number of the newest entry.
     pub(crate) fn sequence(&self) -> Option<u64> {
         self.entries.first().map(|newest| newest.sequence)

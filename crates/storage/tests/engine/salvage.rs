@@ -261,3 +261,41 @@ fn damage_value(disk: &MemDisk, index: usize) -> String {
     disk.flip(&file, place(&file).unwrap());
     file
 }
+
+/// The remains of a key are the value that it has after the salvage, and only keys that cannot be read count as damaged.
+#[test]
+fn remains_show_what_a_salvage_uncovers() {
+    let disk = stored();
+    let engine = open(&disk);
+    delete(&engine, &key(7)).unwrap();
+    delete(&engine, &key(9)).unwrap();
+    engine.close().unwrap();
+    drop(engine);
+    let table = disk.named(".sst").into_iter().max().unwrap();
+    disk.flip(&table, 10);
+    let engine = open(&disk);
+    let lost = lost(&engine, &table);
+    assert_eq!(engine.remaining_keys(&lost[0], 9).unwrap(), [7, 8, 9].map(key));
+    assert_eq!(engine.remaining_keys(&lost[0], 2).unwrap(), [7, 8].map(key));
+    merge(&engine, &key(9), "+").unwrap();
+    let remains = |index| engine.remains(key(index).as_bytes()).unwrap();
+    let before = [7, 9, 20].map(remains);
+    assert_eq!(before.each_ref().map(|of| of.is_damaged), [true, true, false]);
+    assert!(matches!(engine.get(key(9).as_bytes()), Err(Error::Corrupt { .. })));
+    salvage(&engine, &table, &lost);
+    let after = [7, 9, 20].map(|index| engine.get(key(index).as_bytes()).unwrap());
+    assert!(after.iter().all(Option::is_some));
+    assert_eq!(before.map(|of| of.value), after);
+}
+
+#[test]
+fn a_scrub_position_follows_the_bytes_read_and_wraps_around() {
+    let engine = open(&stored());
+    let (first, cycle_bytes) = engine.scrub_position_after(0);
+    let after = |bytes: u64| engine.scrub_position_after(bytes.into()).0;
+    let step = |position| engine.scrub(position, &mut |_| {}).unwrap();
+    assert_eq!(step(first), step(ScrubPosition::default()));
+    assert!(first < after(cycle_bytes - 1));
+    assert_eq!(step(after(cycle_bytes - 1)).next, None);
+    assert_eq!(after(cycle_bytes), first);
+}
