@@ -141,6 +141,30 @@ impl PurgeFrontier {
         self.forget(record, &due)
     }
 
+    /// Removes the purged cells from `uncovered`, a record that was read past damage: those that this frontier covers and `held`
+    /// lacks. The frontier is that of the other replicas, and `held` is the join of their records, read after it.
+    ///
+    /// A removed cell may also have been superseded by one of `held`, so the result includes that record.
+    #[must_use]
+    pub fn without_purged(&self, mut uncovered: Record, held: &Record) -> Record {
+        if uncovered.conflict() == Conflict::Lww && !uncovered.is_serial() {
+            // No counter covers the last writes of a retired incarnation (see `unseen`).
+            let is_seen =
+                |(dot, cell): (Dot, &Cell)| self.covers(dot) || cell.timestamp <= self.timestamp;
+            if held.is_empty() && uncovered.cells().all(is_seen) {
+                return held.clone();
+            }
+        } else {
+            self.strip(&mut uncovered, held);
+        }
+        let has_promise = uncovered.promise().is_some_and(|promise| !self.has_ended(promise));
+        if uncovered.sibling_count() == 0 && !has_promise {
+            return held.clone();
+        }
+        uncovered.join(held);
+        uncovered
+    }
+
     fn forget(&self, record: &mut Record, due: &[Dot]) -> Trimmed {
         if due.is_empty() {
             return Trimmed::Nothing;

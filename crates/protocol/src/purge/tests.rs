@@ -4,7 +4,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::*;
-use crate::record::CellBody;
+use crate::record::{CellBody, Lineage, RoundId, Term};
 
 const KEY: u64 = 7;
 
@@ -36,6 +36,52 @@ fn frontier(at: u64, counters: &[(u64, u64)]) -> PurgeFrontier {
 
 fn is_all(frontier: &PurgeFrontier, record: &Record) -> bool {
     frontier.trim(&mut record.clone(), None) == Trimmed::All
+}
+
+#[test]
+fn an_uncovered_cell_is_removed_only_if_it_is_covered_and_the_peers_lack_it() {
+    for conflict in [Conflict::Siblings, Conflict::Lww] {
+        let (none, mut old) = (Record::empty(conflict), Record::empty(conflict));
+        put(&mut old, dot(1, 4), cell(10, None, Some("old")));
+        let covering = frontier(20, &[(1, 4)]);
+        assert_eq!(covering.without_purged(old.clone(), &none), none);
+        assert_eq!(covering.without_purged(old.clone(), &old), old);
+        assert_eq!(frontier(9, &[(1, 3)]).without_purged(old.clone(), &none), old);
+        let by_time = frontier(20, &[]).without_purged(old.clone(), &none);
+        assert_eq!(by_time.is_empty(), conflict == Conflict::Lww);
+
+        let mut new = none.clone();
+        put(&mut new, dot(2, 1), cell(30, None, Some("new")));
+        assert_eq!(covering.without_purged(old.clone(), &new), new);
+        old.join(&new);
+        assert_eq!(covering.without_purged(old, &none), new, "only this replica has it");
+    }
+}
+
+#[test]
+fn an_uncovered_serial_record_keeps_the_terms_that_have_not_ended() {
+    let term = |time| Term { time: Timestamp(time), incarnation: Incarnation(1) };
+    let round = RoundId { term: term(10), counter: 1 };
+    let mut record = Record::proposing(round, cell(10, None, Some("old")), []);
+    record.join(&Record::promising(term(30)));
+    let none = Record::empty(Conflict::Lww);
+    let kept = |at, held: &Record| frontier(at, &[]).without_purged(record.clone(), held);
+    assert_eq!(kept(9, &none), record);
+    assert_eq!(kept(20, &none), Record::promising(term(30)));
+    assert_eq!(kept(30, &none), none);
+    assert_eq!(kept(30, &record), record);
+}
+
+#[test]
+fn an_uncovered_typed_deletion_stays_beside_a_write_that_the_peers_have_not_seen() {
+    let (none, blind) = (Record::empty(Conflict::Siblings), Context::new(KEY));
+    let body = CellBody::Value(Bytes::from_static(b"value")).or_lineage(&Lineage::after(&blind));
+    let mut record = none.clone();
+    record.apply_put(dot(1, 4), cell(10, None, None), &blind);
+    record.apply_put(dot(2, 1), Cell { body, ..cell(11, None, None) }, &blind);
+    assert!(record.is_typed());
+    assert_eq!(frontier(20, &[(1, 4)]).without_purged(record.clone(), &none), record);
+    assert_eq!(frontier(20, &[(1, 4), (2, 1)]).without_purged(record, &none), none);
 }
 
 #[test]
