@@ -14,8 +14,8 @@ const LOOKUPS: usize = 256;
 
 pub(super) struct LocalSizes {
     table: SizeTable,
-    /// The epoch and the keyspaces that `owned` was computed for.
-    basis: Option<(Epoch, u64)>,
+    /// The epoch, the keyspaces and the number of unmeasured partitions that `owned` was computed for.
+    basis: Option<(Epoch, u64, usize)>,
     /// By placement group: whether this node owns each partition, and how many it owns.
     owned: BTreeMap<u64, (Vec<bool>, u64)>,
     /// The revision of each keyspace's key sample at the last measurement. Unchanged keyspaces are not measured again.
@@ -43,7 +43,9 @@ impl LocalSizes {
             return None;
         }
         let revisions: BTreeMap<KeyspaceId, u64> = replica.size_revisions()?;
-        let basis = (view.topology.epoch(), view.sets_digest());
+        // Damaged partitions are left out, as if this node did not own them.
+        let unmeasured = replica.unmeasured_partitions();
+        let basis = (view.topology.epoch(), view.sets_digest(), unmeasured.len());
         let changed: Vec<KeyspaceId> = if self.basis.replace(basis) == Some(basis) {
             let changed =
                 revisions.iter().filter(|(id, now)| self.revisions.get(*id) != Some(*now));
@@ -60,7 +62,10 @@ impl LocalSizes {
                 self.owned.entry(view.replica_sets(keyspace).0).or_insert_with(|| {
                     let owned: Vec<bool> = partitions
                         .iter()
-                        .map(|of| view.replicas(keyspace, of).is_complete(own))
+                        .map(|of| {
+                            !unmeasured.contains(&of)
+                                && view.replicas(keyspace, of).is_complete(own)
+                        })
                         .collect();
                     let count: u64 = owned.iter().copied().map(u64::from).sum();
                     (owned, count)

@@ -2,7 +2,7 @@
 //! passes over the keys of all others.
 //!
 //! Writes add their keys, and one pass after startup adds the stored ones. A keyspace that outgrows its share of a partition is no
-//! longer indexed there until the next start.
+//! longer indexed there until the next start. A damaged partition is read again until it is repaired.
 //!
 //! Invariant: the index lists a superset of the stored keys. A key is added before it is written, and is never removed alone.
 
@@ -10,8 +10,9 @@ mod key_list;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::time::Duration;
 
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::token::{Partition, Partitions};
@@ -34,6 +35,9 @@ const ENTRY_BYTES: usize = 80;
 /// The bytes of keys that one step of the startup scan reads. A step of this size takes a few milliseconds.
 const PAGE_BYTES: usize = 256 << 10;
 
+/// The delay before unreadable partitions are tried again. Each attempt reads at most a page per partition.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+
 pub(super) struct KeyIndex {
     partitions: Partitions,
     parts: Box<[Mutex<PartitionKeys>]>,
@@ -53,8 +57,10 @@ struct PartitionKeys {
 /// The worker that indexes the stored keys after startup. It also samples the sizes of the records (`sizes.rs`).
 pub(crate) struct KeyIndexer {
     replica: Replica,
-    /// The first partition that is not finished, and the last key that was read.
-    position: (Partition, Option<Bytes>),
+    /// The partitions that are not finished, each with the last key that was read.
+    unfinished: BTreeMap<Partition, Option<Bytes>>,
+    /// Where the current pass continues. Unfinished partitions before it could not be read, and wait for the next pass.
+    next: Partition,
 }
 
 impl KeyIndex {
@@ -178,11 +184,42 @@ impl PartitionKeys {
 
 impl KeyIndexer {
     pub(crate) fn new(replica: Replica) -> Self {
-        Self { replica, position: (Partition(0), None) }
+        let unfinished = replica.partitions().iter().map(|partition| (partition, None)).collect();
+        Self { replica, unfinished, next: Partition(0) }
+    }
+
+    /// Indexes one page. Returns false at the end of a pass.
+    pub(super) async fn advance(&mut self) -> bool {
+        let Some((&first, after)) = self.unfinished.range(self.next..).next() else { return false };
+        let (replica, after) = (self.replica.clone(), after.clone());
+        // This runs at normal priority, because it locks the size samples, and writes wait for that lock.
+        let index = move || replica.index_page(first, after.as_deref());
+        self.next = match self.replica.inner.env.blocking(index).await {
+            Ok((reached, last)) => {
+                for finished in first.0..reached.0 {
+                    self.unfinished.remove(&Partition(finished));
+                }
+                self.unfinished.entry(reached).and_modify(|after| *after = last);
+                reached
+            }
+            // The scrub reports the damage.
+            Err(_) => Partition(first.0 + 1),
+        };
+        let has_more: bool = self.unfinished.range(self.next..).next().is_some();
+        if !has_more {
+            self.next = Partition(0);
+        }
+        has_more
     }
 }
 
 impl Replica {
+    /// The partitions whose stored keys are not all indexed and sampled yet.
+    pub(crate) fn unmeasured_partitions(&self) -> BTreeSet<Partition> {
+        let parts = self.inner.partitions.iter().zip(&self.inner.key_index.parts);
+        parts.filter(|(_, part)| !part.lock().is_complete).map(|(of, _)| of).collect()
+    }
+
     /// Indexes the next page of keys, and returns the position after it. Blocks on disk.
     pub(crate) fn index_page(
         &self,
@@ -208,22 +245,13 @@ impl Replica {
 
 impl Worker for KeyIndexer {
     async fn step(&mut self, report: &Report) -> Next {
-        let (replica, (first, after), env) =
-            (self.replica.clone(), self.position.clone(), &self.replica.inner.env);
-        let began = env.mono();
-        // This runs at normal priority, because it locks the size samples, and writes wait for that lock.
-        // A damaged partition stays without an index, and the scrub reports it.
-        self.position = env
-            .blocking(move || replica.index_page(first, after.as_deref()))
-            .await
-            .unwrap_or((Partition(first.0 + 1), None));
-        let left = self.replica.partitions().count() - self.position.0.0;
-        report.pending(left.into());
-        if left == 0 {
-            self.replica.inner.sizes.complete();
-            Next::End
-        } else {
-            Next::Rest(self.replica.pause(WorkClass::Cleanup, began))
+        let began = self.replica.inner.env.mono();
+        let has_more: bool = self.advance().await;
+        report.pending(self.unfinished.len() as u64);
+        if has_more {
+            return Next::Rest(self.replica.pause(WorkClass::Cleanup, began));
         }
+        self.replica.inner.sizes.complete();
+        if self.unfinished.is_empty() { Next::End } else { Next::Wait(RETRY_INTERVAL) }
     }
 }

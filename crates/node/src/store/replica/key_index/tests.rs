@@ -1,7 +1,5 @@
 //! The index after a restart, and at its limit.
 
-use std::collections::BTreeSet;
-
 use atoll_storage::Batch;
 
 use super::*;
