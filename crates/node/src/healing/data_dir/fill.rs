@@ -69,6 +69,11 @@ impl Directory {
         }
     }
 
+    /// Whether `peer` last reported that it is being refilled.
+    pub(crate) fn is_peer_filling(&self, peer: NodeIndex) -> bool {
+        self.inner.others.standing(peer) == ServingState::Filling
+    }
+
     /// Waits for a batch of handshake messages from peers, or for `timeout`.
     async fn await_change(&self, timeout: Duration) {
         let env = &self.inner.deps.env;

@@ -9,13 +9,14 @@
 //!
 //! Invariants
 //! - A key is recovered only if every other replica of it has replied in full. A replica that cannot read the key or its leaf
-//!   counts as missing.
+//!   counts as missing. Only nodes that are declared lost are skipped.
 //! - Single keys are recovered independently. Longer ranges come from a table, which needs all of them.
 //! - Keys without another replica are never discarded.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::directory::{CaughtUp, ServingState, Source};
+use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::merkle::Leaf;
 use atoll_protocol::put::Liveness;
 use atoll_protocol::token::{Partition, Partitions};
@@ -28,7 +29,8 @@ use super::owned::MerkleTreeId;
 use super::purged::Repaired;
 use super::ranges::{partitions_of, tokens_of_keys};
 use super::state::Initiator;
-use crate::cluster::state::View;
+use crate::cluster::state::{Replicas, View};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::store::replica::StoredKey;
 
 /// The outcome of recovering keys from other replicas.
@@ -53,6 +55,22 @@ pub(crate) struct Recovery {
     pub(crate) records: usize,
     /// Why other ranges were not recovered. Never [`Gathered::Complete`].
     pub(crate) obstacle: Option<Gathered>,
+    /// The distinct sets of other owners of the ranges.
+    owners: BTreeSet<Owners>,
+}
+
+/// The complete replicas of a partition other than this node, including lost ones.
+type Owners = Vec<(NodeIndex, DcIndex)>;
+
+/// How many intact replicas have answered, worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Witnesses {
+    /// None of the replicas that answered has all its data.
+    None,
+    /// A quorum may have acknowledged a write that none of them has.
+    Few,
+    /// They have every write that a quorum has acknowledged.
+    Enough,
 }
 
 /// The keys and leaves to fetch from each peer.
@@ -60,6 +78,7 @@ pub(crate) struct Recovery {
 struct Plan {
     keys: BTreeMap<NodeIndex, Vec<Bytes>>,
     leaves: BTreeMap<(NodeIndex, MerkleTreeId), BTreeSet<Leaf>>,
+    owners: BTreeSet<Owners>,
     is_alone: bool,
 }
 
@@ -123,6 +142,7 @@ impl Initiator {
         }
         recovery.ranges.retain(|range| !unfetched.contains(&range.first));
         recovery.records = repaired.fetched;
+        recovery.owners = plan.owners;
         Ok(())
     }
 
@@ -154,6 +174,27 @@ impl Initiator {
 }
 
 impl Recovery {
+    /// How many intact replicas have answered in the worst partition, for a node in `own_dc`.
+    pub(crate) fn witnesses(
+        &self,
+        own_dc: DcIndex,
+        is_intact: impl Fn(NodeIndex) -> bool,
+    ) -> Witnesses {
+        let source = |&(node, dc): &(NodeIndex, DcIndex)| match is_intact(node) {
+            true => Source { dc, standing: ServingState::Serving, is_repaired: true },
+            false => Source::lost(dc),
+        };
+        let count = |owners: &Owners| match CaughtUp::of(
+            own_dc,
+            &Vec::from_iter(owners.iter().map(source)),
+        ) {
+            CaughtUp::Fully => Witnesses::Enough,
+            _ if owners.iter().any(|(node, _)| is_intact(*node)) => Witnesses::Few,
+            _ => Witnesses::None,
+        };
+        self.owners.iter().map(count).min().unwrap_or(Witnesses::Enough)
+    }
+
     /// Keeps the first reason why recovery failed, unless a later one means that keys are lost.
     fn note(&mut self, obstacle: Gathered) {
         if self.obstacle.is_none() || obstacle == Gathered::Alone {
@@ -180,8 +221,7 @@ impl Plan {
         let keyspace = StoredKey::keyspace_in(key).and_then(|id| view.keyspaces.by_id(id));
         let (Some(keyspace), Some(token)) = (keyspace, StoredKey::head(key)) else { return };
         let partition = view.topology.partitions().partition_of(token);
-        let nodes = view.replicas(keyspace, partition).nodes;
-        for peer in self.others(own, &nodes) {
+        for peer in self.others(view, own, &view.replicas(keyspace, partition)) {
             self.keys.entry(peer).or_default().push(key.clone());
         }
     }
@@ -190,9 +230,8 @@ impl Plan {
         let partitions = view.topology.partitions();
         for (group, keyspace) in view.representatives() {
             for partition in partitions_of(partitions, range) {
-                let nodes = view.replicas(keyspace, partition).nodes;
                 let tree = MerkleTreeId { sets: group, partition };
-                for peer in self.others(own, &nodes) {
+                for peer in self.others(view, own, &view.replicas(keyspace, partition)) {
                     let leaves = leaves_of(partitions, partition, range);
                     self.leaves.entry((peer, tree)).or_default().extend(leaves);
                 }
@@ -200,18 +239,33 @@ impl Plan {
         }
     }
 
-    /// The replicas other than `own`. Empty if `own` is not a replica, because the data is then never read here.
-    fn others<D>(&mut self, own: NodeIndex, nodes: &[(NodeIndex, D)]) -> Vec<NodeIndex> {
-        let nodes: Vec<NodeIndex> = nodes.iter().map(|(node, _)| *node).collect();
-        self.is_alone |= nodes == [own];
-        if !nodes.contains(&own) {
-            return Vec::new();
+    /// The peers to ask for the keys of `replicas`.
+    fn others(&mut self, view: &View, own: NodeIndex, replicas: &Replicas) -> Vec<NodeIndex> {
+        let peers: Vec<NodeIndex> = sources(view, own, replicas);
+        if replicas.nodes.iter().any(|(node, _)| *node == own) {
+            let owners: Owners = replicas.complete().filter(|(node, _)| *node != own).collect();
+            // The successor of a lost owner is no substitute for it: it may have received nothing yet.
+            let are_lost =
+                !owners.is_empty() && owners.iter().all(|(node, _)| !peers.contains(node));
+            self.is_alone |= peers.is_empty() || are_lost;
+            self.owners.insert(owners);
         }
-        nodes.into_iter().filter(|node| *node != own).collect()
+        peers
     }
 }
 
-fn obstacle_of(error: RepairError) -> Gathered {
+/// The replicas other than `own` that are not declared lost. Empty if `own` is not a replica, because the data is then never read
+/// here.
+pub(super) fn sources(view: &View, own: NodeIndex, replicas: &Replicas) -> Vec<NodeIndex> {
+    let nodes = replicas.nodes.iter().map(|(node, _)| *node);
+    if nodes.clone().all(|node| node != own) {
+        return Vec::new();
+    }
+    let is_lost = |node| view.topology.is_lost(node) && !seeded_bug(Mutant::SalvageAwaitsLostNode);
+    nodes.filter(|node| *node != own && !is_lost(*node)).collect()
+}
+
+pub(super) fn obstacle_of(error: RepairError) -> Gathered {
     match error {
         RepairError::Busy => Gathered::Busy,
         error => Gathered::Missing(error.to_string()),
@@ -237,7 +291,7 @@ mod tests {
 
     use atoll_protocol::ids::KeyspaceId;
     use atoll_protocol::keyspace::KeyspaceMap;
-    use atoll_protocol::topology::{Addresses, TopologyFile};
+    use atoll_protocol::topology::{Addresses, Edit, TopologyFile};
 
     use super::super::ranges::is_within;
     use super::super::records::split;
@@ -290,6 +344,38 @@ mod tests {
         assert_eq!(Plan::of(&view, NodeIndex(0), &[unknown]), Plan::default());
         let plan = Plan::of(&view, NodeIndex(u16::MAX), &[stranger]);
         assert_eq!(plan, Plan::default(), "who is no replica has nothing to ask for");
+    }
+
+    #[test]
+    fn only_lost_nodes_are_skipped() {
+        let before = view(include_str!("../../../../../topology/three-dcs.toml"));
+        let keyspace = before.keyspaces.iter().next().unwrap();
+        let stored = StoredKey::new(keyspace.id, b"key");
+        let replicas = before.replicas(keyspace, stored.partition(before.topology.partitions()));
+        let [(own, dc), (lost, _), ref rest @ ..] = replicas.nodes[..] else { panic!("too few") };
+        let node = before.node_name(lost).unwrap().clone();
+        let spare = Edit::Add {
+            node: "spare".parse().unwrap(),
+            dc: before.dc_name(dc).unwrap().clone(),
+            rack: "d".parse().unwrap(),
+            address: "spare:1".to_owned(),
+            capacity: 100,
+        };
+        let topology = before.topology.after(&[spare, Edit::Lose { node }]).unwrap();
+        let after = View::new(Arc::new(topology), KeyspaceMap::new(&before.topology));
+        let range = KeyRange { first: stored.bytes().clone(), last: stored.bytes().clone() };
+        let plan = Plan::of(&after, own, &[range]);
+        assert!(!plan.keys.contains_key(&lost) && !plan.is_alone);
+        assert!(rest.iter().all(|(node, _)| plan.keys.contains_key(node)));
+
+        let recovery = Recovery { owners: plan.owners, ..Recovery::default() };
+        assert_eq!(recovery.witnesses(dc, |_| true), Witnesses::Enough);
+        assert_eq!(recovery.witnesses(dc, |node| node != lost), Witnesses::Few);
+        assert_eq!(recovery.witnesses(dc, |_| false), Witnesses::None);
+
+        let (mut pair, mut plan) = (replicas.clone(), Plan::default());
+        pair.nodes.truncate(2);
+        assert!(plan.others(&after, own, &pair).is_empty() && plan.is_alone);
     }
 
     #[test]

@@ -15,7 +15,7 @@
 //! 5. Every 24 rounds, each tree is rebuilt and checked against the incrementally maintained one (`verify.rs`).
 //! 6. Cells that one side has purged are not restored, but purged on the other side too (`purged.rs`). Replicas that still differ
 //!    afterwards are reported (`divergence.rs`).
-//! 7. Records lost to corruption are recovered from all other replicas (`gather.rs`), for `healing/scrub`.
+//! 7. Records lost to corruption are recovered from the other replicas (`gather.rs`, `uncovered.rs`), for `healing/scrub`.
 //!
 //! Invariants
 //! - Repairing only ever joins records; it neither mints nor drops.
@@ -30,6 +30,7 @@ mod state;
 mod catch_up;
 mod bulk;
 mod exchange;
+mod uncovered;
 mod gather;
 mod bisect;
 mod rounds;
@@ -90,7 +91,7 @@ use trees::Trees;
 pub(crate) use bulk::Transfer;
 pub use catch_up::OwnedTree;
 pub use gather::Gathered;
-pub(crate) use gather::Recovery;
+pub(crate) use gather::{Recovery, Witnesses};
 pub use owned::MerkleTreeId;
 pub use pace::Urgency;
 pub use ranges::{runs_of, tokens_of};
@@ -280,7 +281,7 @@ impl Repair {
         self.initiator.refill(transfer).await;
     }
 
-    /// Fetches the records in `ranges` from all other replicas, and joins them locally.
+    /// Fetches the records in `ranges` from all other replicas that are not declared lost, and joins them locally.
     pub async fn gather(&self, ranges: &[KeyRange]) -> Gathered {
         let Recovery { records, obstacle, .. } = self.recover(ranges).await;
         obstacle.unwrap_or(Gathered::Complete(records))
@@ -289,6 +290,12 @@ impl Repair {
     /// Like [`gather`](Self::gather), but also tells which ranges were recovered if others were not.
     pub(crate) async fn recover(&self, ranges: &[KeyRange]) -> Recovery {
         self.initiator.recover(ranges).await
+    }
+
+    /// Overwrites the keys that a salvage of the recovered `ranges` would uncover, without their purged cells. They become
+    /// readable, so a new incarnation must have begun.
+    pub(crate) async fn overwrite_uncovered(&self, ranges: &[KeyRange]) -> Result<(), Gathered> {
+        self.initiator.overwrite_uncovered(ranges).await.map_err(gather::obstacle_of)
     }
 
     /// Marks all partitions that overlap `ranges` for rehashing.

@@ -58,6 +58,13 @@ enum Check {
     Frontiers,
 }
 
+impl Scope {
+    /// The peer's frontiers before the comparison.
+    pub(super) fn peer_frontiers(&self) -> &[KnownFrontier] {
+        &self.theirs.frontiers
+    }
+}
+
 impl Initiator {
     /// Begins a comparison of `partitions`.
     ///
@@ -119,7 +126,7 @@ impl Initiator {
 
     /// The subset of `partitions` for which the peer's stamp or frontiers are still valid. A stamp becomes invalid when records
     /// are lost, dropped or regrouped.
-    async fn confirmed(
+    pub(super) async fn confirmed(
         &self,
         scope: &Scope,
         mut partitions: Vec<Partition>,

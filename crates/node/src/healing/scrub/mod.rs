@@ -14,7 +14,7 @@
 //!    and the node reports the condition `files-damaged`.
 //!
 //! Invariants
-//! - No data is discarded until every other replica has replied and its records are durable locally.
+//! - No data is discarded until every other replica that is not declared lost has replied, and its records are durable locally.
 //! - A file with an I/O read error also counts as damaged, but is not repaired, because the disk may fail on the next file too.
 //! - At most [`DAMAGED_FILES_MAX`] damaged files are tracked. Further ones are found again later.
 //!
@@ -26,12 +26,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_protocol::time::MonoTime;
+use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wire::ScrubStatus;
 use atoll_storage::{Damage, Engine, ScrubPosition, ScrubStep};
 use parking_lot::Mutex;
 
 use crate::deps::Deps;
+use crate::healing::data_dir::Directory;
 use crate::healing::repair::Repair;
 use crate::runtime::throttle::RateLimit;
 use crate::runtime::workers::{Next, Report, Worker};
@@ -43,12 +44,17 @@ const DAMAGED_FILES_MAX: usize = 1_024;
 /// The worker's maximum sleep time.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
+/// A cycle up to this long starts at the first file after a restart, because nodes rarely restart that often.
+const SHORT_CYCLE_MAX: Duration = Duration::from_secs(3_600);
+
 /// The scrub's dependencies.
 struct Inner {
     deps: Deps,
     engine: Arc<Engine>,
     /// Fetches lost records from other replicas.
     repair: Repair,
+    /// Knows which peers are being refilled.
+    directory: Option<Directory>,
     /// The read rate limit. Zero disables scrubbing, but damage found by reads is still repaired.
     limit: RateLimit,
 }
@@ -91,6 +97,8 @@ enum Evidence {
 /// The scrub's position in the current cycle.
 struct Cycle {
     position: ScrubPosition,
+    /// Whether the cycle began at the first file.
+    is_whole: bool,
     began: MonoTime,
     next_step: MonoTime,
 }
@@ -98,10 +106,23 @@ struct Cycle {
 impl Scrub {
     /// Starts scrubbing the files of `engine`.
     pub fn start(deps: &Deps, engine: Arc<Engine>, repair: Repair, limit: RateLimit) -> Self {
+        Self::start_with(deps, engine, repair, limit, None)
+    }
+
+    /// Like [`start`](Self::start). With a `directory`, peers that are being refilled do not count as intact replicas.
+    pub(crate) fn start_with(
+        deps: &Deps,
+        engine: Arc<Engine>,
+        repair: Repair,
+        limit: RateLimit,
+        directory: Option<Directory>,
+    ) -> Self {
         let now = deps.env.mono();
-        let inner = Inner { deps: deps.clone(), engine, repair, limit };
+        let position = first_position(&engine, limit.bytes_per_second_max, deps.env.machine_wall());
+        let inner = Inner { deps: deps.clone(), engine, repair, directory, limit };
         let scrub = Self { inner: Arc::new(inner), state: Arc::default() };
-        let cycle = Cycle { position: ScrubPosition::default(), began: now, next_step: now };
+        let is_whole = position == ScrubPosition::default();
+        let cycle = Cycle { position, is_whole, began: now, next_step: now };
         deps.workers.start(&deps.tasks, "scrub", Scrubber { scrub: scrub.clone(), cycle });
         scrub
     }
@@ -125,7 +146,7 @@ impl Scrub {
             let status = &mut self.state.lock().status;
             status.files += u64::from(file.is_some());
             status.bytes += bytes;
-            status.cycles += u64::from(next.is_none());
+            status.cycles += u64::from(next.is_none() && cycle.is_whole);
         }
         let now = self.inner.deps.env.mono();
         for damage in &damages {
@@ -141,6 +162,7 @@ impl Scrub {
             let cycle_min = self.inner.deps.env.thresholds().scrub_cycle_min;
             cycle.next_step = cycle.next_step.max(cycle.began.after(cycle_min));
             cycle.began = cycle.next_step;
+            cycle.is_whole = true;
         }
         true
     }
@@ -237,4 +259,14 @@ impl Worker for Scrubber {
         self.scrub.inner.deps.replica.suspects().noted().await;
         Duration::ZERO
     }
+}
+
+/// Where the scrub starts. A long cycle starts where a scrub that had always run would be at `now`, so that restarts do not keep
+/// skipping the same files.
+fn first_position(engine: &Engine, bytes_per_second: u64, now: WallTime) -> ScrubPosition {
+    let seconds: u64 = Duration::from_micros(now.as_micros()).as_secs();
+    let (position, cycle_bytes) =
+        engine.scrub_position_after(u128::from(seconds) * u128::from(bytes_per_second));
+    let is_short = cycle_bytes <= bytes_per_second.saturating_mul(SHORT_CYCLE_MAX.as_secs());
+    if is_short { ScrubPosition::default() } else { position }
 }

@@ -2,10 +2,11 @@
 //!
 //! 1. Survey: find the keys that the damage makes unreadable. If only a read reported the file and it is readable now, leave it
 //!    to the regular scrub.
-//! 2. Gather: durably join every other replica's records for these keys. Reads keep failing meanwhile.
+//! 2. Gather: durably join every other replica's records for these keys, except from lost nodes. Reads keep failing meanwhile.
 //! 3. Begin a new incarnation. A cell minted here for a lost key may still be in transit or in a hint, and a later counter of the
 //!    same incarnation would claim to have seen it.
-//! 4. Salvage the tables one at a time, and rehash the affected partitions. If only some keys of a value file were
+//! 4. Overwrite the keys that have older entries behind the damage, without the cells that were purged.
+//! 5. Salvage the tables one at a time, and rehash the affected partitions. If only some keys of a value file were
 //!    gathered, these become readable, and the file stays in use for the others.
 //!
 //! Invariant: a key is discarded only after it was gathered. The engine refuses to discard any other key.
@@ -17,9 +18,10 @@ use atoll_protocol::backoff::Backoff;
 use atoll_storage::{Error, KeyRange, Salvaged, Survey};
 
 use super::{Evidence, Scrub};
-use crate::healing::repair::{Gathered, Recovery};
+use crate::healing::repair::{Gathered, Recovery, Witnesses};
 use crate::runtime::pacer::WorkClass;
 use crate::runtime::workers::Report;
+use crate::telemetry::conditions::ConditionKind;
 
 /// The retry delays. At first, a peer may be busy or not yet connected. They grow because each search for unreadable keys reads
 /// tables, and a replica may stay unavailable for days.
@@ -38,6 +40,16 @@ enum Outcome {
     Later(String),
     /// Some of the keys have no other replica.
     Alone,
+}
+
+impl From<Gathered> for Outcome {
+    fn from(obstacle: Gathered) -> Self {
+        match obstacle {
+            Gathered::Alone => Self::Alone,
+            Gathered::Missing(reason) => Self::Later(reason),
+            Gathered::Busy | Gathered::Complete(_) => Self::Again,
+        }
+    }
 }
 
 impl Scrub {
@@ -99,12 +111,10 @@ impl Scrub {
         if lost.is_empty() {
             return self.salvage(file, lost).await;
         }
-        let Recovery { ranges, records, obstacle } = self.inner.repair.recover(&lost).await;
-        let unfinished: Outcome = match obstacle {
-            Some(Gathered::Alone) => Outcome::Alone,
-            Some(Gathered::Missing(reason)) => Outcome::Later(reason),
-            Some(Gathered::Busy | Gathered::Complete(_)) | None => Outcome::Again,
-        };
+        let recovery: Recovery = self.inner.repair.recover(&lost).await;
+        let witnesses: Witnesses = self.witnesses(&recovery);
+        let Recovery { ranges, records, obstacle, .. } = recovery;
+        let unfinished: Outcome = obstacle.map_or(Outcome::Again, Outcome::from);
         // An SSTable is salvaged only once all its lost ranges are recovered, because the rewrite drops every unreadable block.
         let is_table = Path::new(file).extension().is_some_and(|suffix| suffix == "sst");
         if ranges.is_empty() || (is_table && ranges.len() < lost.len()) {
@@ -115,10 +125,36 @@ impl Scrub {
         if let Err(reason) = self.inner.deps.renew_incarnation().await {
             return Outcome::Later(reason);
         }
+        self.report_possible_loss(witnesses);
+        if let Err(obstacle) = self.inner.repair.overwrite_uncovered(&ranges).await {
+            return obstacle.into();
+        }
         match self.salvage(file, ranges).await {
             Outcome::Again => unfinished,
             outcome => outcome,
         }
+    }
+
+    /// Counts the replicas of `recovery` that are neither lost nor being refilled.
+    fn witnesses(&self, recovery: &Recovery) -> Witnesses {
+        let (cluster, directory) = (&self.inner.deps.cluster, self.inner.directory.as_ref());
+        let view = cluster.view();
+        recovery.witnesses(cluster.own_dc(), |node| {
+            !view.topology.is_lost(node) && !directory.is_some_and(|own| own.is_peer_filling(node))
+        })
+    }
+
+    fn report_possible_loss(&self, witnesses: Witnesses) {
+        let (kind, sources) = match witnesses {
+            Witnesses::Enough => return,
+            Witnesses::Few => (ConditionKind::RepairedWithoutQuorum, "too few"),
+            Witnesses::None => (ConditionKind::DataMayBeLost, "no"),
+        };
+        let detail = format!(
+            "a damaged file was repaired with {sources} intact replicas. Writes stored only in that file and on lost disks may be \
+             missing: restore them from elsewhere if they matter. Restart the node to clear this condition"
+        );
+        self.inner.deps.conditions.raise(kind, "", detail);
     }
 
     /// Rewrites every table that depends on `file`.

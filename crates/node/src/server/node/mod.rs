@@ -214,7 +214,8 @@ impl Node {
         let purge = Purge::start(&deps, repair.clone(), handoff.clone(), parts.purge);
         let directory =
             Directory::open(&deps, repair.clone(), boot, parts.life.directory, founding);
-        let scrub = Scrub::start(&deps, engine.clone(), repair.clone(), parts.scrub);
+        let refills = Some(directory.clone());
+        let scrub = Scrub::start_with(&deps, engine.clone(), repair.clone(), parts.scrub, refills);
         let coordinator = start_coordinator(&deps, handoff.clone(), &purge);
         let (detection, inputs) = Detection::new();
         let Deps { env, workers, peers, cluster, .. } = &deps;

@@ -26,6 +26,7 @@
 //!
 //! Source: Dynamo §4.3–4.4; one writer per partition in place of a lock is the single-writer principle.
 
+mod remains;
 mod changes;
 mod watchers;
 mod commit;
@@ -100,6 +101,7 @@ pub use keys::{BINDING, StoredKey};
 pub use merge::JoinRecords;
 pub use mint::{CLOCK_AHEAD_MAX, Expiry, MintError, MintRequest};
 pub use read::ReadSource;
+pub(crate) use remains::PeerRecord;
 pub use serial::Ballot;
 pub use signal::WriteSignal;
 pub(crate) use spans::{Span, SpanLists};
@@ -159,7 +161,7 @@ struct Inner {
     key_index: KeyIndex,
     sizes: sizes::Samples,
     watchers: watchers::Watchers,
-    /// Allows one ingestion at a time to be prepared and committed.
+    /// Allows one task at a time to pause the stripes, or to prepare and commit an ingestion.
     ingesting: tokio::sync::Mutex<()>,
 }
 

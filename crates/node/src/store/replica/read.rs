@@ -174,7 +174,7 @@ impl Inner {
         self.decode(self.check_read(self.engine.peek_in_memory(key.as_bytes()))?)
     }
 
-    fn decode(&self, bytes: Option<Bytes>) -> Result<Option<Record>, ReplicaError> {
+    pub(super) fn decode(&self, bytes: Option<Bytes>) -> Result<Option<Record>, ReplicaError> {
         let Some(bytes) = bytes else { return Ok(None) };
         let record =
             Record::decode(bytes).map_err(|error| ReplicaError::Storage(error.to_string()))?;

@@ -53,7 +53,7 @@ impl RecordIngest {
             .map_err(|error| ReplicaError::Storage(error.to_string()))?;
         self.files
             .add_unpacked(key.as_bytes(), &unpacked)
-            .map_err(|error| self.inner.ingest_failed(&error))?;
+            .map_err(|error| self.inner.write_failed(&error))?;
         self.inner.key_index.note(key.as_bytes());
         let (partitions, contents) = (self.inner.partitions, &mut self.contents);
         let (partition, leaf) = (key.partition(partitions), Leaf::of(key.token(), partitions));
@@ -74,7 +74,7 @@ impl RecordIngest {
 
     /// Syncs the data added so far, so that puts do not wait for one long sync later. Blocks on disk.
     pub(crate) fn write_back(&mut self) -> Result<(), ReplicaError> {
-        self.files.write_back().map_err(|error| self.inner.ingest_failed(&error))
+        self.files.write_back().map_err(|error| self.inner.write_failed(&error))
     }
 
     /// Whether the ingestion is large enough to be committed.
@@ -109,7 +109,7 @@ impl Replica {
             .env
             .background(move || engine.prepare_ingest(files))
             .await
-            .map_err(|error| inner.ingest_failed(&error))?;
+            .map_err(|error| inner.write_failed(&error))?;
         let paused = if seeded_bug(Mutant::IngestRacesStripes) {
             Vec::new()
         } else {
@@ -153,7 +153,7 @@ impl Inner {
                 "a purge frontier was adopted during the transfer".to_owned(),
             ));
         }
-        if !self.engine.commit_ingest(prepared).map_err(|error| self.ingest_failed(&error))? {
+        if !self.engine.commit_ingest(prepared).map_err(|error| self.write_failed(&error))? {
             return Err(ReplicaError::Storage(
                 "too many writes arrived during the ingestion".to_owned(),
             ));
@@ -172,7 +172,8 @@ impl Inner {
         Ok(contents.records)
     }
 
-    fn ingest_failed(&self, error: &atoll_storage::Error) -> ReplicaError {
+    /// Converts the error of a write that bypasses the stripes.
+    pub(super) fn write_failed(&self, error: &atoll_storage::Error) -> ReplicaError {
         if error.may_have_applied() {
             // The state on disk is unknown, so the engine is unusable until it is reopened. Stop the node.
             self.env.exit(&format!("storage failed: {error}"));
