@@ -140,6 +140,14 @@ pub(super) fn with_join(text: &str, path: &Path) -> Result<String, Error> {
     })
 }
 
+/// The configuration `text`, with `join = false` if it has that setting.
+pub(super) fn without_join(mut text: String) -> String {
+    if let Some(join) = toml::from_str::<Located>(&text).ok().and_then(|file| file.node.join) {
+        text.replace_range(join.span(), "false");
+    }
+    text
+}
+
 /// Whether a file of a node's folder may be readable by everyone.
 pub(super) fn is_public(path: &Path, text: &str) -> bool {
     path.extension().is_some_and(|found| ["crt", "crl", "toml"].iter().any(|known| found == *known))

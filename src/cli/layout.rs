@@ -1,12 +1,12 @@
 //! The cluster directory that `atoll init` writes, and `atoll cert` and `atoll app` maintain.
 //!
 //! ```text
-//! init.toml      the options and the topology of the first run
+//! init.toml      the options and the topology of the first run, or of the last rebuild
 //! members.toml   the members when the cluster was last reached (`source.rs`)
 //! client.toml    the operator's profile
 //! certs/         the CA, and the operator's certificates
 //! NODE/          atoll.toml, topology.toml, certs/
-//! removed-nodes/ the earlier folders of nodes that have returned
+//! removed-nodes/ the earlier folders of nodes that have returned, or that a rebuild left out
 //! apps/NAME/     an application's credentials
 //! ```
 //!
@@ -43,6 +43,12 @@ pub(super) fn cluster_dir(ca_dir: &Path) -> Option<PathBuf> {
 /// The node folders in a cluster directory.
 pub(super) fn node_dirs(cluster_dir: &Path) -> Result<Vec<PathBuf>, Error> {
     Ok(files::entries(cluster_dir)?.into_iter().filter(|dir| dir.join(CONFIG).exists()).collect())
+}
+
+/// The profiles in the application folders of a cluster directory.
+pub(super) fn app_profiles(cluster_dir: &Path) -> Result<Vec<PathBuf>, Error> {
+    let folders = files::entries(&cluster_dir.join(APPS))?;
+    Ok(folders.iter().map(|folder| folder.join(PROFILE)).filter(|path| path.exists()).collect())
 }
 
 /// `ca_dir`, followed by the certificate directories of nodes and applications.

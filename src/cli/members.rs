@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use atoll_admin::text::listed;
 use atoll_client::{Client, Error as ClientError};
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::topology::Topology;
@@ -13,6 +14,7 @@ use toml::{Spanned, Table, Value};
 
 use super::exit::Error;
 use super::files::{self, PUBLIC};
+use super::output::Console;
 
 /// The capacity of an ordinary node, in hundredths.
 pub(super) const DEFAULT_CAPACITY: u32 = 100;
@@ -37,7 +39,7 @@ pub(super) struct Member {
 pub(super) struct Members {
     /// `None` until the cluster is finalized.
     pub(super) cluster_id: Option<String>,
-    /// `None` if the cluster has never been reached.
+    /// `None` if the cluster has never been reached, and 0 if it has not been reached since a rebuild.
     pub(super) epoch: Option<u64>,
     pub(super) dcs: Vec<Name>,
     /// Nodes that have left, and that `atoll init` has not prepared to return. Their folders are obsolete.
@@ -47,10 +49,22 @@ pub(super) struct Members {
     pub(super) nodes: Vec<Member>,
 }
 
-/// Locates a profile's seeds, so that they can be replaced without losing comments.
+/// Locates a profile's settings, so that they can be replaced without losing comments.
 #[derive(Deserialize)]
 struct Located {
     seeds: Spanned<Vec<String>>,
+    dc: Option<Spanned<String>>,
+}
+
+impl Located {
+    /// The text of the profile at `path`, and its settings.
+    fn read(path: &Path) -> Result<(String, Self), Error> {
+        let text = files::read(path)?;
+        let located = toml::from_str(&text).map_err(|error| {
+            Error::usage(format!("{}: {error}", path.display()), "correct the profile")
+        })?;
+        Ok((text, located))
+    }
 }
 
 impl Member {
@@ -72,6 +86,10 @@ impl Member {
 
     pub(super) fn host(&self) -> &str {
         host_of(&self.address)
+    }
+
+    pub(super) fn addresses(&self) -> impl Iterator<Item = &String> {
+        [&self.address].into_iter().chain(&self.local_address)
     }
 
     /// The host within its datacenter.
@@ -102,6 +120,11 @@ impl Members {
 
     pub(super) fn get(&self, name: &Name) -> Option<&Member> {
         self.nodes.iter().find(|node| node.name == *name)
+    }
+
+    /// The datacenters that a client can use. The topology also lists removed ones.
+    pub(super) fn dcs_with_nodes(&self) -> BTreeSet<&Name> {
+        self.nodes.iter().map(|node| &node.dc).collect()
     }
 
     /// The seeds of a new profile.
@@ -152,16 +175,42 @@ impl Members {
 
     /// Applies [`Self::merge_seeds`] to a profile, and keeps the rest of its text. Returns whether it changed.
     pub(super) fn update_profile(&self, path: &Path) -> Result<bool, Error> {
-        let mut text = files::read(path)?;
-        let Located { seeds } = toml::from_str(&text).map_err(|error| {
-            Error::usage(format!("{}: {error}", path.display()), "correct the profile")
-        })?;
+        let (mut text, Located { seeds, .. }) = Located::read(path)?;
         let merged = self.merge_seeds(seeds.get_ref());
         if merged == *seeds.get_ref() {
             return Ok(false);
         }
         text.replace_range(seeds.span(), &Value::from(merged).to_string());
         files::write(path, text, PUBLIC).map(|()| true)
+    }
+
+    /// Warns if the profile at `path` names a datacenter without nodes.
+    pub(super) fn warn_of_missing_dc(&self, path: &Path, console: &mut Console) {
+        if let Ok((_, Located { dc: Some(dc), .. })) = Located::read(path)
+            && self.nodes.iter().all(|node| node.dc.as_str() != dc.get_ref().as_str())
+        {
+            console.talk(format!(
+                "warning: {} names datacenter `{}`, which has no nodes; set its `dc` to one of: {}",
+                path.display(),
+                dc.get_ref(),
+                listed(self.dcs_with_nodes())
+            ));
+        }
+    }
+
+    /// The members of a new cluster of `nodes` that takes the place of this one.
+    pub(super) fn rebuilt(&self, nodes: Vec<Member>) -> Self {
+        let (mut removed, mut former_addresses) =
+            (self.removed.clone(), self.former_addresses.clone());
+        removed.extend(self.nodes.iter().map(|node| node.name.clone()));
+        former_addresses.extend(self.nodes.iter().flat_map(Member::addresses).cloned());
+        for node in &nodes {
+            removed.remove(&node.name);
+            for address in node.addresses() {
+                former_addresses.remove(address);
+            }
+        }
+        Self { epoch: Some(0), removed, former_addresses, ..Self::planned(nodes) }
     }
 
     fn updated(&self, topology: &Topology, cluster_id: Option<String>) -> Self {
@@ -184,11 +233,25 @@ impl Members {
         next.nodes = Member::all(topology);
         for node in &next.nodes {
             next.removed.remove(&node.name);
-            next.former_addresses.remove(&node.address);
+            for address in node.addresses() {
+                next.former_addresses.remove(address);
+            }
         }
         let dcs = topology.dcs().iter().map(|dc| dc.name.clone()).collect();
         Self { cluster_id, epoch, dcs, ..next }
     }
+}
+
+/// Sets the datacenter of a profile, and keeps the rest of its text. Returns whether it changed.
+pub(super) fn set_profile_dc(path: &Path, dc: &Name) -> Result<bool, Error> {
+    let (mut text, located) = Located::read(path)?;
+    let value = Value::from(dc.as_str()).to_string();
+    match located.dc {
+        Some(old) if old.get_ref().as_str() == dc.as_str() => return Ok(false),
+        Some(old) => text.replace_range(old.span(), &value),
+        None => text = format!("{}\ndc = {value}\n", text.trim_end()),
+    }
+    files::write(path, text, PUBLIC).map(|()| true)
 }
 
 /// A topology file with `nodes`, and the other settings of the topology file `base`.

@@ -54,6 +54,7 @@ mod password;
 mod redis;
 mod hints;
 mod repair;
+mod revocations;
 mod tombstones;
 mod ring;
 mod scale;

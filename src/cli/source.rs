@@ -14,14 +14,16 @@ use std::time::Duration;
 use atoll_client::{Client, Error as ClientError, ProfileFile, Role, find_profile};
 use atoll_node::server::config::RawNode;
 use atoll_protocol::topology::TopologyFile;
+use atoll_quic::Revoked;
 use serde::Deserialize;
 
 use super::common::ConnectArgs;
 use super::exit::{Error, message};
 use super::files::{self, PUBLIC};
-use super::layout::{self, CONFIG, MEMBERS, PROFILE, TOPOLOGY};
+use super::layout::{self, CERTS, CONFIG, MEMBERS, PROFILE, TOPOLOGY};
 use super::members::{Member, Members, topology_file};
 use super::output::Console;
+use super::revocations;
 
 /// Ten intercontinental round trips. A longer deadline in the profile takes precedence.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -71,18 +73,12 @@ impl Current {
     }
 }
 
-/// Asks the cluster of the cluster directory `dir`, and updates the saved copy and the seeds of the operator's profile. If the
+/// Asks the cluster of the cluster directory `dir`, and updates the saved copy, the seeds and the revocations. If the
 /// cluster cannot be reached, prints a notice and returns the saved copy.
 pub(super) async fn current(dir: &Path, console: &mut Console) -> Result<Current, Error> {
     let saved = saved(dir)?;
     let ask = async {
-        let mut profile = ProfileFile::load(&dir.join(PROFILE))?;
-        // A node with a folder may have joined since the copy was saved.
-        let mut nodes = folder_members(dir)?;
-        nodes.retain(|node| !saved.removed.contains(&node.name) && saved.get(&node.name).is_none());
-        let all = saved.nodes.iter().chain(&nodes);
-        let more = Vec::from_iter(all.filter_map(|node| saved.seed_for(node, &profile.seeds)));
-        profile.seeds.extend(more);
+        let profile = profile_for_all(dir, &saved)?;
         for _ in 0..AUTH_RETRIES {
             match reach(&profile, &saved).await {
                 Err(Error::Client { error: ClientError::Auth { .. }, .. }) => {
@@ -95,7 +91,7 @@ pub(super) async fn current(dir: &Path, console: &mut Console) -> Result<Current
     };
     match Box::pin(ask).await {
         Ok((client, live)) => {
-            let members = Box::pin(accept(dir, saved, live, console)).await?;
+            let members = Box::pin(accept(dir, &client, saved, live, console)).await?;
             Ok(Current { members, client: Some(client) })
         }
         Err(error) => {
@@ -117,16 +113,77 @@ pub(super) async fn refresh(
 ) -> Result<Members, Error> {
     let saved = saved(dir)?;
     let live = Box::pin(Members::fetch(client, &saved)).await.map_err(Error::read)?;
-    Box::pin(accept(dir, saved, live, console)).await
+    Box::pin(accept(dir, client, saved, live, console)).await
 }
 
 /// Refreshes the profile's cluster directory, if it has one. The topology has already changed, so a failure is only a warning.
 pub(super) async fn follow_change(args: &ConnectArgs, client: &Client, console: &mut Console) {
     let profile = find_profile(args.profile.as_deref()).and_then(|path| ProfileFile::load(&path));
-    if let Some(dir) = profile.ok().and_then(|file| layout::cluster_dir(files::parent(&file.ca)))
-        && let Err(error) = refresh(&dir, client, console).await
-    {
+    let dir = profile.ok().and_then(|file| layout::cluster_dir(files::parent(&file.ca)));
+    let Some(dir) = dir else { return };
+    let members = refresh(&dir, client, console).await;
+    if let Err(error) = members.and_then(|members| warn_of_missing_dcs(&dir, &members, console)) {
         console.talk(format!("warning: {} was not updated: {}", dir.display(), cause(&error)));
+    }
+}
+
+/// Whether a node answers, even if it refuses the admin certificate. Saves nothing.
+pub(super) async fn answers(dir: &Path, saved: &Members) -> Result<bool, Error> {
+    let profile = ProfileFile { dc: None, ..profile_for_all(dir, saved)? };
+    match Box::pin(connect(&profile)).await {
+        Ok(client) => {
+            client.close().await;
+            Ok(true)
+        }
+        Err(Error::Client { error: ClientError::Auth { .. }, .. }) => Ok(true),
+        Err(Error::Client { error: ClientError::Unreachable { .. }, .. }) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// Updates the seeds of the operator's profile and of the applications' profiles.
+pub(super) fn update_profiles(
+    dir: &Path,
+    members: &Members,
+    console: &mut Console,
+) -> Result<(), Error> {
+    update_profile(&dir.join(PROFILE), members, console)?;
+    update_app_profiles(dir, members, console)
+}
+
+/// Updates the seeds of the applications' profiles. An invalid one causes only a warning.
+pub(super) fn update_app_profiles(
+    dir: &Path,
+    members: &Members,
+    console: &mut Console,
+) -> Result<(), Error> {
+    for path in layout::app_profiles(dir)? {
+        if let Err(error) = update_profile(&path, members, console) {
+            console.talk(format!("warning: {}", cause(&error)));
+        }
+    }
+    Ok(())
+}
+
+/// Warns of each profile whose datacenter is gone. Its replacement is the operator's choice.
+pub(super) fn warn_of_missing_dcs(
+    dir: &Path,
+    members: &Members,
+    console: &mut Console,
+) -> Result<(), Error> {
+    for path in [dir.join(PROFILE)].into_iter().chain(layout::app_profiles(dir)?) {
+        members.warn_of_missing_dc(&path, console);
+    }
+    Ok(())
+}
+
+/// Saves revocations in all folders. A failure is only a warning, so that it cannot keep a revocation from reaching the nodes.
+pub(super) fn save_revoked(ca_dir: &Path, revoked: &Revoked, console: &mut Console) {
+    if let Err(error) = revocations::save(ca_dir, revoked) {
+        console.talk(format!(
+            "warning: a folder lacks the revocations: {}; correct that, and repeat the command",
+            cause(&error)
+        ));
     }
 }
 
@@ -175,20 +232,44 @@ fn folder_members(dir: &Path) -> Result<Vec<Member>, Error> {
     Ok(members.collect())
 }
 
-async fn reach(profile: &ProfileFile, saved: &Members) -> Result<(Client, Members), Error> {
-    let client = Client::from_profile(profile, Role::Admin)?
+fn update_profile(path: &Path, members: &Members, console: &mut Console) -> Result<(), Error> {
+    if members.update_profile(path)? {
+        console.talk(format!("updated the seeds in {}", path.display()));
+    }
+    Ok(())
+}
+
+/// The operator's profile, with every known node as a seed.
+fn profile_for_all(dir: &Path, saved: &Members) -> Result<ProfileFile, Error> {
+    let mut profile = ProfileFile::load(&dir.join(PROFILE))?;
+    // A node with a folder may have joined since the copy was saved.
+    let mut nodes = folder_members(dir)?;
+    nodes.retain(|node| !saved.removed.contains(&node.name) && saved.get(&node.name).is_none());
+    let all = saved.nodes.iter().chain(&nodes);
+    let more = Vec::from_iter(all.filter_map(|node| saved.seed_for(node, &profile.seeds)));
+    profile.seeds.extend(more);
+    Ok(profile)
+}
+
+async fn connect(profile: &ProfileFile) -> Result<Client, Error> {
+    Client::from_profile(profile, Role::Admin)?
         .seeds(BTreeSet::from_iter(&profile.seeds))
         .connect_timeout(profile.deadline.unwrap_or_default().max(CONNECT_TIMEOUT))
         .connect()
         .await
-        .map_err(Error::read)?;
+        .map_err(Error::read)
+}
+
+async fn reach(profile: &ProfileFile, saved: &Members) -> Result<(Client, Members), Error> {
+    let client = connect(profile).await?;
     let members = Members::fetch(&client, saved).await.map_err(Error::read)?;
     Ok((client, members))
 }
 
-/// Saves `live`. A directory that cannot be written causes only a warning.
+/// Saves `live` and the cluster's revocations. A directory that cannot be written causes only a warning.
 async fn accept(
     dir: &Path,
+    client: &Client,
     saved: Members,
     live: Members,
     console: &mut Console,
@@ -199,6 +280,12 @@ async fn accept(
             "warning: the cluster's ID has changed; {} now describes the rebuilt cluster",
             dir.display()
         ));
+    }
+    match revocations::fetch(client).await {
+        Ok(revoked) => save_revoked(&dir.join(CERTS), &revoked, console),
+        Err(error) => {
+            console.talk(format!("warning: the revocations were not saved: {}", cause(&error)));
+        }
     }
     let advance = |saved: &mut Members| {
         let is_same = saved.cluster_id.is_some() && saved.cluster_id == live.cluster_id;
@@ -216,12 +303,9 @@ async fn accept(
     }
 }
 
-/// Updates the operator's profile, and the topology files through which members with an empty disk join again.
+/// Updates the profiles, and the topology files through which members with an empty disk join again.
 fn update_seeds(dir: &Path, members: &Members, console: &mut Console) -> Result<(), Error> {
-    let profile = dir.join(PROFILE);
-    if members.update_profile(&profile)? {
-        console.talk(format!("updated the seeds in {}", profile.display()));
-    }
+    update_profiles(dir, members, console)?;
     let is_member = |id: &str| members.nodes.iter().any(|node| node.name.as_str() == id);
     let is_gone = |node: &Member| members.former_addresses.contains(&node.address);
     let mut reader = TopologyReader::default();

@@ -19,6 +19,7 @@ use super::confirm::confirmed;
 use super::context::connect;
 use super::exit::Error;
 use super::output::{Align, Columns, Console, NOTHING, ReportFormat, counted};
+use super::source;
 use super::summary::{AllArg, group_by};
 
 /// The nodes that are asked at once, so that a few unreachable ones do not delay the search.
@@ -100,7 +101,14 @@ pub(super) async fn upgrade(args: UpgradeArgs, console: &mut Console) -> Result<
     let client = connect(&reach.connect, role).await?;
     let survey = match args.command {
         UpgradeCommand::Status { .. } => Survey::fetch(&client).await.map_err(Error::read),
-        UpgradeCommand::Finalize { confirm, .. } => finalize(&client, confirm, console).await,
+        UpgradeCommand::Finalize { confirm, reach } => {
+            let survey = finalize(&client, confirm, console).await;
+            if survey.is_ok() {
+                // An earlier release may have changed the topology without updating the profiles.
+                source::follow_change(&reach.connect, &client, console).await;
+            }
+            survey
+        }
     };
     client.close().await;
     match format {

@@ -122,10 +122,10 @@ impl<'a> Application<'a> {
         Box::pin(operator::send(self.client, &change)).await.map(drop).map_err(Error::change)
     }
 
-    /// Writes its profile, or updates the seeds of the existing one.
+    /// Writes its profile, or updates the existing one.
     pub(super) async fn write_profile(&self, console: &mut Console) -> Result<(), Error> {
         let members = members_of(self.folder.ca_dir(), self.client, console).await?;
-        self.folder.write_profile(&members, self.target.reach.connect.dc.clone())
+        self.folder.write_profile(&members, self.target.reach.connect.dc.as_ref(), console)
     }
 
     /// Saves and prints its settings. Creates `password` in the cluster, unless it is the saved one.

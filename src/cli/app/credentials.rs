@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
+use atoll_admin::text::listed;
 use atoll_client::ProfileFile;
 use atoll_client::admin::Password;
 use atoll_node::control::pki::issue::{self, PemCertificate, Validity};
@@ -17,7 +18,7 @@ use crate::cli::cert;
 use crate::cli::exit::Error;
 use crate::cli::files::{self, Draft, LOCK, PRIVATE, PUBLIC};
 use crate::cli::layout::{self, APPS, CA, CA_KEY, GATEWAY_CA, PROFILE};
-use crate::cli::members::Members;
+use crate::cli::members::{Members, set_profile_dc};
 use crate::cli::output::Console;
 
 const ENV: &str = "env";
@@ -117,10 +118,21 @@ impl AppFolder {
         cert::replace_files(self.ca_dir(), &self.dir.join(self.file("crt")), old, &pair)
     }
 
-    /// Writes a profile with seeds in each datacenter. An existing profile keeps its other settings.
-    pub(super) fn write_profile(&self, members: &Members, dc: Option<Name>) -> Result<(), Error> {
+    /// Writes a profile with seeds in each datacenter, and with `dc` if given. An existing profile keeps its other settings.
+    pub(super) fn write_profile(
+        &self,
+        members: &Members,
+        dc: Option<&Name>,
+        console: &mut Console,
+    ) -> Result<(), Error> {
+        if let Some(dc) = dc.filter(|dc| !members.dcs_with_nodes().contains(dc)) {
+            return Err(Error::usage(
+                format!("the cluster has no nodes in datacenter `{dc}`"),
+                format!("pass --dc with one of: {}", listed(members.dcs_with_nodes())),
+            ));
+        }
         let profile: ProfileFile = ProfileFile {
-            dc,
+            dc: dc.cloned(),
             ca: CA.into(),
             certificate: self.file("crt").into(),
             key: self.file("key").into(),
@@ -131,6 +143,12 @@ impl AppFolder {
         };
         let path = self.dir.join(PROFILE);
         files::write_if_missing(&path, profile.to_toml())?;
+        if let Some(dc) = dc
+            && set_profile_dc(&path, dc)?
+        {
+            console.talk(format!("set the datacenter in {} to `{dc}`", path.display()));
+        }
+        members.warn_of_missing_dc(&path, console);
         members.update_profile(&path).map(drop)
     }
 

@@ -117,8 +117,8 @@ pub(super) enum Command {
     Tombstones(tombstones::TombstonesArgs),
     /// Create a cluster's certificates, node configurations and operator profile
     ///
-    /// Writes one folder per node, and prints the commands that start the cluster. Run it again to add nodes, or with --adopt to
-    /// rebuild the directory of a running cluster.
+    /// Writes one folder per node, and prints the commands that start the cluster. Run it again to add nodes, with --rebuild to
+    /// replace a lost cluster, or with --adopt to recover the directory of a running cluster.
     Init(init::InitArgs),
     /// Install a node's folder from `atoll init` for the package's systemd service
     ///

@@ -18,7 +18,7 @@ use tempfile::TempDir;
 use super::inventory::{self, CaLocation, Entry};
 use crate::cli::exit::Error;
 use crate::cli::files;
-use crate::cli::layout::{self, APPS, CA, CA_KEY, CERTS, PROFILE};
+use crate::cli::layout::{self, CA, CA_KEY, CERTS, PROFILE};
 use crate::cli::members::Members;
 use crate::cli::output::Console;
 use crate::cli::source::{self, Current};
@@ -147,20 +147,12 @@ impl Cluster {
         }
     }
 
-    /// Gives the profiles in the application folders the current seeds.
+    /// Gives the profiles in the application folders the saved seeds. Reaching the cluster has already done so.
     pub(super) fn update_app_profiles(&self, console: &mut Console) -> Result<(), Error> {
-        let Some(dir) = self.dir.as_ref().filter(|_| self.members.epoch.is_some()) else {
-            return Ok(());
-        };
-        let folders = files::entries(&dir.join(APPS))?;
-        for path in folders.iter().map(|folder| folder.join(PROFILE)).filter(|path| path.exists()) {
-            match self.members.update_profile(&path) {
-                Ok(true) => console.talk(format!("updated the seeds in {}", path.display())),
-                Ok(false) => {}
-                Err(error) => console.talk(format!("warning: {}", source::cause(&error))),
-            }
+        match self.dir.as_ref().filter(|_| self.members.epoch.is_some() && !self.is_online()) {
+            Some(dir) => source::update_app_profiles(dir, &self.members, console),
+            None => Ok(()),
         }
-        Ok(())
     }
 
     async fn connect(

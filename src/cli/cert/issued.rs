@@ -13,11 +13,12 @@ use atoll_protocol::time::WallTime;
 use atoll_quic::Revoked;
 
 use super::inventory::{self, Entry, REPLACED};
-use super::revoke::{ask, join};
 use crate::cli::exit::Error;
 use crate::cli::files;
 use crate::cli::layout::{CA, CA_KEY};
 use crate::cli::output::{Console, counted};
+use crate::cli::revocations::{ask, join};
+use crate::cli::source;
 
 /// Client certificates on disk that the cluster accepts.
 pub(in crate::cli) struct Issued {
@@ -100,6 +101,7 @@ impl Issued {
             let known = join(&issue::read_revoked(&ca_dir)?, &revoked)?;
             let signed = issue::revoke(&dir, &wanted, &known, now)?;
             issue::write_revoked(&ca_dir, &signed)?;
+            source::save_revoked(&ca_dir, &signed, console);
             let (_, nodes) = Box::pin(ask(client, signed.to_pem())).await?;
             console.talk(format!("revoked {}", counted(own.len(), "certificate")));
             for report in nodes.iter().filter(|report| report.told.is_err()) {

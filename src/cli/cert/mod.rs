@@ -36,7 +36,7 @@ pub(super) use cluster::members_of;
 pub(super) use gateway::{covers, parse_host, warn_of_ed25519};
 pub(super) use inventory::{REPLACED, ROTATION};
 pub(super) use issued::Issued;
-pub(super) use renew::{archive, replace_files};
+pub(super) use renew::{add_missing_hosts, archive, replace_files};
 pub(super) use rotate::start_rotation;
 
 /// Make and show certificates

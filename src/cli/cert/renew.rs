@@ -76,6 +76,22 @@ pub(super) async fn renew(
     result
 }
 
+/// Renews the gateway certificates that lack the saved address of their node.
+pub(in crate::cli) fn add_missing_hosts(
+    ca_dir: &Path,
+    now: WallTime,
+    console: &mut Console,
+) -> Result<(), Error> {
+    let cluster = Cluster::offline(ca_dir)?;
+    let mut entries = inventory::current(ca_dir, console)?;
+    entries.retain(|entry| !cluster.missing_hosts(entry).is_empty());
+    let entries = renewable(ca_dir, entries, &cluster, console)?;
+    if entries.is_empty() {
+        return Ok(());
+    }
+    replace(ca_dir, &entries, &cluster, Validity::of_leaf(now), console)
+}
+
 /// Reissues `entries` with new keys, and prints the changed files.
 pub(super) fn replace(
     ca_dir: &Path,

@@ -1,7 +1,7 @@
 //! `atoll cert revoke` and `atoll cert revoked`.
 //!
 //! 1. Ask the cluster what is revoked already, and read the file beside the CA.
-//! 2. Sign a list with all of it; write it into that file, which nodes read if it lies beside their CA file.
+//! 2. Sign a list with all of it; write it into that file, and into the folders of nodes and applications.
 //! 3. Give it to one node, which tells the others.
 //!
 //! A second run with the same certificates signs nothing, and tells the nodes again.
@@ -25,6 +25,8 @@ use crate::cli::exit::Error;
 use crate::cli::flags::flag;
 use crate::cli::layout::{CA, CERTS};
 use crate::cli::output::{Align, Columns, Console, NOTHING, ReportFormat};
+use crate::cli::revocations::{ask, join};
+use crate::cli::source;
 
 /// Have all nodes refuse certificates
 #[derive(Debug, Args)]
@@ -145,33 +147,9 @@ async fn find_out(reach: &ConnectArgs) -> Result<(Client, Revoked), Error> {
     Ok((client, known))
 }
 
-/// Gives `lists` to a node; what is revoked then, and which nodes know it.
-pub(super) async fn ask(
-    client: &Client,
-    lists: String,
-) -> Result<(Revoked, Vec<atoll_client::RevocationsReport>), Error> {
-    let answer = client.revoke(lists).await.map_err(Error::read)?;
-    Ok((read(&answer.lists)?, answer.nodes))
-}
-
-fn read(lists: &str) -> Result<Revoked, Error> {
-    if lists.is_empty() {
-        return Ok(Revoked::default());
-    }
-    Revoked::from_pem(lists.as_bytes()).map_err(|problem| unusable(&problem))
-}
-
-pub(super) fn join(ours: &Revoked, theirs: &Revoked) -> Result<Revoked, Error> {
-    ours.join(theirs).map_err(|problem| unusable(&problem))
-}
-
-fn unusable(problem: &atoll_quic::RevocationError) -> Error {
-    let source = std::io::Error::new(std::io::ErrorKind::InvalidData, problem.to_string());
-    Error::Io { action: "use the cluster's lists of revoked certificates".to_owned(), source }
-}
-
 fn write(dir: &Path, revoked: &Revoked, console: &mut Console) -> Result<(), Error> {
     let path = issue::write_revoked(dir, revoked)?;
+    source::save_revoked(dir, revoked, console);
     console.data(path.display().to_string())
 }
 

@@ -1,6 +1,6 @@
 //! `atoll init --adopt`: builds the cluster directory of a running cluster.
 //!
-//! 1. Copy the given files (`import.rs`), and ask the cluster for its topology.
+//! 1. Copy the given files (`import.rs`), and ask the cluster for its topology and revocations.
 //! 2. With the CA's key, issue an admin certificate and the missing node folders.
 //! 3. Without it, start a CA rotation. The new CA issues the admin certificate, which works once the nodes trust that CA.
 //!
@@ -20,6 +20,7 @@ use atoll_protocol::identity::Identity;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::Topology;
 use atoll_protocol::wire::methods::GetPolicy;
+use atoll_quic::Revoked;
 use toml::{Table, Value};
 
 use super::import::Remains;
@@ -35,7 +36,7 @@ use crate::cli::install::with_join;
 use crate::cli::layout::{CA, CA_KEY, CERTS, CONFIG, PROFILE};
 use crate::cli::members::{Member, Members, call_if_supported, topology_file};
 use crate::cli::output::Console;
-use crate::cli::source;
+use crate::cli::{revocations, source};
 
 const ROTATION_STEPS: &str = "
 The CA's key was not found, so a CA rotation has been started. The profile works after the first of these steps:
@@ -75,7 +76,11 @@ pub(super) async fn adopt(
         _ => issue_admin(&certs, &certs, now)?,
     };
     let credentials = CredentialPaths { ca: certs.join(CA), certificate, key };
-    let (members, text) = Box::pin(ask(seeds, credentials)).await.map_err(Error::read)?;
+    let builder = Client::builder().seeds(BTreeSet::from_iter(seeds)).credentials(credentials);
+    let client = Box::pin(builder.connect()).await.map_err(Error::read)?;
+    let (members, text) = Box::pin(ask(&client)).await.map_err(Error::read)?;
+    let revoked: Revoked = revocations::fetch(&client).await?;
+    client.close().await;
     let topology = Source::parse(text, Path::new("of the running cluster"))?;
     for config in &copied {
         update_folder(&config.node, &certs, &topology, &members, console)?;
@@ -85,6 +90,7 @@ pub(super) async fn adopt(
     let options = args.options.with_defaults(found.as_ref())?;
     let record = Record { topology: topology.text.clone(), adopted: true, options };
     complete(dir, &record, &topology, &members, now, console)?;
+    revocations::save(&certs, &revoked)?;
     fs::rename(dir, out).map_err(files::failed("create", out))?;
     files::sync_parent(out)?;
     console.data(format!(
@@ -97,16 +103,10 @@ pub(super) async fn adopt(
 }
 
 /// The members, and a topology file of those that are not autoscaled.
-async fn ask(
-    seeds: &[String],
-    credentials: CredentialPaths,
-) -> Result<(Members, String), ClientError> {
-    let builder = Client::builder().seeds(BTreeSet::from_iter(seeds)).credentials(credentials);
-    let client = builder.connect().await?;
+async fn ask(client: &Client) -> Result<(Members, String), ClientError> {
     let topology = client.topology().await?;
-    let members = Members::fetch(&client, &Members::default()).await?;
-    let access = call_if_supported::<GetPolicy>(&client).await?.unwrap_or_default().default_access;
-    client.close().await;
+    let members = Members::fetch(client, &Members::default()).await?;
+    let access = call_if_supported::<GetPolicy>(client).await?.unwrap_or_default().default_access;
     let settings = Table::from_iter([
         ("cluster".to_owned(), topology.cluster().as_str().into()),
         ("partitions".to_owned(), topology.partitions().count().into()),

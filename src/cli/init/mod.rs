@@ -1,6 +1,6 @@
 //! `atoll init`: writes a cluster directory (`layout.rs`), or adds nodes to one.
 //!
-//! Invariants
+//! Invariants, except with `--rebuild` (`rebuild.rs`)
 //! - No key or configuration is overwritten, and input is validated before the first one is created.
 //! - A node's folder is complete or absent, so an interrupted run can be repeated.
 //! - Only the nodes of the first run bootstrap the cluster, all from the same topology. Later and returning ones join it.
@@ -11,6 +11,7 @@ mod next;
 mod node;
 mod options;
 mod plan;
+mod rebuild;
 mod topology;
 
 use std::fs::File;
@@ -24,16 +25,18 @@ use atoll_protocol::identity::Role;
 use atoll_protocol::ids::Name;
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::Topology;
-use clap::Args;
+use atoll_quic::Revoked;
+use clap::{ArgAction, Args};
 use serde::{Deserialize, Serialize};
 
 use super::cert::warn_of_ed25519;
 use super::exit::Error;
 use super::files;
+use super::flags::flag;
 use super::layout::{self, CA, CERTS, PROFILE, RECORD};
 use super::members::Members;
 use super::output::Console;
-use super::source;
+use super::{revocations, source};
 use node::NewNode;
 use options::NodeOptions;
 use plan::Plan;
@@ -51,6 +54,9 @@ pub(super) struct InitArgs {
     /// Use the saved topology instead of asking the running cluster
     #[arg(long)]
     offline: bool,
+    /// Prepare the directory of a lost cluster to start a new, empty one with the same CA and revocations. Its nodes are the last known members, unless you give --node or --topology
+    #[arg(long, action = ArgAction::SetTrue, value_parser = flag(Mode::Extend, Mode::Rebuild), conflicts_with_all = ["adopt", "seed"])]
+    rebuild: Mode,
     /// Build the directory of a running cluster from what remains: copies of the nodes' /etc/atoll, a directory with ca.key, or a profile
     #[arg(long, value_name = "PATH", num_args = 1.., conflicts_with_all = ["topology", "node", "cluster", "partitions", "offline"])]
     adopt: Vec<PathBuf>,
@@ -59,7 +65,13 @@ pub(super) struct InitArgs {
     seed: Vec<String>,
 }
 
-/// `init.toml`: what the first run was given.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mode {
+    Extend,
+    Rebuild,
+}
+
+/// `init.toml`: what the first run, or the last rebuild, was given.
 #[derive(Serialize, Deserialize)]
 struct Record {
     topology: String,
@@ -69,12 +81,26 @@ struct Record {
     options: NodeOptions,
 }
 
+impl Record {
+    fn text(&self) -> String {
+        let text: String = toml::to_string(self).expect("strings and numbers are valid TOML");
+        format!("# The input of the first `atoll init`. Do not edit.\n{text}")
+    }
+}
+
 /// `atoll init`.
 pub(super) async fn init(args: &InitArgs, env: &Env, console: &mut Console) -> Result<(), Error> {
-    let (out, now): (&Path, WallTime) = (&args.out, env.wall());
-    if !args.adopt.is_empty() {
-        return Box::pin(adopt::adopt(args, now, console)).await;
+    let now: WallTime = env.wall();
+    match args.rebuild {
+        Mode::Rebuild => Box::pin(rebuild::rebuild(args, now, console)).await,
+        Mode::Extend if args.adopt.is_empty() => Box::pin(extend(args, now, console)).await,
+        Mode::Extend => Box::pin(adopt::adopt(args, now, console)).await,
     }
+}
+
+/// Writes the files that the directory lacks.
+async fn extend(args: &InitArgs, now: WallTime, console: &mut Console) -> Result<(), Error> {
+    let out: &Path = &args.out;
     let record: Option<Record> = read_record(out)?;
     let first: Option<Source> = record
         .as_ref()
@@ -83,17 +109,12 @@ pub(super) async fn init(args: &InitArgs, env: &Env, console: &mut Console) -> R
     let wanted: Source = args.topology.read(first.as_ref())?.closed_by_default()?;
     let first: &Source = first.as_ref().map_or_else(|| check_new_cluster(&wanted), Ok)?;
     check_same_cluster(out, &first.topology, &wanted.topology)?;
-    let options: NodeOptions =
-        args.options.with_defaults(record.as_ref().map(|record| &record.options))?;
-    if record.as_ref().is_some_and(|record| record.options != options) {
-        console.talk(
-            "warning: the changed options apply only to new nodes; edit atoll.toml of the others",
-        );
-    }
-    let cluster: Members = if args.offline || !out.join(PROFILE).exists() {
-        source::saved(out)?
+    let options: NodeOptions = node_options(args, record.as_ref(), console)?;
+    let (is_running, cluster) = if args.offline || !out.join(PROFILE).exists() {
+        (false, source::saved(out)?)
     } else {
-        source::current(out, console).await?.into_members().await
+        let current = source::current(out, console).await?;
+        (current.client.is_some(), current.into_members().await)
     };
     let is_first_run: bool = record.is_none();
     let record: Record = record.unwrap_or_else(|| Record {
@@ -103,6 +124,9 @@ pub(super) async fn init(args: &InitArgs, env: &Env, console: &mut Console) -> R
     });
     let plan: Plan = Plan::new(out, &record, &cluster, &wanted, &args.topology.node, console)?;
     let nodes: Vec<NewNode<'_>> = plan.nodes(out, &options)?;
+    if !is_running && !plan.founds(&wanted) {
+        suggest_rebuild(args, &cluster, &nodes, console)?;
+    }
     if is_first_run || args.topology.node.is_empty() {
         for warning in wanted.topology.warnings() {
             console.talk(format!("warning: {warning}"));
@@ -116,6 +140,7 @@ pub(super) async fn init(args: &InitArgs, env: &Env, console: &mut Console) -> R
         check_ca(&ca_dir, first.topology.cluster())?;
     }
     write_record(out, &record)?;
+    revocations::save(&ca_dir, &Revoked::default())?;
     if !out.join(PROFILE).exists() {
         let name: &Name = first.topology.cluster();
         issue::issue_missing(&ca_dir, name, vec![admin()], (now, Validity::of_leaf(now)))?;
@@ -126,8 +151,8 @@ pub(super) async fn init(args: &InitArgs, env: &Env, console: &mut Console) -> R
     for node in &nodes {
         let name: &Name = &node.member.name;
         let returns: bool = cluster.removed.contains(name);
-        if returns && let Some(path) = node.archive(out)? {
-            console.talk(format!("moved the earlier folder of {name} to {}", path.display()));
+        if returns {
+            node::archive(out, &node.folder(out), console)?;
         }
         node.write(out, &options, now)?;
         if returns {
@@ -141,12 +166,45 @@ pub(super) async fn init(args: &InitArgs, env: &Env, console: &mut Console) -> R
     console.data(next::steps(out, &nodes, (!is_first_run).then_some(&cluster), &options))
 }
 
+fn node_options(
+    args: &InitArgs,
+    record: Option<&Record>,
+    console: &mut Console,
+) -> Result<NodeOptions, Error> {
+    let options: NodeOptions = args.options.with_defaults(record.map(|record| &record.options))?;
+    if record.is_some_and(|record| record.options != options) {
+        console.talk(
+            "warning: the changed options apply only to new nodes; edit atoll.toml of the others",
+        );
+    }
+    Ok(options)
+}
+
+/// For folders that need a cluster which has not answered. Refuses a repeated set-up command that has no new node to add.
+fn suggest_rebuild(
+    args: &InitArgs,
+    cluster: &Members,
+    nodes: &[NewNode<'_>],
+    console: &mut Console,
+) -> Result<(), Error> {
+    let problem = "the folders of these nodes cannot start a new cluster";
+    let fix = "if the cluster is lost, repeat the command with --rebuild";
+    let is_set_up = args.topology.cluster.is_some();
+    let adds = nodes.iter().any(|node| !cluster.removed.contains(&node.member.name));
+    if is_set_up && !adds && !args.offline && cluster.epoch.is_some() {
+        return Err(Error::usage(
+            format!("the cluster does not answer, and {problem}"),
+            format!("{fix}; if it is only unreachable, with --offline"),
+        ));
+    }
+    if is_set_up || args.topology.topology.is_some() {
+        console.talk(format!("note: {problem}; {fix}"));
+    }
+    Ok(())
+}
+
 fn write_record(out: &Path, record: &Record) -> Result<(), Error> {
-    let text: String = toml::to_string(record).expect("strings and numbers are valid TOML");
-    files::write_if_missing(
-        &out.join(RECORD),
-        format!("# The input of the first `atoll init`. Do not edit.\n{text}"),
-    )
+    files::write_if_missing(&out.join(RECORD), record.text())
 }
 
 fn read_record(out: &Path) -> Result<Option<Record>, Error> {

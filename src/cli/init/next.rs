@@ -32,7 +32,7 @@ pub(super) fn steps(
         format!("Ports to open: {}", ports(nodes)),
         "\nStart the nodes:".to_owned(),
     ];
-    lines.extend(nodes.iter().map(|node| start(out, node)));
+    lines.extend(nodes.iter().map(|node| start(out, node, "")));
     lines.push(format!("\nThen, on this machine:\n{}", export_profile(out)));
     let is_member = |node: &Member| cluster.is_some_and(|all| all.get(&node.name).is_some());
     let added = nodes.iter().filter(|node| node.joins && !is_member(node.member));
@@ -52,6 +52,24 @@ pub(super) fn steps(
     lines.join("\n")
 }
 
+pub(super) fn rebuild_steps(out: &Path, nodes: &[NewNode<'_>]) -> String {
+    let mut lines: Vec<String> = vec![
+        format!(
+            "Prepared {} for a new cluster of {}. Back up this directory again.",
+            out.display(),
+            counted(nodes.len(), "node")
+        ),
+        "\nStart all nodes with empty data directories, and without ATOLL_CLUSTER_EXISTS:"
+            .to_owned(),
+    ];
+    // A machine that is used again may have a joining configuration.
+    lines.extend(nodes.iter().map(|node| start(out, node, " --replace-config")));
+    lines.push(format!("\nThen, on this machine:\n{}", export_profile(out)));
+    lines.push("  until atoll status --check; do sleep 1; done".to_owned());
+    lines.push("\nRun `atoll backup restore` before you create any application.".to_owned());
+    lines.join("\n")
+}
+
 pub(super) fn export_profile(out: &Path) -> String {
     let profile: PathBuf = std::path::absolute(out).unwrap_or_else(|_| out.into()).join(PROFILE);
     format!("  export ATOLL_PROFILE={}", shell_path(&profile))
@@ -67,7 +85,7 @@ fn ports(nodes: &[NewNode<'_>]) -> String {
     Vec::from_iter(ports).join(", ")
 }
 
-fn start(out: &Path, node: &NewNode<'_>) -> String {
+fn start(out: &Path, node: &NewNode<'_>, install_options: &str) -> String {
     let folder: PathBuf = node.folder(out);
     if node.listen().ip().is_loopback() {
         return format!("  atoll node --config {} &", shell_path(&folder.join(CONFIG)));
@@ -76,7 +94,7 @@ fn start(out: &Path, node: &NewNode<'_>) -> String {
     let target: String =
         if host.contains(':') { format!("root@[{host}]:") } else { format!("root@{host}:") };
     format!(
-        "  scp -rp {} {}\n  ssh root@{host} 'atoll install {} && systemctl start atoll'",
+        "  scp -rp {} {}\n  ssh root@{host} 'atoll install {}{install_options} && systemctl start atoll'",
         shell_path(&folder),
         quoted(&target),
         node.member.name
@@ -94,6 +112,6 @@ fn add(member: &Member) -> String {
     command
 }
 
-fn shell_path(path: &Path) -> String {
+pub(super) fn shell_path(path: &Path) -> String {
     quoted(&path.to_string_lossy())
 }

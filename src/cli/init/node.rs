@@ -19,6 +19,7 @@ use crate::cli::layout::{
     self, APPS, CA, CERTS, CONFIG, MEMBERS, PROFILE, RECORD, REMOVED, TOPOLOGY,
 };
 use crate::cli::members::Member;
+use crate::cli::output::Console;
 
 const GATEWAY: &str = "gateway";
 
@@ -54,7 +55,7 @@ impl NewNode<'_> {
                 return Ok(());
             }
             return Err(Error::usage(
-                format!("the removed node {name} still has data in {}", old.data_dir.display()),
+                format!("node {name} still has data in {}", old.data_dir.display()),
                 "stop the node, move that directory away, and repeat the command",
             ));
         }
@@ -65,21 +66,6 @@ impl NewNode<'_> {
             ));
         }
         Ok(())
-    }
-
-    /// Moves the earlier folder of a returning node aside, and returns its new path.
-    pub(super) fn archive(&self, out: &Path) -> Result<Option<PathBuf>, Error> {
-        let folder: PathBuf = self.folder(out);
-        if !folder.join(CONFIG).exists() {
-            return Ok(None);
-        }
-        let target: PathBuf = (1..u64::MAX)
-            .map(|number| out.join(REMOVED).join(format!("{}.{number}", self.member.name)))
-            .find(|path| !path.exists())
-            .expect("some number is unused");
-        files::create_dir(&out.join(REMOVED))?;
-        std::fs::rename(&folder, &target).map_err(files::failed("move", &folder))?;
-        Ok(Some(target))
     }
 
     pub(super) fn write(
@@ -186,6 +172,22 @@ session_bytes_max = {SESSION_BYTES_MAX}
         }
         text
     }
+}
+
+/// Moves a node's folder aside, if there is one.
+pub(super) fn archive(out: &Path, folder: &Path, console: &mut Console) -> Result<(), Error> {
+    if !folder.join(CONFIG).exists() {
+        return Ok(());
+    }
+    let name = folder.file_name().unwrap_or_default().display();
+    let target: PathBuf = (1..u64::MAX)
+        .map(|number| out.join(REMOVED).join(format!("{name}.{number}")))
+        .find(|path| !path.exists())
+        .expect("some number is unused");
+    files::create_dir(&out.join(REMOVED))?;
+    std::fs::rename(folder, &target).map_err(files::failed("move", folder))?;
+    console.talk(format!("moved the earlier folder of {name} to {}", target.display()));
+    files::sync_parent(&target)
 }
 
 pub(super) fn check_name(name: &Name) -> Result<(), Error> {

@@ -35,6 +35,7 @@ pub(super) struct Gateway {
 }
 
 /// The TCP ports of one node.
+#[derive(Default)]
 pub(super) struct NodePorts {
     pub(super) admin: Option<u16>,
     pub(super) gateways: Vec<Gateway>,

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use atoll_node::server::config::ConfigFile;
+use atoll_protocol::ids::Name;
 
 use super::Record;
 use super::node::NewNode;
@@ -62,12 +63,19 @@ impl Plan {
                 new.push(node.clone());
             }
         }
-        let is_unchanged = members.len() == first.members.len()
-            && members.iter().all(|node| first.members.contains(node));
         // A sole node has no other node to join.
-        let may_found = is_unchanged && (!record.adopted || members.len() == 1);
+        let may_found = first.has_exactly(members) && (!record.adopted || members.len() == 1);
         let joining = first.with_nodes(&known)?;
         Ok(Self { founding: may_found.then_some(first), joining, existing, new })
+    }
+
+    /// Whether the folders of `wanted` start a cluster by themselves.
+    pub(super) fn founds(&self, wanted: &Source) -> bool {
+        let is_wanted = |name: &Name| wanted.members.iter().any(|node| node.name == *name);
+        self.founding.as_ref().is_some_and(|first| {
+            first.members.len() == wanted.members.len()
+                && first.members.iter().all(|node| is_wanted(&node.name))
+        }) && !self.existing.iter().any(|config| config.node.join && is_wanted(&config.node.node))
     }
 
     /// Assigns ports to the new nodes, and checks that their folders can be written.
@@ -127,7 +135,7 @@ fn check_same_place(old: &Member, new: &Member) -> Result<(), Error> {
     }
     Err(Error::usage(
         format!("node {name} already exists as {dc}/{rack}/{name}={address}"),
-        "change a running cluster with `atoll topology`; before its first start, use a new --out directory",
+        "change a running cluster with `atoll topology`; if it is lost or has never started, add --rebuild",
     ))
 }
 
@@ -137,6 +145,6 @@ fn check_address(known: &[Member], new: &Member) -> Result<(), Error> {
     };
     Err(Error::usage(
         format!("{} is the address of node {}", new.address, other.name),
-        "remove that node from the cluster first, or delete its folder if it was never added",
+        "remove that node from the cluster first, or delete its folder if it was never added; if the cluster is lost, add --rebuild",
     ))
 }

@@ -11,16 +11,16 @@ use toml::Table;
 
 use crate::cli::exit::Error;
 use crate::cli::layout::TOPOLOGY;
-use crate::cli::members::{DEFAULT_CAPACITY, Member, topology_file};
+use crate::cli::members::{DEFAULT_CAPACITY, Member, Members, topology_file};
 
 #[derive(Debug, Args)]
 pub(super) struct TopologyArgs {
     /// Topology file with the cluster's name, datacenters and nodes
-    #[arg(long, value_name = "FILE", required_unless_present_any = ["node", "adopt"], conflicts_with_all = ["node", "cluster", "partitions"])]
-    topology: Option<PathBuf>,
+    #[arg(long, value_name = "FILE", required_unless_present_any = ["node", "adopt", "rebuild"], conflicts_with_all = ["node", "cluster", "partitions"])]
+    pub(super) topology: Option<PathBuf>,
     /// Name of a new cluster, with --node
     #[arg(long, value_name = "NAME")]
-    cluster: Option<Name>,
+    pub(super) cluster: Option<Name>,
     /// A node, such as eu/a/eu-1=10.0.0.1; repeat for each. The port defaults to 7400
     #[arg(long, value_name = "DC/RACK/NAME=HOST[:PORT]", value_parser = parse_node)]
     pub(super) node: Vec<Member>,
@@ -46,13 +46,46 @@ impl TopologyArgs {
         if first.is_none() && self.cluster.is_none() {
             return Err(Error::usage(
                 "a new cluster needs a name",
-                "add --cluster NAME; to rebuild the directory of a running cluster, use --adopt",
+                "add --cluster NAME; to recover the directory of a running cluster, use --adopt",
             ));
         }
+        Source::parse(topology_file(self.settings(first), &self.node), Path::new("from --node"))
+    }
+
+    /// The topology of a rebuilt cluster: the given one, or else that of the `saved` members.
+    pub(super) fn read_for_rebuild(
+        &self,
+        first: &Source,
+        saved: &Members,
+    ) -> Result<Source, Error> {
+        if let Some(path) = &self.topology {
+            return Source::load(path)?.closed_by_default();
+        }
+        // `--node` cannot express a weight or a local address.
+        let complete = |node: &Member| match saved.get(&node.name) {
+            Some(old) => Member {
+                capacity: old.capacity,
+                local_address: old.local_address.clone().filter(|_| old.address == node.address),
+                ..node.clone()
+            },
+            None => node.clone(),
+        };
+        let (nodes, origin) = match self.node.as_slice() {
+            [] => (saved.nodes.clone(), "of the saved members (--node names others)"),
+            named => (named.iter().map(complete).collect(), "from --node"),
+        };
+        let settings = self.settings(Some(first));
+        if first.has_exactly(&nodes) && settings == first.table() {
+            return Ok(first.clone());
+        }
+        Source::parse(topology_file(settings, &nodes), Path::new(origin))
+    }
+
+    fn settings(&self, first: Option<&Source>) -> Table {
         let mut file: Table = first.map(Source::table).unwrap_or_default();
         file.extend(self.cluster.iter().map(|name| ("cluster".to_owned(), name.as_str().into())));
         file.extend(self.partitions.map(|count| ("partitions".to_owned(), count.into())));
-        Source::parse(topology_file(file, &self.node), Path::new("from --node"))
+        file
     }
 }
 
@@ -85,6 +118,11 @@ impl Source {
     /// The same settings with other nodes.
     pub(super) fn with_nodes(&self, nodes: &[Member]) -> Result<Self, Error> {
         Self::parse(topology_file(self.table(), nodes), Path::new("with the new nodes"))
+    }
+
+    /// Whether it has `nodes` and no others, in any order.
+    pub(super) fn has_exactly(&self, nodes: &[Member]) -> bool {
+        nodes.len() == self.members.len() && self.members.iter().all(|node| nodes.contains(node))
     }
 
     fn table(&self) -> Table {

@@ -7,6 +7,7 @@ mod directory;
 mod files;
 mod life;
 mod page;
+mod rebuild;
 mod site;
 mod procedures;
 
