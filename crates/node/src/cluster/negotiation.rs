@@ -20,7 +20,9 @@ const ASKED_MAX: usize = 2;
 /// The interval between such requests in a large cluster, and between requests to all peers in a small one.
 const ASK_SOME_EVERY: Duration = Duration::from_secs(2);
 const ASK_ALL_EVERY: Duration = Duration::from_secs(30);
+/// The timeout of a request: many round trips between regions.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often a waiting command checks again: about one round trip between regions.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long after its start a node expects to learn the features of all peers, also on a busy machine.

@@ -181,3 +181,10 @@ fn the_link_of_a_dead_process_does_not_outrank_its_successor() {
 fn overtaken_gossip_brings_back_no_suspicion() {
     Scenario::drawn(include_str!("overtaken_gossip.json")).run();
 }
+
+/// A new node skipped published messages for a peer that it still heard, because the other nodes had marked that peer down (I56).
+#[test]
+#[ignore = "slow"]
+fn messages_reach_a_node_that_only_their_publisher_hears() {
+    Scenario::drawn(include_str!("../../plans/mutants/pubsub-skips-heard-node.json")).run();
+}

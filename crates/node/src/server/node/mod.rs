@@ -207,13 +207,12 @@ impl Node {
 
     fn assemble(parts: NodeParts, root: Option<Arc<dyn Disk>>, founding: Founding) -> Self {
         let (deps, dial_tasks) = (deps(&parts), Tasks::new(parts.env.clone()));
-        let NodeParts { transport, engine, hints, facts, .. } = parts;
+        let NodeParts { transport, engine, hints, facts, life, .. } = parts;
         let (boot, repair) = (facts.boot, Repair::new(&deps, parts.repair));
         let handoff = Handoff::start(&deps, repair.clone(), hints.clone(), parts.hint_limits);
-        handoff.recover(&parts.life.directory, facts.data_dir.as_deref());
+        handoff.recover(&life.directory, facts.data_dir.as_deref());
         let purge = Purge::start(&deps, repair.clone(), handoff.clone(), parts.purge);
-        let directory =
-            Directory::open(&deps, repair.clone(), boot, parts.life.directory, founding);
+        let directory = Directory::open(&deps, repair.clone(), boot, life.directory, founding);
         let refills = Some(directory.clone());
         let scrub = Scrub::start_with(&deps, engine.clone(), repair.clone(), parts.scrub, refills);
         let coordinator = start_coordinator(&deps, handoff.clone(), &purge);

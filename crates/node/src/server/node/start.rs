@@ -135,10 +135,7 @@ impl NodeOptions {
             purge: PurgePacing { after: config.repair.purge_after },
             scrub: RateLimit { bytes_per_second_max: config.storage.scrub_bytes_per_second_max },
             hints: data.hints,
-            hint_limits: HandoffLimits {
-                bytes_max: config.handoff.hint_bytes_max,
-                age_max: config.handoff.hint_age_max,
-            },
+            hint_limits: hint_limits(config),
             syncs: data.syncs,
             tracer,
             scaling: ScalingParts::of(config),
@@ -151,11 +148,14 @@ impl NodeOptions {
         emulation::follow_topology(&node.deps, faults, self);
         export_telemetry(&node, config, spans);
         node.founded().await;
-        let state =
-            if node.directory.awaits_cluster() { "waiting for the cluster" } else { "serving" };
+        let state = if node.directory.awaits_cluster() { "waiting" } else { "serving" };
         tracing::info!(node = %config.node, listen = %config.listen, epoch = %node.topology().epoch(), "{state}");
         Ok(node)
     }
+}
+
+fn hint_limits(config: &Config) -> HandoffLimits {
+    HandoffLimits { bytes_max: config.handoff.hint_bytes_max, age_max: config.handoff.hint_age_max }
 }
 
 impl ScalingParts {

@@ -367,9 +367,8 @@ impl PeerService {
             PeerRequest::Storage => PeerReply::Storage(self.reports.own_storage().await),
             PeerRequest::Call(call) => {
                 let (reports, pubsub, from) = (&*self.reports, &self.pubsub, from.peer);
-                return PeerCall { reports, pubsub, from, call, payload, planned, deadline }
-                    .serve()
-                    .await;
+                let call = PeerCall { reports, pubsub, from, call, payload, planned, deadline };
+                return call.serve().await;
             }
             PeerRequest::Keyspaces(map) => return self.keyspaces.answer(map, &payload).await,
         };
