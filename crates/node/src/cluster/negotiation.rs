@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::wire::{Feature, Features, PeerReply, PeerRequest};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
@@ -50,6 +51,7 @@ impl Negotiation {
         let topology = &self.cluster.view().topology;
         self.env.mono().since(self.started) < LEARNING_PERIOD
             && topology.epoch() > Epoch(1)
+            && topology.cluster_version() < ClusterVersion::LATEST
             && self.cluster.features.has_unknown_member()
     }
 

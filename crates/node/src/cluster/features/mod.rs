@@ -5,9 +5,9 @@
 //! | that this node lacks | no |
 //! | that the cluster version implies | yes, even before any handshake |
 //! | according to itself, or else to a peer that has met it (`negotiation.rs`) | yes or no |
-//! | otherwise | unknown |
+//! | otherwise | unknown, unless it was added and so has the oldest features |
 //!
-//! The cluster supports what all members do. An unknown member that has never started, or is lost, does not count.
+//! The cluster supports what all members do. An unknown member does not count if it is lost, or was added and has never started.
 //!
 //! Invariant: a member that was never met does not count as an old release.
 
@@ -162,8 +162,8 @@ impl FeatureTable {
     /// Records what a peer has said about other nodes.
     pub(crate) fn report(&self, reports: &[(NodeIndex, Features)]) {
         self.update(|state| {
-            state.reported.extend(reports.iter().copied());
-            true
+            let is_new = |&&(node, bits): &&_| state.reported.insert(node, bits) != Some(bits);
+            reports.iter().filter(is_new).count() > 0
         });
     }
 

@@ -162,6 +162,18 @@ async fn a_new_node_waits_for_the_features_of_its_peers_within_the_deadline() {
 }
 
 #[tokio::test]
+async fn a_finalized_cluster_does_not_wait_for_features() {
+    let folder = TempDir::new().unwrap();
+    let deps = first_of_three(&folder);
+    let version = DirectoryVersion { id: DirectoryId(1), generation: 0 };
+    change(&deps, Edit::Directories([0, 1, 2].map(|node| (NodeIndex(node), version)).into()));
+    let directory = serving(&deps);
+    assert!(directory.negotiation().is_pending());
+    change(&deps, SectionEdit::Finalize { version: ClusterVersion::LATEST }.to_edit());
+    assert!(!directory.negotiation().is_pending());
+}
+
+#[tokio::test]
 async fn a_sole_founder_that_hears_of_its_cluster_waits_without_a_time_limit() {
     let file = r#"
         cluster = "demo"

@@ -9,6 +9,8 @@ use atoll_protocol::topology::{Edit, KeyspaceSettings};
 use atoll_protocol::wire::{self, Envelope, Failure};
 use atoll_storage::Options;
 
+use bytes::Bytes;
+
 use super::*;
 use crate::cluster::net::fake_link::FakeLink;
 use crate::deps::tests::{disk_of, first_of_three};

@@ -54,7 +54,7 @@ mod target;
 mod timers;
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -33,7 +33,7 @@ const HOUR: Duration = Duration::from_secs(3_600);
 const TRACEPARENT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
 /// A coordinator that stores its hints in `folder`.
-pub(super) fn coordinator(folder: &TempDir, deps: &Deps) -> Coordinator {
+pub(crate) fn coordinator(folder: &TempDir, deps: &Deps) -> Coordinator {
     let repair = Repair::new(deps, RepairPacing { cycle: HOUR });
     let disk = deps::tests::disk_of(folder, "hints");
     let hints = HintStore::open(&disk, &Options::default()).unwrap();

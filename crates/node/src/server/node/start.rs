@@ -148,11 +148,14 @@ impl NodeOptions {
         emulation::follow_topology(&node.deps, faults, self);
         export_telemetry(&node, config, spans);
         node.founded().await;
-        let state = if node.directory.awaits_cluster() { "waiting" } else { "serving" };
+        let state = if node.directory.awaits_cluster() { WAITING } else { "serving" };
         tracing::info!(node = %config.node, listen = %config.listen, epoch = %node.topology().epoch(), "{state}");
         Ok(node)
     }
 }
+
+/// The state in the log of a founder that awaits its cluster.
+const WAITING: &str = "waiting for the cluster";
 
 fn hint_limits(config: &Config) -> HandoffLimits {
     HandoffLimits { bytes_max: config.handoff.hint_bytes_max, age_max: config.handoff.hint_age_max }

@@ -30,7 +30,6 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The worker that sends revocation lists to peers.
 pub(super) struct RevocationSender {
     pub(super) certificates: Certificates,
-    /// Used to look up which peers support revocation lists.
     /// For each peer, the link last used and the digest of the lists sent on it.
     pub(super) sent: BTreeMap<NodeIndex, (LinkId, [u8; 32])>,
 }

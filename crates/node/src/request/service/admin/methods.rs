@@ -1,4 +1,4 @@
-//! The table of all named methods, and the handlers of the administrative ones, which `protocol::wire::methods` defines.
+//! The table of named methods, and the handlers of the administrative ones, which `protocol::wire::methods` defines.
 
 use atoll_protocol::pubsub::{Batch, InterestUpdate, RelayedInterest, RetainedBatch};
 use atoll_protocol::time::MonoTime;
