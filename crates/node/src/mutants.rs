@@ -791,4 +791,9 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a table is damaged while another replica is being replaced.
     SalvageAwaitsLostNode = "salvage-awaits-lost-node", "Atoll 2027-01", "P8", Tests("atoll_node", "repair::gather::"),
         "neither the repair nor the replacement ends";
+
+    /// The repair of a table starts over if one partition is busy at one replica (`healing/repair/gather`).
+    /// Circumstance: many replicas, with anti-entropy under load.
+    BusyPeerRestartsSalvage = "busy-peer-restarts-salvage", "Atoll 2027-01", "P7", Cluster,
+        "a damaged table is not repaired while the load lasts";
 }

@@ -14,6 +14,7 @@
 //! - Keys without another replica are never discarded.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use atoll_protocol::directory::{CaughtUp, ServingState, Source};
 use atoll_protocol::ids::{DcIndex, NodeIndex};
@@ -32,6 +33,14 @@ use super::state::Initiator;
 use crate::cluster::state::{Replicas, View};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::replica::StoredKey;
+
+/// The pause before busy partitions are tried again: about one round trip between regions.
+const BUSY_PAUSE: Duration = Duration::from_millis(100);
+
+/// How long busy partitions are retried without progress: twice the time after which an abandoned claim expires.
+const BUSY_MAX: Duration = Duration::from_secs(20);
+
+type Leaves = BTreeMap<(NodeIndex, MerkleTreeId), BTreeSet<Leaf>>;
 
 /// The outcome of recovering keys from other replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,7 +86,7 @@ pub(crate) enum Witnesses {
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Plan {
     keys: BTreeMap<NodeIndex, Vec<Bytes>>,
-    leaves: BTreeMap<(NodeIndex, MerkleTreeId), BTreeSet<Leaf>>,
+    leaves: Leaves,
     owners: BTreeSet<Owners>,
     is_alone: bool,
 }
@@ -135,15 +144,42 @@ impl Initiator {
                 unfetched.extend(failed);
             }
         }
-        for ((peer, tree), leaves) in plan.leaves {
-            let (leaves, wanted) = (leaves.into_iter().collect(), recovery.ranges.as_slice());
-            let fetching = self.fetch_everything((peer, tree), leaves, Some(wanted), &mut repaired);
-            self.claimed(peer, tree.partition, fetching).await?;
-        }
+        self.fetch_leaves(plan.leaves, &recovery.ranges, &mut repaired).await?;
         recovery.ranges.retain(|range| !unfetched.contains(&range.first));
         recovery.records = repaired.fetched;
         recovery.owners = plan.owners;
         Ok(())
+    }
+
+    /// Fetches the `wanted` records in the leaves that are `left`. Busy partitions are retried alone: under load, there may be no
+    /// moment at which all are free.
+    async fn fetch_leaves(
+        &self,
+        mut left: Leaves,
+        wanted: &[KeyRange],
+        repaired: &mut Repaired,
+    ) -> Result<(), RepairError> {
+        let mut progressed = self.env.mono();
+        loop {
+            for ((peer, tree), leaves) in std::mem::take(&mut left) {
+                let asked = leaves.iter().copied().collect();
+                let fetching = self.fetch_everything((peer, tree), asked, Some(wanted), repaired);
+                match self.claimed(peer, tree.partition, fetching).await {
+                    Ok(()) => progressed = self.env.mono(),
+                    Err(RepairError::Busy)
+                        if self.env.mono().since(progressed) < BUSY_MAX
+                            && !seeded_bug(Mutant::BusyPeerRestartsSalvage) =>
+                    {
+                        left.insert((peer, tree), leaves);
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+            if left.is_empty() {
+                return Ok(());
+            }
+            self.env.sleep(BUSY_PAUSE).await;
+        }
     }
 
     /// Fetches the `keys` that `peer` can read. Returns the others, and the last error.
