@@ -35,7 +35,7 @@ impl Fixture {
     async fn new(peers: u16) -> Self {
         let folder = TempDir::new().unwrap();
         let deps = first_of_three(&folder);
-        deps.cluster.features.set_common(Features::OWN);
+        crate::deps::tests::announce_all(&deps, Features::OWN);
         let connect = |peer| {
             let link = FakeLink::create();
             deps.peers.adopt(NodeIndex(peer), link.clone());
@@ -201,7 +201,7 @@ async fn levels_do_not_share_a_batch() {
 #[tokio::test]
 async fn older_nodes_get_single_reads() {
     let node = Fixture::new(1).await;
-    node.deps.cluster.features.set_common(Features(0x5ff_ffff));
+    crate::deps::tests::announce_all(&node.deps, Features(0x5ff_ffff));
     let _gets = ["a", "b"].map(|key| node.get(key, Level::Quorum));
     for read in node.sent::<2>().await {
         assert!(matches!(atoll_protocol::codec::decode(&read.meta), Ok(PeerRequest::Read { .. })));

@@ -79,7 +79,7 @@ impl Five {
             Node { deps, link: FakeLink::create(), behaviour: Behaviour::Answers, folder }
         });
         let Node { deps, folder, .. } = &nodes[0];
-        deps.cluster.features.set_common(Features::OWN);
+        crate::deps::tests::announce_all(&deps, Features::OWN);
         for (index, node) in (1..).zip(&nodes[1..]) {
             deps.peers.adopt(NodeIndex(index), node.link.clone());
         }
@@ -200,7 +200,7 @@ async fn pages_have_every_key_once_and_in_order() {
             assert_eq!(five.scan(items_max).await, expected, "{behaviour:?}, {items_max}");
         }
     }
-    five.nodes[0].deps.cluster.features.set_common(Features::NONE);
+    crate::deps::tests::announce_all(&five.nodes[0].deps, Features::NONE);
     five.nodes.iter_mut().for_each(|node| node.behaviour = Behaviour::IgnoresSpans);
     assert_eq!(five.scan(7).await, expected, "beside older nodes");
 }
