@@ -188,3 +188,24 @@ fn overtaken_gossip_brings_back_no_suspicion() {
 fn messages_reach_a_node_that_only_their_publisher_hears() {
     Scenario::drawn(include_str!("../../plans/mutants/pubsub-skips-heard-node.json")).run();
 }
+
+/// The repair of a damaged table waited for a lost node, whose replacement waited for that repair (I18).
+#[test]
+#[ignore = "slow"]
+fn a_lost_machine_is_replaced_beside_a_damaged_table() {
+    Scenario::drawn(include_str!("damage_blocks_replacement.json")).run();
+}
+
+/// A forced change gave the only vote to a refilling node, which cannot vote (I33).
+#[test]
+#[ignore = "slow"]
+fn a_forced_change_gives_the_votes_to_serving_nodes() {
+    Scenario::drawn(include_str!("force_picks_a_refilling_voter.json")).run();
+}
+
+/// The repair of a damaged table started over whenever one of eight other replicas was busy (I37).
+#[test]
+#[ignore = "slow"]
+fn a_damaged_table_is_repaired_under_load() {
+    Scenario::drawn(include_str!("../../plans/mutants/busy-peer-restarts-salvage.json")).run();
+}

@@ -69,7 +69,6 @@ pub(super) const EXCLUSIONS: &[(Names, &[Names], Reason)] = &[
         Conflict("purged and live keys must share partitions")),
     (&[OVERLOAD], &[&[MANY_CORES]],
         Conflict("the load is calibrated for the capacity of one stripe")),
-    (&[TABLE_DAMAGE], &[LOST_NODES], OpenBug("damage-blocks-replacement")),
     (&[EMPTY_DISKS, RESTORE, CORRUPTION], &[LOST_NODES], OpenBug("refilling-voter-blocks-removal")),
     (&[REQUEST_IDS], &[&[CLOCK_STEPS, SKEWED_CLOCKS, SICK]], OpenBug("request-id-refused-after-correction")),
     (&[SICK_DISK], &[&[MOVES, ELASTIC, ALTERATIONS, BACKUPS, FEEDS, MIXED, LARGE_DC, LARGE_CLUSTER]], OpenBug("full-disk-holds-forwarded-writes")),
