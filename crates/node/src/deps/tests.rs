@@ -131,6 +131,6 @@ pub(crate) async fn with_peer<T>(
 }
 
 /// Records that every peer has announced `features`.
-pub(crate) fn announce_all(deps: &Deps, features: atoll_protocol::wire::Features) {
+pub(crate) fn announce_all(deps: &Deps, features: wire::Features) {
     deps.cluster.others().for_each(|node| deps.cluster.features.announce(node, features));
 }

@@ -79,7 +79,7 @@ impl Five {
             Node { deps, link: FakeLink::create(), behaviour: Behaviour::Answers, folder }
         });
         let Node { deps, folder, .. } = &nodes[0];
-        crate::deps::tests::announce_all(&deps, Features::OWN);
+        crate::deps::tests::announce_all(deps, Features::OWN);
         for (index, node) in (1..).zip(&nodes[1..]) {
             deps.peers.adopt(NodeIndex(index), node.link.clone());
         }
