@@ -1,4 +1,4 @@
-//! Released methods that the node no longer uses. They are deprecated, so that lints reject a new use.
+//! Deprecated methods, kept for compatibility. Lints reject their use in this workspace.
 //! The released module paths and type names are in `src/compat.rs` of the program.
 
 use atoll_protocol::change::Rejection;

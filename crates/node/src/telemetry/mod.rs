@@ -1,7 +1,7 @@
 //! The types and exporters of metrics, traces and audit records. Other modules take the measurements.
 //!
 //! ```text
-//! counters.rs, request/reports ─▶ Snapshot ─┬▶ prometheus.rs ─▶ admin port, `/metrics`
+//! counters.rs, service/metrics ─▶ Snapshot ─┬▶ prometheus.rs ─▶ admin port, `/metrics`
 //!                                            └▶ otlp ─▶ collector, if one is configured
 //! coordinator, service ─▶ Tracer ─▶ bounded queue ─▶ traces/export.rs ─▶ the same collector
 //! ```
