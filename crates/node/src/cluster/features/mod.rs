@@ -154,6 +154,14 @@ impl FeatureTable {
         peers.filter_map(|node| Some((node, state.known(node)?))).collect()
     }
 
+    /// Records the stored announcements at startup, with one pass over the members.
+    pub(crate) fn load_announced(&self, announced: Vec<(NodeIndex, Features)>) {
+        self.update(|state| {
+            state.announced.extend(announced);
+            true
+        });
+    }
+
     /// Records what `node` has said about itself.
     pub(crate) fn announce(&self, node: NodeIndex, features: Features) {
         self.update(|state| state.announced.insert(node, features) != Some(features));
@@ -215,8 +223,8 @@ impl FeatureTable {
 
     pub(super) fn set_members(&self, own: NodeIndex, topology: Arc<Topology>) {
         self.update(|state| {
-            state.members = Some((own, topology));
-            true
+            let before = state.members.replace((own, topology.clone()));
+            before.is_none_or(|(_, before)| !Arc::ptr_eq(&before, &topology))
         });
     }
 
@@ -264,8 +272,7 @@ impl State {
     /// What `node` allows the cluster to use; `None` if it does not count.
     fn counted(&self, topology: &Topology, node: NodeIndex) -> Option<Bounds> {
         let known = self.known(node);
-        let is_absent = topology.member(node).never_came() || topology.is_lost(node);
-        (known.is_some() || !is_absent || seeded_bug(Mutant::AbsentNodeCountsAsOld))
+        (known.is_some() || !is_absent(topology, node) || seeded_bug(Mutant::AbsentNodeCountsAsOld))
             .then(|| self.bounds(known, self.if_added(node, BEFORE_REPORTS)))
     }
 
@@ -288,4 +295,9 @@ impl From<Unsupported> for Rejection {
     fn from(unsupported: Unsupported) -> Self {
         Self::new(Reason::NeedsUpgrade, unsupported.detail)
     }
+}
+
+/// Whether `node` was added and has never started, or was declared lost.
+pub(super) fn is_absent(topology: &Topology, node: NodeIndex) -> bool {
+    topology.member(node).never_came() || topology.is_lost(node)
 }

@@ -84,14 +84,17 @@ impl Directory {
 impl Others {
     /// Initializes the state of each node in the topology from `stored`.
     pub(super) fn new(cluster: &Arc<Cluster>, mut stored: BTreeMap<Name, KnownNode>) -> Self {
+        let (mut announced, mut reported) = (Vec::new(), Vec::new());
         stored.retain(|name, known| {
             let Some((node, _)) = cluster.view().topology.node_by_name(name) else { return false };
             match known.directory {
-                Some(_) => cluster.features.announce(node, known.features),
-                None => cluster.features.report(&[(node, known.features)]),
+                Some(_) => announced.push((node, known.features)),
+                None => reported.push((node, known.features)),
             }
             true
         });
+        cluster.features.load_announced(announced);
+        cluster.features.report(&reported);
         let (nodes, of) = (cluster.view().topology.nodes().len(), cluster.clone());
         let other = move |index| {
             let view = of.view();
