@@ -85,7 +85,7 @@ impl Coordinator {
     }
 
     /// The failure of an operation that ends because this node stops.
-    pub(crate) fn stopping(&self) -> Failure {
+    pub(super) fn stopping(&self) -> Failure {
         self.not_serving("it is stopping")
     }
 

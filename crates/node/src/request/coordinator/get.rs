@@ -57,7 +57,7 @@ impl Coordinator {
         });
     }
 
-    pub(super) async fn await_get(&self, get: Get) -> Result<GetAnswer, Failure> {
+    pub(crate) async fn await_get(&self, get: Get) -> Result<GetAnswer, Failure> {
         answer_of(|answer| self.get(get, answer)).await.unwrap_or_else(|_| Err(self.stopping()))
     }
 

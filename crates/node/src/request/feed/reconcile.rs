@@ -54,8 +54,7 @@ impl Feeds<'_> {
             None => {
                 read.replicas.nodes.clear();
                 let get = self.get_of(plan, target, plan.feed.level, plan.deadline);
-                let answer = answer_of(|answer| self.coordinator.get(get, answer));
-                answer.await.map_err(|_| self.coordinator.stopping())??.record
+                self.coordinator.await_get(get).await?.record
             }
         };
         let digest = record_digest(&record.encode());
@@ -120,15 +119,7 @@ impl Feeds<'_> {
 
     fn get_of(&self, plan: &Plan<'_>, target: &Target, level: Level, deadline: MonoTime) -> Get {
         let arrival = Arrival { at: self.deps.env.mono(), trace: None };
-        Get {
-            target: target.clone(),
-            level,
-            local: plan.feed.local,
-            at_least: None,
-            ttl: None,
-            deadline,
-            arrival,
-        }
+        Get::plain(target.clone(), level, plan.feed.local, deadline, arrival)
     }
 }
 

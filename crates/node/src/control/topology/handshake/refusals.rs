@@ -94,7 +94,7 @@ impl Epochs {
         for (peer, introduced) in cluster.features.known() {
             let Some(mut theirs) = self.inner.hellos.lock().get(&peer).copied() else { continue };
             if !theirs.features.has(Feature::Finalization) {
-                theirs.features.0 |= introduced.0;
+                theirs.features = theirs.features.union(introduced);
             }
             if ours.check(&theirs).is_err() {
                 self.disconnect(peer);

@@ -108,7 +108,7 @@ impl ClientService {
         let (binding, is_serial) = (target.stored.binding(), target.keyspace.id.is_serial());
         let deadline = deadline.min(arrival.at.after(self.parts.purge.get_max()));
         self.parts.coordinator.get(
-            Get { target, level, local, at_least: None, ttl: None, deadline, arrival },
+            Get::plain(target, level, local, deadline, arrival),
             move |found| {
                 answer(found.map(|found| match is_serial {
                     true => Context::serial(binding, found.record.timestamp_max()).encode(),

@@ -194,15 +194,7 @@ impl RedisService {
             service.default_level(&target.view, &target.keyspace, database, Right::Read)
         });
         let rules = target.rules(database.modes.if_absent);
-        let get = Get {
-            target,
-            level,
-            local: cluster.own_dc(),
-            at_least: None,
-            ttl: None,
-            deadline: at,
-            arrival: Arrival { at, trace: None },
-        };
+        let get = Get::plain(target, level, cluster.own_dc(), at, Arrival { at, trace: None });
         let reply = parts.coordinator.redis_read_alone(&get, rules, operation)?;
         // Admission is last, so that a read that falls back to `execute` counts once against the rate limit.
         let kind = RequestKind::Get(level);
