@@ -84,6 +84,8 @@ pub enum Feature {
     SenderBases = 39,
     /// One notice may acknowledge several writes.
     GroupedAcks = 40,
+    /// Cluster version 6, and the calls and extensions that came with it.
+    Version6 = 41,
 }
 
 /// A set of [features](Feature).
@@ -139,7 +141,8 @@ impl Feature {
                 Self::LargeClusters
             }
             SectionEdit::Finalize { version: ClusterVersion::V4 } => Self::Quotas,
-            SectionEdit::Finalize { .. } => Self::DataTypes,
+            SectionEdit::Finalize { version: ClusterVersion::V5 } => Self::DataTypes,
+            SectionEdit::Finalize { .. } => Self::Version6,
         }
     }
 }
@@ -152,7 +155,8 @@ impl ClusterVersion {
             2 => 0x1dff_ffff,
             3 => 0x3dff_ffff,
             4 => 0x26_3dff_ffff,
-            5.. => 0xe6_3dff_ffff,
+            5 => 0xe6_3dff_ffff,
+            6.. => 0x3e6_3dff_ffff,
         })
     }
 }
@@ -200,6 +204,7 @@ impl Features {
         .with(Feature::Finalization)
         .with(Feature::Quotas)
         .with(Feature::DataTypes)
+        .with(Feature::Version6)
         .with(Feature::LargeClusters);
 
     /// Returns the set with `feature` added.
@@ -232,7 +237,9 @@ impl Features {
 
     /// The newest cluster version that a node with these features supports.
     pub const fn cluster_version(self) -> ClusterVersion {
-        if self.has(Feature::DataTypes) {
+        if self.has(Feature::Version6) {
+            ClusterVersion::V6
+        } else if self.has(Feature::DataTypes) {
             ClusterVersion::V5
         } else if self.has(Feature::Quotas) {
             ClusterVersion::V4
@@ -281,7 +288,7 @@ mod tests {
 
     #[test]
     fn a_set_has_what_was_put_in() {
-        assert_eq!(Features::OWN, Features(0x1e6_3dff_ffff));
+        assert_eq!(Features::OWN, Features(0x3e6_3dff_ffff));
         assert!(Features::OWN.has(Feature::Introductions));
         assert!(!Features::NONE.has(Feature::Introductions));
         assert!(!Features(0b1).has(Feature::Traces), "a node that only knows introductions");

@@ -62,8 +62,10 @@ impl ClusterVersion {
     pub const V4: Self = Self(4);
     /// Keyspaces with data types, and their records.
     pub const V5: Self = Self(5);
+    /// Recovery from several failures: votes go to serving nodes, and compaction continues around damage.
+    pub const V6: Self = Self(6);
     /// The newest version that this build supports.
-    pub const LATEST: Self = Self::V5;
+    pub const LATEST: Self = Self::V6;
 }
 
 impl fmt::Display for ClusterVersion {
