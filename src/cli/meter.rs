@@ -95,6 +95,7 @@ impl<'a> Meter<'a> {
                 ReportFormat::Json => serde_json::to_string(&LeftJson::of(since, now, left)),
                 ReportFormat::Table => {
                     let left = match now.left {
+                        0 => "nothing is left to copy; finishing the change".to_owned(),
                         1 => "1 partition is left".to_owned(),
                         left => format!("{left} partitions are left"),
                     };

@@ -16,8 +16,8 @@ pub(super) struct Transfers {
     pub(super) incoming: Vec<Incoming>,
     /// The incoming moves that are in the joint phase.
     pub(super) joint: Vec<Incoming>,
-    /// This node's future partitions of each known keyspace whose factors change.
-    pub(super) shares: BTreeMap<KeyspaceId, Vec<Share>>,
+    /// This node's future partitions of each known keyspace whose factors change. Equal changes have one allocation.
+    pub(super) shares: BTreeMap<KeyspaceId, Arc<[Share]>>,
     /// Whether other nodes are taking partitions over from this one.
     pub(super) is_handing_over: bool,
 }
@@ -26,10 +26,17 @@ impl Transfers {
     fn new(cluster: &Cluster, view: Arc<View>) -> Self {
         let incoming = incoming(cluster, &view);
         let joint = incoming.iter().filter(|of| of.joint.is_some()).cloned().collect();
+        let mut computed = BTreeMap::<_, Option<Arc<[Share]>>>::new();
         let shares = view
             .topology
             .factor_changes()
-            .filter_map(|(id, _)| Some((id, shares(cluster, &view, id)?)))
+            .filter_map(|(id, next)| {
+                let current = Vec::from_iter(view.keyspaces.by_id(id)?.pairs(&view.topology));
+                let change =
+                    (view.replica_sets_by_id(id), current, next.factors.clone(), next.joint);
+                let compute = || shares(cluster, &view, id).map(Arc::from);
+                Some((id, computed.entry(change).or_insert_with(compute).clone()?))
+            })
             .collect();
         Self { is_handing_over: is_handing_over(cluster, &view), view, incoming, joint, shares }
     }
@@ -59,7 +66,7 @@ impl Moves {
     ) -> T {
         let transfers = self.transfers().await;
         let size =
-            transfers.incoming.len() + transfers.shares.values().map(Vec::len).sum::<usize>();
+            transfers.incoming.len() + transfers.shares.values().map(|of| of.len()).sum::<usize>();
         let moves = self.clone();
         self.inner.deps.env.walk(size, move || job(&moves, &transfers)).await
     }

@@ -8,7 +8,8 @@
 //! A partition move has the same phases (`owners`), but keeps the number of replicas.
 //!
 //! Invariants
-//! - While a keyspace is joint, no partition and no other keyspace is: a request counts two sets of replicas at most.
+//! - While a keyspace is joint, no partition is: a request counts two sets of replicas at most.
+//! - All joint keyspaces became so in the same epoch. Before cluster version 6, there is only one.
 //! - Once a change has settled, requests planned before its joint phase are always rejected ([`Topology::factor_floor`]).
 
 use std::collections::BTreeMap;
@@ -18,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::edit::Refusal;
 use super::owners::MoveEnd;
-use super::{Move, TableId, Topology};
+use super::{ClusterVersion, Move, TableId, Topology};
 use crate::ids::{DEFAULT_KEYSPACE_ID, DcIndex, Epoch, KeyspaceId, Name};
 use crate::limits::REPLICATION_FACTOR_MAX;
 use crate::topology::digest::Canonical;
@@ -161,19 +162,21 @@ impl Topology {
         Ok(())
     }
 
-    /// Starts the joint phase of a keyspace, unless a partition or keyspace is already joint.
+    /// Starts the joint phase of a keyspace, unless another joint phase is in progress.
     pub(super) fn join_keyspace(&mut self, keyspace: KeyspaceId) {
         let epoch = self.epoch;
         assert!(epoch > Epoch(1), "the founding file changes no factors");
-        if self.is_anything_joint() {
+        let may_join = match self.factor_changes().find_map(|(_, next)| next.joint) {
+            Some(since) => since == epoch && self.cluster_version() >= ClusterVersion::V6,
+            None => self.moves().all(|(_, next)| Move::joint(next).is_none()),
+        };
+        if !may_join {
             return;
         }
         let entry = Arc::make_mut(&mut self.factors).0.get_mut(&keyspace);
         if let Some(next) = entry.and_then(|entry| entry.next.as_mut()) {
             next.joint = Some(epoch);
         }
-        let joint = self.factor_changes().filter(|(_, next)| next.joint.is_some()).count();
-        assert!(joint <= 1, "a request counts two sets of replicas at most");
     }
 
     /// Ends the joint stage of a keyspace that began in the epoch `since`.
@@ -200,12 +203,6 @@ impl Topology {
             }
             MoveEnd::TakenBack => entry.next = Some(NextFactors { joint: None, ..next }),
         }
-    }
-
-    /// Whether a partition or a keyspace is joint.
-    pub(super) fn is_anything_joint(&self) -> bool {
-        let mut moves = self.moves().filter_map(|(_, next)| Move::joint(next));
-        moves.next().is_some() || self.is_keyspace_joint()
     }
 
     pub(super) fn is_keyspace_joint(&self) -> bool {

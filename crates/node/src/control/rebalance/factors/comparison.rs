@@ -1,46 +1,128 @@
-//! Progress of the final comparison of a joint keyspace, so that a retry repeats only the partitions that failed.
+//! The final comparison of joint keyspaces. Keyspaces with the same replicas share their Merkle trees, so each tree is compared
+//! once for all of them. A retry repeats only the trees that failed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use atoll_protocol::ids::{Epoch, KeyspaceId, NodeIndex};
+use atoll_protocol::token::Partition;
+use atoll_protocol::wire::{MoveReply, MoveRequest};
+use futures_util::future::join_all;
+use futures_util::{StreamExt, stream};
 
-use super::share::Share;
+use super::share::{Role, Share};
+use crate::cluster::net::variant;
+use crate::control::rebalance::Moves;
 use crate::control::rebalance::plan::Copied;
-use crate::healing::repair::MerkleTreeId;
+use crate::control::rebalance::take_over::SEAL_MAX;
+use crate::control::rebalance::transfers::Transfers;
+use crate::healing::repair::{MerkleTreeId, Urgency};
+use crate::mutants::{Mutant, seeded_bug};
 
-/// The trees that were compared with a replica after it had sealed the keyspace. Only one keyspace is joint at a time.
+/// How many requests to seal a keyspace are in flight to one replica.
+const SEALS_IN_FLIGHT: usize = 32;
+
+/// Keyspaces, each with the epoch in which it became joint.
+pub(super) type Joint = BTreeSet<(KeyspaceId, Epoch)>;
+
+/// The trees that were compared with a replica after it had sealed all `joint` keyspaces.
 #[derive(Default)]
 pub(super) struct FinalComparison {
-    /// The keyspace, and the epoch in which it became joint.
-    joint: Option<(KeyspaceId, Epoch)>,
+    joint: Joint,
     compared: Copied,
 }
 
 impl FinalComparison {
-    /// Keeps the progress only if it belongs to this joint phase. Writes between two phases do not reach the new replicas.
-    pub(super) fn resume(&mut self, keyspace: KeyspaceId, since: Epoch) {
-        let joint: Option<(KeyspaceId, Epoch)> = Some((keyspace, since));
-        if self.joint != joint {
-            *self = Self { joint, compared: Copied::new() };
+    /// Keeps the progress only if it covers all of `joint`. Writes between two phases do not reach the new replicas.
+    fn resume(&mut self, joint: &Joint) {
+        if !joint.is_subset(&self.joint) {
+            self.compared.clear();
         }
+        self.joint.clone_from(joint);
     }
 
-    pub(super) fn record(&mut self, compared: impl IntoIterator<Item = (MerkleTreeId, NodeIndex)>) {
+    fn record(&mut self, compared: impl IntoIterator<Item = (MerkleTreeId, NodeIndex)>) {
         self.compared.extend(compared);
     }
 
     /// The trees that must still be compared with each current replica.
-    pub(super) fn remaining(&self, shares: &[Share]) -> BTreeMap<NodeIndex, Vec<MerkleTreeId>> {
-        let mut by_source = BTreeMap::<NodeIndex, Vec<MerkleTreeId>>::new();
+    fn remaining<'a>(
+        &self,
+        shares: impl IntoIterator<Item = &'a Share>,
+    ) -> BTreeMap<NodeIndex, BTreeSet<MerkleTreeId>> {
+        let mut by_source = BTreeMap::<NodeIndex, BTreeSet<MerkleTreeId>>::new();
         for Share { tree, others, .. } in shares {
             for (source, _) in others {
                 if !self.compared.contains(&(*tree, *source)) {
-                    by_source.entry(*source).or_default().push(*tree);
+                    by_source.entry(*source).or_default().insert(*tree);
                 }
             }
         }
         by_source
     }
+}
+
+impl Moves {
+    /// Makes all current replicas reject outdated requests for the `joint` keyspaces, and then runs the final comparison with
+    /// each. It is not paced, because requests need both sets of replicas until it ends.
+    pub(super) async fn finish_keyspaces(
+        &self,
+        mut joint: Joint,
+        transfers: &Transfers,
+        comparison: &mut FinalComparison,
+    ) {
+        let _alone = self.inner.exclusive.lock().await;
+        // Reject outdated requests locally too, because this node may itself be a current replica.
+        joint.retain(|&(keyspace, since)| self.seal_keyspace(keyspace, since));
+        comparison.resume(&joint);
+        let groups = group_by_shares(&joint, transfers);
+        let remaining = comparison.remaining(groups.iter().flat_map(|(shares, _)| *shares));
+        let copies = remaining.into_iter().map(async |(from, trees)| {
+            if !seeded_bug(Mutant::CopiedBeforeSeal) && !self.has_sealed(from, &joint).await {
+                return Copied::new();
+            }
+            let trees = self.copy(from, Vec::from_iter(trees), Urgency::Urgent).await;
+            trees.into_iter().map(|tree| (tree, from)).collect()
+        });
+        comparison.record(join_all(copies).await.into_iter().flatten());
+        for (shares, keyspaces) in groups {
+            if !comparison.remaining(shares).is_empty() && !seeded_bug(Mutant::IncompleteCounts) {
+                continue;
+            }
+            let newcomer = shares.iter().filter(|share| share.role == Role::Newcomer);
+            let taken: BTreeSet<Partition> = newcomer.map(|share| share.tree.partition).collect();
+            if let Err(error) = self.forget_counters(&taken).await {
+                tracing::warn!(%error, "the replicas of a keyspace are not complete yet");
+                return;
+            }
+            for (keyspace, since) in keyspaces {
+                self.inner.keyspace_copies.note(keyspace, |copy| copy.complete = Some(since));
+            }
+        }
+    }
+
+    /// Asks `from` to reject requests that were planned before the `joint` phase. Returns whether it confirmed for all keyspaces.
+    async fn has_sealed(&self, from: NodeIndex, joint: &Joint) -> bool {
+        let seals = stream::iter(joint.clone()).map(|(keyspace, since)| async move {
+            let request = MoveRequest::SealKeyspace(keyspace, since);
+            let until = self.inner.deps.env.mono().after(SEAL_MAX);
+            let read = variant!(MoveReply::KeyspaceSealed(sealed) => sealed);
+            self.ask(from, &request, until, read).await.unwrap_or(false)
+        });
+        seals.buffer_unordered(SEALS_IN_FLIGHT).all(std::future::ready).await
+    }
+}
+
+/// Groups the keyspaces that have the same shares.
+fn group_by_shares<'a>(joint: &Joint, transfers: &'a Transfers) -> Vec<(&'a [Share], Joint)> {
+    let mut groups = Vec::<(&[Share], Joint)>::new();
+    for &(keyspace, since) in joint {
+        let Some(shares) = transfers.shares.get(&keyspace) else { continue };
+        match groups.iter_mut().find(|(of, _)| std::ptr::eq(*of, &**shares)) {
+            Some((_, group)) => group.extend([(keyspace, since)]),
+            None => groups.push((&**shares, [(keyspace, since)].into())),
+        }
+    }
+    groups
 }
 
 #[cfg(test)]
@@ -61,16 +143,20 @@ mod tests {
         change(&deps, Edit::JoinKeyspace(keyspace));
         let shares = shares(&deps.cluster, &deps.cluster.view(), keyspace).unwrap();
         let trees = Vec::from_iter(shares.iter().map(|share| share.tree));
-        let all = BTreeMap::from([1, 2].map(|node| (NodeIndex(node), trees.clone())));
+        let all =
+            BTreeMap::from([1, 2].map(|node| (NodeIndex(node), trees.iter().copied().collect())));
 
         let mut comparison = FinalComparison::default();
-        comparison.resume(keyspace, Epoch(3));
+        comparison.resume(&[(keyspace, Epoch(3))].into());
         assert_eq!(comparison.remaining(&shares), all);
         comparison.record(trees.iter().map(|tree| (*tree, NodeIndex(1))));
         comparison.record(trees[1..].iter().map(|tree| (*tree, NodeIndex(2))));
-        comparison.resume(keyspace, Epoch(3));
-        assert_eq!(comparison.remaining(&shares), [(NodeIndex(2), vec![trees[0]])].into());
-        comparison.resume(keyspace, Epoch(5));
+        comparison.resume(&[(keyspace, Epoch(3))].into());
+        assert_eq!(comparison.remaining(&shares), [(NodeIndex(2), [trees[0]].into())].into());
+        comparison.resume(&[(keyspace, Epoch(3)), (KeyspaceId(7), Epoch(3))].into());
+        assert_eq!(comparison.remaining(&shares), all, "the second keyspace was not sealed");
+        comparison.record(trees.iter().map(|tree| (*tree, NodeIndex(1))));
+        comparison.resume(&[(keyspace, Epoch(5))].into());
         assert_eq!(comparison.remaining(&shares), all);
     }
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use atoll_protocol::ids::{DcIndex, Epoch, KeyspaceId, NodeIndex};
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Partition;
-use atoll_protocol::topology::Edit;
+use atoll_protocol::topology::{ClusterVersion, Edit};
 use atoll_protocol::wire::{KeyspaceProgress, MoveReply, MoveRequest};
 
 use crate::cluster::net::variant;
@@ -18,22 +18,21 @@ use crate::runtime::workers::{Next, Report, Worker};
 /// The worker that proposes the steps of factor changes to the voters.
 pub(in crate::control::rebalance) struct FactorDecider {
     moves: Moves,
-    /// When this node first saw each keyspace in its joint phase, in which quorums include both old and new replicas.
-    seen: BTreeMap<(KeyspaceId, Epoch), MonoTime>,
+    /// The epoch of the latest joint phase, and when this node first saw it.
+    seen: Option<(Epoch, MonoTime)>,
 }
 
 impl FactorDecider {
     pub(in crate::control::rebalance) fn new(moves: Moves) -> Self {
-        Self { moves, seen: BTreeMap::new() }
+        Self { moves, seen: None }
     }
 
-    /// Returns the next step of a replication factor change, if one is possible now. Only one keyspace at a time may be in the
-    /// joint phase, in which quorums include both old and new replicas.
-    async fn next_step(
+    /// Returns the steps that are possible now. All keyspaces that are ready enter the joint phase together.
+    async fn next_steps(
         &mut self,
         view: &View,
         reported: &BTreeMap<NodeIndex, KeyspaceProgress>,
-    ) -> Option<Edit> {
+    ) -> Vec<Edit> {
         let topology = &view.topology;
         let walked = topology.clone();
         let inspect = move || {
@@ -45,33 +44,41 @@ impl FactorDecider {
         let deps = &self.moves.inner.deps;
         let needed = |keyspace: KeyspaceId| needed_nodes(view, keyspace, |node| deps.lives(node));
         let is_whole = |keyspace: KeyspaceId| needed(keyspace).iter().all(|node| deps.lives(*node));
+        // Reports are sorted by keyspace.
         let all = |keyspace: KeyspaceId, has: &dyn Fn(&KeyspaceProgress) -> bool| {
             needed(keyspace).iter().all(|node| reported.get(node).is_some_and(has))
         };
-        let joint = topology.factor_changes().find_map(|(id, next)| Some((id, next.joint?)));
-        // Roll back while a lost node is being replaced. It may be one of the future replicas, and its successor must copy from
-        // the current replicas before they drop their data.
-        if let Some((keyspace, since)) = joint {
-            if replaces_lost {
-                return Some(Edit::TakeBackKeyspace(keyspace, since));
-            }
-            if all(keyspace, &|of| of.complete.contains(&(keyspace, since))) {
-                return Some(Edit::SettleKeyspace(keyspace, since));
-            }
-            let now = self.moves.inner.deps.env.mono();
-            self.seen.retain(|of, _| *of == (keyspace, since));
-            let seen = *self.seen.entry((keyspace, since)).or_insert(now);
-            let is_late = !is_whole(keyspace) && now.since(seen) >= JOINT_AWAY_MAX;
-            return is_late.then_some(Edit::TakeBackKeyspace(keyspace, since));
+        let joint = topology.factor_changes().filter_map(|(id, next)| Some((id, next.joint?)));
+        let joint = Vec::from_iter(joint);
+        if let Some(&(_, since)) = joint.first() {
+            let now = deps.env.mono();
+            let seen = self.seen.filter(|(of, _)| *of == since).map_or(now, |(_, at)| at);
+            self.seen = Some((since, seen));
+            let step = |(keyspace, since)| {
+                // Roll back while a lost node is being replaced. It may be one of the future replicas, and its successor must
+                // copy from the current replicas before they drop their data.
+                if replaces_lost {
+                    return Some(Edit::TakeBackKeyspace(keyspace, since));
+                }
+                if all(keyspace, &|of| of.complete.binary_search(&(keyspace, since)).is_ok()) {
+                    return Some(Edit::SettleKeyspace(keyspace, since));
+                }
+                let is_late = now.since(seen) >= JOINT_AWAY_MAX && !is_whole(keyspace);
+                is_late.then_some(Edit::TakeBackKeyspace(keyspace, since))
+            };
+            return joint.into_iter().filter_map(step).collect();
         }
         // Joint partition moves must finish first, because a request counts quorums in at most two replica sets.
         if topology.is_paused() || replaces_lost || has_joint_moves {
-            return None;
+            return Vec::new();
         }
-        let mut changing = topology.factor_changes().map(|(id, _)| id);
+        let most = if topology.cluster_version() >= ClusterVersion::V6 { usize::MAX } else { 1 };
+        let changing = topology.factor_changes().map(|(id, _)| id);
         changing
-            .find(|id| is_whole(*id) && all(*id, &|of| of.left.contains(&(*id, 0))))
+            .filter(|id| all(*id, &|of| of.left.binary_search(&(*id, 0)).is_ok()) && is_whole(*id))
+            .take(most)
             .map(Edit::JoinKeyspace)
+            .collect()
     }
 }
 
@@ -107,9 +114,10 @@ impl Worker for FactorDecider {
         }
         let read = variant!(MoveReply::KeyspaceProgress(progress) => progress);
         let request = MoveRequest::KeyspaceProgress;
-        let reported = self.moves.ask_all(topology.holders(), &request, read).await;
-        let edit = self.next_step(&view, &reported).await;
-        if let Err(error) = self.moves.decide(&topology, edit.into_iter().collect()).await {
+        let asked = topology.holders().filter(|node| !topology.is_lost(*node));
+        let reported = self.moves.ask_all(Vec::from_iter(asked), &request, read).await;
+        let steps = self.next_steps(&view, &reported).await;
+        if let Err(error) = self.moves.decide(&topology, steps).await {
             report.error(format!("the next step of a keyspace is not decided: {error}"));
         }
         Next::Wait(POLL_INTERVAL)

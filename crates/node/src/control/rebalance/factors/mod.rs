@@ -34,19 +34,17 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 use super::Moves;
-use super::plan::Copied;
 use super::step_size::StepSize;
-use super::take_over::{POLL_INTERVAL, SEAL_MAX, SPREAD};
+use super::take_over::{POLL_INTERVAL, SPREAD};
 use super::transfers::Transfers;
 use crate::cluster::features::Party;
 use crate::cluster::net::variant;
 use crate::cluster::state::View;
 use crate::deps::Deps;
 use crate::healing::repair::{MerkleTreeId, Urgency};
-use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 
-use comparison::FinalComparison;
+use comparison::{FinalComparison, Joint};
 use pass::Pass;
 use share::Role;
 
@@ -114,14 +112,16 @@ impl Worker for KeyspaceCopier {
             view.topology.factor_changes().map(|(id, next)| (id, next.clone())).collect();
         let now = env.mono();
         self.moves.inner.keyspace_copies.retain(&changes, now);
-        let mut pending = 0;
+        let (mut pending, mut due) = (0, Joint::new());
+        let has_joint = changes.iter().any(|(_, next)| next.joint.is_some());
         let mut next_look = Next::Wait(POLL_INTERVAL);
         for (keyspace, next) in changes {
             let Some(shares) = transfers.shares.get(&keyspace) else { continue };
             pending += self.moves.inner.keyspace_copies.left(keyspace, shares).len() as u64;
             report.pending(pending);
             match next.joint {
-                None if view.topology.is_paused() => {}
+                // Paced copies must not delay the end of a joint phase.
+                None if view.topology.is_paused() || has_joint => {}
                 None => {
                     if self.moves.copy_some(keyspace, shares).await {
                         next_look = Next::Step;
@@ -132,12 +132,14 @@ impl Worker for KeyspaceCopier {
                     let (heard, _) = *self.heard.entry((keyspace, since)).or_insert((now, None));
                     let is_complete = self.moves.inner.keyspace_copies.is_complete(keyspace, since);
                     if !is_complete && now.since(heard) >= SPREAD {
-                        let comparison = &mut self.comparison;
-                        self.moves.finish_keyspace((keyspace, since), shares, comparison).await;
+                        due.insert((keyspace, since));
                     }
                     next_look = Next::Wait(POLL_INTERVAL / 4);
                 }
             }
+        }
+        if !due.is_empty() {
+            self.moves.finish_keyspaces(due, &transfers, &mut self.comparison).await;
         }
         report.pending(pending);
         self.forget_old_seals(view, now);
@@ -318,50 +320,5 @@ impl Moves {
         let cluster = &self.inner.deps.cluster;
         let (topology, own) = (&cluster.view().topology, cluster.own());
         node != own && [node, own].iter().any(|of| topology.member(*of).never_came())
-    }
-
-    /// Makes all current replicas reject outdated requests for the keyspace, and then runs the final comparison with each.
-    /// It is not paced, because requests need both sets of replicas until it ends.
-    async fn finish_keyspace(
-        &self,
-        (keyspace, since): (KeyspaceId, Epoch),
-        shares: &[Share],
-        comparison: &mut FinalComparison,
-    ) {
-        let _alone = self.inner.exclusive.lock().await;
-        // Reject outdated requests locally too, because this node may itself be a current replica.
-        if !self.seal_keyspace(keyspace, since) {
-            return;
-        }
-        comparison.resume(keyspace, since);
-        let copies = comparison.remaining(shares).into_iter().map(async |(from, trees)| {
-            if !seeded_bug(Mutant::CopiedBeforeSeal)
-                && !self.has_sealed(from, (keyspace, since)).await
-            {
-                return Copied::new();
-            }
-            let trees = self.copy(from, trees, Urgency::Urgent).await;
-            trees.into_iter().map(|tree| (tree, from)).collect()
-        });
-        comparison.record(join_all(copies).await.into_iter().flatten());
-        if !comparison.remaining(shares).is_empty() && !seeded_bug(Mutant::IncompleteCounts) {
-            return;
-        }
-        let newcomer = shares.iter().filter(|share| share.role == Role::Newcomer);
-        let taken: BTreeSet<Partition> = newcomer.map(|share| share.tree.partition).collect();
-        if let Err(error) = self.forget_counters(&taken).await {
-            tracing::warn!(%error, "the replicas of a keyspace are not complete yet");
-            return;
-        }
-        self.inner.keyspace_copies.note(keyspace, |copy| copy.complete = Some(since));
-    }
-
-    /// Asks `from` to seal a keyspace, that is, to reject requests planned before its joint phase. Returns whether it confirmed.
-    async fn has_sealed(&self, from: NodeIndex, (keyspace, since): (KeyspaceId, Epoch)) -> bool {
-        let request = MoveRequest::SealKeyspace(keyspace, since);
-        let until = self.inner.deps.env.mono().after(SEAL_MAX);
-        let sealed =
-            self.ask(from, &request, until, variant!(MoveReply::KeyspaceSealed(sealed) => sealed));
-        sealed.await.unwrap_or(false)
     }
 }
