@@ -709,4 +709,9 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a node is lost while another one refills.
     ForcePicksFillingVoter = "force-picks-filling-voter", "Atoll 2027-01", "P9", Tests("atoll_protocol", "topology::edit::"),
         "the only voter waits for a change that needs its vote";
+
+    /// A finalized cluster chooses its voters by index, also among nodes that are down (`topology/voters`).
+    /// Circumstance: a voter leaves while another node is down.
+    VotesGoToDeadNodes = "votes-go-to-dead-nodes", "Atoll 2027-01", "P9", Tests("scenarios", "lifecycle::votes_avoid"),
+        "no further change can be decided";
 }

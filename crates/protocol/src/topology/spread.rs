@@ -6,49 +6,40 @@
 
 use std::cmp::Reverse;
 
-use super::{ClusterVersion, Node, Topology};
+use super::{ClusterVersion, Topology};
 use crate::ids::NodeIndex;
 use crate::mutants::{Mutant, seeded_bug};
 
 /// A kind of failure domain: a set of nodes that can fail together.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Domain {
+pub(super) enum Domain {
     Datacenter,
     Rack,
 }
 
+/// Both orders of balancing are tried, because with two datacenters, balancing racks first can tolerate more failures. On a tie,
+/// the last one wins.
+pub(super) const ORDERS: [[Domain; 2]; 2] =
+    [[Domain::Rack, Domain::Datacenter], [Domain::Datacenter, Domain::Rack]];
+
 impl Topology {
-    /// Chooses new voters among the `alive` nodes; `None` unless they tolerate more failures than the current ones.
+    /// New voters among the `alive` nodes, before cluster version 6; `None` unless they tolerate more failures than the current ones.
     pub(super) fn better_voters(&self, alive: &[NodeIndex]) -> Option<Vec<NodeIndex>> {
         if !self.spreads_voters() {
             return None;
         }
-        let mut candidates = alive.to_vec();
-        candidates.retain(|&node| {
-            self.has(node)
-                && self.member(node).directory.is_some()
-                && self.node(node).is_some_and(Node::holds_data)
-        });
-        self.most_tolerant_voters(&candidates, self.voters().len())
-            .filter(|voters| self.tolerance(voters) > self.tolerance(self.voters()))
-    }
-
-    /// Chooses `count` of the `candidates`, or three if those tolerate more failures; `None` if there are too few.
-    pub(super) fn most_tolerant_voters(
-        &self,
-        candidates: &[NodeIndex],
-        count: usize,
-    ) -> Option<Vec<NodeIndex>> {
+        let may_vote =
+            |node: &&NodeIndex| self.stays(**node) && self.member(**node).directory.is_some();
+        let candidates = Vec::from_iter(alive.iter().filter(may_vote).map(|node| (0, *node)));
         // Also try just three voters. In datacenters of 3, 1 and 1 nodes, three voters survive the loss of any one, and five do
         // not.
-        let counts = [count.min(3), count];
-        // Try both orders of balancing, because with two datacenters, balancing racks first can tolerate more failures. On a tie,
-        // `max_by_key` takes the last, which balances datacenters first.
-        [[Domain::Rack, Domain::Datacenter], [Domain::Datacenter, Domain::Rack]]
+        let counts = [self.voters().len().min(3), self.voters().len()];
+        ORDERS
             .into_iter()
-            .flat_map(|order| counts.map(|count| self.balanced_voters(candidates, order, count)))
+            .flat_map(|order| counts.map(|count| self.balanced_voters(&candidates, order, count)))
             .flatten()
             .max_by_key(|voters| self.tolerance(voters))
+            .filter(|voters| self.tolerance(voters) > self.tolerance(self.voters()))
     }
 
     /// Whether `chosen` has more nodes than the current voters. From cluster version 2, it must also tolerate more failures.
@@ -62,28 +53,29 @@ impl Topology {
             && !seeded_bug(Mutant::VotersNeverSpread)
     }
 
-    /// Picks each voter from the domains with the fewest voters so far, preferring the current ones.
-    fn balanced_voters(
+    /// Picks each voter from the candidates of the lowest rank, and from the domains with the fewest voters so far, preferring
+    /// the current ones.
+    pub(super) fn balanced_voters(
         &self,
-        candidates: &[NodeIndex],
+        candidates: &[(u8, NodeIndex)],
         order: [Domain; 2],
         count: usize,
     ) -> Option<Vec<NodeIndex>> {
         let mut chosen = Vec::new();
         while chosen.len() < count {
-            let left = candidates.iter().copied().filter(|node| !chosen.contains(node));
-            let next = left.min_by_key(|&node| {
+            let left = candidates.iter().copied().filter(|(_, node)| !chosen.contains(node));
+            let next = left.min_by_key(|&(rank, node)| {
                 let votes = order.map(|domain| self.votes_in(domain, node, &chosen));
-                (votes, Reverse(self.voters().contains(&node)), node)
+                (rank, votes, Reverse(self.voters().contains(&node)), node)
             });
-            chosen.push(next?);
+            chosen.push(next?.1);
         }
         chosen.sort_unstable();
         Some(chosen)
     }
 
     /// How many datacenters, nodes and racks can fail in the worst case while a majority of `voters` remains, in order of priority.
-    fn tolerance(&self, voters: &[NodeIndex]) -> [usize; 3] {
+    pub(super) fn tolerance(&self, voters: &[NodeIndex]) -> [usize; 3] {
         let [datacenters, racks] = [Domain::Datacenter, Domain::Rack].map(|domain| {
             let mut left = voters.to_vec();
             let remaining = std::iter::from_fn(|| {

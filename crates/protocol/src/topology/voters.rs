@@ -3,12 +3,13 @@
 //! 1. One voter for one or two nodes, three for up to four, five for more. The number is odd because an even one tolerates no more
 //!    failures than the odd one below it.
 //! 2. Voters are assigned to datacenters round-robin, largest first. Within a datacenter, racks without a voter are preferred.
-//! 3. Voters change as nodes join and leave: the voters of an epoch need not have voted on the previous one.
+//! 3. Voters change as nodes join and leave: the voters of an epoch need not have voted on the previous one. From cluster
+//!    version 6, `electorate` chooses them.
 //!
-//! Invariant: the choice depends only on the topology, so all nodes of a new cluster choose the same voters. A forced
+//! Invariant: the choice depends only on the topology and its edits, so all nodes choose the same voters. A forced
 //! change is exempt: one node computes it, and the others fetch the result.
 
-use super::{DirectoryVersion, Edit, Member, Node, Refusal, Topology};
+use super::{ClusterVersion, DirectoryVersion, Edit, Member, Refusal, Topology};
 use crate::ids::{DcIndex, Epoch, Name, NodeIndex};
 use crate::mutants::{Mutant, seeded_bug};
 
@@ -73,15 +74,13 @@ impl Topology {
     ) -> Result<Self, Refusal> {
         self.force(lost, directories, chance, |next, excluded| {
             let mut left = Vec::from_iter(next.node_indices());
-            left.retain(|node| {
-                !excluded.contains(node) && next.node(*node).is_some_and(Node::holds_data)
-            });
+            left.retain(|node| !excluded.contains(node) && next.stays(*node));
             if left.iter().any(|node| serving.contains(node))
                 && !seeded_bug(Mutant::ForcePicksFillingVoter)
             {
                 left.retain(|node| serving.contains(node));
             }
-            next.most_tolerant_voters(&left, voter_count(left.len())).unwrap_or_default()
+            next.best_voters(&left, &[]).unwrap_or_default()
         })
     }
 
@@ -132,11 +131,22 @@ impl Topology {
         self.choose_voters_without(&[])
     }
 
-    /// Whether choosing among the `alive` nodes would give more voters, or voters that tolerate more failures.
+    /// Whether choosing among the `alive` nodes would give better voters.
     pub fn lacks_voters(&self, alive: &[NodeIndex]) -> bool {
-        self.has_known_voters()
-            && (self.improves_by_number(&self.choose_voters_among(alive))
-                || self.better_voters(alive).is_some())
+        if !self.has_known_voters() {
+            return false;
+        }
+        if self.chooses_serving_voters() {
+            return self.next_voters(alive).is_some();
+        }
+        self.improves_by_number(&self.choose_voters_among(alive))
+            || self.better_voters(alive).is_some()
+    }
+
+    /// Whether votes go only to the nodes that an [`Electorate`](super::InternalEdit::Electorate) names.
+    #[doc(hidden)]
+    pub fn chooses_serving_voters(&self) -> bool {
+        self.cluster_version() >= ClusterVersion::V6 && !seeded_bug(Mutant::VotesGoToDeadNodes)
     }
 
     /// Chooses voters from the current voters, the `alive` nodes, and the nodes added since the last forced change. Any other
@@ -157,10 +167,14 @@ impl Topology {
         if !self.has_known_voters() {
             return;
         }
+        if self.chooses_serving_voters() {
+            if let Some(next) = self.next_voters(alive) {
+                self.membership.voters = next;
+            }
+            return;
+        }
         let chosen = self.choose_voters_among(alive);
-        let stays =
-            |voter: &NodeIndex| self.has(*voter) && self.node(*voter).is_some_and(Node::holds_data);
-        let are_all_there = self.voters().iter().all(stays);
+        let are_all_there = self.voters().iter().all(|voter| self.stays(*voter));
         if !chosen.is_empty() && (!are_all_there || self.improves_by_number(&chosen)) {
             self.membership.voters = chosen;
             assert!(self.has_known_voters(), "a majority goes on deciding");
@@ -204,7 +218,7 @@ impl Topology {
 }
 
 /// The number of voters for this many eligible nodes.
-fn voter_count(nodes: usize) -> usize {
+pub(super) fn voter_count(nodes: usize) -> usize {
     match nodes {
         0 => 0,
         1 | 2 => 1,

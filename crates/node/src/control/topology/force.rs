@@ -30,8 +30,8 @@ impl Epochs {
         let own = cluster.view().topology.clone();
         let is_left = |&node: &NodeIndex| {
             let name = own.node(node).map(|node| &node.name);
-            let has_come = !own.member(node).never_came();
-            node != cluster.own() && has_come && name.is_some_and(|name| !lost.contains(name))
+            let is_awaited = !own.member(node).never_came() && !own.is_lost(node);
+            node != cluster.own() && is_awaited && name.is_some_and(|name| !lost.contains(name))
         };
         let others = own.node_indices().filter(is_left);
         let fetched = join_all(others.map(|node| self.topology_of(node, deadline))).await;
@@ -50,8 +50,11 @@ impl Epochs {
             newest = Arc::new(self.check_decided(decided, &gone).await?);
         }
         let directories = self.inner.directory.directories();
-        let mut serving = Vec::from_iter(directories.iter().map(|(node, _)| *node));
-        serving.retain(|node| self.inner.directory.serves(*node));
+        let mut left = directories.clone();
+        left.retain(|(node, _)| newest.node(*node).is_some_and(|node| !lost.contains(&node.name)));
+        let unable = self.unable_to_vote(&left).await;
+        let serving = left.iter().map(|(node, _)| *node).filter(|node| !unable.contains(node));
+        let serving = Vec::from_iter(serving);
         let forced = newest.forced_preferring(&serving, lost, &directories, env.random_u64())?;
         Ok(self.install(forced).await?.topology.clone())
     }

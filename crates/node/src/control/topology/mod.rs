@@ -17,6 +17,7 @@
 //! - While a node runs, a node index never changes its meaning.
 //! - A node votes only while it serves reads, because an emptied data directory may have lost earlier votes.
 
+mod candidates;
 mod decide;
 mod follow;
 mod force;
@@ -47,6 +48,7 @@ use crate::telemetry::conditions::ConditionKind;
 use follow::Follower;
 use tables::TableKeeper;
 
+pub(crate) use candidates::MayVote;
 pub use decide::ChangeError;
 pub(crate) use decide::Source;
 

@@ -202,6 +202,11 @@ fn may_scatter(
         })
 }
 
+fn removes_voter(topology: &Topology, edits: &[Edit]) -> bool {
+    let mut voters = topology.voters().iter().filter_map(|voter| topology.node(*voter));
+    voters.any(|voter| edits.contains(&Edit::Remove { node: voter.name.clone() }))
+}
+
 impl From<Unsupported> for ChangeError {
     fn from(unsupported: Unsupported) -> Self {
         Rejection::from(unsupported).into()
@@ -302,8 +307,7 @@ impl Epochs {
             if !may_change(&topology) {
                 return Err(ChangeError::Overtaken);
             }
-            let edits = self.completed(&topology, asked.clone());
-            let wanted = self.after(&topology, edits.clone(), source).await?;
+            let (edits, wanted) = self.proposal(&topology, &asked, source).await?;
             let is_same = wanted.has_same_nodes(&topology) && wanted.voters() == topology.voters();
             if is_same && !always_needs_vote(&edits) {
                 return Ok(topology);
@@ -365,8 +369,49 @@ impl Epochs {
         Some(pending.contains(&(epoch, digest)))
     }
 
+    /// The complete edits for the `asked` ones, and their result. If the voters change, each must confirm that it can vote.
+    async fn proposal(
+        &self,
+        topology: &Arc<Topology>,
+        asked: &[Edit],
+        source: Source,
+    ) -> Result<(Vec<Edit>, Topology), Refusal> {
+        let (mut asked, mut alive) = (asked.to_vec(), self.alive(topology));
+        if source == Source::New
+            && topology.chooses_serving_voters()
+            && removes_voter(topology, &asked)
+        {
+            // With little data, the successor may not have recorded its directory yet, which it needs for the vote.
+            asked.push(Edit::Directories(self.unrecorded_directories(topology)));
+        }
+        // Each repetition has fewer live nodes.
+        loop {
+            let edits = self.completed(topology, asked.clone(), &alive);
+            let next = self.after(topology, edits.clone(), source).await?;
+            if source == Source::Accepted
+                || next.voters() == topology.voters()
+                || !next.chooses_serving_voters()
+            {
+                return Ok((edits, next));
+            }
+            let counted = next.voters().iter().filter(|voter| alive.contains(voter));
+            let counted =
+                Vec::from_iter(counted.filter_map(|of| Some((*of, next.member(*of).directory?))));
+            let unable = self.unable_to_vote(&counted).await;
+            if unable.is_empty() {
+                return Ok((edits, next));
+            }
+            alive.retain(|node| !unable.contains(node));
+        }
+    }
+
     /// Extends `edits` with the housekeeping edits that accompany every change of `topology`.
-    fn completed(&self, topology: &Topology, mut edits: Vec<Edit>) -> Vec<Edit> {
+    fn completed(
+        &self,
+        topology: &Topology,
+        mut edits: Vec<Edit>,
+        alive: &[NodeIndex],
+    ) -> Vec<Edit> {
         if !topology.has_known_voters()
             && let Some(directories) = self.first_directories(topology)
         {
@@ -383,7 +428,7 @@ impl Epochs {
             if topology.is_out_of_numbers(&edits) {
                 edits.push(Edit::Internal(InternalEdit::IgnoreRemoved));
             }
-            edits.push(Edit::Internal(InternalEdit::Electorate(self.alive(topology))));
+            edits.push(Edit::Internal(InternalEdit::Electorate(alive.to_vec())));
         }
         edits
     }

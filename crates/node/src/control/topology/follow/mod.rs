@@ -104,7 +104,8 @@ impl Follower {
     fn have_voters_forgotten(&mut self) -> bool {
         let Deps { env, cluster, replica, .. } = &self.epochs.inner.deps;
         let topology = cluster.view().topology.clone();
-        let is_forgotten = topology.voters().first() == Some(&cluster.own())
+        let first = topology.voters().iter().find(|voter| !topology.is_lost(**voter));
+        let is_forgotten = first == Some(&cluster.own())
             && replica.standing() == ServingState::Serving
             && topology.has_forgotten(&self.epochs.inner.directory.directories());
         if !is_forgotten {
@@ -133,8 +134,11 @@ impl Follower {
             let is_current = has_epoch_of(&topology);
             return self.epochs.change_if(edits, Source::Accepted, deadline, is_current).await;
         }
-        let unrecorded = self.epochs.unrecorded_directories(&topology);
-        if unrecorded.len() > SINGLE_DIRECTORIES_MAX {
+        if topology.has_known_voters()
+            && topology.member(cluster.own()).directory.is_none()
+            && let unrecorded = self.epochs.unrecorded_directories(&topology)
+            && unrecorded.len() > SINGLE_DIRECTORIES_MAX
+        {
             // Wait one poll for each unrecorded node with a lower index. The first node thus proposes for all, and the next one
             // takes over if it cannot reach the voters.
             self.turns_waited += 1;
@@ -207,12 +211,12 @@ impl Epochs {
         self.inner.deps.env.blocking(move || meta.vote()).await.ok().flatten()
     }
 
-    /// The data directories of the serving nodes that `topology` has none for; empty unless this node is one of them.
-    fn unrecorded_directories(&self, topology: &Topology) -> Vec<(NodeIndex, DirectoryVersion)> {
+    /// The data directories of the serving nodes that `topology` has none for.
+    pub(super) fn unrecorded_directories(
+        &self,
+        topology: &Topology,
+    ) -> Vec<(NodeIndex, DirectoryVersion)> {
         let is_unrecorded = |node| topology.member(node).directory.is_none();
-        if !topology.has_known_voters() || !is_unrecorded(self.inner.deps.cluster.own()) {
-            return Vec::new();
-        }
         let (alive, mut directories) = (self.alive(topology), self.inner.directory.directories());
         directories.retain(|(node, _)| is_unrecorded(*node) && alive.binary_search(node).is_ok());
         directories

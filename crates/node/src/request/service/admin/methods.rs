@@ -18,7 +18,7 @@ use super::calls::{Context, Handler, NodeHandler, Route, call_params, from_peer}
 use crate::build;
 use crate::cluster::net::PeerMethod;
 use crate::control::handover::{Handover, answer_handover};
-use crate::control::topology::ChangeError;
+use crate::control::topology::{ChangeError, MayVote};
 use crate::healing::handoff::GetUndelivered;
 use crate::healing::repair::{Lead, Probe};
 use crate::request::console_logins::UseToken;
@@ -59,6 +59,7 @@ pub(super) const METHODS: &[Route] = &[
     from_peer!(|get: GetUndelivered, call| call.reports.parts.handoff.undelivered(get.until)),
     from_peer!(|probe: Probe, call| call.reports.parts.repair.syncs().answer_probe(&probe).await),
     from_peer!(|lead: Lead, call| call.reports.parts.repair.syncs().lead(&lead).await),
+    from_peer!(|question: MayVote, call| call.reports.parts.epochs.could_vote(&question)),
     from_peer!(|_: Handover, call| {
         answer_handover(&call.reports.parts.deps, call.from, call.deadline).await
     }),
