@@ -72,7 +72,7 @@ groups:
           summary: '{{ $labels.node }} reports {{ $labels.code }}'
           runbook_url: docs/recover/alerts.md#atollnodedegraded
       - alert: AtollDataAtRisk
-        expr: '(sum by (code) (atoll_node_condition{code=~"replicas-differ|data-lost"}) or vector(0)) > 0'
+        expr: '(sum by (code) (atoll_node_condition{code=~"replicas-differ|data-lost|majority-lost"}) or vector(0)) > 0'
         for: 1m
         labels:
           severity: critical

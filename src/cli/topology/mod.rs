@@ -70,7 +70,7 @@ enum What {
     Pause(ReachArgs),
     /// Resume data transfers to new owners; needs the profile's admin certificate
     Resume(ReachArgs),
-    /// Clear the condition `data-lost`; needs the profile's admin certificate
+    /// Clear `data-lost` and `majority-lost`; needs the profile's admin certificate
     AcknowledgeLoss(ReachArgs),
     /// Revert nodes to their earlier weights; needs the profile's admin certificate
     Revert(RevertArgs),

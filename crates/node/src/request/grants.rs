@@ -94,6 +94,7 @@ pub(super) fn without_names(conditions: &mut Vec<Condition>) {
     conditions.retain(|condition| condition.code != ConditionKind::KeyspaceDefinedTwice.code());
     for (kind, problem) in [
         (ConditionKind::DataLost, "data is lost"),
+        (ConditionKind::MajorityLost, "acknowledged writes may be lost"),
         (ConditionKind::KeyspaceIdShared, "two keyspaces share their data"),
     ] {
         for condition in conditions.iter_mut().filter(|condition| condition.code == kind.code()) {
@@ -119,6 +120,7 @@ mod tests {
         let kinds = [
             ConditionKind::KeyspaceDefinedTwice,
             ConditionKind::DataLost,
+            ConditionKind::MajorityLost,
             ConditionKind::KeyspaceIdShared,
         ];
         let mut conditions = Vec::from(kinds.map(|kind| Condition {
@@ -128,7 +130,7 @@ mod tests {
             since: Default::default(),
         }));
         without_names(&mut conditions);
-        assert_eq!(conditions.len(), 2);
+        assert_eq!(conditions.len(), 3);
         assert!(conditions.iter().all(|condition| !condition.detail.contains("payroll")));
     }
 }

@@ -71,6 +71,8 @@ pub enum ConditionKind {
     CannotVote,
     /// A damaged file was repaired from too few intact replicas to rule out a loss.
     RepairedWithoutQuorum,
+    /// An operator declared a majority of the replicas of some keys lost.
+    MajorityLost,
 }
 
 /// The conditions of one node. Cheap to clone.
@@ -109,6 +111,7 @@ impl ConditionKind {
             Self::Filling => "filling",
             Self::DataMayBeLost => "data-may-be-lost",
             Self::DataLost => "data-lost",
+            Self::MajorityLost => "majority-lost",
             Self::ReplicasDiffer => "replicas-differ",
             Self::ClaimedTwice => "claimed-twice",
             Self::ClockWrong => "clock-wrong",
@@ -145,6 +148,7 @@ impl ConditionKind {
             | Self::Filling
             | Self::DataMayBeLost
             | Self::DataLost
+            | Self::MajorityLost
             | Self::ReplicasDiffer
             | Self::Removed
             | Self::KeyspaceIdShared

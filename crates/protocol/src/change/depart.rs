@@ -12,7 +12,9 @@ use super::{Action, NewNode, Plan, Reason, Rejection, Removal, edited};
 use crate::ids::{DcIndex, KeyspaceId, Name, NodeIndex};
 use crate::keyspace::KeyspaceMap;
 use crate::mutants::{Mutant, seeded_bug};
-use crate::topology::{Edit, InternalEdit, Loss, Node, Placement, Refusal, Topology};
+use crate::topology::{
+    ClusterVersion, Edit, InternalEdit, Loss, Node, Placement, Refusal, SectionEdit, Topology,
+};
 
 /// The default weight of a node (1.0), in hundredths.
 const ORDINARY: u32 = 100;
@@ -180,6 +182,11 @@ pub fn describe_loss(loss: &Loss, topology: &Topology, keyspaces: &KeyspaceMap) 
     Vec::from_iter(parts).join("; ")
 }
 
+/// A human-readable description of one of [`Topology::lost_majorities`].
+pub fn describe_lost_majority(loss: &Loss, topology: &Topology, keyspaces: &KeyspaceMap) -> String {
+    describe_replicas(MAJORITY, &loss.keyspaces, &loss.nodes, topology, keyspaces)
+}
+
 fn describe_replicas(
     what: &str,
     counts: &[(KeyspaceId, u32)],
@@ -268,8 +275,7 @@ fn depart(
     Ok(())
 }
 
-/// Adds `nodes` to the lost ones of `plan`, and records the keys that lose their last replica, or their majority if they are serial.
-/// Warns of a lost majority in any keyspace.
+/// Adds `nodes` to the lost ones of `plan`, and records the keys that lose their last replica or their majority.
 ///
 /// # Errors
 /// Keys lose their last replica, and `removal` does not accept that.
@@ -332,12 +338,17 @@ fn record_loss(
             .push(Action::new("data-lost", format!("data is lost: {described}. {reminder}")));
     }
     let mut warnings = Vec::new();
-    // These keyspaces are not recorded: in a `Loss`, one that is not serial has lost its last replicas.
     if !plain.is_empty() {
-        warnings.push(format!(
+        let loss = Loss { nodes: all_lost(topology, plan), keyspaces: plain };
+        let mut warning = format!(
             "{}. Acknowledged writes may be lost, even at QUORUM: check recent writes, and restore them from a backup if needed",
-            describe_replicas(MAJORITY, &plain, &all_lost(topology, plan), topology, keyspaces)
-        ));
+            describe_lost_majority(&loss, topology, keyspaces)
+        );
+        if topology.cluster_version() >= ClusterVersion::V6 {
+            warning.extend(serial.is_empty().then(|| format!(". {reminder}")));
+            plan.edits.push(SectionEdit::LostMajority(loss).to_edit());
+        }
+        warnings.push(warning);
     }
     let mut loss = Loss { nodes, keyspaces: serial };
     if !loss.keyspaces.is_empty() {

@@ -29,7 +29,7 @@ use crate::topology::{
     DatabaseEdit, Edit, InternalEdit, KeyspaceEdit, PasswordEdit, Refusal, Topology,
 };
 
-pub use depart::{describe_loss, due_steps};
+pub use depart::{describe_loss, describe_lost_majority, due_steps};
 pub use rejection::{Reason, Rejection};
 pub use restore::{RestoreMarker, RestoreStep, RestoredKeyspace};
 
@@ -67,7 +67,7 @@ pub enum Change {
         /// The epoch to restore. `None` reverts the last change of capacities, unless that was itself such a revert.
         to: Option<Epoch>,
     },
-    /// Clears the condition `data-lost`.
+    /// Clears the conditions `data-lost` and `majority-lost`.
     AcknowledgeLoss,
     /// Changes the settings and the replication factors of a keyspace together.
     Keyspace {
@@ -278,13 +278,12 @@ fn revert(to: Option<Epoch>, topology: &Topology) -> Result<Plan, Rejection> {
 }
 
 fn acknowledge_loss(topology: &Topology, keyspaces: &KeyspaceMap) -> Plan {
-    let acknowledged = |loss| {
-        Action::new(
-            "loss-acknowledged",
-            format!("acknowledged: {}", describe_loss(loss, topology, keyspaces)),
-        )
-    };
-    let actions: Vec<Action> = topology.losses().iter().map(acknowledged).collect();
+    let losses = topology.losses().iter().map(|loss| describe_loss(loss, topology, keyspaces));
+    let majorities = topology.lost_majorities().iter();
+    let actions: Vec<Action> = losses
+        .chain(majorities.map(|loss| describe_lost_majority(loss, topology, keyspaces)))
+        .map(|loss| Action::new("loss-acknowledged", format!("acknowledged: {loss}")))
+        .collect();
     let edit = (!actions.is_empty()).then_some(Edit::Internal(InternalEdit::AcknowledgeLosses));
     Plan { edits: edit.into_iter().collect(), actions, ..Plan::default() }
 }

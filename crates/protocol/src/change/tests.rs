@@ -5,7 +5,8 @@ use crate::ids::{DEFAULT_KEYSPACE_ID, DcIndex, DirectoryId};
 use crate::keyspace::Keyspace;
 use crate::time::WallTime;
 use crate::topology::{
-    Addresses, Database, DatabaseModes, DirectoryVersion, IfAbsent, TopologyFile,
+    Addresses, ClusterVersion, Database, DatabaseModes, DirectoryVersion, IfAbsent, SectionEdit,
+    TopologyFile,
 };
 
 /// A topology and its keyspaces, changed as a node does it.
@@ -167,6 +168,23 @@ fn giving_up_a_majority_of_any_keyspace_warns() {
         [],
         "a record would mean that the last replicas are lost"
     );
+    assert_eq!(cluster.topology.lost_majorities(), [], "older releases could not read it");
+}
+
+#[test]
+fn after_finalization_a_lost_majority_stays_on_record() {
+    let mut cluster = Cluster::of(&[("eu", 3, 3)]);
+    for (version, node) in [(ClusterVersion::V5, "eu-2"), (ClusterVersion::V6, "eu-3")] {
+        cluster.decide(&[SectionEdit::Finalize { version }.to_edit()]);
+        cluster.make(&remove(node, Removal::Lost)).unwrap();
+    }
+    cluster.assert_repeating_changes_nothing(&remove("eu-3", Removal::Lost));
+    assert_eq!((cluster.topology.losses().len(), cluster.topology.lost_majorities().len()), (0, 1));
+    let document = cluster.topology.to_document().unwrap();
+    let hex: String = document.iter().map(|byte| format!("{byte:02x}")).collect();
+    assert_eq!(hex, include_str!("lost-majority.hex").trim());
+    assert_eq!(cluster.make(&Change::AcknowledgeLoss).unwrap(), ["loss-acknowledged"]);
+    assert_eq!(cluster.topology.lost_majorities(), []);
 }
 
 #[test]
@@ -427,5 +445,22 @@ fn golden_bytes_of_a_document_with_databases() {
     assert_eq!(hex, include_str!("databases.hex").trim());
     for released in [topology.to_client_document(), topology.to_operator_document()] {
         assert!(released.unwrap()[0] <= 2, "released clients read it");
+    }
+}
+
+#[test]
+fn after_finalization_keyspaces_become_joint_together() {
+    for (version, expected) in [(ClusterVersion::V5, 1), (ClusterVersion::V6, 2)] {
+        let mut cluster = Cluster::of(&[("eu", 3, 3)]);
+        cluster.decide(&[SectionEdit::Finalize { version }.to_edit()]);
+        let ids = [2, 3, 4].map(KeyspaceId);
+        cluster.decide(
+            &ids.map(|keyspace| Edit::Replicate { keyspace, factors: vec![(name("eu"), 2)] }),
+        );
+        for step in ids.map(Edit::JoinKeyspace).chunks(2) {
+            cluster.decide(step);
+        }
+        let joint = cluster.topology.factor_changes().filter(|(_, next)| next.joint.is_some());
+        assert_eq!(joint.count(), expected, "a later keyspace waits for the next joint phase");
     }
 }

@@ -76,6 +76,7 @@ impl TopologyFile {
                 scaling: Arc::default(),
                 keyspaces: Arc::default(),
                 intents: Arc::default(),
+                lost_majorities: Arc::default(),
                 passwords: Arc::default(),
                 databases: Arc::default(),
                 settings: Arc::default(),

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::digest::Canonical;
 use super::edit::Refusal;
-use super::{DatabaseEdit, PasswordEdit, Topology};
+use super::{ClusterVersion, DatabaseEdit, PasswordEdit, Topology};
 use crate::codec;
 use crate::ids::{DcIndex, Epoch, KeyspaceId, Name, NodeIndex};
 
@@ -63,12 +63,12 @@ pub enum InternalEdit {
     },
 }
 
-/// Keys whose last replicas, or serial keys whose majority, were declared lost.
+/// Keys whose last replicas, or a majority of them, were declared lost.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loss {
     /// The nodes that had them.
     pub nodes: Vec<Name>,
-    /// The keyspaces, each with the number of its partitions that lost all replicas, or a majority if it is serial.
+    /// The keyspaces, each with the number of its affected partitions.
     pub keyspaces: Vec<(KeyspaceId, u32)>,
 }
 
@@ -105,9 +105,27 @@ impl Topology {
         self.intents.shrinking.contains(&dc)
     }
 
-    /// The losses that no operator has acknowledged, the oldest first.
+    /// The unacknowledged losses of last replicas, or of a majority in a serial keyspace. The oldest is first.
     pub fn losses(&self) -> &[Loss] {
         &self.intents.losses
+    }
+
+    /// The unacknowledged losses of a majority of the replicas, in keyspaces that are not serial. The oldest is first.
+    #[doc(hidden)]
+    pub fn lost_majorities(&self) -> &[Loss] {
+        &self.lost_majorities
+    }
+
+    pub(super) fn record_lost_majority(&mut self, loss: Loss) -> Result<(), Refusal> {
+        self.require_version(ClusterVersion::V6, "recording a lost majority")?;
+        push_loss(Arc::make_mut(&mut self.lost_majorities), loss);
+        Ok(())
+    }
+
+    pub(super) fn describe_lost_majorities(&self, canonical: &mut Canonical) {
+        if !self.lost_majorities.is_empty() {
+            canonical.bytes(&codec::encode_payload(&*self.lost_majorities).unwrap_or_default());
+        }
     }
 
     /// Whether the latest change of node capacities was a revert of the one before it.
@@ -142,15 +160,15 @@ impl Topology {
                 intents.retiring.insert(*index);
             }
             InternalEdit::EndScaling(dc) => drop(Arc::make_mut(&mut self.scaling).dcs.remove(dc)),
-            InternalEdit::RecordLoss(loss) => {
-                intents.losses.push(loss.clone());
-                intents.losses.drain(..intents.losses.len().saturating_sub(LOSSES_MAX));
-            }
+            InternalEdit::RecordLoss(loss) => push_loss(&mut intents.losses, loss.clone()),
             InternalEdit::Password(edit) => self.change_passwords(edit)?,
             InternalEdit::Database(edit) => self.change_databases(*edit)?,
             InternalEdit::Settings { keyspace, json } => self.change_settings(*keyspace, json)?,
             InternalEdit::Section { json } => self.change_section(json)?,
-            InternalEdit::AcknowledgeLosses => intents.losses.clear(),
+            InternalEdit::AcknowledgeLosses => {
+                intents.losses.clear();
+                self.lost_majorities = Arc::default();
+            }
             InternalEdit::MarkRevert => {
                 assert!(self.epoch.0 > 0, "edits are made in the next epoch");
                 intents.reverted = Some(Epoch(self.epoch.0 - 1));
@@ -166,6 +184,11 @@ impl Topology {
         let Intents { retiring, shrinking, losses, .. } = &*self.intents;
         retiring.iter().all(|node| self.has(*node))
             && shrinking.iter().all(|dc| self.dc(*dc).is_some())
-            && losses.len() <= LOSSES_MAX
+            && losses.len().max(self.lost_majorities.len()) <= LOSSES_MAX
     }
+}
+
+fn push_loss(losses: &mut Vec<Loss>, loss: Loss) {
+    losses.push(loss);
+    losses.drain(..losses.len().saturating_sub(LOSSES_MAX));
 }

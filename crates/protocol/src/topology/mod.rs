@@ -38,6 +38,7 @@ mod agreed;
 mod check;
 mod document;
 mod edit;
+mod electorate;
 pub(crate) mod digest;
 mod factors;
 mod fallbacks;
@@ -132,6 +133,7 @@ pub struct Topology {
     scaling: Arc<Scaling>,
     keyspaces: Arc<KeyspaceChanges>,
     intents: Arc<Intents>,
+    lost_majorities: Arc<Vec<Loss>>,
     passwords: Arc<Passwords>,
     databases: Arc<Databases>,
     settings: Arc<StoredSettings>,
@@ -343,6 +345,7 @@ impl Topology {
         if let Some(agreed) = &self.agreed {
             agreed.describe(&mut canonical);
         }
+        self.describe_lost_majorities(&mut canonical);
         if self.epoch > Epoch(1) {
             let Membership { parent, members, voters, .. } = &*self.membership;
             canonical.number(*parent).number(voters.len() as u64);

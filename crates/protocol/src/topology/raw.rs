@@ -141,6 +141,7 @@ impl RawTopology {
             scaling,
             keyspaces,
             intents: Arc::default(),
+            lost_majorities: Arc::default(),
             passwords: Arc::default(),
             databases: Arc::default(),
             settings: Arc::default(),

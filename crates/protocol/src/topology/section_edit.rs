@@ -11,7 +11,8 @@ use std::num::NonZeroU32;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ClusterVersion, DefaultAccess, Edit, InternalEdit, LinkChange, Refusal, TableEdit, Topology,
+    ClusterVersion, DefaultAccess, Edit, InternalEdit, LinkChange, Loss, Refusal, TableEdit,
+    Topology,
 };
 use crate::ids::{KeyspaceId, Name};
 
@@ -50,6 +51,8 @@ pub enum SectionEdit {
     },
     /// Changes the placement tables that the topology maintains.
     Tables(TableEdit),
+    /// Records that a majority of the replicas of some keys was declared lost.
+    LostMajority(Loss),
 }
 
 impl SectionEdit {
@@ -72,6 +75,7 @@ impl Topology {
         match SectionEdit::parse(json)? {
             SectionEdit::Finalize { version } => self.finalize(version),
             SectionEdit::Tables(edit) => self.change_tables(edit),
+            SectionEdit::LostMajority(loss) => self.record_lost_majority(loss),
             SectionEdit::Link(change) => self.change_link(&change),
             SectionEdit::DefaultAccess { access, existing } => {
                 self.set_default_access(access, &existing);

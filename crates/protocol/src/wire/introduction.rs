@@ -142,7 +142,7 @@ impl Feature {
             }
             SectionEdit::Finalize { version: ClusterVersion::V4 } => Self::Quotas,
             SectionEdit::Finalize { version: ClusterVersion::V5 } => Self::DataTypes,
-            SectionEdit::Finalize { .. } => Self::Version6,
+            SectionEdit::Finalize { .. } | SectionEdit::LostMajority(_) => Self::Version6,
         }
     }
 }

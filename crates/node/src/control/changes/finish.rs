@@ -1,12 +1,13 @@
-//! The steps of a removal that wait for data to move, and the condition that reports lost data.
+//! The steps of a removal that wait for data to move, and the conditions that report lost data.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_protocol::change::{describe_loss, due_steps};
+use atoll_protocol::change::{describe_loss, describe_lost_majority, due_steps};
 use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::keyspace::KeyspaceMap;
 use atoll_protocol::time::MonoTime;
-use atoll_protocol::topology::Topology;
+use atoll_protocol::topology::{Loss, Topology};
 
 use super::Changes;
 use crate::cluster::state::View;
@@ -51,24 +52,31 @@ impl Worker for Finisher {
 }
 
 impl Changes {
-    /// Raises or clears the condition `data-lost`, by the current topology.
+    /// Raises or clears the conditions `data-lost` and `majority-lost`, by the current topology.
     pub fn report_losses(&self) {
         let (view, conditions) = (self.deps.cluster.view(), &self.deps.conditions);
-        let Some((last, earlier)) = view.topology.losses().split_last() else {
-            return conditions.clear(ConditionKind::DataLost, "");
+        let report = |kind,
+                      verb,
+                      losses: &[Loss],
+                      describe: fn(&Loss, &Topology, &KeyspaceMap) -> String| {
+            let Some((last, earlier)) = losses.split_last() else {
+                return conditions.clear(kind, "");
+            };
+            let earlier = match earlier.len() {
+                0 => String::new(),
+                count => format!(" (earlier losses: {count})"),
+            };
+            let detail = format!(
+                "data {verb} lost{earlier}; restore it from a copy if it matters, and run `atoll topology acknowledge-loss`: {}",
+                describe(last, &view.topology, &view.keyspaces)
+            );
+            conditions.raise(kind, "", detail);
         };
-        let earlier = if earlier.is_empty() {
-            String::new()
-        } else {
-            format!(" (earlier losses: {})", earlier.len())
-        };
-        let mut keyspaces = view.topology.losses().iter().flat_map(|loss| &loss.keyspaces);
+        let (losses, majorities) = (view.topology.losses(), view.topology.lost_majorities());
+        let mut keyspaces = losses.iter().flat_map(|loss| &loss.keyspaces);
         let verb = if keyspaces.all(|(id, _)| id.is_serial()) { "may be" } else { "is" };
-        let detail = format!(
-            "data {verb} lost{earlier}; restore it from a copy if it matters, and run `atoll topology acknowledge-loss`: {}",
-            describe_loss(last, &view.topology, &view.keyspaces)
-        );
-        conditions.raise(ConditionKind::DataLost, "", detail);
+        report(ConditionKind::DataLost, verb, losses, describe_loss);
+        report(ConditionKind::MajorityLost, "may be", majorities, describe_lost_majority);
     }
 
     /// Proposes the steps that are due: completes shrinking, and removes `departing` nodes that have neither data nor hints left.

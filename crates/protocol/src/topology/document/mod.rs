@@ -110,6 +110,7 @@ impl Topology {
         let mut reduced = Self {
             keyspaces: Arc::default(),
             intents: Arc::default(),
+            lost_majorities: Arc::default(),
             passwords: Arc::default(),
             databases: Arc::default(),
             settings: Arc::default(),

@@ -37,6 +37,7 @@ const FINALIZATION: u16 = 13 | CRITICAL;
 const AGREED_TABLES: u16 = 14 | CRITICAL;
 const PLACEHOLDERS: u16 = 15 | CRITICAL;
 const SPARSE_AIMS: u16 = 16 | CRITICAL;
+const LOST_MAJORITIES: u16 = 17 | CRITICAL;
 
 /// Whether `topology` has state that no older version can hold.
 pub(super) fn is_needed(topology: &Topology) -> bool {
@@ -88,6 +89,7 @@ pub(super) fn encode(topology: &Topology) -> Result<BytesMut, CodecError> {
     if is_compact && *topology.aims != Aims::default() {
         sections.put(SPARSE_AIMS, &topology.aims.encode_sparse()?);
     }
+    put(&mut sections, LOST_MAJORITIES, &*topology.lost_majorities)?;
     match HEADER_BYTES + sections.as_bytes().len() {
         ..=PAYLOAD_BYTES_MAX => Ok(sections.as_bytes().into()),
         got => Err(CodecError::TooLarge { part: "payload", got, limit: PAYLOAD_BYTES_MAX }),
@@ -119,6 +121,7 @@ pub(super) fn decode(body: &[u8]) -> Result<Topology, DocumentError> {
             AGREED_TABLES => topology.agreed = Some(codec::decode_payload(section)?),
             PLACEHOLDERS => topology.insert_placeholders(section).ok_or(DocumentError::Damaged)?,
             SPARSE_AIMS => topology.aims = Arc::new(Aims::decode_sparse(section)?),
+            LOST_MAJORITIES => topology.lost_majorities = codec::decode_payload(section)?,
             unknown => tagged::skip(unknown)?,
         }
     }

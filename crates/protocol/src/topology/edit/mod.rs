@@ -237,6 +237,7 @@ impl Topology {
             && self.scaling == other.scaling
             && self.keyspaces == other.keyspaces
             && self.intents == other.intents
+            && self.lost_majorities == other.lost_majorities
             && self.passwords == other.passwords
             && self.databases == other.databases
             && self.settings == other.settings
@@ -264,7 +265,8 @@ impl Topology {
                 "nodes",
                 self.nodes != before.nodes
                     || self.dcs != before.dcs
-                    || self.intents != before.intents,
+                    || self.intents != before.intents
+                    || self.lost_majorities != before.lost_majorities,
             ),
             (
                 "members",
