@@ -38,3 +38,9 @@ fn voters_spread_over_three_datacenters_once_finalized() {
         .all_had(&["upgrade finalized"]);
     cluster(2).drill(Drill::FirstDatacenterLost);
 }
+
+#[test]
+#[ignore = "slow"]
+fn votes_avoid_a_node_that_has_just_died() {
+    cluster(3).replicas(2).drill(Drill::DrainBesideDeadNode);
+}

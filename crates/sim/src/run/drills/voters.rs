@@ -1,7 +1,12 @@
-//! I49: a finalized cluster of three datacenters can be administered without its first one.
+//! A finalized cluster can be administered without one of three datacenters (I49), or after its voters changed beside a dead node.
 
-use super::steps::{FOUNDER, accepts, grow, newest, pause, require, switch_off};
+use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::topology::Edit;
+use atoll_protocol::wire::Request;
+
+use super::steps::{FOUNDER, accepts, command, grow, newest, pause, require, switch_off};
 use crate::exec::ProcessId;
+use crate::history::LossKind;
 use crate::plan::Release;
 use crate::record::REVERSIBLE;
 use crate::run::finalization::finish_upgrade;
@@ -31,4 +36,11 @@ pub(super) fn lose_first_datacenter(world: &mut World) -> Option<()> {
     switch_off(world, ProcessId(1));
     let detail = format!("a change fails with the voters {:?}", newest(world).voters());
     require(world, SPREAD, &detail, |world| accepts(world, third, set_comment()))
+}
+
+pub(super) fn drain_beside_dead_node(world: &mut World) -> Option<()> {
+    let (node, third) = (newest(world).node(NodeIndex(1))?.name.clone(), ProcessId(2));
+    world.lose(FOUNDER.0, LossKind::Abandoned)();
+    command(world, third, Request::EditTopology(vec![Edit::Weigh { node, capacity: 0 }]))?;
+    command(world, third, set_comment())
 }
