@@ -63,6 +63,8 @@ mod entry;
 
 mod dropped;
 
+mod quarantine;
+
 #[cfg(any(test, feature = "fuzzing"))]
 mod harness;
 
@@ -91,11 +93,13 @@ pub use disk::{Disk, DiskFile, Lock, LockError, OpenHow, RealDisk, SyncError};
 pub use engine::{
     Budget, ChangePage, Debt, DigestPage, Engine, INGEST_SEQUENCE_GAP, Ingest, LengthPage,
     LevelShape, Pending, PreparedIngest, Progress, Reclaim, Remains, Revision, Salvaged, ScanLimit,
-    ScanPage, ScrubPosition, ScrubStep, Snapshot, Statistics, Status, Survey, ValueSizes, Work,
+    ScanPage, ScrubPosition, ScrubStep, Snapshot, Statistics, Status, Survey, TagScan, ValueSizes,
+    Work,
 };
 pub use error::{Error, Limit, exhausted};
 pub use finding::{Damage, Field, Item, KeyRange, Note};
 pub use inspect::{Checked, FileFormat, InspectError, StoreReport, dump_file, verify_store};
 pub use merge::{MergeError, MergeOperator};
 pub use options::{Compression, Durability, Options};
+pub use quarantine::{KeyTags, Quarantine};
 pub use value_log::{Packer, Unpacked, Unpacker};

@@ -222,4 +222,9 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a bulk transfer while a change feed is read.
     RingMissesIngest = "ring-misses-ingest", "feeds Atoll design", "P3", Tests("atoll_node", "store::replica::changes"),
         "a feed misses ingested keys";
+
+    /// A snapshot of the manifest omits the quarantines (`storage/manifest/log`).
+    /// Circumstance: a restart while the unreadable ranges of a rewritten table wait for their repair.
+    QuarantineForgotten = "quarantine-forgotten", "Atoll 2027-01", "P8", Tests("atoll_sim", "enumerate::quarantine::"),
+        "after a restart, lost keys read as absent and deleted keys return";
 }

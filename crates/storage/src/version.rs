@@ -14,6 +14,7 @@
 //! - A version keeps its tables and value files open; a file is unlinked only after the last version that has it ends.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -22,6 +23,7 @@ use crate::dropped::DroppedRange;
 use crate::entry::Pointer;
 use crate::error::Error;
 use crate::manifest::Edit;
+use crate::quarantine::Quarantine;
 use crate::run::{LevelCursor, Run, TablePart};
 use crate::sstable::Table;
 use crate::value_log::{ValueFile, ValueKind};
@@ -105,6 +107,7 @@ pub(crate) struct Version {
     levels: [Vec<LiveTable>; LEVELS],
     values: BTreeMap<u64, LiveValues>,
     dropped: Arc<[DroppedRange]>,
+    quarantines: Vec<Arc<Quarantine>>,
     /// How often a table was rewritten without its unreadable entries (salvaged) since the store was opened.
     losses: u64,
 }
@@ -116,6 +119,7 @@ impl Version {
             levels: std::array::from_fn(|_| Vec::new()),
             values: BTreeMap::new(),
             dropped: Arc::new([]),
+            quarantines: Vec::new(),
             losses: 0,
         }
     }
@@ -141,6 +145,10 @@ impl Version {
         }
         let stays = |dropped: &&DroppedRange| !edit.retires.contains(&dropped.id);
         next.dropped = self.dropped.iter().chain(&edit.drops).filter(stays).cloned().collect();
+        for record in &edit.quarantines {
+            next.quarantines.retain(|known| known.file_id != record.file_id);
+            next.quarantines.extend((!record.is_lifted()).then(|| Arc::new(record.clone())));
+        }
         next.sort();
         assert!(
             next.tables().count() + edit.removes.len() == self.tables().count() + edit.adds.len()
@@ -191,6 +199,32 @@ impl Version {
     /// The range deletions that are in effect. Reads ignore entries that were written in such a range before its deletion.
     pub(crate) fn dropped(&self) -> &Arc<[DroppedRange]> {
         &self.dropped
+    }
+
+    /// The quarantines that are in effect.
+    pub(crate) fn quarantines(&self) -> &[Arc<Quarantine>] {
+        &self.quarantines
+    }
+
+    /// The quarantine of the former table `file`.
+    pub(crate) fn quarantine_of(&self, file: &str) -> Option<&Arc<Quarantine>> {
+        self.quarantines.iter().find(|known| known.file() == file)
+    }
+
+    /// Fails if `key` is quarantined.
+    pub(crate) fn check_key(&self, key: &[u8]) -> Result<(), Error> {
+        let found = self.quarantines.iter().find(|known| known.covers(key));
+        found.map_or(Ok(()), |known| Err(known.error()))
+    }
+
+    /// Fails if a part of `range` is quarantined for a tag that `wants` accepts.
+    pub(crate) fn check_range(
+        &self,
+        range: Range<&[u8]>,
+        wants: &dyn Fn(u64) -> bool,
+    ) -> Result<(), Error> {
+        let found = self.quarantines.iter().find(|known| known.overlaps(&range, wants));
+        found.map_or(Ok(()), |known| Err(known.error()))
     }
 
     /// The number of salvages, which discard unreadable entries, since the store was opened. Cached joins are valid only while it

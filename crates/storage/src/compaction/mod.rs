@@ -34,4 +34,4 @@ pub(crate) use execute::{
 };
 pub(crate) use outputs::{Counts, FileIds, OutputContext, OutputRules, Outputs, Values};
 pub(crate) use relocation::{Demand, FileShape, Urgency, choose_files, limit_files};
-pub(crate) use salvage::{live_lost, salvage};
+pub(crate) use salvage::{Boundary, check_within, live_lost, salvage};

@@ -12,15 +12,27 @@
 
 use std::sync::Arc;
 
+use crate::cache::CacheUse;
+use crate::dropped::floor_of;
 use crate::error::Error;
 use crate::files::FileKind;
 use crate::finding::KeyRange;
 use crate::fold::{Floor, Stack};
 use crate::run::{MergedRuns, Run};
+use crate::sstable::KeyHash;
 use crate::version::{LiveTable, Version};
 
 use super::execute::{Job, Outcome, PieceOutput, TableAt, gather_parts, retire, select};
 use super::outputs::{OutputRules, Outputs};
+
+/// What becomes of the readable entries of a lost range's first key, which is also the last key of an intact block.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Boundary {
+    /// The caller has rewritten the key.
+    Discard,
+    /// The key is not repaired yet.
+    Keep,
+}
 
 /// Rewrites a table in its level, discarding unreadable entries within `repaired`.
 pub(crate) fn salvage(
@@ -28,6 +40,7 @@ pub(crate) fn salvage(
     version: &Version,
     TableAt { level, file_id }: TableAt,
     repaired: &[KeyRange],
+    boundary: Boundary,
 ) -> Result<Outcome, Error> {
     let tables = select(version, level, &[file_id]);
     let rules = OutputRules {
@@ -41,17 +54,27 @@ pub(crate) fn salvage(
     let mut taken_bytes = 0;
     for live in &tables {
         let lost = live_lost(live)?;
-        if lost.iter().any(|range| !range.is_within(repaired)) {
-            let name = FileKind::Table.name(file_id);
-            return Err(Error::corrupt(&name, 0, "more of the table is damaged than was repaired"));
-        }
-        taken_bytes += copy_between(job, live, &lost, &mut outputs)?;
+        check_within(file_id, &lost, repaired)?;
+        taken_bytes += copy_between(job, live, &lost, boundary, &mut outputs)?;
     }
     let part = PieceOutput { finished: outputs.finish()?, taken_bytes, stopped_at: None };
     let (mut outcome, _) = gather_parts(vec![part], level);
     retire(&mut outcome, level, &tables, None);
     assert!(level > 0 || outcome.opened.len() <= 1, "a table of level 0 stays one");
     Ok(outcome)
+}
+
+/// Fails unless each `lost` range of a table lies within a `repaired` one.
+pub(crate) fn check_within(
+    file_id: u64,
+    lost: &[KeyRange],
+    repaired: &[KeyRange],
+) -> Result<(), Error> {
+    if lost.iter().all(|range| range.is_within(repaired)) {
+        return Ok(());
+    }
+    let name = FileKind::Table.name(file_id);
+    Err(Error::corrupt(&name, 0, "more of the table is damaged than was repaired"))
 }
 
 /// Returns the unreadable key ranges of a table, ignoring the part that compaction has already moved to other tables.
@@ -69,6 +92,7 @@ fn copy_between(
     job: &Job<'_>,
     live: &LiveTable,
     lost: &[KeyRange],
+    boundary: Boundary,
     outputs: &mut Outputs<'_>,
 ) -> Result<u64, Error> {
     let mut taken_bytes = 0;
@@ -85,6 +109,14 @@ fn copy_between(
             let fold = stack.fold(merged.key(), Floor::Maybe, job.merge, job.context.values)?;
             outputs.add(merged.key(), fold)?;
             taken_bytes += key_bytes;
+        }
+        if let Some(key) = end.filter(|_| boundary == Boundary::Keep) {
+            stack.begin(floor_of(job.dropped, key));
+            match live.table.gather(key, KeyHash::of(key), &mut stack, CacheUse::Bypass) {
+                Ok(()) | Err(Error::Corrupt { .. }) => {}
+                Err(error) => return Err(error),
+            }
+            outputs.add(key, stack.fold(key, Floor::Maybe, job.merge, job.context.values)?)?;
         }
         start = next;
     }

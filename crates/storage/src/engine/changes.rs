@@ -20,6 +20,7 @@ use crate::sstable::KeyHash;
 use super::Engine;
 use super::recent::Commit;
 use super::scan::{Page, ScanLimit};
+use super::tags::TagScan;
 use super::view::{ValueReader, View};
 
 /// Identifies the current value of a key.
@@ -58,14 +59,40 @@ impl Engine {
         limit: ScanLimit,
         takes: &dyn Fn(&[u8]) -> bool,
     ) -> Result<ChangePage, Error> {
+        self.for_tags(&|_| true).changed_since(range, since, limit, takes)
+    }
+
+    /// The revision of `key`; `None` if it does not exist.
+    ///
+    /// # Errors
+    /// As [`get`](Engine::get).
+    pub fn revision(&self, key: &[u8]) -> Result<Option<Revision>, Error> {
+        self.store.health.check_readable()?;
+        let tree = self.store.tree.load_full();
+        self.store.view(&tree).revision(key)
+    }
+}
+
+impl TagScan<'_> {
+    /// See [`Engine::changed_since`].
+    ///
+    /// # Errors
+    /// As [`Engine::scan_digests`].
+    pub fn changed_since(
+        &self,
+        range: Range<&[u8]>,
+        since: u64,
+        limit: ScanLimit,
+        takes: &dyn Fn(&[u8]) -> bool,
+    ) -> Result<ChangePage, Error> {
         self.store.health.check_readable()?;
         if range.is_empty() {
             return Ok(ChangePage::default());
         }
         // Read the sequence number before loading the tree, so that the tree contains every write up to that number.
-        let visible = self.sequence();
+        let visible = self.store.tree.sequence_visible();
         let tree = self.store.tree.load_full();
-        let view = self.store.view(&tree);
+        let view = self.view(&tree);
         let page = match self.store.recent.after(since, visible) {
             Some(commits) => {
                 view.changes_in(&commits, since, limit, &|key| range.contains(&key) && takes(key))
@@ -77,16 +104,6 @@ impl Engine {
         debug_assert!(entries.is_sorted_by(|left, right| left.0 < right.0), "keys ascend");
         debug_assert!(entries.iter().all(|(_, revision)| revision.sequence > since));
         Ok(ChangePage { entries, next, examined })
-    }
-
-    /// The revision of `key`; `None` if it does not exist.
-    ///
-    /// # Errors
-    /// As [`get`](Engine::get).
-    pub fn revision(&self, key: &[u8]) -> Result<Option<Revision>, Error> {
-        self.store.health.check_readable()?;
-        let tree = self.store.tree.load_full();
-        self.store.view(&tree).revision(key)
     }
 }
 
@@ -149,12 +166,14 @@ impl View<'_> {
                 break;
             }
         }
+        self.tree.version.check_range(page.part_of(range), self.wants)?;
         Ok(page)
     }
 
     /// Returns the revision of `key`. If operands have to be joined, the result is cached: the change feed reads the value next,
     /// and the join for the key's next write can start from it.
     fn revision(&self, key: &[u8]) -> Result<Option<Revision>, Error> {
+        self.tree.version.check_key(key)?;
         let stack = self.entries_to_join(key)?;
         if stack.payloads().count() > 1
             && let Resolved::Joined(join) = stack.resolve(key, self.merge, &self.bypassing())?

@@ -37,6 +37,8 @@ mod remains;
 
 mod read;
 
+mod tags;
+
 mod debt;
 
 mod writer;
@@ -91,6 +93,7 @@ use crate::error::Error;
 use crate::finding::KeyRange;
 use crate::merge::MergeOperator;
 use crate::options::Options;
+use crate::quarantine::{KeyTags, Quarantine};
 use crate::version::LEVELS;
 
 pub use changes::{ChangePage, Revision};
@@ -108,6 +111,7 @@ pub use scrub::{ScrubPosition, ScrubStep};
 pub use snapshot::Snapshot;
 pub use statistics::{LevelShape, Statistics, ValueSizes};
 pub use survey::Survey;
+pub use tags::TagScan;
 
 use compactor::{Compactor, Helpers};
 use demand::{DemandMeter, Rewriting};
@@ -365,6 +369,7 @@ impl Engine {
 
     /// Rewrites one table that depends on the damaged `file`: the file itself, or a table that points into it. Unreadable entries
     /// within `repaired` (ascending, without overlap) are discarded. Repeat while it returns [`Salvaged::More`].
+    /// If the file is in [quarantine](Engine::quarantine), lifts that instead.
     ///
     /// Discarded entries are lost, and older entries of their keys become visible again. That can undo a delete, so the caller
     /// should first check their [`remains`](Engine::remains) and overwrite them.
@@ -376,6 +381,28 @@ impl Engine {
     /// [`Error::Overloaded`]: nothing changed. [`Error::Closed`], [`Error::Poisoned`].
     pub fn salvage(&self, file: &str, repaired: &[KeyRange]) -> Result<Salvaged, Error> {
         self.compactor.salvage(file, repaired)
+    }
+
+    /// Rewrites the damaged table `file` without its unreadable blocks, so that compaction can continue. Within the `lost` ranges,
+    /// reads of keys with one of the `tags` keep failing, also after a restart. Keys with other tags count as repaired, as in a
+    /// [`salvage`](Engine::salvage). A later call can remove tags. Does nothing for other files.
+    ///
+    /// Release 0.1.2 and older cannot open the store afterwards.
+    ///
+    /// # Errors
+    /// As [`salvage`](Engine::salvage).
+    pub fn quarantine(&self, file: &str, lost: &[KeyRange], tags: KeyTags) -> Result<(), Error> {
+        self.compactor.quarantine(file, lost, tags)
+    }
+
+    /// The quarantines that are in effect.
+    pub fn quarantines(&self) -> Vec<Arc<Quarantine>> {
+        self.store.tree.load().version.quarantines().to_vec()
+    }
+
+    /// The damaged file that has made a compaction fail since the last call.
+    pub fn take_blocking_file(&self) -> Option<String> {
+        self.compactor.blocking_file.lock().take()
     }
 
     /// The number of tables that point into the value file `file`. Calling [`salvage`](Engine::salvage) this many times rewrites

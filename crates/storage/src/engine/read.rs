@@ -12,6 +12,7 @@ use crate::value_log::Packer;
 use super::Engine;
 use super::scan::{DigestPage, ScanLimit, ScanPage};
 use super::snapshot::Snapshot;
+use super::tags::TagScan;
 
 impl Engine {
     /// The value of `key`, with all its merge operands joined.
@@ -133,9 +134,7 @@ impl Engine {
         limit: ScanLimit,
         takes: &dyn Fn(&[u8]) -> bool,
     ) -> Result<ScanPage, Error> {
-        self.store.health.check_readable()?;
-        let tree = self.store.tree.load_full();
-        self.store.view(&tree).scan(range, limit, takes)
+        self.for_tags(&|_| true).scan(range, limit, takes, None)
     }
 
     /// Like [`scan_some`](Engine::scan_some), but encodes the values for transfer to another store, keeping them compressed where
@@ -150,9 +149,7 @@ impl Engine {
         takes: &dyn Fn(&[u8]) -> bool,
         packer: &mut Packer,
     ) -> Result<ScanPage, Error> {
-        self.store.health.check_readable()?;
-        let tree = self.store.tree.load_full();
-        self.store.view(&tree).scan_packed(range, limit, takes, Some(packer))
+        self.for_tags(&|_| true).scan(range, limit, takes, Some(packer))
     }
 
     /// Returns the keys of `start..end` in order, with the digests of their values. Used to compare replicas.
@@ -177,9 +174,13 @@ impl Engine {
         limit: ScanLimit,
         takes: &dyn Fn(&[u8]) -> bool,
     ) -> Result<DigestPage, Error> {
-        self.store.health.check_readable()?;
-        let tree = self.store.tree.load_full();
-        self.store.view(&tree).scan_digests(range, limit, takes)
+        self.for_tags(&|_| true).scan_digests(range, limit, takes)
+    }
+
+    /// Scans for a caller that relies only on keys whose tag `wants` accepts. The [quarantine](Engine::quarantine) of other tags is
+    /// ignored, so their keys may be missing or outdated in the results.
+    pub fn for_tags<'a>(&'a self, wants: &'a dyn Fn(u64) -> bool) -> TagScan<'a> {
+        TagScan { store: &self.store, wants }
     }
 
     /// Sequence number of the last write that can be read; with `Durability::Fsync` everything up to it is durable.

@@ -6,6 +6,7 @@
 //! Invariant: nothing is written, and no row or join is cached, so ordinary reads of these keys keep failing.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -16,6 +17,7 @@ use crate::entry::Entry;
 use crate::error::Error;
 use crate::finding::KeyRange;
 use crate::fold::Stack;
+use crate::run::{MergedRuns, Run};
 use crate::sstable::KeyHash;
 use crate::version::LiveTable;
 
@@ -33,7 +35,7 @@ pub struct Remains {
 }
 
 impl Engine {
-    /// The first `limit` keys in `range` that have an entry in a readable block of some table, in order. It may also list keys
+    /// The first `limit` keys in `range` that have an entry in a memtable or a readable block, in order. It may also list keys
     /// that have none.
     ///
     /// Cost: reads up to `limit` keys of each overlapping table, and all of a table that is damaged there.
@@ -42,9 +44,18 @@ impl Engine {
     /// [`Error::Corrupt`] if more is damaged during the call; [`Error::Disk`]; [`Error::Poisoned`].
     pub fn remaining_keys(&self, range: &KeyRange, limit: usize) -> Result<Vec<Bytes>, Error> {
         self.store.health.check_readable()?;
-        let (version, end) = (self.store.tree.version(), successor(&range.last));
+        let (tree, end) = (self.store.tree.load_full(), successor(&range.last));
         let mut keys = LowestKeys { keys: BTreeSet::new(), limit };
-        for (_, live) in version.tables() {
+        let cursors = tree
+            .memtables()
+            .map(|memtable| memtable.cursor(&range.first, Some(&end), self.sequence()));
+        let mut recent = MergedRuns::new(
+            cursors.map(Run::Memtable).collect(),
+            Arc::clone(tree.version.dropped()),
+        );
+        let mut stack = Stack::default();
+        while recent.next_key(&mut stack)?.is_some() && keys.add(recent.key()) {}
+        for (_, live) in tree.version.tables() {
             match keys.add_table(live, &range.first, &end) {
                 Err(Error::Corrupt { .. }) => keys.add_damaged(live, &range.first, &end)?,
                 added => added?,
@@ -62,7 +73,8 @@ impl Engine {
         let tree = self.store.tree.load_full();
         let (view, usage) = (self.store.view(&tree), CacheUse::Bypass);
         let reading = ValueReader { version: &tree.version, cache: view.cache, usage };
-        let (hash, mut stack, mut is_damaged) = (KeyHash::of(key), Stack::default(), false);
+        let (hash, mut stack) = (KeyHash::of(key), Stack::default());
+        let mut is_damaged = tree.version.check_key(key).is_err();
         stack.begin(floor_of(tree.version.dropped(), key));
         for memtable in tree.memtables() {
             if !stack.is_settled() {

@@ -4,6 +4,8 @@
 //!
 //! Invariant: a page ends at the first limit that it reaches, and then includes the start key of the next page.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 /// Maximum keys examined per requested entry. Bounds the work for a page over deleted keys.
@@ -79,6 +81,11 @@ impl<T> Page<T> {
         self.kept.len() >= self.limit.entries_max
             || self.bytes >= self.limit.bytes_max
             || self.examined >= examined_max
+    }
+
+    /// The part of `range` that this page covers.
+    pub(super) fn part_of<'a>(&'a self, range: Range<&'a [u8]>) -> Range<&'a [u8]> {
+        range.start..self.next.as_deref().unwrap_or(range.end)
     }
 
     /// The next page starts at `next`.

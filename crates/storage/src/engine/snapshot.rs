@@ -60,7 +60,13 @@ impl Snapshot {
     }
 
     fn view(&self) -> View<'_> {
-        View { tree: &self.tree, sequence: self.sequence, cache: &self.cache, merge: &*self.merge }
+        View {
+            tree: &self.tree,
+            sequence: self.sequence,
+            cache: &self.cache,
+            merge: &*self.merge,
+            wants: &|_| true,
+        }
     }
 }
 

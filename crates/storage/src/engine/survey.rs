@@ -3,7 +3,7 @@
 //! Called through `Engine::survey`, before the caller fetches these keys from elsewhere and `Engine::salvage` replaces the
 //! file.
 //!
-//! 1. For a table, it reports the key ranges of the unreadable blocks.
+//! 1. For a table, it reports the key ranges of the unreadable blocks, or of its quarantine.
 //! 2. For a value file, it reports the keys that point to damaged values in it.
 //!
 //! Invariant: a survey is read-only and holds no lock.
@@ -45,6 +45,9 @@ pub(super) fn survey(
 ) -> Result<Survey, Error> {
     store.health.check_readable()?;
     let version = store.tree.version();
+    if let Some(known) = version.quarantine_of(file) {
+        return Ok(Survey::Lost(known.ranges.clone()));
+    }
     let mut lost = match FileKind::parse(file) {
         Some((FileKind::Table, file_id)) => {
             let Some((_, live)) = version.find_table(|live| live.file_id() == file_id) else {

@@ -44,6 +44,8 @@ pub(super) struct View<'a> {
     pub(super) sequence: u64,
     pub(super) cache: &'a Cache,
     pub(super) merge: &'a dyn MergeOperator,
+    /// The tags whose quarantine makes a scan fail.
+    pub(super) wants: &'a dyn Fn(u64) -> bool,
 }
 
 impl View<'_> {
@@ -58,6 +60,7 @@ impl View<'_> {
 
     /// The value of `key`, or a pointer to it. Separated values are read only if they have to be joined.
     pub(super) fn find(&self, key: &[u8], usage: CacheUse) -> Result<Option<Payload>, Error> {
+        self.tree.version.check_key(key)?;
         let reading = ValueReader { version: &self.tree.version, cache: self.cache, usage };
         let mut lookup = Lookup::new(*self, key, reading);
         let forgets = !self.tree.sealed.is_empty() && seeded_bug(Mutant::SealedMemtableUnread);
@@ -189,6 +192,7 @@ impl View<'_> {
                 break;
             }
         }
+        self.tree.version.check_range(page.part_of(range), self.wants)?;
         Ok(page)
     }
 

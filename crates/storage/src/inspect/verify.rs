@@ -153,6 +153,9 @@ impl Inspection<'_> {
         if let Some(what) = damage_of_levels(state.tables.values()) {
             self.damaged(Damage::new(&name, 0, what));
         }
+        for quarantine in state.quarantines.values() {
+            self.damaged(Damage::of(quarantine.error())?);
+        }
         Ok(Some(state))
     }
 

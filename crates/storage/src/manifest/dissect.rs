@@ -97,6 +97,21 @@ fn dissect_edit(offset: u64, edit: &Edit, bytes: u64, sink: &mut Sink<'_>) -> Co
         item = item.text("removes", removes.join(","));
     }
     sink(item)?;
+    for record in &edit.quarantines {
+        let tags = Vec::from_iter(record.tags.values.iter().map(|tag| format!("{tag:016x}")));
+        sink(
+            Item::new(offset, "quarantine")
+                .number("file_id", record.file_id)
+                .text("tags", tags.join(",")),
+        )?;
+        for range in &record.ranges {
+            sink(
+                Item::new(offset, "unreadable")
+                    .key("key_first", &range.first)
+                    .key("key_last", &range.last),
+            )?;
+        }
+    }
     edit.adds.iter().try_for_each(|record| sink(table_item(offset, record)))
 }
 

@@ -8,10 +8,15 @@ use bytes::Bytes;
 
 use crate::codec::{Reader, put_prefixed, put_varint};
 use crate::dropped::DroppedRange;
+use crate::finding::KeyRange;
+use crate::quarantine::{KeyTags, Quarantine};
 use crate::sstable::TableMeta;
 
 /// The format version, stored as the first byte of an edit. Version 1 had no range deletions, and was never released.
 const VERSION: u8 = 2;
+
+/// The version of an edit with quarantines. Other edits keep version 2, so that older releases can read them.
+const VERSION_QUARANTINES: u8 = 3;
 
 /// A table's entry in the manifest: its level, metadata and live key range.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +40,8 @@ pub(crate) struct Edit {
     pub(crate) drops: Vec<DroppedRange>,
     /// Ids of range drops that are complete and can be forgotten.
     pub(crate) retires: Vec<u64>,
+    /// New, changed and lifted quarantines. Each replaces the record of its table.
+    pub(crate) quarantines: Vec<Quarantine>,
     /// Every write up to this sequence number is in a table.
     pub(crate) sequence_flushed: u64,
     /// First log segment that is still needed.
@@ -48,7 +55,8 @@ impl Edit {
     pub(crate) fn encode(&self) -> Vec<u8> {
         debug_assert!(self.adds.iter().all(|record| record.meta.file_id < self.file_id_next));
         debug_assert!(self.removes.iter().all(|file_id| *file_id < self.file_id_next));
-        let mut out = vec![VERSION];
+        let version = if self.quarantines.is_empty() { VERSION } else { VERSION_QUARANTINES };
+        let mut out = vec![version];
         out.extend_from_slice(&self.sequence_flushed.to_le_bytes());
         out.extend_from_slice(&self.segment_low_water.to_le_bytes());
         out.extend_from_slice(&self.file_id_next.to_le_bytes());
@@ -60,13 +68,18 @@ impl Edit {
         self.drops.iter().for_each(|dropped| encode_drop(&mut out, dropped));
         put_varint(&mut out, self.retires.len() as u64);
         self.retires.iter().for_each(|id| put_varint(&mut out, *id));
+        if version == VERSION_QUARANTINES {
+            put_varint(&mut out, self.quarantines.len() as u64);
+            self.quarantines.iter().for_each(|record| encode_quarantine(&mut out, record));
+        }
         out
     }
 
     /// Decodes an edit. Returns `None` if it is malformed or has trailing bytes.
     pub(crate) fn decode(bytes: &Bytes) -> Option<Edit> {
         let mut reader = Reader::new(bytes);
-        if reader.u8()? != VERSION {
+        let version = reader.u8()?;
+        if version != VERSION && version != VERSION_QUARANTINES {
             return None;
         }
         let mut edit = Edit {
@@ -86,6 +99,11 @@ impl Edit {
         }
         for _ in 0..reader.varint()? {
             edit.retires.push(reader.varint()?);
+        }
+        if version == VERSION_QUARANTINES {
+            for _ in 0..reader.varint().filter(|count| *count > 0)? {
+                edit.quarantines.push(decode_quarantine(&mut reader)?);
+            }
         }
         (reader.remaining() == 0).then_some(edit)
     }
@@ -118,6 +136,33 @@ fn encode_drop(out: &mut Vec<u8>, dropped: &DroppedRange) {
     put_varint(out, dropped.sequence);
     put_prefixed(out, &dropped.start);
     put_prefixed(out, &dropped.end);
+}
+
+fn encode_quarantine(out: &mut Vec<u8>, quarantine: &Quarantine) {
+    put_varint(out, quarantine.file_id);
+    put_varint(out, quarantine.ranges.len() as u64);
+    for range in &quarantine.ranges {
+        put_prefixed(out, &range.first);
+        put_prefixed(out, &range.last);
+    }
+    out.push(quarantine.tags.offset);
+    put_varint(out, quarantine.tags.values.len() as u64);
+    out.extend(quarantine.tags.values.iter().flat_map(|tag| tag.to_le_bytes()));
+}
+
+fn decode_quarantine(reader: &mut Reader<'_>) -> Option<Quarantine> {
+    let (file_id, mut ranges) = (reader.varint()?, Vec::new());
+    for _ in 0..reader.varint()? {
+        let first = Bytes::copy_from_slice(reader.prefixed()?);
+        ranges.push(KeyRange { first, last: Bytes::copy_from_slice(reader.prefixed()?) });
+    }
+    let mut tags = KeyTags::new(reader.u8()?, []);
+    for _ in 0..reader.varint()? {
+        tags.values.insert(reader.u64()?);
+    }
+    let ordered = ranges.iter().all(|range| range.first <= range.last)
+        && ranges.is_sorted_by(|left, right| left.last < right.first);
+    ordered.then_some(Quarantine { file_id, ranges, tags })
 }
 
 fn decode_drop(reader: &mut Reader<'_>) -> Option<DroppedRange> {

@@ -22,6 +22,7 @@ use crate::dropped::DroppedRange;
 use crate::error::Error;
 use crate::files::{FileKind, ROOT, StoreFile};
 use crate::mutants::{Mutant, seeded_bug};
+use crate::quarantine::Quarantine;
 
 use super::current;
 use super::edit::{Edit, TableRecord};
@@ -50,6 +51,8 @@ pub(crate) struct State {
     pub(crate) tables: BTreeMap<u64, TableRecord>,
     /// Dropped ranges by id.
     pub(crate) dropped: BTreeMap<u64, DroppedRange>,
+    /// Quarantines by the id of the damaged table.
+    pub(crate) quarantines: BTreeMap<u64, Quarantine>,
     /// Every write up to this sequence number is in a table.
     pub(crate) sequence_flushed: u64,
     /// First log segment that is still needed.
@@ -78,6 +81,12 @@ impl State {
         for id in &edit.retires {
             self.dropped.remove(id)?;
         }
+        for record in &edit.quarantines {
+            self.quarantines.remove(&record.file_id);
+            if !record.is_lifted() {
+                self.quarantines.insert(record.file_id, record.clone());
+            }
+        }
         let forward = edit.sequence_flushed >= self.sequence_flushed
             && edit.segment_low_water >= self.segment_low_water
             && edit.file_id_next >= self.file_id_next;
@@ -94,6 +103,12 @@ impl State {
             adds: self.tables.values().cloned().collect(),
             drops: self.dropped.values().cloned().collect(),
             retires: Vec::new(),
+            quarantines: self
+                .quarantines
+                .values()
+                .filter(|_| !seeded_bug(Mutant::QuarantineForgotten))
+                .cloned()
+                .collect(),
             sequence_flushed: self.sequence_flushed,
             segment_low_water: self.segment_low_water,
             file_id_next: self.file_id_next,

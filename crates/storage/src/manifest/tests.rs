@@ -7,6 +7,8 @@ use crate::disk::{Disk, OpenHow, RealDisk};
 use crate::dropped::DroppedRange;
 use crate::error::Error;
 use crate::files::FileKind;
+use crate::finding::KeyRange;
+use crate::quarantine::{KeyTags, Quarantine};
 use crate::sstable::TableMeta;
 
 fn record(file_id: u64, level: u8, trimmed_to: Option<&'static str>) -> TableRecord {
@@ -118,6 +120,18 @@ fn every_flip_is_corrupt_or_drops_only_the_last_edit() {
         }
     }
     assert!(dropped > 0);
+}
+
+#[test]
+fn only_an_edit_with_a_quarantine_has_version_3() {
+    let mut edit = edit(&[5], Vec::new(), 7);
+    assert_eq!(edit.encode()[0], 2);
+    let ranges = vec![KeyRange { first: "fig".into(), last: "kiwi".into() }];
+    edit.quarantines.push(Quarantine { file_id: 5, ranges, tags: KeyTags::new(8, [9]) });
+    let bytes = Bytes::from(edit.encode());
+    assert_eq!(hex(&bytes), include_str!("edit-3.hex").trim());
+    assert_eq!(Edit::decode(&bytes), Some(edit));
+    assert!((0..bytes.len()).all(|cut| Edit::decode(&bytes.slice(..cut)).is_none()));
 }
 
 #[test]

@@ -27,6 +27,8 @@ mod group_commit;
 
 mod model;
 
+mod quarantine;
+
 mod reads;
 
 mod rewrite;

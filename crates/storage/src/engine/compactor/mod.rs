@@ -92,6 +92,8 @@ pub(super) struct Compactor {
     /// The size of the values waiting to be sorted and compressed, as a percentage of the size at which writers are throttled.
     pub(super) backlog_percent: AtomicU64,
     pub(super) expires_soon: Mutex<Option<Arc<ExpiresSoon>>>,
+    /// The damaged file that the last failed unit could not read.
+    pub(super) blocking_file: Mutex<Option<String>>,
     store: Arc<Store>,
 }
 
@@ -111,6 +113,7 @@ impl Compactor {
             helpers: OnceLock::new(),
             backlog_percent: AtomicU64::new(0),
             expires_soon: Mutex::default(),
+            blocking_file: Mutex::default(),
             store,
         }
     }
@@ -231,6 +234,7 @@ impl Compactor {
             }
             // A damaged table cannot be merged, so a reclamation pass skips its remaining merges and only empties value files.
             Error::Corrupt { file, .. } => {
+                *self.blocking_file.lock() = Some(file.clone());
                 emptying.rewrite.damaged_table = FileKind::parse(file).map(|(_, id)| id);
                 let mut reclaiming = self.reclaiming.lock();
                 *reclaiming = reclaiming.map(|_| 0);

@@ -5,17 +5,19 @@
 //! 1. Choose a table: the damaged one, or one that points into the damaged value file.
 //! 2. Rewrite it without the unreadable entries. Intact values are copied out of the damaged file.
 //! 3. Swap the tables in one manifest edit, so a crash leaves either the old or the new one.
+//!    A quarantine is part of the same edit.
 //!
 //! Invariant: only keys that the caller lists are discarded. A table with other damage is left unchanged.
 
 use std::collections::BTreeSet;
 
-use crate::compaction::{TableAt, salvage};
+use crate::compaction::{Boundary, TableAt, check_within, salvage};
 use crate::engine::progress::Budget;
 use crate::engine::store::Change;
 use crate::error::Error;
 use crate::files::FileKind;
 use crate::finding::KeyRange;
+use crate::quarantine::{KeyTags, Quarantine};
 use crate::version::Version;
 
 use super::Compactor;
@@ -41,12 +43,63 @@ impl Compactor {
         version.tables().filter(|(_, live)| live.points_into(|id| id == file_id)).count()
     }
 
+    /// Replaces the damaged table `file` with its readable entries and a quarantine, or narrows its quarantine to `tags`.
+    pub(crate) fn quarantine(
+        &self,
+        file: &str,
+        lost: &[KeyRange],
+        tags: KeyTags,
+    ) -> Result<(), Error> {
+        assert!(lost.is_sorted_by(|left, right| left.last < right.first), "ranges ascend");
+        let store = &*self.store;
+        store.health.check_writable()?;
+        let _running = self.running.lock();
+        let version = store.tree.version();
+        if let Some(known) = version.quarantine_of(file) {
+            return self.narrow(known, lost, &tags);
+        }
+        let Some((FileKind::Table, file_id)) = FileKind::parse(file) else { return Ok(()) };
+        let Some(table) = version.find_table(|live| live.file_id() == file_id).map(TableAt::of)
+        else {
+            return Ok(());
+        };
+        let outcome = {
+            let (reading, files_to_empty) = (store.reading(&version), BTreeSet::new());
+            let job = self.job(&reading, &files_to_empty, Budget::default());
+            salvage(&job, &version, table, lost, Boundary::Keep)
+        };
+        drop(version);
+        let outcome = store.health.settle(outcome)?;
+        store.counters.salvages.add(1);
+        store.counters.count_outputs(&outcome.counts);
+        let quarantines = vec![Quarantine { file_id, ranges: lost.to_vec(), tags }];
+        store.install(Change { quarantines, discards_entries: true, ..outcome.into() }, None)?;
+        store.sweep();
+        Ok(())
+    }
+
+    /// Lifts a quarantine for all but the `remaining` tags.
+    fn narrow(
+        &self,
+        known: &Quarantine,
+        repaired: &[KeyRange],
+        remaining: &KeyTags,
+    ) -> Result<(), Error> {
+        check_within(known.file_id, &known.ranges, repaired)?;
+        let mut next: Quarantine = known.clone();
+        next.tags.values.retain(|tag| remaining.values.contains(tag));
+        self.store.install(Change { quarantines: vec![next], ..Change::default() }, None)
+    }
+
     /// Rewrites one table that depends on the damaged `file`, discarding unreadable entries within `repaired`.
     pub(crate) fn salvage(&self, file: &str, repaired: &[KeyRange]) -> Result<Salvaged, Error> {
         let store = &*self.store;
         store.health.check_writable()?;
         let _running = self.running.lock();
         let version = store.tree.version();
+        if let Some(known) = version.quarantine_of(file) {
+            return self.narrow(known, repaired, &KeyTags::default()).map(|()| Salvaged::Done);
+        }
         let mut files_to_empty = BTreeSet::new();
         let table = match FileKind::parse(file) {
             Some((FileKind::Table, file_id)) => {
@@ -68,6 +121,7 @@ impl Compactor {
                 &version,
                 table,
                 repaired,
+                Boundary::Discard,
             )
         };
         drop(version);

@@ -17,6 +17,7 @@ use crate::files::FileKind;
 use crate::manifest::{Edit, Manifest, State, TableRecord};
 use crate::memtable::Memtable;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::quarantine::Quarantine;
 use crate::sstable::Table;
 use crate::value_log::ValueKind;
 use crate::version::Version;
@@ -38,6 +39,8 @@ pub(crate) struct Change {
     pub(crate) obsolete: Vec<Arc<Table>>,
     /// Ranges that are dropped.
     pub(crate) drops: Vec<DroppedRange>,
+    /// New, changed and lifted quarantines.
+    pub(crate) quarantines: Vec<Quarantine>,
     /// Whether unreadable entries were discarded, which invalidates cached joins and rows.
     pub(crate) discards_entries: bool,
 }
@@ -67,6 +70,7 @@ impl Store {
             adds: change.adds,
             drops: change.drops,
             retires: Vec::new(),
+            quarantines: change.quarantines,
             sequence_flushed: flushed.map_or(state.sequence_flushed, |flushed| flushed.sequence),
             segment_low_water: flushed
                 .map_or(state.segment_low_water, |flushed| flushed.segment_low_water),

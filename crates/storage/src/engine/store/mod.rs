@@ -101,7 +101,7 @@ impl Store {
         // The tree was loaded first, so this sequence number covers all its sealed memtables and tables.
         let sequence = self.tree.sequence_visible();
         debug_assert!(tree.sealed.iter().all(|memtable| memtable.sequence_last() <= sequence));
-        View { tree, sequence, cache: &self.cache, merge: &*self.merge }
+        View { tree, sequence, cache: &self.cache, merge: &*self.merge, wants: &|_| true }
     }
 
     /// A value reader for background work on `version`. It does not fill the cache.
