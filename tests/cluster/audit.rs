@@ -57,6 +57,7 @@ async fn actions_and_refusals_name_their_caller_and_no_secret() {
         ("keyspace grant carts shop read", "keyspace.grant", Some("carts"), "ok"),
         ("client limit shop 5000", "client.limit", Some("shop"), "ok"),
         ("repair pause", "repair.pause", None, "ok"),
+        ("repair accept-loss eu-0", "repair.accept_loss", Some("eu-0"), "ok"),
         ("password create shop", "password.create", Some("shop"), "ok"),
     ] {
         run(&admin, command).await;

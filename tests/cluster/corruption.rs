@@ -1,13 +1,13 @@
 //! P8: damage is never an answer, and a node repairs its damaged files from the others.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use atoll_client::{Client, Level, ReplicaState};
 use serde_json::Value;
 
 use crate::gateway::Gateway;
-use crate::harness::{Cluster, Seats, replicas_equal, until};
+use crate::harness::{Cli, Cluster, Seats, replicas_equal, until};
 
 const KEYS: usize = 240;
 
@@ -185,7 +185,7 @@ async fn what_a_read_finds_damaged_waits_for_every_replica() {
     sound(cluster).await;
 }
 
-/// What no other replica has is an error for good, and never absent.
+/// What no other replica has is an error until the operator accepts its loss.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn damage_without_another_replica_stays_an_error() {
@@ -212,6 +212,60 @@ async fn damage_without_another_replica_stays_an_error() {
     }
     assert!(failed > 0 && failed < KEYS, "{failed}");
     assert_eq!(scrub_of(&cluster, 0).await["mended"], 0);
+    let application = cluster.cli_with(|profile| profile.admin = None);
+    application.run(&["repair", "accept-loss", "eu-0"]).await.expect_code(7);
+    cluster.cli().run(&["repair", "accept-loss", "eu-9"]).await.expect_code(2);
+    accept_loss(&cluster.cli(), "eu-0", "default").await;
+    for number in 0..KEYS {
+        client.keyspace("default").get(key(number)).level(Level::One).await.unwrap();
+    }
+}
+
+/// Waits until status advises accepting the loss of `keyspace`, follows that advice, and waits for the condition to end.
+pub(crate) async fn accept_loss(cli: &Cli, node: &str, keyspace: &str) {
+    let status = async || cli.run(&["status", "-o", "json"]).await.text().to_owned();
+    until("status names the command", async || {
+        let status: String = status().await;
+        status.contains(&format!("atoll repair accept-loss {node}")).then_some(()).ok_or(status)
+    })
+    .await;
+    assert!(cli.ok(&["repair", "accept-loss", node]).await.text().contains(keyspace));
+    until("the condition has ended", async || {
+        let status: String = status().await;
+        if status.contains("files-damaged") { Err(status) } else { Ok(()) }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_keyspace_without_another_replica_holds_up_no_other() {
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3)], &[]).await;
+    let cli = cluster.cli();
+    cli.ok(&["keyspace", "create", "single", "--rf", "eu=1"]).await;
+    write(&cluster.client().await, Level::All).await;
+    assert!(cluster.stop(DAMAGED).await.success());
+    // Damage many blocks, so that some lie in a partition that this node owns for `single`.
+    let table: PathBuf = newest_table(&cluster.path("eu-2/storage"));
+    let mut bytes = fs::read(&table).unwrap();
+    (bytes.len() / 4..bytes.len() * 3 / 4).step_by(100).for_each(|at| bytes[at] ^= 8);
+    fs::write(&table, bytes).unwrap();
+    cluster.restart(DAMAGED).await;
+    cluster.node(DAMAGED).prints(&["was repaired from other replicas"]).await;
+    cluster.kill(DAMAGED);
+    cluster.restart(DAMAGED).await;
+    cluster.connected().await;
+    check_values(&cluster.client().await, Level::All).await;
+    cli.ok(&["scan", "--level", "ALL"]).await;
+    cli.run(&["scan", "-k", "single"]).await.expect_words(&["not repaired yet"]);
+    accept_loss(&cli, "eu-2", "single").await;
+    cli.ok(&["scan", "-k", "single"]).await;
+    sound(cluster).await;
+}
+
+pub(crate) fn newest_table(store: &Path) -> PathBuf {
+    let paths = fs::read_dir(store).unwrap().map(|entry| entry.unwrap().path());
+    paths.filter(|path| path.extension().is_some_and(|of| of == "sst")).max().unwrap()
 }
 
 /// Two replicas have lost the same value, so neither can finish its repair.

@@ -1,13 +1,18 @@
 //! `atoll upgrade`, on the data directory of a release. `cargo xtask upgrade-test` covers clusters with older nodes.
 
 use std::fs::File;
+use std::sync::Arc;
 
 use atoll_node::store::meta::Meta;
+use atoll_node::store::replica::{JoinRecords, StoredKey};
 use atoll_protocol::ballot::{Accepted, Ballot, Parent, Vote};
+use atoll_protocol::ids::DEFAULT_KEYSPACE_ID;
 use atoll_protocol::topology::{Edit, InternalEdit, Topology};
+use atoll_storage::{Batch, Engine, Options, RealDisk};
 use flate2::read::GzDecoder;
 use serde_json::{Value, json};
 
+use crate::corruption::{accept_loss, newest_table};
 use crate::harness::{
     CLUSTER, Cli, Folder, Process, ROOT, Seats, Start, free_address, name, spawn_node, started,
     until,
@@ -79,6 +84,40 @@ async fn a_change_that_blocked_an_older_release_completes() {
         .expect_words(&["nothing was changed", "atoll upgrade finalize"]);
     assert_eq!(cli.ok(&FINALIZE).await.json()["rollback_blocker"], Value::Null);
     cli.ok(&add).await;
+}
+
+/// Older releases cannot read a manifest with a quarantine.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_damaged_table_is_quarantined_only_after_finalization() {
+    let _seat = Seats::one().await;
+    let folder = released_folder();
+    let (cli, store) = (folder.cli(), folder.path("eu-0/storage"));
+    assert!(start(&folder).await.terminate().await.success());
+    // Add enough tables for a compaction, with one key each.
+    for number in 0..Options::default().tables_l0_trigger {
+        let disk = Arc::new(RealDisk::new(&store));
+        let engine = Engine::open(disk, Options::default(), Arc::new(JoinRecords)).unwrap();
+        let mut batch = Batch::new();
+        batch.delete(StoredKey::new(DEFAULT_KEYSPACE_ID, &number.to_le_bytes()).as_bytes());
+        engine.write(batch).unwrap();
+        engine.close().unwrap();
+    }
+    let table = newest_table(&store);
+    let mut bytes = std::fs::read(&table).unwrap();
+    bytes[10] ^= 1;
+    std::fs::write(&table, bytes).unwrap();
+    let node = spawn_node(&folder.config("eu-0"), &folder.log("eu-0"), &[]);
+    until("compaction has failed twice", async || {
+        let log: String = node.output();
+        (log.matches("storage maintenance failed").count() >= 2).then_some(()).ok_or(log)
+    })
+    .await;
+    assert!(table.exists());
+    cli.ok(&FINALIZE).await;
+    node.prints(&["quarantined the unreadable ranges"]).await;
+    accept_loss(&cli, "eu-0", "default").await;
+    assert_eq!(cli.ok(&["get", "plain", "-o", "raw"]).await.text(), "new");
 }
 
 /// Stores a topology just below 1 MiB, and an accepted change that takes it above.

@@ -1,4 +1,4 @@
-//! `atoll repair status|start|pause|restore|sync`: anti-entropy, which otherwise runs automatically.
+//! `atoll repair status|start|pause|restore|sync|accept-loss`: anti-entropy, which otherwise runs automatically.
 //!
 //! All but `status` need the profile's admin certificate.
 
@@ -11,6 +11,7 @@ use super::context::connect;
 use super::exit::Error;
 use super::output::{Align, Columns, Console, NOTHING, ReportFormat, size, span};
 
+mod accept_loss;
 mod sync;
 #[cfg(test)]
 mod tests;
@@ -41,6 +42,11 @@ enum What {
     /// Copies every write that a majority of the source's replicas had acknowledged to a majority in each target. Exits with 5 at the
     /// timeout, and with 8 if a keyspace of the source has no replicas in any target.
     Sync(sync::SyncArgs),
+    /// Give up damaged data that has no other replica (condition `files-damaged`); needs the profile's admin certificate
+    ///
+    /// The unreadable key ranges become usable again. Keys in them may be missing or have an older value, and deleted keys may return.
+    /// This cannot be undone.
+    AcceptLoss(accept_loss::AcceptLossArgs),
 }
 
 /// `atoll repair …`.
@@ -51,6 +57,7 @@ pub(super) async fn repair(args: RepairArgs, console: &mut Console) -> Result<()
         What::Pause(reach) => (RepairCommand::Pause, Role::Admin, reach),
         What::Restore(reach) => (RepairCommand::Restore, Role::Admin, reach),
         What::Sync(args) => return sync::sync(args, console).await,
+        What::AcceptLoss(args) => return accept_loss::accept_loss(args, console).await,
     };
     let client = connect(&reach.connect, role).await?;
     let reports = client.repair(command).await.map_err(Error::read)?;

@@ -56,7 +56,7 @@ fn drop_page(
     after: Option<Vec<u8>>,
 ) -> Result<Option<Vec<u8>>, ReplicaError> {
     let Some(range) = replica.partitions().token_range(partition) else { return Ok(None) };
-    let (page, has_more) = replica.holdings(range, after.as_deref(), PAGE_BYTES)?;
+    let (page, has_more) = replica.holdings_for(&|_| false, range, after.as_deref(), PAGE_BYTES)?;
     let last = page.last().map(|holding| holding.key.to_vec());
     let is_stray = |key: &StoredKey| {
         StoredKey::keyspace_in(key.as_bytes()).is_some_and(|id| keyspaces.contains(&id))

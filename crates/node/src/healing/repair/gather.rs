@@ -3,22 +3,21 @@
 //! `healing/scrub` calls this before it salvages a damaged file.
 //!
 //! 1. Find the other replicas of the keys in every datacenter, and the leaves that each key range overlaps.
-//! 2. Remove the purge frontiers of these partitions, because this replica no longer has every write that they cover.
-//! 3. Fetch from each replica: single keys directly, ranges by leaf. The records are stored durably without a local read; the
+//! 2. Fetch from each replica: single keys directly, ranges by leaf. The records are stored durably without a local read; the
 //!    engine merges them later.
 //!
 //! Invariants
 //! - A key is recovered only if every other replica of it has replied in full. A replica that cannot read the key or its leaf
 //!   counts as missing. Only nodes that are declared lost are skipped.
 //! - Single keys are recovered independently. Longer ranges come from a table, which needs all of them.
-//! - Keys without another replica are never discarded.
+//! - Keys without another replica are discarded only if an operator has accepted their loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use atoll_protocol::directory::{CaughtUp, ServingState, Source};
-use atoll_protocol::ids::{DcIndex, NodeIndex};
-use atoll_protocol::merkle::Leaf;
+use atoll_protocol::ids::{DcIndex, KeyspaceId, NodeIndex};
+use atoll_protocol::merkle::{Leaf, PlacementGroup};
 use atoll_protocol::put::Liveness;
 use atoll_protocol::token::{Partition, Partitions};
 use atoll_storage::KeyRange;
@@ -55,6 +54,14 @@ pub enum Gathered {
     Missing(String),
 }
 
+/// The keyspaces that a recovery is about.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Selection {
+    pub(crate) keyspaces: BTreeSet<KeyspaceId>,
+    /// The keyspaces whose keys count as recovered where they have no other replica.
+    pub(crate) accepted: BTreeSet<KeyspaceId>,
+}
+
 /// The result of a recovery that may be partial.
 #[derive(Debug, Default)]
 pub(crate) struct Recovery {
@@ -64,6 +71,8 @@ pub(crate) struct Recovery {
     pub(crate) records: usize,
     /// Why other ranges were not recovered. Never [`Gathered::Complete`].
     pub(crate) obstacle: Option<Gathered>,
+    /// The keyspaces that were not recovered because they have no other replica.
+    pub(crate) alone: BTreeSet<KeyspaceId>,
     /// The distinct sets of other owners of the ranges.
     owners: BTreeSet<Owners>,
 }
@@ -88,23 +97,31 @@ struct Plan {
     keys: BTreeMap<NodeIndex, Vec<Bytes>>,
     leaves: Leaves,
     owners: BTreeSet<Owners>,
-    is_alone: bool,
+    alone: BTreeSet<KeyspaceId>,
 }
 
 impl Initiator {
-    /// Fetches the records in `lost` from all other replicas, and joins them locally.
-    pub(super) async fn recover(&self, lost: &[KeyRange]) -> Recovery {
-        let (view, own) = (self.cluster.view(), self.cluster.own());
+    /// What a recovery would achieve if all connected replicas answered. Sends nothing.
+    pub(super) fn assess(&self, view: &View, lost: &[KeyRange], selection: &Selection) -> Recovery {
         let mut recovery = Recovery::default();
         let are_keys = lost.iter().all(|range| range.first == range.last);
         for unit in lost.chunks(if are_keys { 1 } else { lost.len() }) {
-            match self.obstacle_to(&view, &Plan::of(&view, own, unit)) {
+            let plan = Plan::of(view, self.cluster.own(), unit, selection);
+            match self.obstacle_to(view, &plan) {
                 None => recovery.ranges.extend_from_slice(unit),
                 Some(obstacle) => recovery.note(obstacle),
             }
+            recovery.alone.extend(plan.alone);
         }
+        recovery
+    }
+
+    /// Fetches the selected records in `lost` from all other replicas, and joins them locally.
+    pub(super) async fn recover(&self, lost: &[KeyRange], selection: &Selection) -> Recovery {
+        let view = self.cluster.view();
+        let mut recovery = self.assess(&view, lost, selection);
         if !recovery.ranges.is_empty()
-            && let Err(error) = self.fetch_ranges(&view, &mut recovery).await
+            && let Err(error) = self.fetch_ranges(&view, selection, &mut recovery).await
         {
             recovery.ranges.clear();
             recovery.note(obstacle_of(error));
@@ -114,7 +131,7 @@ impl Initiator {
 
     /// Why `plan` cannot succeed now.
     fn obstacle_to(&self, view: &View, plan: &Plan) -> Option<Gathered> {
-        if plan.is_alone {
+        if !plan.alone.is_empty() {
             return Some(Gathered::Alone);
         }
         let mut peers = plan.keys.keys().chain(plan.leaves.keys().map(|(peer, _)| peer));
@@ -124,13 +141,13 @@ impl Initiator {
     }
 
     /// Fetches `recovery.ranges`, and removes the single keys that some replica did not return.
-    async fn fetch_ranges(&self, view: &View, recovery: &mut Recovery) -> Result<(), RepairError> {
-        let plan = Plan::of(view, self.cluster.own(), &recovery.ranges);
-        let partitions = view.topology.partitions();
-        let touched: BTreeSet<Partition> =
-            recovery.ranges.iter().flat_map(|range| partitions_of(partitions, range)).collect();
-        let forgotten = self.local.forget_frontiers(|partition| touched.contains(&partition)).await;
-        forgotten.map_err(RepairError::Failed)?;
+    async fn fetch_ranges(
+        &self,
+        view: &View,
+        selection: &Selection,
+        recovery: &mut Recovery,
+    ) -> Result<(), RepairError> {
+        let plan = Plan::of(view, self.cluster.own(), &recovery.ranges, selection);
         let mut repaired = Repaired::default();
         let mut unfetched: BTreeSet<Bytes> = BTreeSet::new();
         for (peer, mut keys) in plan.keys {
@@ -209,7 +226,31 @@ impl Initiator {
     }
 }
 
+impl Selection {
+    /// All keyspaces, without any accepted loss.
+    pub(crate) fn all(view: &View) -> Self {
+        Self { keyspaces: view.keyspaces.iter().map(|of| of.id).collect(), ..Self::default() }
+    }
+
+    /// One selection for each placement group.
+    pub(crate) fn by_group(&self, view: &View) -> Vec<Self> {
+        let groups = view.representatives().map(|(group, _)| self.in_group(view, group));
+        groups.filter(|part| !part.keyspaces.is_empty()).collect()
+    }
+
+    fn in_group(&self, view: &View, group: PlacementGroup) -> Self {
+        let mut part = self.clone();
+        part.keyspaces.retain(|id| view.replica_sets_by_id(*id) == Some(group));
+        part
+    }
+}
+
 impl Recovery {
+    /// Whether other replicas were asked.
+    pub(crate) fn has_sources(&self) -> bool {
+        !self.owners.is_empty()
+    }
+
     /// How many intact replicas have answered in the worst partition, for a node in `own_dc`.
     pub(crate) fn witnesses(
         &self,
@@ -240,34 +281,40 @@ impl Recovery {
 }
 
 impl Plan {
-    fn of(view: &View, own: NodeIndex, ranges: &[KeyRange]) -> Self {
+    fn of(view: &View, own: NodeIndex, ranges: &[KeyRange], selection: &Selection) -> Self {
         let mut plan = Self::default();
         for range in ranges {
             if range.first == range.last {
-                plan.add_key(view, own, &range.first);
+                plan.add_key(view, own, &range.first, selection);
             } else {
-                plan.add_range(view, own, range);
+                plan.add_range(view, own, range, selection);
             }
         }
+        plan.alone.retain(|keyspace| !selection.accepted.contains(keyspace));
         plan
     }
 
-    fn add_key(&mut self, view: &View, own: NodeIndex, key: &Bytes) {
+    fn add_key(&mut self, view: &View, own: NodeIndex, key: &Bytes, selection: &Selection) {
         // Skip keys of unknown keyspaces: no request can read them, so they need no recovery.
-        let keyspace = StoredKey::keyspace_in(key).and_then(|id| view.keyspaces.by_id(id));
+        let id = StoredKey::keyspace_in(key).filter(|id| selection.keyspaces.contains(id));
+        let keyspace = id.and_then(|id| view.keyspaces.by_id(id));
         let (Some(keyspace), Some(token)) = (keyspace, StoredKey::head(key)) else { return };
         let partition = view.topology.partitions().partition_of(token);
-        for peer in self.others(view, own, &view.replicas(keyspace, partition)) {
+        for peer in self.others(view, own, &view.replicas(keyspace, partition), &[keyspace.id]) {
             self.keys.entry(peer).or_default().push(key.clone());
         }
     }
 
-    fn add_range(&mut self, view: &View, own: NodeIndex, range: &KeyRange) {
+    fn add_range(&mut self, view: &View, own: NodeIndex, range: &KeyRange, selection: &Selection) {
         let partitions = view.topology.partitions();
         for (group, keyspace) in view.representatives() {
+            let selected = Vec::from_iter(selection.in_group(view, group).keyspaces);
+            if selected.is_empty() {
+                continue;
+            }
             for partition in partitions_of(partitions, range) {
                 let tree = MerkleTreeId { sets: group, partition };
-                for peer in self.others(view, own, &view.replicas(keyspace, partition)) {
+                for peer in self.others(view, own, &view.replicas(keyspace, partition), &selected) {
                     let leaves = leaves_of(partitions, partition, range);
                     self.leaves.entry((peer, tree)).or_default().extend(leaves);
                 }
@@ -275,16 +322,25 @@ impl Plan {
         }
     }
 
-    /// The peers to ask for the keys of `replicas`.
-    fn others(&mut self, view: &View, own: NodeIndex, replicas: &Replicas) -> Vec<NodeIndex> {
+    /// The peers to ask for the keys that `keyspaces` have on `replicas`.
+    fn others(
+        &mut self,
+        view: &View,
+        own: NodeIndex,
+        replicas: &Replicas,
+        keyspaces: &[KeyspaceId],
+    ) -> Vec<NodeIndex> {
         let peers: Vec<NodeIndex> = sources(view, own, replicas);
         if replicas.nodes.iter().any(|(node, _)| *node == own) {
             let owners: Owners = replicas.complete().filter(|(node, _)| *node != own).collect();
-            // The successor of a lost owner is no substitute for it: it may have received nothing yet.
-            let are_lost =
-                !owners.is_empty() && owners.iter().all(|(node, _)| !peers.contains(node));
-            self.is_alone |= peers.is_empty() || are_lost;
-            self.owners.insert(owners);
+            // An incoming owner is no substitute for a complete one: it may have received nothing yet.
+            let is_source = replicas.is_complete(own) || !owners.is_empty();
+            if peers.is_empty() || is_source && owners.iter().all(|(node, _)| !peers.contains(node))
+            {
+                self.alone.extend(keyspaces);
+            } else {
+                self.owners.insert(owners);
+            }
         }
         peers
     }
@@ -325,7 +381,6 @@ fn leaves_of(
 mod tests {
     use std::sync::Arc;
 
-    use atoll_protocol::ids::KeyspaceId;
     use atoll_protocol::keyspace::KeyspaceMap;
     use atoll_protocol::topology::{Addresses, Edit, TopologyFile};
 
@@ -362,11 +417,12 @@ mod tests {
             let (own, others) = nodes.split_first().unwrap();
             let others: BTreeSet<NodeIndex> = others.iter().copied().collect();
             let lone = KeyRange { first: key.clone(), last: key.clone() };
-            let plan = Plan::of(&view, *own, &[lone]);
+            let plan = Plan::of(&view, *own, &[lone], &Selection::all(&view));
             assert_eq!(plan.keys.keys().copied().collect::<BTreeSet<_>>(), others);
-            assert!(plan.keys.values().all(|keys| *keys == [key.clone()]) && !plan.is_alone);
+            assert!(plan.keys.values().all(|keys| *keys == [key.clone()]) && plan.alone.is_empty());
             let last = Bytes::from([&key[..], b"x"].concat());
-            let plan = Plan::of(&view, *own, &[KeyRange { first: key, last }]);
+            let plan =
+                Plan::of(&view, *own, &[KeyRange { first: key, last }], &Selection::all(&view));
             assert_eq!(plan.leaves.len(), others.len());
             let leaf = BTreeSet::from([Leaf::of(token, partitions)]);
             for ((peer, tree), leaves) in &plan.leaves {
@@ -377,8 +433,11 @@ mod tests {
         let stranger = KeyRange { first: key(1), last: key(1) };
         let key = StoredKey::new(KeyspaceId(77), b"key").bytes().clone();
         let unknown = KeyRange { first: key.clone(), last: key };
-        assert_eq!(Plan::of(&view, NodeIndex(0), &[unknown]), Plan::default());
-        let plan = Plan::of(&view, NodeIndex(u16::MAX), &[stranger]);
+        assert_eq!(
+            Plan::of(&view, NodeIndex(0), &[unknown], &Selection::all(&view)),
+            Plan::default()
+        );
+        let plan = Plan::of(&view, NodeIndex(u16::MAX), &[stranger], &Selection::all(&view));
         assert_eq!(plan, Plan::default(), "who is no replica has nothing to ask for");
     }
 
@@ -400,8 +459,8 @@ mod tests {
         let topology = before.topology.after(&[spare, Edit::Lose { node }]).unwrap();
         let after = View::new(Arc::new(topology), KeyspaceMap::new(&before.topology));
         let range = KeyRange { first: stored.bytes().clone(), last: stored.bytes().clone() };
-        let plan = Plan::of(&after, own, &[range]);
-        assert!(!plan.keys.contains_key(&lost) && !plan.is_alone);
+        let plan = Plan::of(&after, own, &[range], &Selection::all(&after));
+        assert!(!plan.keys.contains_key(&lost) && plan.alone.is_empty());
         assert!(rest.iter().all(|(node, _)| plan.keys.contains_key(node)));
 
         let recovery = Recovery { owners: plan.owners, ..Recovery::default() };
@@ -411,7 +470,9 @@ mod tests {
 
         let (mut pair, mut plan) = (replicas.clone(), Plan::default());
         pair.nodes.truncate(2);
-        assert!(plan.others(&after, own, &pair).is_empty() && plan.is_alone);
+        assert!(
+            plan.others(&after, own, &pair, &[KeyspaceId(1)]).is_empty() && !plan.alone.is_empty()
+        );
     }
 
     #[test]

@@ -131,6 +131,7 @@ fn page(
     (after, bytes_max): (Option<&[u8]>, usize),
 ) -> Result<(Vec<Holding>, bool), ReplicaError> {
     let partitions = replica.partitions();
+    let wants = |keyspace| view.replica_sets_by_id(keyspace) == Some(group);
     let reached = after.and_then(StoredKey::head);
     let (mut holdings, mut bytes) = (Vec::new(), 0);
     for run in runs_of(leaves) {
@@ -140,7 +141,7 @@ fn page(
         }
         let mut after = after.map(<[u8]>::to_vec);
         loop {
-            let (found, more) = replica.holdings(range, after.as_deref(), bytes_max)?;
+            let (found, more) = replica.holdings_for(&wants, range, after.as_deref(), bytes_max)?;
             after = found.last().map(|last| last.key.to_vec());
             let ours = found.into_iter().filter(|h| sets_of(view, &h.key) == Some(group));
             for holding in ours {

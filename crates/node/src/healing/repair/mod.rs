@@ -91,7 +91,7 @@ use trees::Trees;
 pub(crate) use bulk::Transfer;
 pub use catch_up::OwnedTree;
 pub use gather::Gathered;
-pub(crate) use gather::{Recovery, Witnesses};
+pub(crate) use gather::{Recovery, Selection, Witnesses};
 pub use owned::MerkleTreeId;
 pub use pace::Urgency;
 pub use ranges::{runs_of, tokens_of};
@@ -100,6 +100,7 @@ pub(crate) use records::split;
 pub(crate) use space::is_deletion;
 pub(crate) use sync::{Lead, Probe, Syncs};
 pub(crate) use traffic::{scope_of_keys, scope_of_reply, scope_of_request};
+pub(crate) use uncovered::Uncovering;
 
 /// The maximum number of concurrent partition repairs that one node initiates.
 const EXCHANGES_MAX: usize = 2;
@@ -283,19 +284,38 @@ impl Repair {
 
     /// Fetches the records in `ranges` from all other replicas that are not declared lost, and joins them locally.
     pub async fn gather(&self, ranges: &[KeyRange]) -> Gathered {
-        let Recovery { records, obstacle, .. } = self.recover(ranges).await;
+        let all = Selection::all(&self.initiator.cluster.view());
+        let Recovery { records, obstacle, .. } = self.recover(ranges, &all).await;
         obstacle.unwrap_or(Gathered::Complete(records))
     }
 
     /// Like [`gather`](Self::gather), but also tells which ranges were recovered if others were not.
-    pub(crate) async fn recover(&self, ranges: &[KeyRange]) -> Recovery {
-        self.initiator.recover(ranges).await
+    pub(crate) async fn recover(&self, ranges: &[KeyRange], selection: &Selection) -> Recovery {
+        self.initiator.recover(ranges, selection).await
+    }
+
+    /// What [`recover`](Self::recover) would return if all connected replicas answered. Sends nothing.
+    pub(crate) fn assess(&self, ranges: &[KeyRange], selection: &Selection) -> Recovery {
+        self.initiator.assess(&self.initiator.cluster.view(), ranges, selection)
+    }
+
+    /// Removes the purge frontiers of the recovered `ranges`. Until then, they keep a stale peer's records out of readable keys.
+    pub(crate) async fn forget_frontiers(
+        &self,
+        ranges: &[KeyRange],
+        state: &mut Uncovering,
+    ) -> Result<(), String> {
+        self.initiator.forget_frontiers(ranges, state).await
     }
 
     /// Overwrites the keys that a salvage of the recovered `ranges` would uncover, without their purged cells. They become
     /// readable, so a new incarnation must have begun.
-    pub(crate) async fn overwrite_uncovered(&self, ranges: &[KeyRange]) -> Result<(), Gathered> {
-        self.initiator.overwrite_uncovered(ranges).await.map_err(gather::obstacle_of)
+    pub(crate) async fn overwrite_uncovered(
+        &self,
+        ranges: &[KeyRange],
+        state: &mut Uncovering,
+    ) -> Result<(), Gathered> {
+        self.initiator.overwrite_uncovered(ranges, state).await.map_err(gather::obstacle_of)
     }
 
     /// Marks all partitions that overlap `ranges` for rehashing.

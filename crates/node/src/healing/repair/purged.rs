@@ -87,13 +87,4 @@ impl LocalReplica {
             tracing::debug!(error = %failed, "a deletion is not purged yet");
         }
     }
-
-    /// Removes the purge frontiers of the selected partitions after a loss of records.
-    pub(super) async fn forget_frontiers(
-        &self,
-        is_meant: impl Fn(Partition) -> bool,
-    ) -> Result<(), String> {
-        let of = self.replica.frontiers().in_partitions(is_meant);
-        self.frontiers.forget(of).await
-    }
 }

@@ -15,14 +15,17 @@
 //!
 //! Invariant: a replica adopts a frontier only if it has seen every record that the peer held when the peer read that frontier.
 
+use std::collections::BTreeSet;
+
 use atoll_protocol::ids::{Incarnation, KeyspaceId, NodeIndex};
 use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::token::Partition;
-use atoll_protocol::wire::{KnownFrontier, RepairReply, RepairRequest};
+use atoll_protocol::wire::{Feature, KnownFrontier, RepairReply, RepairRequest};
 use bytes::Bytes;
 
 use super::error::{RepairError, unexpected};
 use super::state::{Initiator, LocalReplica};
+use crate::cluster::features::Party;
 use crate::mutants::{Mutant, seeded_bug};
 
 /// The approximate size limit for the frontiers in one message. The rest wait for the next comparison.
@@ -100,6 +103,40 @@ impl Initiator {
             return Err(RepairError::Busy);
         }
         Ok(Scope { peer, group, ours, theirs, checked_by })
+    }
+
+    /// The peer's frontiers of the `wanted` keyspaces, including those that did not fit in the opening of `scope`, which must be of
+    /// `partition` alone.
+    pub(super) async fn all_frontiers(
+        &self,
+        scope: &Scope,
+        partition: Partition,
+        mut wanted: BTreeSet<KeyspaceId>,
+    ) -> Result<Vec<KnownFrontier>, RepairError> {
+        let (mut page, mut all) = (scope.peer_frontiers().to_vec(), Vec::new());
+        // Each further page has at least one of the wanted frontiers.
+        for _ in 0..=wanted.len() {
+            let bytes: usize = page.iter().map(|known| known.frontier.encoded_len()).sum();
+            all.extend(page.into_iter().filter(|known| wanted.remove(&known.keyspace)));
+            if wanted.is_empty() || bytes <= FRONTIERS_BYTES_MAX / 2 {
+                return Ok(all);
+            }
+            if !self.peers.supports(Party::Node(scope.peer), Feature::Version6).is_yes() {
+                let name = self.cluster.view().label(scope.peer);
+                return Err(RepairError::Failed(format!(
+                    "node {name} cannot list all its purge frontiers; upgrade it"
+                )));
+            }
+            let request = RepairRequest::Open { sets: scope.group, partitions: vec![partition] };
+            let selected: Bytes = wanted.iter().flat_map(|id| id.0.to_le_bytes()).collect();
+            let (RepairReply::Opened { frontiers, .. }, _) =
+                self.ask(scope.peer, request, selected).await?
+            else {
+                return Err(unexpected());
+            };
+            page = frontiers;
+        }
+        Err(unexpected())
     }
 
     /// Ends a comparison in which the partitions `equal` matched or were repaired. Returns those in which neither side has lost,
@@ -198,6 +235,24 @@ impl LocalReplica {
         Opening { stamp, keyspaces, frontiers: self.frontiers_of(group, partitions) }
     }
 
+    /// Like `opening`. If the request's `payload` lists keyspaces, only their frontiers are included.
+    pub(super) fn opening_for(
+        &self,
+        group: PlacementGroup,
+        partitions: &[Partition],
+        payload: &[u8],
+    ) -> Opening {
+        let mut opening = self.opening(group, partitions);
+        if !payload.is_empty() {
+            let ids = payload.as_chunks().0.iter().map(|id| KeyspaceId(u64::from_le_bytes(*id)));
+            let selected: BTreeSet<KeyspaceId> = ids.collect();
+            let mut keyspaces: Vec<KeyspaceId> = opening.keyspaces.clone();
+            keyspaces.retain(|id| selected.contains(id));
+            opening.frontiers = self.frontiers_in(&keyspaces, partitions);
+        }
+        opening
+    }
+
     /// A hash of the purge frontiers of these trees, for comparing nodes.
     pub(super) fn frontiers_digest(&self, group: PlacementGroup, partitions: &[Partition]) -> u64 {
         let keyspaces = self.cluster.view().keyspaces_of(group);
@@ -210,17 +265,28 @@ impl LocalReplica {
         group: PlacementGroup,
         partitions: &[Partition],
     ) -> Vec<KnownFrontier> {
+        self.frontiers_in(&self.cluster.view().keyspaces_of(group), partitions)
+    }
+
+    fn frontiers_in(
+        &self,
+        keyspaces: &[KeyspaceId],
+        partitions: &[Partition],
+    ) -> Vec<KnownFrontier> {
         let stored = self.replica.frontiers();
-        let keyspaces = stored.purged_among(&self.cluster.view().keyspaces_of(group));
+        let keyspaces = stored.purged_among(keyspaces);
         let mut frontiers = Vec::new();
         let mut bytes = 0;
         for &partition in partitions {
             for &keyspace in &keyspaces {
                 let Some(frontier) = stored.get(keyspace, partition) else { continue };
-                bytes += frontier.encoded_len();
-                if bytes > FRONTIERS_BYTES_MAX {
+                // A truncated list is more than half full, which is how `all_frontiers` recognizes it.
+                if bytes > FRONTIERS_BYTES_MAX / 2
+                    && bytes + frontier.encoded_len() > FRONTIERS_BYTES_MAX
+                {
                     return frontiers;
                 }
+                bytes += frontier.encoded_len();
                 let frontier = frontier.as_ref().clone();
                 frontiers.push(KnownFrontier { partition, keyspace, frontier });
             }
@@ -264,11 +330,30 @@ mod tests {
     use std::time::Duration;
 
     use atoll_protocol::ids::DEFAULT_KEYSPACE_ID;
+    use atoll_protocol::purge::PurgeFrontier;
     use atoll_protocol::topology::Edit;
 
     use super::*;
     use crate::deps::tests::first_of_three;
     use crate::healing::repair::{Repair, RepairPacing};
+
+    #[tokio::test]
+    async fn frontiers_that_exceed_a_message_can_be_read_by_keyspace() {
+        let folder = tempfile::tempdir().unwrap();
+        let deps = first_of_three(&folder);
+        let repair = Repair::new(&deps, RepairPacing { cycle: Duration::MAX });
+        let (local, partitions) = (&repair.initiator.local, [Partition(0)]);
+        let mut large = PurgeFrontier::default();
+        (0..FRONTIERS_BYTES_MAX as u64 / 16).for_each(|of| large.raise(Incarnation(of), 1));
+        let ids = [KeyspaceId(77), DEFAULT_KEYSPACE_ID];
+        deps.replica.frontiers().adopt(ids.map(|id| ((id, Partition(0)), large.clone())));
+        assert_eq!(local.frontiers_in(&ids, &partitions).len(), 1);
+        let group = deps.cluster.view().replica_sets_by_id(DEFAULT_KEYSPACE_ID).unwrap();
+        let listed = |id: KeyspaceId| {
+            local.opening_for(group, &partitions, &id.0.to_le_bytes()).frontiers.len()
+        };
+        assert_eq!(ids.map(listed), [0, 1]);
+    }
 
     #[tokio::test]
     async fn a_stamp_is_invalid_once_a_keyspace_has_changed_its_group() {

@@ -88,7 +88,7 @@ impl Responder {
             RepairRequest::Open { sets: group, partitions } => {
                 check_partitions(&partitions)?;
                 let Opening { stamp, keyspaces, frontiers } =
-                    self.local.opening(group, &partitions);
+                    self.local.opening_for(group, &partitions, &payload);
                 RepairReply::Opened { stamp, keyspaces, frontiers }
             }
             RepairRequest::Confirm { mut partitions, stamp } => {

@@ -64,7 +64,11 @@ impl Trees {
     ) -> Option<Result<Tree, ReplicaError>> {
         // Hold the lock during the disk reads, so that concurrent callers hash a tree only once.
         let mut trees = self.partitions.get(partition.0 as usize)?.lock();
-        let updated = trees.update((view, replica), partition);
+        let wants = |keyspace| view.replica_sets_by_id(keyspace) == Some(group);
+        // A quarantine may begin or end during the update.
+        let check = || replica.check_quarantine(&wants, partition);
+        let updated =
+            check().and_then(|()| trees.update((view, replica), partition)).and_then(|()| check());
         Some(updated.map(|()| trees.by_sets.get(&group).cloned().unwrap_or_default()))
     }
 
@@ -191,7 +195,9 @@ impl PartitionTrees {
             let mut leaf = OpenLeaf::default();
             let mut after = None;
             loop {
-                let (page, more) = replica.holdings(range, after.as_deref(), PAGE_BYTES)?;
+                // `Trees::tree` withholds the trees of quarantined keyspaces.
+                let (page, more) =
+                    replica.holdings_for(&|_| false, range, after.as_deref(), PAGE_BYTES)?;
                 for holding in &page {
                     let token = StoredKey::head(&holding.key).unwrap_or(Token(0));
                     let found = Leaf::of(token, partitions);

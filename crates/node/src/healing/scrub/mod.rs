@@ -12,6 +12,8 @@
 //!    engine then rewrites the affected tables without it.
 //! 4. A failed repair is retried. Meanwhile reads of the damaged data keep failing, so coordinators use other replicas,
 //!    and the node reports the condition `files-damaged`.
+//! 5. After finalization, a table that blocks compaction or can be repaired only in part is quarantined: the engine rewrites it, and
+//!    records its unreadable ranges. These are then repaired by keyspace.
 //!
 //! Invariants
 //! - No data is discarded until every other replica that is not declared lost has replied, and its records are durable locally.
@@ -26,20 +28,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::wire::ScrubStatus;
 use atoll_storage::{Damage, Engine, ScrubPosition, ScrubStep};
 use parking_lot::Mutex;
 
+use crate::cluster::state::View;
 use crate::deps::Deps;
 use crate::healing::data_dir::Directory;
-use crate::healing::repair::Repair;
+use crate::healing::repair::{Repair, Uncovering};
 use crate::runtime::throttle::RateLimit;
 use crate::runtime::workers::{Next, Report, Worker};
 use crate::telemetry::conditions::ConditionKind;
 
 /// The maximum number of tracked damaged files. A disk with more should be replaced.
 const DAMAGED_FILES_MAX: usize = 1_024;
+
+/// The maximum number of keyspaces that the condition names.
+const NAMED_MAX: usize = 5;
 
 /// The worker's maximum sleep time.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -72,15 +80,20 @@ struct State {
     status: ScrubStatus,
 }
 
-/// A damaged file that is in use.
+/// A damaged file that is in use or in quarantine.
 struct DamagedFile {
     evidence: Evidence,
     /// When the next repair attempt is due.
     due: MonoTime,
     /// The number of repair attempts so far.
     attempts: u32,
-    /// Whether some of its keys have no other replica.
-    is_alone: bool,
+    /// The keyspaces that may have lost keys without another replica.
+    alone: BTreeSet<KeyspaceId>,
+    /// The keyspaces whose loss an operator has accepted.
+    accepted: BTreeSet<KeyspaceId>,
+    /// Whether it has made a compaction fail.
+    is_blocking: bool,
+    uncovering: Uncovering,
     /// The latest reason why its repair had to wait.
     obstacle: Option<String>,
 }
@@ -92,6 +105,8 @@ enum Evidence {
     Read,
     /// A full check or a search for the file's unreadable keys confirmed the damage.
     Checked,
+    /// The damage was confirmed, and is repaired as far as other replicas allow.
+    Repaired,
 }
 
 /// The scrub's position in the current cycle.
@@ -130,9 +145,49 @@ impl Scrub {
     /// The scrub's progress and damage counts.
     pub fn status(&self) -> ScrubStatus {
         let state = self.state.lock();
-        let certain = state.damaged.values().filter(|file| file.evidence == Evidence::Checked);
-        let alone = certain.clone().filter(|file| file.is_alone).count();
+        let certain = state.damaged.values().filter(|file| file.evidence >= Evidence::Checked);
+        let alone = certain.clone().filter(|file| !file.alone.is_empty()).count();
         ScrubStatus { damaged: certain.count() as u64, unmendable: alone as u64, ..state.status }
+    }
+
+    /// Gives up the damaged data that is currently reported as having no other replica. Returns its keyspaces.
+    pub(crate) fn accept_loss(&self) -> BTreeSet<Name> {
+        let deps = &self.inner.deps;
+        let mut state = self.state.lock();
+        for (file, damaged) in state.damaged.iter_mut().filter(|(_, of)| !of.alone.is_empty()) {
+            tracing::warn!(file, "an operator has accepted the loss of damaged data");
+            damaged.accepted.extend(&damaged.alone);
+            (damaged.due, damaged.attempts) = (deps.env.mono(), 0);
+        }
+        state.alone_keyspaces(&deps.cluster.view())
+    }
+
+    /// Whether the manifest may record unreadable ranges, which older releases cannot read.
+    fn may_quarantine(&self) -> bool {
+        self.inner.deps.cluster.view().topology.cluster_version() >= ClusterVersion::V6
+    }
+
+    /// Reads or changes the state of `file`, if it is tracked.
+    fn with_file<T>(&self, file: &str, access: impl FnOnce(&mut DamagedFile) -> T) -> Option<T> {
+        self.state.lock().damaged.get_mut(file).map(access)
+    }
+
+    /// Records the damage that the engine knows: quarantines, and a file that blocks compaction.
+    fn note_known_damage(&self) {
+        let (engine, env) = (&self.inner.engine, &self.inner.deps.env);
+        for file in engine.quarantines().iter().map(|known| known.file()) {
+            if self.with_file(&file, |_| ()).is_none() {
+                self.note(&file, Evidence::Checked, env.mono());
+            }
+        }
+        if let Some(file) = engine.take_blocking_file() {
+            self.note(&file, Evidence::Read, env.mono());
+            self.with_file(&file, |damaged| {
+                if !std::mem::replace(&mut damaged.is_blocking, true) {
+                    damaged.due = env.mono();
+                }
+            });
+        }
     }
 
     /// Checks the next file. Returns false if the engine has failed or is closed.
@@ -177,7 +232,10 @@ impl Scrub {
             evidence: Evidence::Read,
             due,
             attempts: 0,
-            is_alone: false,
+            alone: BTreeSet::new(),
+            accepted: BTreeSet::new(),
+            is_blocking: false,
+            uncovering: Uncovering::default(),
             obstacle: None,
         };
         let damaged = state.damaged.entry(file.to_owned()).or_insert(new);
@@ -191,8 +249,10 @@ impl Scrub {
 
     /// Raises or clears `files-damaged`.
     fn update_condition(&self) {
-        let conditions = &self.inner.deps.conditions;
-        let detail: Option<String> = self.state.lock().describe_damage();
+        let Deps { conditions, cluster, .. } = &self.inner.deps;
+        let view = cluster.view();
+        let detail: Option<String> =
+            self.state.lock().describe_damage(&view, &view.label(cluster.own()));
         match detail {
             Some(detail) => conditions.raise(ConditionKind::FilesDamaged, "", detail),
             None => conditions.clear(ConditionKind::FilesDamaged, ""),
@@ -209,20 +269,35 @@ impl Scrub {
 }
 
 impl State {
+    fn alone_keyspaces(&self, view: &View) -> BTreeSet<Name> {
+        let ids = self.damaged.values().flat_map(|file| &file.alone);
+        ids.filter_map(|id| Some(view.keyspaces.by_id(*id)?.name.clone())).collect()
+    }
+
     /// The number of files with confirmed damage, and the state of the worst one.
-    fn describe_damage(&self) -> Option<String> {
-        let certain = self.damaged.iter().filter(|(_, file)| file.evidence == Evidence::Checked);
+    fn describe_damage(&self, view: &View, node: &str) -> Option<String> {
+        let certain = self.damaged.iter().filter(|(_, file)| file.evidence >= Evidence::Checked);
         let count: usize = certain.clone().count();
         let (name, file) =
-            certain.max_by_key(|(_, file)| (file.is_alone, file.obstacle.is_some()))?;
+            certain.max_by_key(|(_, file)| (file.obstacle.is_some(), !file.alone.is_empty()))?;
         let progress: String = match &file.obstacle {
-            _ if file.is_alone => {
-                "has keys without another replica; restore them from a backup".to_owned()
-            }
             Some(reason) => format!("cannot be repaired yet: {reason}"),
-            None => "is being repaired from other replicas".to_owned(),
+            None if file.alone.is_empty() => "is being repaired from other replicas".to_owned(),
+            None => "may have had keys without another replica".to_owned(),
         };
-        Some(format!("{count} damaged file(s); {name} {progress}"))
+        let summary = format!("{count} damaged file(s); {name} {progress}");
+        let alone: BTreeSet<Name> = self.alone_keyspaces(view);
+        if alone.is_empty() {
+            return Some(summary);
+        }
+        let mut names =
+            Vec::from_iter(alone.iter().take(NAMED_MAX).map(|name| format!("`{name}`")));
+        names
+            .extend((alone.len() > NAMED_MAX).then(|| format!("{} more", alone.len() - NAMED_MAX)));
+        Some(format!(
+            "{summary}. Parts of {} stay unreadable: run `atoll repair accept-loss {node}`, then restore them from a backup",
+            names.join(", ")
+        ))
     }
 }
 
@@ -239,6 +314,7 @@ impl Worker for Scrubber {
         for file in scrub.inner.deps.replica.suspects().take() {
             scrub.note(&file, Evidence::Read, env.mono());
         }
+        scrub.note_known_damage();
         report.pending(scrub.state.lock().damaged.len() as u64);
         if let Some((file, evidence)) = scrub.next_due() {
             scrub.repair(&file, evidence, report).await;

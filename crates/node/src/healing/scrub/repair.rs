@@ -8,19 +8,23 @@
 //! 4. Overwrite the keys that have older entries behind the damage, without the cells that were purged.
 //! 5. Salvage the tables one at a time, and rehash the affected partitions. If only some keys of a value file were
 //!    gathered, these become readable, and the file stays in use for the others.
+//!    If only some keyspaces of a table were gathered, the others stay in quarantine.
 //!
 //! Invariant: a key is discarded only after it was gathered. The engine refuses to discard any other key.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
 use atoll_protocol::backoff::Backoff;
+use atoll_protocol::ids::KeyspaceId;
 use atoll_storage::{Error, KeyRange, Salvaged, Survey};
 
-use super::{Evidence, Scrub};
-use crate::healing::repair::{Gathered, Recovery, Witnesses};
+use super::{Evidence, Inner, Scrub};
+use crate::healing::repair::{Gathered, Recovery, Selection, Witnesses};
 use crate::runtime::pacer::WorkClass;
 use crate::runtime::workers::Report;
+use crate::store::replica::StoredKey;
 use crate::telemetry::conditions::ConditionKind;
 
 /// The retry delays. At first, a peer may be busy or not yet connected. They grow because each search for unreadable keys reads
@@ -40,6 +44,8 @@ enum Outcome {
     Later(String),
     /// Some of the keys have no other replica.
     Alone,
+    /// The table was replaced, and only keyspaces without another replica remain in quarantine.
+    RestAlone,
 }
 
 impl From<Gathered> for Outcome {
@@ -61,31 +67,25 @@ impl Scrub {
         let Some(damaged) = state.damaged.get_mut(file) else { return };
         damaged.attempts += 1;
         damaged.due = now.after(pause_after(damaged.attempts));
-        let was_alone = std::mem::replace(&mut damaged.is_alone, outcome == Outcome::Alone);
-        let is_certain = damaged.evidence == Evidence::Checked;
-        if let Outcome::Later(reason) = &outcome {
-            damaged.obstacle = Some(reason.clone());
+        match &outcome {
+            Outcome::Later(reason) => damaged.obstacle = Some(reason.clone()),
+            Outcome::Alone | Outcome::RestAlone => damaged.obstacle = None,
+            Outcome::Gone | Outcome::Sound | Outcome::Again => {}
+        }
+        if matches!(outcome, Outcome::Gone | Outcome::RestAlone)
+            && damaged.evidence == Evidence::Checked
+            && damaged.accepted.is_empty()
+        {
+            damaged.evidence = Evidence::Repaired;
+            tracing::warn!(file, "a damaged file was repaired from other replicas");
+            state.status.mended += 1;
         }
         match outcome {
-            Outcome::Gone => {
-                if is_certain {
-                    tracing::warn!(file, "a damaged file was repaired from other replicas");
-                }
-                state.status.mended += u64::from(is_certain);
-                state.damaged.remove(file);
-            }
-            Outcome::Sound => drop(state.damaged.remove(file)),
-            Outcome::Again => {}
+            Outcome::Gone | Outcome::Sound => drop(state.damaged.remove(file)),
+            Outcome::Again | Outcome::Alone | Outcome::RestAlone => {}
             Outcome::Later(reason) => {
                 tracing::warn!(file, reason, "a damaged file cannot be repaired yet; trying again");
                 report.error(format!("{file} cannot be repaired yet: {reason}"));
-            }
-            Outcome::Alone if was_alone => {}
-            Outcome::Alone => {
-                tracing::error!(
-                    file,
-                    "ALARM: keys are lost with a damaged file; no other replica has them"
-                );
             }
         }
     }
@@ -111,27 +111,158 @@ impl Scrub {
         if lost.is_empty() {
             return self.salvage(file, lost).await;
         }
-        let recovery: Recovery = self.inner.repair.recover(&lost).await;
-        let witnesses: Witnesses = self.witnesses(&recovery);
-        let Recovery { ranges, records, obstacle, .. } = recovery;
-        let unfinished: Outcome = obstacle.map_or(Outcome::Again, Outcome::from);
-        // An SSTable is salvaged only once all its lost ranges are recovered, because the rewrite drops every unreadable block.
-        let is_table = Path::new(file).extension().is_some_and(|suffix| suffix == "sst");
-        if ranges.is_empty() || (is_table && ranges.len() < lost.len()) {
-            return unfinished;
+        let mut selection = Selection::all(&self.inner.deps.cluster.view());
+        selection.accepted = self.with_file(file, |of| of.accepted.clone()).unwrap_or_default();
+        let repaired = match Path::new(file).extension().is_some_and(|suffix| suffix == "sst") {
+            true => self.repair_table(file, lost, selection).await,
+            false => self.repair_values(file, &lost, selection).await,
+        };
+        repaired.unwrap_or_else(|failure| failure)
+    }
+
+    /// Repairs a value file key by key.
+    async fn repair_values(
+        &self,
+        file: &str,
+        lost: &[KeyRange],
+        selection: Selection,
+    ) -> Result<Outcome, Outcome> {
+        let recovery: Recovery = self.inner.repair.recover(lost, &selection).await;
+        self.note_alone(file, &recovery);
+        let unfinished: Outcome = recovery.obstacle.clone().map_or(Outcome::Again, Outcome::from);
+        if recovery.ranges.is_empty() {
+            return Ok(unfinished);
         }
-        tracing::info!(file, records, "gathered what a damaged file has lost");
-        self.state.lock().status.gathered += records as u64;
-        if let Err(reason) = self.inner.deps.renew_incarnation().await {
-            return Outcome::Later(reason);
-        }
-        self.report_possible_loss(witnesses);
-        if let Err(obstacle) = self.inner.repair.overwrite_uncovered(&ranges).await {
-            return obstacle.into();
-        }
-        match self.salvage(file, ranges).await {
+        self.uncover(file, &recovery.ranges, selection.keyspaces, std::slice::from_ref(&recovery))
+            .await?;
+        Ok(match self.salvage(file, recovery.ranges).await {
             Outcome::Again => unfinished,
             outcome => outcome,
+        })
+    }
+
+    /// Repairs a table by placement group, or as a whole before finalization.
+    async fn repair_table(
+        &self,
+        file: &str,
+        lost: Vec<KeyRange>,
+        mut selection: Selection,
+    ) -> Result<Outcome, Outcome> {
+        let (repair, may_quarantine) = (&self.inner.repair, self.may_quarantine());
+        let known = self.inner.engine.quarantines().into_iter().find(|of| of.file() == file);
+        if let Some(known) = &known {
+            selection.keyspaces.retain(|id| known.tags.values.contains(&id.0));
+        } else if may_quarantine && self.with_file(file, |of| of.is_blocking) == Some(true) {
+            self.quarantine(file, &lost, &selection.keyspaces).await?;
+        }
+        self.note_alone(file, &repair.assess(&lost, &selection));
+        let parts: Vec<Selection> = match may_quarantine {
+            true => selection.by_group(&self.inner.deps.cluster.view()),
+            false => vec![selection.clone()],
+        };
+        let (mut gathered, mut recoveries) = (BTreeSet::new(), Vec::new());
+        let mut unfinished = Outcome::Alone;
+        for part in parts {
+            let recovery: Recovery = repair.recover(&lost, &part).await;
+            match recovery.obstacle {
+                None => {
+                    gathered.extend(part.keyspaces);
+                    recoveries.push(recovery);
+                }
+                Some(Gathered::Alone) => {}
+                Some(obstacle) => unfinished = obstacle.into(),
+            }
+        }
+        let waiting: BTreeSet<KeyspaceId> = &selection.keyspaces - &gathered;
+        let has_sources: bool = recoveries.iter().any(Recovery::has_sources);
+        // Keep the table while a quarantine gains nothing: its filter lets most reads in the lost ranges succeed.
+        let is_useful =
+            has_sources || known.is_some() || !gathered.is_disjoint(&selection.accepted);
+        if !waiting.is_empty() && (gathered.is_empty() || !is_useful) {
+            return Ok(unfinished);
+        }
+        self.uncover(file, &lost, gathered, &recoveries).await?;
+        if waiting.is_empty() {
+            return Ok(self.salvage(file, lost).await);
+        }
+        self.quarantine(file, &lost, &waiting).await?;
+        repair.compare_ranges_soon(&lost);
+        Ok(if has_sources && unfinished == Outcome::Alone {
+            Outcome::RestAlone
+        } else {
+            unfinished
+        })
+    }
+
+    /// Replaces the table `file`, and leaves its `lost` ranges unreadable for the `waiting` keyspaces only.
+    async fn quarantine(
+        &self,
+        file: &str,
+        lost: &[KeyRange],
+        waiting: &BTreeSet<KeyspaceId>,
+    ) -> Result<(), Outcome> {
+        let (engine, name, ranges) = (self.inner.engine.clone(), file.to_owned(), lost.to_vec());
+        let tags = StoredKey::tags(waiting.iter().copied());
+        let done =
+            self.inner.deps.env.blocking(move || engine.quarantine(&name, &ranges, tags)).await;
+        self.inner.repair.rehash(lost);
+        done.map_err(|error| self.failed(file, &error))?;
+        tracing::warn!(
+            file,
+            keyspaces = waiting.len(),
+            "quarantined the unreadable ranges of a table"
+        );
+        Ok(())
+    }
+
+    /// Prepares the gathered `keyspaces` for becoming readable in `ranges`: steps 3 and 4.
+    async fn uncover(
+        &self,
+        file: &str,
+        ranges: &[KeyRange],
+        keyspaces: BTreeSet<KeyspaceId>,
+        recoveries: &[Recovery],
+    ) -> Result<(), Outcome> {
+        let Inner { deps, repair, directory, .. } = &*self.inner;
+        let records: usize = recoveries.iter().map(|of| of.records).sum();
+        let witnesses = recoveries.iter().map(|of| self.witnesses(of)).min();
+        tracing::info!(file, records, "gathered what a damaged file has lost");
+        self.state.lock().status.gathered += records as u64;
+        let mut state =
+            self.with_file(file, |of| std::mem::take(&mut of.uncovering)).unwrap_or_default();
+        state.keyspaces = keyspaces;
+        state.filling = deps.cluster.view().topology.holders().collect();
+        state
+            .filling
+            .retain(|node| directory.as_ref().is_some_and(|own| own.is_peer_filling(*node)));
+        let overwrite = async {
+            repair.forget_frontiers(ranges, &mut state).await.map_err(Outcome::Later)?;
+            deps.renew_incarnation().await.map_err(Outcome::Later)?;
+            self.report_possible_loss(witnesses.unwrap_or(Witnesses::Enough));
+            repair.overwrite_uncovered(ranges, &mut state).await.map_err(Outcome::from)
+        };
+        let overwritten = overwrite.await;
+        if state.doubtful > 0 {
+            let detail = format!(
+                "the repair of a damaged file kept {} key(s) that may have been deleted, because no other replica remembers what \
+                 was purged. Check the keys in the node's log. Restart the node to clear this condition",
+                state.doubtful
+            );
+            deps.conditions.raise(ConditionKind::RepairedWithoutQuorum, "purged keys", detail);
+        }
+        self.with_file(file, |of| of.uncovering = state);
+        overwritten
+    }
+
+    /// Records the keyspaces of `file` that have no other replica.
+    fn note_alone(&self, file: &str, recovery: &Recovery) {
+        let before =
+            self.with_file(file, |of| std::mem::replace(&mut of.alone, recovery.alone.clone()));
+        if before.is_some_and(|before| !recovery.alone.is_subset(&before)) {
+            tracing::error!(
+                file,
+                "ALARM: keys are lost with a damaged file; no other replica has them"
+            );
         }
     }
 

@@ -15,6 +15,7 @@ use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::limits::KEY_BYTES_MAX;
 use atoll_protocol::scan::KeyFilter;
 use atoll_protocol::token::{Grouping, Partition, Partitions, Token};
+use atoll_storage::KeyTags;
 use bytes::{Buf, Bytes};
 
 use crate::mutants::{Mutant, seeded_bug};
@@ -61,6 +62,11 @@ impl StoredKey {
     /// Keyspace in the bytes of a stored key.
     pub fn keyspace_in(bytes: &[u8]) -> Option<KeyspaceId> {
         bytes.get(8..)?.try_get_u64().ok().map(KeyspaceId)
+    }
+
+    /// Selects the stored keys of `keyspaces`, for a quarantine.
+    pub(crate) fn tags(keyspaces: impl Iterator<Item = KeyspaceId>) -> KeyTags {
+        KeyTags::new(8, keyspaces.map(|keyspace| keyspace.0))
     }
 
     /// Extracts the user key from an encoded stored key.

@@ -109,17 +109,18 @@ impl Inner {
             }
             is_own && StoredKey::key_in(stored).is_some_and(|key| keys.takes(key))
         };
-        let mut records = Vec::new();
+        let (mut records, wants) = (Vec::new(), |tag| tag == keyspace.0);
         let is_one_partition = range.start >= within.start.as_slice();
         let indexed =
             is_one_partition.then(|| self.read_indexed(*keyspace, &range, limit, &takes)).flatten();
         let (entries, next) = if *told == Told::Digests && indexed.is_none() {
-            let page = self.engine.scan_some_digests(range, limit, &takes);
+            let page = self.engine.for_tags(&wants).scan_digests(range, limit, &takes);
             let page = page.map_err(|error| self.read_error(&error))?;
             let entry = |(key, digest)| RangeEntry { key, digest, bytes: None };
             (page.entries.into_iter().map(entry).collect(), page.next)
         } else {
-            let page = indexed.unwrap_or_else(|| self.engine.scan_some(range, limit, &takes));
+            let page = indexed
+                .unwrap_or_else(|| self.engine.for_tags(&wants).scan(range, limit, &takes, None));
             let page = page.map_err(|error| self.read_error(&error))?;
             let entry = |(key, record): (Bytes, Bytes)| {
                 let mut digest = record_digest(&record);

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::merkle::Holding;
 use atoll_protocol::record::Record;
 use atoll_protocol::token::{Partition, Token};
@@ -18,7 +19,7 @@ impl Replica {
     /// As [`holdings`](Replica::holdings).
     pub fn has_any(&self, partition: Partition) -> Result<bool, ReplicaError> {
         let Some(tokens) = self.inner.partitions.token_range(partition) else { return Ok(false) };
-        Ok(!self.holdings(tokens, None, 1)?.0.is_empty())
+        Ok(!self.holdings_for(&|_| false, tokens, None, 1)?.0.is_empty())
     }
 
     /// The stored keys of the partitions from `first` to `last`; `None` if there are no such partitions.
@@ -73,11 +74,43 @@ impl Replica {
         after: Option<&[u8]>,
         bytes_max: usize,
     ) -> Result<(Vec<Holding>, bool), ReplicaError> {
+        self.holdings_for(&|_| true, range, after, bytes_max)
+    }
+
+    /// Fails if a part of `partition` is quarantined for a keyspace that `wants` accepts.
+    pub(crate) fn check_quarantine(
+        &self,
+        wants: &dyn Fn(KeyspaceId) -> bool,
+        partition: Partition,
+    ) -> Result<(), ReplicaError> {
+        let Some(range) = self.stored_range(partition, partition) else { return Ok(()) };
+        let checked = self
+            .inner
+            .engine
+            .for_tags(&|tag| wants(KeyspaceId(tag)))
+            .check(&range.start..&range.end);
+        checked.map_err(|error| self.inner.read_error(&error))
+    }
+
+    /// Like [`holdings`](Self::holdings), but ignores the quarantine of keyspaces that `wants` rejects. Their keys may be missing or
+    /// outdated.
+    pub(crate) fn holdings_for(
+        &self,
+        wants: &dyn Fn(KeyspaceId) -> bool,
+        range: (Token, Token),
+        after: Option<&[u8]>,
+        bytes_max: usize,
+    ) -> Result<(Vec<Holding>, bool), ReplicaError> {
+        let wants = |tag| wants(KeyspaceId(tag));
         let mut range = above(range, after);
         let limit = ScanLimit { entries_max: bytes_max, bytes_max };
         let mut holdings = Vec::new();
         loop {
-            let page = self.inner.engine.scan_digests(&range.start..&range.end, limit);
+            let page = self.inner.engine.for_tags(&wants).scan_digests(
+                &range.start..&range.end,
+                limit,
+                &|_| true,
+            );
             let page = page.map_err(|error| self.inner.read_error(&error))?;
             let found = page.entries.into_iter();
             holdings.extend(found.map(|(key, digest)| Holding { key, digest }));
@@ -89,18 +122,20 @@ impl Replica {
         }
     }
 
-    /// A page of the records in `range` whose stored keys `takes` selects. Blocks on disk.
+    /// A page of the records in `range` whose keyspace `wants` accepts. Blocks on disk.
     pub(crate) fn encoded_records(
         &self,
         range: Range<&[u8]>,
         limit: ScanLimit,
-        takes: &dyn Fn(&[u8]) -> bool,
+        wants: &dyn Fn(KeyspaceId) -> bool,
         packer: Option<&mut Packer>,
     ) -> Result<ScanPage, ReplicaError> {
-        let page = match packer {
-            Some(packer) => self.inner.engine.scan_packed(range, limit, takes, packer),
-            None => self.inner.engine.scan_some(range, limit, takes),
-        };
+        let takes = |key: &[u8]| StoredKey::keyspace_in(key).is_some_and(wants);
+        let page = self
+            .inner
+            .engine
+            .for_tags(&|tag| wants(KeyspaceId(tag)))
+            .scan(range, limit, &takes, packer);
         page.map_err(|error| self.inner.read_error(&error))
     }
 

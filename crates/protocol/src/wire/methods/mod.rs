@@ -5,6 +5,7 @@
 
 mod audit;
 mod certificates;
+mod damage;
 mod network;
 mod policy;
 mod traffic;
@@ -29,6 +30,7 @@ use crate::topology::{KeyspaceSettings, Right};
 
 pub use audit::{AuditFilter, AuditPage, AuditRecord, GetAudit};
 pub use certificates::{GatewayCertificate, GetCertificates, NodeCertificates};
+pub use damage::AcceptLoss;
 pub use network::{AddNode, GetNetwork, LimitRate, NetworkLink, NetworkSettings, SetLocalAddress};
 pub use policy::{ClientPolicy, GetPolicy, SetDefaultAccess, SetRateLimit};
 pub use replication::{GetReplication, ReplicationLink};

@@ -1,6 +1,6 @@
 //! The sending side of a bulk transfer. It keeps no state between requests.
 
-use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::ids::{KeyspaceId, NodeIndex};
 use atoll_protocol::merkle::PlacementGroup;
 use atoll_protocol::token::Token;
 use atoll_protocol::wire::{Failure, RepairReply, encode_piece};
@@ -9,7 +9,6 @@ use bytes::Bytes;
 
 use super::PIECE_BYTES_MAX;
 use crate::healing::repair::error::{failure, invalid};
-use crate::healing::repair::ranges::sets_of;
 use crate::healing::repair::state::Responder;
 use crate::runtime::pacer::WorkClass;
 use crate::store::replica::{Replica, ReplicaError, StoredKey};
@@ -44,7 +43,7 @@ impl Responder {
         let bytes = bytes_max.clamp(1, self.local.piece_bytes_max(self.peers.rtt(to))) as usize;
         let read = move || {
             let mut packer = Packer::new(&payload);
-            let takes = |key: &[u8]| sets_of(&view, key) == Some(group);
+            let takes = |keyspace| view.replica_sets_by_id(keyspace) == Some(group);
             let mut page = read_piece(&replica, (&ranges, &start), bytes, &takes, packer.as_mut())?;
             if let Some(packer) = packer {
                 page.entries.insert(0, (Bytes::new(), packer.into_header()));
@@ -64,7 +63,7 @@ fn read_piece(
     replica: &Replica,
     (ranges, start): (&[(Token, Token)], &[u8]),
     mut bytes_left: usize,
-    takes: &dyn Fn(&[u8]) -> bool,
+    takes: &dyn Fn(KeyspaceId) -> bool,
     mut packer: Option<&mut Packer>,
 ) -> Result<ScanPage, ReplicaError> {
     let length: fn(&[u8]) -> usize =

@@ -6,8 +6,8 @@ use atoll_protocol::topology::LinkChange;
 use atoll_protocol::wire::NodeReply;
 use atoll_protocol::wire::large::{merge_replication, shorten_links};
 use atoll_protocol::wire::methods::{
-    AddNode, AlterKeyspace, Build, ClusterIdentity, CreateKeyspace, FinalizeUpgrade, GetAudit,
-    GetBuild, GetCertificates, GetClusterIdentity, GetEpochDigest, GetKeyspaceSettings,
+    AcceptLoss, AddNode, AlterKeyspace, Build, ClusterIdentity, CreateKeyspace, FinalizeUpgrade,
+    GetAudit, GetBuild, GetCertificates, GetClusterIdentity, GetEpochDigest, GetKeyspaceSettings,
     GetKeyspaceSizes, GetNetwork, GetPolicy, GetReplication, GetTablesInUse, GetTraffic,
     GetUpgrade, KeyspaceCreated, LimitRate, PollSync, SetDefaultAccess, SetLocalAddress,
     SetRateLimit, StartSync,
@@ -46,6 +46,7 @@ pub(super) const METHODS: &[Route] = &[
     Route::new::<GetPolicy>(),
     Route::new::<SetDefaultAccess>(),
     Route::new::<SetRateLimit>(),
+    Route::on_every_node::<AcceptLoss>(),
     Route::on_every_node::<GetAudit>(),
     Route::on_every_node::<GetTraffic>(),
     Route::on_every_node::<GetBuild>(),
@@ -134,6 +135,13 @@ impl Handler for GetClusterIdentity {
         identity.directories = known.map(|directory| directory.id.0).collect();
         identity.features = parts.deps.cluster.features.common();
         Ok(identity)
+    }
+}
+
+impl NodeHandler for AcceptLoss {
+    async fn handle_locally(&self, reports: &Reports, _deadline: MonoTime) -> Self::Report {
+        let parts = &reports.parts;
+        if parts.facts.node == self.node { parts.scrub.accept_loss() } else { Self::Report::new() }
     }
 }
 

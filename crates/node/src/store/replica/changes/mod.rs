@@ -87,8 +87,12 @@ impl Replica {
                 examined.set(examined.get() + u64::from(is_own));
                 is_own && matches(stored)
             };
-            let page =
-                engine.changed_since(&range.start[..]..&range.end[..], since, limit, &takes)?;
+            let page = engine.for_tags(&|tag| tag == keyspace.0).changed_since(
+                &range.start[..]..&range.end[..],
+                since,
+                limit,
+                &takes,
+            )?;
             let mut changed = ChangedKeys {
                 entries: page
                     .entries

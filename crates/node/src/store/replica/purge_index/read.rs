@@ -121,7 +121,8 @@ impl Reader {
             is_selected && self.candidates.needs_scan(keyspace, leaf)
         };
         let keys: Range<&[u8]> = range.start.as_slice()..range.end.as_slice();
-        let page = self.inner.engine.scan_some(keys, PAGE, &takes)?;
+        let wants = |tag| self.keyspaces.contains(&KeyspaceId(tag));
+        let page = self.inner.engine.for_tags(&wants).scan(keys, PAGE, &takes, None)?;
         self.scans.extend(page.next.map(|next| next..range.end));
         Ok(page.entries)
     }

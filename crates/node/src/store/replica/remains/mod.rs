@@ -30,7 +30,7 @@ const BATCH_BYTES_MAX: usize = PAYLOAD_BYTES_MAX / 4;
 /// What the other replicas know about a key.
 pub(crate) struct PeerRecord {
     pub(crate) key: StoredKey,
-    /// The join of their purge frontiers. Without one, no cell is removed.
+    /// The join of the purge frontiers of those that are up to date. Without one, no cell is removed.
     pub(crate) frontier: Option<Arc<PurgeFrontier>>,
     /// The join of their records, read after the frontiers.
     pub(crate) held: Option<Record>,
@@ -58,6 +58,15 @@ impl Replica {
             }
         }
         Ok((keys, next))
+    }
+
+    /// Whether `key` has a value behind damage that was purged according to `frontier` and `held`. Blocks on disk.
+    pub(crate) fn has_purged_remains(&self, state: &PeerRecord) -> Result<bool, ReplicaError> {
+        let unchecked = PeerRecord { key: state.key.clone(), frontier: None, held: None };
+        let Some(all) = self.inner.surviving_record(&unchecked)? else { return Ok(false) };
+        let kept: Option<Record> = self.inner.surviving_record(state)?;
+        let is_known = |dot| kept.iter().flat_map(Record::cells).any(|(of, _)| of == dot);
+        Ok(all.values(self.inner.env.wall()).any(|(dot, _)| !is_known(dot)))
     }
 
     /// Durably replaces each key with its readable cells that were not purged. This gives up its unreadable entries, so the

@@ -92,3 +92,26 @@ async fn a_damaged_partition_is_measured_after_its_repair() {
     assert!(replica.unmeasured_partitions().is_empty());
     assert_eq!(replica.estimate_size(KEYSPACE, |_| true).1, KEYS.len() as u64);
 }
+
+#[tokio::test]
+async fn a_purged_value_from_a_stale_peer_does_not_outlast_a_quarantine() {
+    let (bench, file, _) = damaged();
+    let (replica, engine) = (&bench.replica, &bench.replica.inner.engine);
+    let lost = [KeyRange { first: Bytes::new(), last: vec![0xff; 9].into() }];
+    engine.quarantine(&file, &lost, StoredKey::tags([KEYSPACE].into_iter())).unwrap();
+    replica.apply(key("stale"), record("stale", 2).encode()).await.unwrap();
+    let mut frontier = PurgeFrontier::default();
+    frontier.raise(Incarnation(1), 3);
+    let lacking = |key| PeerRecord { key, frontier: Some(Arc::new(frontier.clone())), held: None };
+    let names = ["stale", "purged", "only here"];
+    assert_eq!(
+        names.map(|name| replica.has_purged_remains(&lacking(key(name))).unwrap()),
+        [true, true, false]
+    );
+    let (keys, _) = replica.uncovered_keys(&lost[0], Bytes::new()).unwrap();
+    replica.overwrite_remains(keys.into_iter().map(lacking).collect()).await.unwrap();
+    let read = |name: &str| replica.inner.read(&key(name), ReadSource::Disk);
+    assert!(matches!(read("only here"), Err(ReplicaError::Damaged(_))));
+    engine.salvage(&file, &lost).unwrap();
+    assert_eq!(names.map(|name| read(name).unwrap().is_some()), [false, false, true]);
+}
