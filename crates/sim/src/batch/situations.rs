@@ -113,6 +113,7 @@ pub const KNOWN: &[&str] = &[
     "values relocated",
     "values compressed",
     "damaged file salvaged",
+    "damaged table quarantined",
     "table damaged after a purge",
     "flood shed",
     "put refused by a quota",

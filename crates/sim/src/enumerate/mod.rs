@@ -32,6 +32,9 @@ mod workload;
 mod summary;
 
 #[cfg(test)]
+mod quarantine;
+
+#[cfg(test)]
 mod tests;
 
 use std::sync::Arc;

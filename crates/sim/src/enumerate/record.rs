@@ -99,6 +99,20 @@ pub(super) fn record_recovery(
     Ok(run.recorder.take_points())
 }
 
+/// Opens a store, and returns the crash points of `job` with the recovery before it.
+#[cfg(test)]
+pub(super) fn record_job(
+    workload: &Workload,
+    volume: Volume,
+    job: impl FnOnce(&Engine),
+) -> Result<Vec<Point>, Error> {
+    let run = Run::begin(workload, volume, Model::new(), &|disk| Arc::new(disk));
+    run.recorder.begin();
+    job(&run.open_engine()?);
+    run.recorder.keep("the end");
+    Ok(run.recorder.take_points())
+}
+
 /// The volume and model after running the seeding workload on a healthy disk, fully synced.
 fn seeded(workload: &Workload) -> Result<(Volume, Model), Error> {
     let mut run = Run::begin(workload, Volume::default(), Model::new(), &|disk| Arc::new(disk));

@@ -116,6 +116,12 @@ impl Recorder {
         }
     }
 
+    /// The tables whose unreadable ranges are in quarantine at `node`; `None` if it is not running.
+    pub(crate) fn quarantined_tables(&self, node: NodeIndex) -> Option<Vec<String>> {
+        let quarantines = self.state().engines.get(&node)?.0.quarantines();
+        Some(quarantines.iter().map(|known| known.file()).collect())
+    }
+
     /// Checks that dropping damaged data has not uncovered a purged value at `node`.
     pub(crate) fn check_salvage(&self, node: NodeIndex) {
         let keys = Vec::from_iter(self.state().history.purges.keys().copied());

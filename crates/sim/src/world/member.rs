@@ -53,6 +53,8 @@ pub(super) struct Member {
     pub(super) health: DiskHealth,
     /// The number of damaged tables and value files at the last check.
     pub(super) damaged_files: usize,
+    /// The tables that were in quarantine when the node last ran.
+    pub(super) quarantined: Vec<String>,
     pub(super) age: DiskAge,
     /// Start attempts since the last one that succeeded.
     pub(super) failed_starts: u32,
@@ -89,6 +91,7 @@ impl Member {
             stop: Stop::No,
             health: DiskHealth::Sound,
             damaged_files: 0,
+            quarantined: Vec::new(),
             age: DiskAge::Latest,
             failed_starts: 0,
             boot_pending: false,
@@ -111,6 +114,14 @@ impl Member {
     /// Whether the node still has a machine.
     pub(super) fn is_there(&self) -> bool {
         self.stop != Stop::ForGood
+    }
+
+    /// The damaged files that still exist or are in quarantine.
+    pub(super) fn unrepaired_files(&self) -> Vec<String> {
+        let mut files: Vec<String> = self.disk.damaged_tables();
+        files.retain(|file| !self.quarantined.contains(file));
+        files.extend_from_slice(&self.quarantined);
+        files
     }
 
     pub(super) fn is_damaged(&self) -> bool {

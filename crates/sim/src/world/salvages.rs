@@ -20,12 +20,12 @@ impl World {
         }
     }
 
-    /// The damaged files that still exist, each with its node's number.
+    /// The damaged files that are not repaired, each with its node's number.
     pub(crate) fn damaged_files(&self) -> Vec<(usize, String)> {
         let present = self.nodes.iter().enumerate().filter(|(_, member)| member.is_there());
         present
             .flat_map(|(number, member)| {
-                member.disk.damaged_tables().into_iter().map(move |name| (number, name))
+                member.unrepaired_files().into_iter().map(move |name| (number, name))
             })
             .collect()
     }
@@ -33,7 +33,13 @@ impl World {
     /// Records the files that were damaged or salvaged since the last call.
     pub(super) fn note_salvages(&mut self) {
         for member in &mut self.nodes {
-            let (node, damaged) = (member.own.0, member.disk.damaged_tables().len());
+            if let Some(tables) = self.recorder.quarantined_tables(member.own.0) {
+                if tables.len() > member.quarantined.len() {
+                    self.recorder.reach("damaged table quarantined");
+                }
+                member.quarantined = tables;
+            }
+            let (node, damaged) = (member.own.0, member.unrepaired_files().len());
             let before = std::mem::replace(&mut member.damaged_files, damaged);
             if damaged != before {
                 let forgetting = Forgetting { node, at: self.exec.now(), how: LossKind::Replaced };

@@ -1,0 +1,3 @@
+//! Crash enumeration for quarantines. They need a damaged store, which the numbered workloads do not have.
+
+mod tests;
