@@ -2,9 +2,11 @@ use std::time::Duration;
 
 use atoll_admin::report::Answers;
 use atoll_client::{ClusterView, NodeReport, NodeState, StorageReport, StorageStatus};
-use atoll_protocol::ids::{Epoch, Incarnation, Name};
+use atoll_protocol::ids::{DirectoryId, Epoch, Incarnation, Name};
 use atoll_protocol::keyspace::{Keyspace, KeyspaceMap};
-use atoll_protocol::topology::{Addresses, ClusterVersion, Topology, TopologyFile};
+use atoll_protocol::topology::{
+    Addresses, ClusterVersion, DirectoryVersion, Edit, Topology, TopologyFile,
+};
 use atoll_protocol::wire::methods::{ReplicationLink, UpgradeStatus};
 use atoll_protocol::wire::{
     CacheUsageStatus, FilesStatus, NodeStatus, PeerStatus, SpeculationStatus, SuspicionState,
@@ -172,8 +174,8 @@ fn the_table_is_grouped_by_datacenter() {
         ["", "DC us   2/3 up   rf 3   LOCAL_QUORUM ok   ALL 0/256 partitions"]
     );
     assert_eq!(texts[12], "  DN  us-2  b     127.0.0.1:1  -             -  100.0%        -      -");
-    let advice = "Losing datacenter eu would leave no majority of the voters, and stop administration. \
-                  Restore us-2 before you stop another voter.";
+    let advice = "The first change of a cluster needs all voters, so nodes, grants and passwords cannot be changed yet. \
+                  Restore us-2. Use `atoll topology force` only for voters that are permanently gone.";
     assert_eq!(texts[14..], ["", "node us-2 of us is down, silent for 4m12s: timed out", advice]);
     let bad: Vec<usize> = (0..lines.len()).filter(|line| lines[*line].0 == Mark::Bad).collect();
     assert_eq!(bad, [1, 9, 12, 15]);
@@ -459,6 +461,16 @@ fn view_of(places: &str) -> ClusterView {
     ClusterView { keyspaces: KeyspaceMap::new(&topology), topology, answered_by: name("n0") }
 }
 
+/// `view` after the first change, which records the data directories.
+fn decided(view: ClusterView) -> ClusterView {
+    let directory = DirectoryVersion { id: DirectoryId(1), generation: 0 };
+    let directories = view.topology.node_indices().map(|node| (node, directory)).collect();
+    ClusterView {
+        topology: view.topology.after(&[Edit::Directories(directories)]).unwrap(),
+        ..view
+    }
+}
+
 /// One member of each problem with this code.
 fn listed(status: &Status, code: &str, member: &str) -> Vec<String> {
     let document = serde_json::to_value(status.document()).unwrap();
@@ -482,7 +494,7 @@ fn the_smallest_loss_that_would_stop_administration_is_a_notice() {
         ("eu/a eu/a us/a", None, Some("datacenter eu")),
         ("eu/a us/a ap/a", None, None),
     ] {
-        let status = status_of(&view_of(places), down.as_slice());
+        let status = status_of(&decided(view_of(places)), down.as_slice());
         let details = listed(&status, "voters-at-risk", "detail").concat();
         let named = details.strip_prefix("Losing ").and_then(|rest| rest.split(" would").next());
         assert_eq!(named, expected, "{places}");
@@ -612,8 +624,13 @@ fn reporting(down: &[&str], codes: &[(&str, &str)]) -> Status {
 }
 
 #[test]
-fn a_quorum_needs_replicas_that_serve_reads_and_replicas_that_accept_writes() {
-    for (code, refused) in [("filling", "Reads"), ("disk-full", "Writes")] {
+fn a_quorum_needs_replicas_that_serve_reads_and_accept_writes() {
+    for (code, refused) in [
+        ("filling", "Reads"),
+        ("disk-full", "Writes"),
+        ("disk-stalled", "Reads"),
+        ("files-damaged", "Reads of damaged keys"),
+    ] {
         let status = reporting(&["us-2"], &[("us-1", code)]);
         assert_eq!(status.verdict(), "DEGRADED (1 node down, quorum lost in us)");
         assert!(nodes::heading(&status.dcs[1]).contains("2/3 up   rf 3   LOCAL_QUORUM 0/256"));
@@ -621,16 +638,32 @@ fn a_quorum_needs_replicas_that_serve_reads_and_replicas_that_accept_writes() {
         assert!(remedy.starts_with(&format!("{refused} are refused by us-1.")), "{remedy}");
     }
     let status = reporting(&[], &[("us-1", "filling"), ("us-2", "disk-full")]);
-    assert_eq!(status.verdict(), "DEGRADED (0 nodes down, quorum intact everywhere)");
+    assert_eq!(status.verdict(), "DEGRADED (0 nodes down, quorum lost in us)");
     assert_eq!((status.dcs[1].without_all, status.dcs[1].all_share), (256, Some(0.0)));
 }
 
 #[test]
 fn only_voters_that_may_vote_make_a_majority() {
-    for (code, is_lost) in [("filling", true), ("cannot-vote", true), ("disk-full", false)] {
+    for (code, is_lost) in [
+        ("filling", true),
+        ("cannot-vote", true),
+        ("disk-stalled", true),
+        ("disk-full", false),
+        ("files-damaged", false),
+    ] {
         let status = reporting(&["eu-1", "us-1"], &[("us-2", code)]);
         let remedy = listed(&status, "no-voter-majority", "remedy").concat();
         let expected = if is_lost { "Restore eu-1, us-1, the vote of us-2" } else { "" };
         assert_eq!(remedy.split('.').next(), Some(expected), "{code}");
     }
+}
+
+#[test]
+fn the_first_change_needs_all_voters() {
+    let remedy = |status: Status| listed(&status, "first-change-blocked", "remedy").concat();
+    assert!(remedy(status(&["us-1"])).starts_with("Restore us-1."));
+    assert_eq!(remedy(status(&[])), "");
+    let advice = "Losing datacenter eu would leave no majority of the voters, and stop administration. \
+                  Restore us-2 before you stop another voter.";
+    assert_eq!(status_of(&decided(view()), &["us-2"]).notices(), [advice]);
 }

@@ -108,8 +108,12 @@ impl NodeHealth {
 
     /// Whether it votes while it is a reachable voter. A full disk normally has room for votes.
     pub(super) fn may_vote(&self) -> bool {
-        self.access().reads()
-            && self.conditions.iter().all(|of| of.code != ConditionKind::CannotVote.code())
+        use ConditionKind::{CannotVote, DiskStalled, Filling, Removed};
+        ![CannotVote, DiskStalled, Filling, Removed].into_iter().any(|kind| self.reports(kind))
+    }
+
+    pub(super) fn reports(&self, kind: ConditionKind) -> bool {
+        self.conditions.iter().any(|of| of.code == kind.code())
     }
 
     /// The peers that it has no connection to, if the source names them.

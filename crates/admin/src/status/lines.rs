@@ -119,7 +119,10 @@ impl Status {
                 vec![format!("{node}: {code} for {}: {detail}", span(*since))]
             }
             Cause::MovesPaused => vec!["moves are paused until `atoll topology resume`".to_owned()],
-            Cause::NoReplica | Cause::NoVoterMajority | Cause::Advice => {
+            Cause::NoReplica
+            | Cause::NoVoterMajority
+            | Cause::FirstChangeBlocked
+            | Cause::Advice => {
                 problem.remedy.iter().map(|remedy| format!("{} {remedy}", problem.detail)).collect()
             }
             Cause::SerialQuorum(_) | Cause::Lag | Cause::OlderRelease => Vec::new(),

@@ -24,7 +24,7 @@ pub struct DcReplicas {
     pub replication_factor: u8,
     /// Number of partitions.
     pub partitions: u32,
-    /// Partitions where some keyspace has no majority of its replicas for reads, or none for writes.
+    /// Partitions where some keyspace has no majority of replicas that both read and write.
     #[serde(rename = "partitions_without_quorum")]
     pub without_quorum: u32,
     /// Partitions where some keyspace has a replica in this datacenter that fails reads or writes.

@@ -33,6 +33,9 @@ impl ClusterReport {
         let Some(spare) = running.len().checked_sub(total / 2 + 1) else {
             return (total > 0).then(|| self.no_majority(running.len(), total, &missing));
         };
+        if running.len() < total && !self.topology.has_known_voters() {
+            return Some(self.first_change_blocked(&missing));
+        }
         let critical = match spare {
             0 if self.nodes.iter().filter(|node| node.holds_data).count() == 1 => Vec::new(),
             0 => running.iter().map(|node| format!("node {}", node.name)).collect(),
@@ -77,16 +80,22 @@ impl ClusterReport {
         let detail = format!(
             "No majority of the voters can vote ({running} of {total}), so nodes, grants and passwords cannot be changed."
         );
-        let remedy = format!(
-            "Restore {missing}. Use `atoll topology force` only for voters that are permanently gone."
-        );
         ClusterProblem::new(
             "no-voter-majority",
             self.topology.cluster(),
             detail,
             Cause::NoVoterMajority,
         )
-        .remedy(&remedy)
+        .remedy(&restore_voters(missing))
+    }
+
+    /// A notice, because each missing voter is a problem of its own.
+    fn first_change_blocked(&self, missing: &str) -> ClusterProblem {
+        let detail = "The first change of a cluster needs all voters, so nodes, grants and passwords cannot be changed yet.";
+        let (cluster, cause) = (self.topology.cluster(), Cause::FirstChangeBlocked);
+        ClusterProblem::new("first-change-blocked", cluster, detail.to_owned(), cause)
+            .remedy(&restore_voters(missing))
+            .notice()
     }
 
     fn spreading_advice(&self, voters: usize) -> &'static str {
@@ -102,6 +111,12 @@ impl ClusterReport {
             "To avoid that, spread the nodes over three or more racks and datacenters. Voters move only after `atoll upgrade finalize`."
         }
     }
+}
+
+fn restore_voters(missing: &str) -> String {
+    format!(
+        "Restore {missing}. Use `atoll topology force` only for voters that are permanently gone."
+    )
 }
 
 /// The smallest racks and datacenters with more than `spare` of the `voters`. One that is the whole cluster is left out.

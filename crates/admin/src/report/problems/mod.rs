@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use atoll_client::{Condition, Level, Name, Severity};
 use atoll_node::request::service::Availability;
+use atoll_node::telemetry::conditions::ConditionKind;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -71,6 +72,8 @@ pub(crate) enum Cause {
     NoReplica,
     /// Too few voters are reachable and may vote.
     NoVoterMajority,
+    /// A majority may vote, but the first change of the cluster needs all voters.
+    FirstChangeBlocked,
     /// Nothing has failed, but the operator may want to act.
     Advice,
     MovesPaused,
@@ -252,6 +255,11 @@ impl ClusterProblem {
         matches!(self.cause, Cause::NoVoterMajority)
     }
 
+    /// Whether it says that the voters cannot decide: they have no majority, or the first change lacks one of them.
+    pub fn blocks_changes(&self) -> bool {
+        matches!(self.cause, Cause::NoVoterMajority | Cause::FirstChangeBlocked)
+    }
+
     fn new(code: &str, subject: &impl ToString, detail: String, cause: Cause) -> Self {
         Self {
             code: code.to_owned(),
@@ -284,13 +292,17 @@ impl From<Severity> for ProblemSeverity {
 
 /// The remedy for an unavailable level if some of `nodes` run, but refuse reads or writes.
 fn limited_replicas<'a>(nodes: impl Iterator<Item = &'a NodeHealth>) -> Option<String> {
-    let (mut no_reads, mut no_writes) = (Vec::new(), Vec::new());
+    let (mut no_reads, mut damaged, mut no_writes) = (Vec::new(), Vec::new(), Vec::new());
     for node in nodes.filter(|node| node.holds_data) {
-        no_reads.extend((!node.access().reads()).then_some(&node.name));
+        let readers =
+            if node.reports(ConditionKind::FilesDamaged) { &mut damaged } else { &mut no_reads };
+        readers.extend((!node.access().reads()).then_some(&node.name));
         no_writes.extend((!node.access().writes()).then_some(&node.name));
     }
     let mut refusals = String::new();
-    for (requests, names) in [("Reads", no_reads), ("Writes", no_writes)] {
+    for (requests, names) in
+        [("Reads", no_reads), ("Reads of damaged keys", damaged), ("Writes", no_writes)]
+    {
         refusals.extend(
             (!names.is_empty()).then(|| format!("{requests} are refused by {}. ", listed(names))),
         );

@@ -19,7 +19,7 @@ pub enum ReplicaAccess {
     None,
     /// Only reads, as with a full disk.
     Read,
-    /// Only writes, as during a refill.
+    /// Only writes, as during a refill or with damaged files.
     Write,
     /// Reads and writes.
     ReadWrite,
@@ -32,8 +32,10 @@ impl ReplicaAccess {
             conditions.iter().any(|of| of.code == kind.code())
                 && !seeded_bug(Mutant::RunningCountsAsWorking)
         };
-        match (has(ConditionKind::Filling), has(ConditionKind::DiskFull)) {
-            _ if has(ConditionKind::Removed) => Self::None,
+        // The condition does not say which keys are damaged, so any read may fail.
+        let fails_reads = has(ConditionKind::Filling) || has(ConditionKind::FilesDamaged);
+        match (fails_reads, has(ConditionKind::DiskFull)) {
+            _ if has(ConditionKind::Removed) || has(ConditionKind::DiskStalled) => Self::None,
             (true, true) => Self::None,
             (true, false) => Self::Write,
             (false, true) => Self::Read,
@@ -104,19 +106,14 @@ pub fn count_lacking<'a>(
     count_unusable(tables, partitions, ReplicaAccess::by_liveness(is_up))
 }
 
-/// Returns how many partitions lack a majority for reads or for writes in one of `tables`, and how many lack any replica.
+/// Returns how many partitions lack a majority that both reads and writes in one of `tables`, and how many lack any replica.
 pub fn count_unusable<'a>(
     tables: impl Iterator<Item = &'a Arc<Table>> + Clone,
     partitions: Partitions,
     access: impl Fn(NodeIndex) -> ReplicaAccess,
 ) -> (u32, u32) {
     let usable = |row: &[NodeIndex]| {
-        let (mut readers, mut writers) = (0, 0);
-        for replica in row.iter().map(|node| access(*node)) {
-            readers += usize::from(replica.reads());
-            writers += usize::from(replica.writes());
-        }
-        usize::min(readers, writers)
+        row.iter().filter(|node| access(**node) == ReplicaAccess::ReadWrite).count()
     };
     let (mut without_quorum, mut without_all) = (0, 0);
     for partition in partitions.iter() {

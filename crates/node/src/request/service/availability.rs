@@ -2,8 +2,8 @@
 //!
 //! 1. Count the replicas of each partition that serve reads or accept writes, once per datacenter and replication factor.
 //! 2. For each placement group, add up the datacenters that clients reach. Datacenters that reach the same ones share the result.
-//! 3. Serial keyspaces need `QUORUM` whatever the level of the request, and count only replicas that do both. They are
-//!    also reported separately.
+//! 3. Above `ONE`, only replicas that do both count, because a get must write its result back to the stale ones.
+//! 4. Serial keyspaces need `QUORUM` whatever the level of the request. They are also reported separately.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -97,15 +97,6 @@ struct DcReplicas {
     writers: Vec<u8>,
     both: Vec<u8>,
 }
-
-/// Selects the replicas that count for one kind of request.
-type Counted = fn(&DcReplicas) -> &[u8];
-
-/// Reads and writes must each meet the level, possibly with different replicas.
-const PLAIN: &[Counted] = &[|of| &of.readers, |of| &of.writers];
-
-/// A vote on a serial key reads and writes at the same replica.
-const SERIAL: &[Counted] = &[|of| &of.both];
 
 /// The replicas of a placement group, in the datacenters that have any.
 type GroupReplicas<'a> = BTreeMap<DcIndex, &'a DcReplicas>;
@@ -240,7 +231,7 @@ fn availability(
         let Some(first) = members.first().filter(|_| !keyspaces.is_empty()) else { continue };
         let replicas: GroupReplicas<'_> =
             first.pairs(topology).filter_map(|pair| Some((pair.0, tables.get(&pair)?))).collect();
-        let shares = |levels: &[Level], kinds: &[Counted]| {
+        let shares = |levels: &[Level]| {
             let mut known = BTreeMap::new();
             tabulate(view, levels, |level, local, name| {
                 let mut cut = Vec::from_iter(replicas.keys().copied());
@@ -249,12 +240,12 @@ fn availability(
                 let key = (position, level.is_local().then_some(local), cut);
                 *known
                     .entry(key)
-                    .or_insert_with_key(|(_, _, cut)| share(&replicas, kinds, cut, level, local))
+                    .or_insert_with_key(|(_, _, cut)| share(&replicas, cut, level, local))
             })
         };
-        let levels = shares(&LEVELS, if is_uniform { SERIAL } else { PLAIN });
+        let levels = shares(&LEVELS);
         let serial = match keyspaces.iter().any(|of| of.id.is_serial()) {
-            true => by_dc(shares(&[Level::Quorum], SERIAL)),
+            true => by_dc(shares(&[Level::Quorum])),
             false => BTreeMap::new(),
         };
         groups.push(GroupAvailability { keyspaces, levels, serial });
@@ -294,7 +285,6 @@ fn tabulate(
 /// The fraction of partitions that one of [`LEVELS`] can serve for clients in `local`, who cannot reach the `cut` datacenters.
 fn share(
     replicas: &GroupReplicas<'_>,
-    kinds: &[Counted],
     cut: &[DcIndex],
     level: Level,
     local: DcIndex,
@@ -304,15 +294,16 @@ fn share(
     dcs.retain(|(dc, ..)| !level.is_local() || *dc == local);
     let counts = Vec::from_iter(dcs.iter().map(|(_, of, _)| of.all));
     let spec = QuorumSpec::new(level, &counts, DcIndex(0)).ok()?;
-    let live = |kind: &Counted, partition: usize, position: DcIndex| match dcs
-        .get(usize::from(position.0))
-    {
-        Some((_, of, false)) => kind(of).get(partition).copied().map_or(0, u16::from),
-        _ => 0,
+    let is_met = |partition: usize, counted: fn(&DcReplicas) -> &[u8]| {
+        spec.is_met_by(|position| match dcs.get(usize::from(position.0)) {
+            Some((_, of, false)) => counted(of).get(partition).copied().map_or(0, u16::from),
+            _ => 0,
+        })
     };
     let partitions = dcs.first()?.1.both.len();
-    let served = (0..partitions).filter(|partition| {
-        kinds.iter().all(|kind| spec.is_met_by(|dc| live(kind, *partition, dc)))
+    let served = (0..partitions).filter(|&partition| match level {
+        Level::One => is_met(partition, |of| &of.readers) && is_met(partition, |of| &of.writers),
+        _ => is_met(partition, |of| &of.both),
     });
     Some(served.count() as f64 / partitions as f64)
 }
@@ -332,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_and_writes_each_need_their_replicas_and_serial_keys_need_both() {
+    fn a_quorum_needs_replicas_that_both_read_and_write() {
         let mut text =
             "cluster = 'c'\npartitions = 8\n[[dc]]\nname = 'eu'\nreplication_factor = 3\n"
                 .to_owned();
@@ -348,18 +339,19 @@ mod tests {
             detail: String::new(),
             since: Duration::ZERO,
         };
-        for (codes, quorum, serial) in [
-            (["", "clock-wrong", "filling"], 1.0, 1.0),
-            (["", "disk-full", "filling"], 1.0, 0.0),
-            (["", "removed", "filling"], 0.0, 0.0),
-            (["", "disk-full", "disk-full"], 0.0, 0.0),
+        for (codes, quorum) in [
+            (["", "clock-wrong", "filling"], 1.0),
+            (["", "disk-full", "filling"], 0.0),
+            (["disk-stalled", "disk-full", "files-damaged"], 0.0),
+            (["", "removed", "filling"], 0.0),
+            (["", "disk-full", "disk-full"], 0.0),
         ] {
             let access =
                 |node: NodeIndex| ReplicaAccess::of(&[condition(codes[usize::from(node.0)])]);
             let found = availability(&view, &access, &|_, _| false);
             let levels = Vec::from_iter(found.levels.iter().map(|of| of.share));
             assert_eq!(levels, [1.0, quorum, quorum, quorum, 0.0].map(Some), "{codes:?}");
-            assert_eq!(found.serial.into_values().next(), Some(serial), "{codes:?}");
+            assert_eq!(found.serial.into_values().next(), Some(quorum), "{codes:?}");
         }
     }
 
@@ -368,8 +360,7 @@ mod tests {
         // Three local replicas and one remote. Half the partitions have lost two local ones, and the remote one is cut off.
         let dcs = [working(3, vec![3, 1]), working(1, vec![1, 1])];
         let replicas = (0..).map(DcIndex).zip(&dcs).collect();
-        let shares =
-            |dc| LEVELS.map(|level| share(&replicas, PLAIN, &[DcIndex(1)], level, DcIndex(dc)));
+        let shares = |dc| LEVELS.map(|level| share(&replicas, &[DcIndex(1)], level, DcIndex(dc)));
         assert_eq!(shares(0), [1.0, 0.5, 0.5, 0.0, 0.0].map(Some));
         assert_eq!(shares(1), [1.0, 0.0, 0.5, 0.0, 0.0].map(Some));
     }
@@ -390,7 +381,7 @@ mod tests {
                     f64::from(tally.verdict(&spec) != Verdict::Unreachable)
                 });
                 assert_eq!(
-                    share(&replicas, PLAIN, &[], level, DcIndex(1)),
+                    share(&replicas, &[], level, DcIndex(1)),
                     expected,
                     "{level} {pattern:?}"
                 );
