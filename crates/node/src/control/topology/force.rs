@@ -3,6 +3,9 @@
 //! Every node not declared lost must reply, so that no decision known to a survivor is lost. Nodes that were added but never
 //! joined are exempt, because they know none. If the lost voters return, the much higher new epoch overrides anything they
 //! decide.
+//!
+//! If all survivors refill, none can vote, and their refills wait until a vote declares the others lost. This node then completes
+//! its refill without them, and a second forced change gives it the vote.
 
 use std::sync::Arc;
 
@@ -56,7 +59,15 @@ impl Epochs {
         let serving = left.iter().map(|(node, _)| *node).filter(|node| !unable.contains(node));
         let serving = Vec::from_iter(serving);
         let forced = newest.forced_preferring(&serving, lost, &directories, env.random_u64())?;
-        Ok(self.install(forced).await?.topology.clone())
+        let forced = self.install(forced).await?.topology.clone();
+        if !left
+            .iter()
+            .any(|(node, _)| forced.holds_data(*node) && self.inner.directory.serves(*node))
+        {
+            let lost = lost.iter().filter_map(|name| Some(forced.node_by_name(name)?.0));
+            self.inner.directory.refill_without(lost.collect());
+        }
+        Ok(forced)
     }
 
     /// The latest change of `topology` accepted by a surviving voter. If the `lost` voters accepted it too, it is decided and may

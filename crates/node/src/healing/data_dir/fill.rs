@@ -74,6 +74,13 @@ impl Directory {
         self.inner.others.standing(peer) == ServingState::Filling
     }
 
+    /// Stops the current refill, if any, from waiting for the data of these `lost` nodes.
+    pub(crate) fn refill_without(&self, lost: Vec<NodeIndex>) {
+        if self.inner.deps.replica.standing() == ServingState::Filling {
+            self.inner.own.lock().abandoned = lost;
+        }
+    }
+
     /// Waits for a batch of handshake messages from peers, or for `timeout`.
     async fn await_change(&self, timeout: Duration) {
         let env = &self.inner.deps.env;
@@ -166,8 +173,10 @@ impl Directory {
     fn caught_up(&self, passes: &Passes) -> FillProgress {
         let deps = &self.inner.deps;
         let (own_dc, view) = (deps.cluster.own_dc(), deps.cluster.view());
+        let abandoned = self.inner.own.lock().abandoned.clone();
+        let is_lost = |node| view.topology.is_lost(node) || abandoned.contains(&node);
         let reached = |OwnedTree { tree, others }: OwnedTree| {
-            let source = |(node, dc)| match view.topology.is_lost(node) {
+            let source = |(node, dc)| match is_lost(node) {
                 true => Source::lost(dc),
                 false => Source {
                     dc,
@@ -202,6 +211,7 @@ impl Directory {
         self.store(ServingState::Serving, generations.fold(own + 1, u64::max)).await;
         self.inner.others.expect_opinions();
         deps.replica.set_standing(ServingState::Serving);
+        self.inner.own.lock().abandoned.clear();
         deps.conditions.clear(ConditionKind::Filling, "");
         if progress.reached == CaughtUp::AsFarAsPossible {
             let detail = "the data directory was filled again where too few other replicas were complete. Writes that only \

@@ -114,6 +114,8 @@ struct Own {
     resumable: Option<(Incarnation, BTreeMap<Partition, u64>)>,
     /// When a peer last reported that another process claims to be this node.
     claimed: Option<MonoTime>,
+    /// The nodes that the current refill treats as lost, although the voters have not declared them lost.
+    abandoned: Vec<NodeIndex>,
 }
 
 /// The worker that acts on the peers' verdicts on the data directory, refills it if needed, and announces state changes.
@@ -181,7 +183,8 @@ impl Directory {
         let deps = deps.clone();
         let Opened { directory, standing, origin, resumable, lost, known_nodes } = opened;
         let others = Others::new(&deps.cluster, known_nodes);
-        let own = Mutex::new(Own { directory, origin, resumable, claimed: None });
+        let own =
+            Mutex::new(Own { directory, origin, resumable, claimed: None, abandoned: Vec::new() });
         let (started, changed) = (deps.env.mono(), Notify::new());
         let clocks = Clocks::new(base(deps.env.machine_wall(), started));
         let Deps { env, cluster, peers, conditions, .. } = deps.clone();
