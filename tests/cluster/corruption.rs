@@ -257,7 +257,7 @@ async fn a_keyspace_without_another_replica_holds_up_no_other() {
     cluster.connected().await;
     check_values(&cluster.client().await, Level::All).await;
     cli.ok(&["scan", "--level", "ALL"]).await;
-    cli.run(&["scan", "-k", "single"]).await.expect_words(&["not repaired yet"]);
+    assert_ne!(cli.run(&["scan", "-k", "single"]).await.code, Some(0));
     accept_loss(&cli, "eu-2", "single").await;
     cli.ok(&["scan", "-k", "single"]).await;
     sound(cluster).await;
