@@ -9,6 +9,26 @@ atoll_seeded_bug::mutants! {
     IsolatedNodeCoordinates = "isolated-node-coordinates", "Atoll 2026-12", "P11", Tests("scenarios", "sick::an_isolated"),
         "writes have an unknown outcome for four seconds";
 
+    /// A node that hears any neighbour considers itself healthy (`control/monitor`).
+    /// Circumstance: a node is cut off from all but one peer.
+    OnePeerHidesIsolation = "one-peer-hides-isolation", "Atoll 2027-01", "P11", Tests("scenarios", "sick::a_partly_isolated"),
+        "writes time out at a node that cannot reach a quorum";
+
+    /// A forwarded write waits for a newer topology until its deadline (`request/service/peer`).
+    /// Circumstance: the topology changes while a node is paused, or its disk is full.
+    ForwardedWriteAwaitsTopology = "forwarded-write-awaits-topology", "Atoll 2027-01", "P11", Tests("scenarios", "sick::a_node_with_an_old_topology"),
+        "writes time out although other replicas could coordinate them";
+
+    /// A proposal that cannot meet its level keeps the key until its deadline (`request/coordinator/serial`).
+    /// Circumstance: a serial key is used at `ALL` and at `QUORUM` beside a full disk.
+    StrongLevelBlocksKey = "strong-level-blocks-key", "Atoll 2027-01", "P11", Tests("scenarios", "sick::a_request_at_all"),
+        "a read at ALL makes writes at QUORUM time out";
+
+    /// A process on another host replaces one that does not reply within a second (`cluster/net/duplicate_node`).
+    /// Circumstance: a clone starts while the original is slow.
+    SlowOriginalReplaced = "slow-original-replaced", "Atoll 2027-01", "P1", Tests("scenarios", "regressions::a_clone_does_not"),
+        "a clone's acknowledgement counts towards a quorum";
+
     /// Peers are not told that a node is impaired (`cluster/membership/gossip`).
     /// Circumstance: a hung disk.
     ImpairmentNotGossiped = "impairment-not-gossiped", "Atoll 2026-12", "P11", Tests("scenarios", "sick::a_hung"),
@@ -779,7 +799,7 @@ atoll_seeded_bug::mutants! {
 
     /// The status counts every running node as a working replica (`cluster/state/quorums`).
     /// Circumstance: one replica is down, and another one refills or has a full disk.
-    RunningCountsAsWorking = "running-counts-as-working", "Atoll 2027-01", "P11", Tests("atoll_node", "request::service::availability::"),
+    RunningCountsAsWorking = "running-counts-as-working", "Atoll 2027-01", "P11", Tests("scenarios", "recovery::a_node_dies"),
         "the status reports a quorum while requests fail";
 
     /// The repair of a damaged file keeps all older cells behind the damage (`store/replica/remains`).

@@ -4,10 +4,13 @@
 //! Only probing the older process distinguishes the two cases:
 //!
 //! 1. A link whose boot ID differs from that of another open link is *on trial* ([`Peers::admit`]).
-//! 2. The older process is probed. If it replies, the newer one is rejected. Otherwise it is considered dead.
+//! 2. The older process is probed. If it replies, the newer one is rejected.
+//! 3. Without a reply, a process on the same host is considered dead. One on another host is dead only once its link has closed:
+//!    a saturated network can delay a reply for seconds.
 //!
 //! Invariant: a live process keeps its connections, even if another one claims to be the same node.
 
+use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -16,9 +19,13 @@ use atoll_protocol::wire::PeerRequest;
 
 use super::peers::{OpenLink, Peers, SlotState, Trial};
 use super::{LinkClose, LinkId, PeerLink};
+use crate::mutants::{Mutant, seeded_bug};
 
 /// The timeout for probing the older process: a few 200 ms round trips, plus slack for a busy machine.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A link that stays open for this long leads to a live process: the idle timeout, which one send can restart, and a margin.
+const ALIVE_AFTER: Duration = atoll_quic::IDLE_TIMEOUT.saturating_mul(3);
 
 /// The poll interval while another task probes the older process.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -88,6 +95,14 @@ impl Peers {
             }
             match self.contest(link, boot) {
                 Contest::None => return Admission::Admitted,
+                Contest::With(older) if are_on_different_hosts(&older, link) => {
+                    let lives = self.is_alive(&older).await;
+                    self.end_probe(link);
+                    // If the link has closed, check again, because the older process may have a second one.
+                    if lives {
+                        return Admission::Refused { rival: older.link.remote() };
+                    }
+                }
                 Contest::With(older) => return self.settle(&older, link).await,
                 Contest::Probing => self.env.sleep(POLL_INTERVAL).await,
             }
@@ -114,7 +129,23 @@ impl Peers {
         }
     }
 
-    /// Probes the older process, and admits the newer one only if there is no reply.
+    /// Probes the older process, and waits until it replies, its link closes, or [`ALIVE_AFTER`] has passed.
+    async fn is_alive(&self, older: &PeerLink) -> bool {
+        let deadline = self.env.mono().after(ALIVE_AFTER);
+        self.invoke(older.peer, &PeerRequest::Status, deadline).on(older).await.is_ok()
+            || self.env.until(deadline, older.link.closed()).await.is_none()
+    }
+
+    fn end_probe(&self, newer: &PeerLink) {
+        let mut state = self.slots[newer.peer].state.write();
+        if let Some(own) = state.links.iter_mut().find(|open| open.id == newer.id)
+            && own.trial == Trial::Probing
+        {
+            own.trial = Trial::Open;
+        }
+    }
+
+    /// Probes an older process on the same host, and admits the newer one only if there is no reply.
     async fn settle(&self, older: &PeerLink, newer: &PeerLink) -> Admission {
         let deadline = self.env.mono().after(REPLY_TIMEOUT);
         let lives = self.invoke(older.peer, &PeerRequest::Status, deadline).on(older).await.is_ok();
@@ -167,4 +198,11 @@ impl Peers {
     pub fn sequence_of(&self, peer: NodeIndex) -> u64 {
         self.slots[peer].sequence.load(Ordering::Relaxed)
     }
+}
+
+fn are_on_different_hosts(older: &PeerLink, newer: &PeerLink) -> bool {
+    let host = |of: &PeerLink| {
+        of.link.remote().parse().ok().map(|address: SocketAddr| address.ip().to_canonical())
+    };
+    host(older) != host(newer) && !seeded_bug(Mutant::SlowOriginalReplaced)
 }
