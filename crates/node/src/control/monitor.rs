@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use atoll_protocol::bottleneck::BottleneckDetector;
-use atoll_protocol::health::{Contact, DiskState, SAMPLE_INTERVAL, StallDetector, is_isolated};
+use atoll_protocol::health::{
+    Contact, DiskState, SAMPLE_INTERVAL, StallDetector, is_isolated, is_partly_isolated,
+};
 use atoll_protocol::time::MonoTime;
 
 use super::overload::sample_overload;
@@ -36,6 +38,7 @@ pub(crate) async fn monitor_health(deps: Deps) {
             (Impairment::DiskStalled, disk >= DiskState::Stalled),
             (Impairment::DiskHung, disk >= DiskState::Hung),
             (Impairment::Isolated, now.since(started) > PROBE_AFTER && check_isolation(&deps, now)),
+            (Impairment::PartlyIsolated, check_partial_isolation(&deps, now)),
         ]);
         if disk >= DiskState::Hung {
             let detail = "disk operations hang or take seconds, so other replicas coordinate this node's writes; check the volume and its I/O limits, or replace the node";
@@ -74,4 +77,25 @@ fn check_isolation(Deps { cluster, peers, .. }: &Deps, now: MonoTime) -> bool {
     };
     let contacts = others().filter_map(|node| Some((view.topology.node(node)?.dc, contact(node))));
     is_isolated(cluster.own_dc(), &Vec::from_iter(contacts))
+}
+
+/// Returns whether this node has lost several nodes of its datacenter that its other peers still hear. It probes them first.
+fn check_partial_isolation(Deps { cluster, peers, .. }: &Deps, now: MonoTime) -> bool {
+    let holders = cluster.view().topology.holders_in(cluster.own_dc());
+    let met = holders.filter(|node| peers.last_heard(*node) != MonoTime::ZERO);
+    let neighbours = met.clone().count();
+    let is_heard = |node| now.since(peers.last_heard(node)) <= PROBE_AFTER;
+    let mut lost = Vec::from_iter(met.filter(|node| !is_heard(*node)));
+    if !is_partly_isolated(lost.len(), neighbours) || seeded_bug(Mutant::OnePeerHidesIsolation) {
+        return false;
+    }
+    let relays = BTreeSet::from_iter(cluster.others().filter(|node| is_heard(*node)));
+    lost.retain(|node| peers.has_relay(*node, |relay| relays.contains(&relay)));
+    lost.iter().for_each(|node| peers.probe(*node));
+    let was_isolated = cluster.health.has(Impairment::PartlyIsolated);
+    lost.retain(|node| match was_isolated {
+        true => peers.is_still_unresponsive(*node, now),
+        false => peers.is_unresponsive(*node, now),
+    });
+    is_partly_isolated(lost.len(), neighbours)
 }

@@ -4,6 +4,9 @@ use std::collections::BTreeSet;
 
 use crate::ids::DcIndex;
 
+/// With more neighbours than this, two of them hold a majority for less than 5% of a node's keys: 1 of 21 pairs.
+const FEW_NEIGHBOURS_MAX: usize = 6;
+
 /// How a node reaches one of its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -28,4 +31,10 @@ pub fn is_isolated(own: DcIndex, peers: &[(DcIndex, Contact)]) -> bool {
     }
     let remote = BTreeSet::from_iter(peers.iter().map(|(dc, _)| *dc).filter(|dc| *dc != own));
     local().count() + remote.len() >= 2
+}
+
+/// Whether a node is a poor coordinator because `lost` of the `neighbours` in its datacenter respond only to other nodes. One
+/// lost neighbour leaves every quorum intact. A large datacenter requires half, so that a rack failure does not impair all nodes.
+pub fn is_partly_isolated(lost: usize, neighbours: usize) -> bool {
+    lost >= 2 && (neighbours <= FEW_NEIGHBOURS_MAX || 2 * lost >= neighbours)
 }

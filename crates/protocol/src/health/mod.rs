@@ -13,5 +13,5 @@ mod stall;
 mod tests;
 
 pub use avoidance::Avoidance;
-pub use isolation::{Contact, is_isolated};
+pub use isolation::{Contact, is_isolated, is_partly_isolated};
 pub use stall::{DiskState, IoCount, SAMPLE_INTERVAL, StallDetector};

@@ -52,6 +52,13 @@ fn a_survivor_is_not_isolated() {
     assert!(!check(&[(0, Silent), (0, Silent), (1, Direct)]));
 }
 
+#[test]
+fn one_link_or_one_rack_of_a_large_datacenter_is_no_partial_isolation() {
+    for (lost, neighbours, expected) in [(1, 2, false), (2, 6, true), (3, 8, false), (4, 8, true)] {
+        assert_eq!(super::is_partly_isolated(lost, neighbours), expected, "{lost} of {neighbours}");
+    }
+}
+
 /// Runs disk operations that each last the given number of samples, followed by idle time. Returns the states that the detector
 /// passes through.
 fn states(operations: &[u32]) -> Vec<DiskState> {

@@ -7,6 +7,8 @@ use tokio::sync::Notify;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Impairment {
     Isolated,
+    /// This node reaches some peers, but not several neighbours that those peers hear.
+    PartlyIsolated,
     DiskStalled,
     /// A disk stall has lasted for seconds.
     DiskHung,
@@ -18,6 +20,7 @@ impl Impairment {
     fn name(self) -> &'static str {
         match self {
             Self::Isolated => "isolated",
+            Self::PartlyIsolated => "partly-isolated",
             Self::DiskStalled => "disk-stalled",
             Self::DiskHung => "disk-hung",
             Self::ClockDisputed => "clock-disputed",

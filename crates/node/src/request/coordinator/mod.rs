@@ -305,10 +305,11 @@ impl Coordinator {
         ReplicaSlot { node, dc, rack: 0, liveness, partner: None, membership: Membership::Staying }
     }
 
-    /// Whether this node is isolated and `peer` does not respond. A write can then be rejected while the client can still retry
+    /// Whether this node is (partly) isolated and `peer` does not respond. A write can then be rejected while the client can still retry
     /// it, without waiting for the connection to time out.
     fn is_cut_off_from(&self, peer: NodeIndex) -> bool {
-        self.inner.cluster.health.has(Impairment::Isolated)
+        let health = &self.inner.cluster.health;
+        (health.has(Impairment::Isolated) || health.has(Impairment::PartlyIsolated))
             && self.inner.peers.is_still_unresponsive(peer, self.inner.env.mono())
             && !seeded_bug(Mutant::IsolatedNodeCoordinates)
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::ids::DcIndex;
+use atoll_protocol::quorum::Level;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Token;
 use parking_lot::Mutex;
@@ -68,6 +69,13 @@ impl EditQueues {
                 Some(Turn { queues: queues.clone(), key })
             }
         }
+    }
+
+    /// Whether a change of the serial `key` is queued that may need fewer replicas than `level`.
+    pub(crate) fn has_weaker_level(&self, key: &StoredKey, level: Level) -> bool {
+        let is_weaker = |next: &Pending| ![level, Level::All].contains(&next.request.level);
+        level != Level::Quorum
+            && self.queues.lock(key.token().0).get(key).is_some_and(|of| of.iter().any(is_weaker))
     }
 
     pub(crate) fn note_contended(&self, token: Token, now: MonoTime) {

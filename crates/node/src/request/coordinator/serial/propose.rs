@@ -1,13 +1,17 @@
 //! Drives the proposals of one key: each offer (a Paxos prepare or accept) is sent and counted like a put, under the latest
 //! topology.
 //!
-//! Invariant: after a cell with a change was offered, the only failure is `Unknown`.
+//! Invariants
+//! - After a cell with a change was offered, the only failure is `Unknown`.
+//! - A key has one proposal at a time, so one that cannot meet a level above `QUORUM` fails early if weaker levels wait behind it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_protocol::backoff::Backoff;
 use atoll_protocol::limits::Limit;
+use atoll_protocol::put::Liveness;
+use atoll_protocol::quorum::{Level, Responder, Tally};
 use atoll_protocol::record::Record;
 use atoll_protocol::redis::NoScripts;
 use atoll_protocol::serial::{Action, Computation, Decision, Next, Proposal, Run};
@@ -16,11 +20,14 @@ use atoll_protocol::version::{Context, Timestamp};
 use atoll_protocol::wire::{Acknowledged, Failure, QuorumKind, SerialReply};
 use parking_lot::Mutex;
 
+use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::edits::{Decided, Pending};
 use crate::request::coordinator::failure::not_applied;
 use crate::request::coordinator::request::PutParams;
 use crate::request::coordinator::running_put::{PutOperation, RunningPut};
-use crate::request::coordinator::{Answered, Coordinator, Target, answer_of, overloaded};
+use crate::request::coordinator::{
+    Answered, Coordinator, Inner, Target, answer_of, overloaded, quorum_spec,
+};
 use crate::telemetry::Arrival;
 use crate::telemetry::counters::Counter;
 
@@ -33,6 +40,12 @@ const DOUBLINGS_MAX: u32 = 6;
 /// The number of operations in flight from which this node counts as busy. Below it, a slow prepare phase is attributed to a
 /// stall that has ended, so the accept phase is not expected to be slow too.
 const BUSY_OPERATIONS: usize = 64;
+
+/// The retries, 30 to 60 ms in total, after which a proposal that lacks votes gives way to changes at a weaker level.
+const RETRIES_BEFORE_GIVING_WAY: u32 = 4;
+
+/// How often a proposal above `QUORUM` checks whether it waits for an impaired replica: the usual limit of a healthy round.
+const BLOCKED_POLL: Duration = Duration::from_millis(200);
 
 impl Coordinator {
     /// Decides the changes of one serial key in one proposal, and answers them.
@@ -98,7 +111,9 @@ impl Coordinator {
         let (env, mut pauses) = (&self.inner.env, 0);
         loop {
             let offer = self.begin_offer(proposal, target, params)?;
-            let counted = offer.await.unwrap_or_else(|_| Err(self.stopping()));
+            let Some(counted) = self.await_votes(offer, target, &params).await else {
+                return Err(self.unknown_outcome(target, params.level));
+            };
             let computation = proposal.lock().take_computation();
             if let Some(computation) = computation {
                 let run = Box::pin(self.compute(computation, params.deadline)).await;
@@ -132,6 +147,8 @@ impl Coordinator {
                 let round_trip = |(node, _): &(_, _)| self.inner.peers.rtt(*node);
                 pause +=
                     target.replicas.nodes.iter().filter_map(round_trip).max().unwrap_or_default();
+            } else if pauses >= RETRIES_BEFORE_GIVING_WAY && self.blocks_others(target, &params) {
+                return Err(failure);
             }
             (params.arrival.at, pauses) =
                 (params.arrival.at.after(pause), DOUBLINGS_MAX.min(pauses + 1));
@@ -140,6 +157,46 @@ impl Coordinator {
             }
             env.sleep(pause).await;
         }
+    }
+
+    /// Waits for the result of a vote. Returns `None` if it depends on an impaired replica and blocks changes at a weaker level.
+    async fn await_votes(
+        &self,
+        mut offer: Answered<Acknowledged>,
+        target: &Target,
+        params: &PutParams,
+    ) -> Option<Result<Acknowledged, Failure>> {
+        let env = &self.inner.env;
+        let counted = loop {
+            if params.level == Level::Quorum {
+                break offer.await;
+            }
+            if let Some(counted) = env.until(env.mono().after(BLOCKED_POLL), &mut offer).await {
+                break counted;
+            }
+            if self.needs_impaired_peer(target, params) && self.blocks_others(target, params) {
+                return None;
+            }
+        };
+        Some(counted.unwrap_or_else(|_| Err(self.stopping())))
+    }
+
+    fn blocks_others(&self, target: &Target, params: &PutParams) -> bool {
+        self.inner.edit_queues.has_weaker_level(&target.stored, params.level)
+            && !seeded_bug(Mutant::StrongLevelBlocksKey)
+    }
+
+    /// Whether this node and its healthy peers cannot meet the level.
+    fn needs_impaired_peer(&self, target: &Target, params: &PutParams) -> bool {
+        let Inner { env, cluster, peers, .. } = &*self.inner;
+        let Ok(spec) = quorum_spec(target, params.level, params.local) else { return false };
+        let mut healthy = Tally::new(&spec);
+        for (node, dc) in target.replicas.complete().filter(|(node, _)| *node != cluster.own()) {
+            if peers.liveness(node) == Liveness::Down || peers.is_impaired(node, env.mono()) {
+                healthy.fail(Responder { dc, membership: target.replicas.membership(node) });
+            }
+        }
+        spec.impossibility(&healthy).is_some()
     }
 
     /// Whether this node is busy, and less time is left than the prepare phase has taken since it `began`. The accept phase would

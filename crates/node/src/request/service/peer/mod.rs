@@ -38,6 +38,7 @@ use crate::cluster::net::PeerLink;
 use crate::cluster::state::Audience;
 use crate::deps::Deps;
 use crate::healing::repair;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::{ScriptId, answer_of, overloaded};
 use crate::request::delta::ReceivedRecords;
 use crate::request::pubsub::PubSub;
@@ -398,9 +399,30 @@ impl PeerService {
         let known = Epoch(planned.0.saturating_sub(1));
         if cluster.view().topology.epoch() < planned {
             self.parts.epochs.hear_of_later(from.peer, planned);
-            // On a timeout the put fails without writing anything.
-            let _ = env.until(deadline, cluster.later_epoch(known)).await;
+            env.until(deadline, cluster.later_epoch(known)).await;
         }
+    }
+
+    /// Declines a forwarded write unless this node gets its topology within a quarter of the remaining time, so that the sender
+    /// can still try another replica. A node with a full disk does not wait, because it must store the topology first.
+    async fn catch_up_or_decline(
+        &self,
+        from: &PeerLink,
+        planned: Epoch,
+        deadline: MonoTime,
+    ) -> Result<(), Failure> {
+        let Deps { env, cluster, replica, .. } = &self.parts.deps;
+        let now = env.mono();
+        let until = match replica.is_refusing() {
+            _ if seeded_bug(Mutant::ForwardedWriteAwaitsTopology) => deadline,
+            true => now,
+            false => now.after(deadline.since(now) / 4),
+        };
+        self.catch_up_with(from, planned, until).await;
+        if cluster.view().topology.epoch() < planned {
+            return Err(self.parts.not_serving("it has not stored the latest topology yet"));
+        }
+        Ok(())
     }
 
     /// Coordinates a put that another node has forwarded.
@@ -408,7 +430,9 @@ impl PeerService {
         let Asked { from, payload: value, params, planned } = asked;
         let deadline = params.deadline;
         self.parts.wait_for_peers(deadline).await;
-        self.catch_up_with(from, planned, deadline).await;
+        if let Err(failure) = self.catch_up_or_decline(from, planned, deadline).await {
+            return PeerReply::Failed(failure);
+        }
         let answered =
             answer_of(|answer| self.puts.put(put, value, params, Origin::Peer(planned), answer));
         match answered.await {

@@ -27,7 +27,9 @@ impl PeerService {
         if deps.replica.standing() == ServingState::Undecided {
             return reply_of(Err(self.parts.not_serving("it is starting")));
         }
-        self.catch_up_with(from, planned, params.deadline).await;
+        if let Err(failure) = self.catch_up_or_decline(from, planned, params.deadline).await {
+            return reply_of(Err(failure));
+        }
         let unknown = Failure::nothing_acked(request.level);
         let decided =
             answer_of(|answer| self.puts.change(request, value, params, Some(by), answer));
