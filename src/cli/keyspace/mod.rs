@@ -221,6 +221,10 @@ async fn create(args: CreateArgs, console: &mut Console) -> Result<(), Error> {
     let known_by = client.create_keyspace_with(&params).await.map_err(Error::change)?;
     console.talk(format!("keyspace `{name}` is created on {}", counted(known_by, "node")));
     let report = find(&client, &name).await?;
+    let replicas: u32 = report.definition.replication_factor.values().copied().map(u32::from).sum();
+    if known_by == 1 && replicas > 1 {
+        console.talk("no other node has confirmed the keyspace, so it is lost if this node loses its disk first; see `atoll status`");
+    }
     notes_on_creation(&report, &named).iter().for_each(|note| console.talk(note));
     close_and_print(client, &report, output.output, console).await
 }

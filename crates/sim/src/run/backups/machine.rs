@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use atoll_backup::{Event, Host, Listed, MemoryStore, SendError, Store, Transport};
 use atoll_node::runtime::env::Env;
+use atoll_protocol::ids::Name;
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::wire::{Reply, Request};
 use bytes::Bytes;
@@ -96,6 +97,27 @@ impl Machine {
             self.idle.lock().push((admin, node));
         }
         Some(answer)
+    }
+
+    /// The number of nodes that must know a keyspace so that it survives the remaining faults.
+    pub(super) fn safe_copies(&self) -> usize {
+        if self.has_faults() { self.nodes.min(2) } else { 1 }
+    }
+
+    /// Whether [`safe_copies`](Self::safe_copies) nodes list the keyspace `name`.
+    pub(super) async fn has_spread(&self, name: &Name) -> bool {
+        let mut copies = 0;
+        for node in 0..self.nodes {
+            let mut admin = self.template.lock().sibling();
+            let answer = admin.ask(node, &Request::Keyspaces, Bytes::new()).await;
+            if let Some((Reply::Keyspaces(reports), _)) = answer {
+                copies += usize::from(reports.iter().any(|of| of.definition.name == *name));
+            }
+            if copies >= self.safe_copies() {
+                return true;
+            }
+        }
+        false
     }
 }
 

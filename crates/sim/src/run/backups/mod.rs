@@ -171,11 +171,17 @@ impl Operator {
             ttl: None,
             record_bytes_max: None,
         });
-        while !matches!(
-            self.machine.ask(&request, Bytes::new()).await,
-            Some((Reply::KeyspaceCreated { .. }, _))
-        ) && self.look(name).await.is_none()
-        {
+        // As the manual advises, rely on the keyspace only once a second node has it: a single disk may be lost.
+        loop {
+            let is_safe = match self.machine.ask(&request, Bytes::new()).await {
+                Some((Reply::KeyspaceCreated { known_by }, _)) => {
+                    usize::from(known_by) >= self.machine.safe_copies()
+                }
+                _ => self.machine.has_spread(name).await,
+            };
+            if is_safe {
+                return;
+            }
             self.pause().await;
         }
     }
