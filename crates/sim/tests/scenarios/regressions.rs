@@ -1,5 +1,7 @@
 //! Minimal scenarios for bugs that the simulator has found. Append new ones at the end.
 
+use atoll_sim::plan::FaultKind;
+
 use crate::builder::Scenario;
 use crate::trouble::{bit_rot, disk_full, disk_stall, failing_reads, kill, pause, power_loss};
 
@@ -208,4 +210,58 @@ fn a_forced_change_gives_the_votes_to_serving_nodes() {
 #[ignore = "slow"]
 fn a_damaged_table_is_repaired_under_load() {
     Scenario::drawn(include_str!("../../plans/mutants/busy-peer-restarts-salvage.json")).run();
+}
+
+/// The original answered a probe late, so its clone was admitted and acknowledged writes (I10).
+#[test]
+#[ignore = "slow"]
+fn a_clone_is_refused_behind_a_saturated_link() {
+    Scenario::drawn(include_str!("clone_acknowledges_writes.json")).run();
+}
+
+/// The backup operator relied on a keyspace that only one node had stored, and that node lost its disk (I13).
+#[test]
+#[ignore = "slow"]
+fn a_keyspace_that_one_node_knows_is_not_relied_on() {
+    Scenario::drawn(include_str!("new_keyspace_lost_with_its_node.json")).run();
+}
+
+/// Forwarded writes waited for an epoch that a full disk could not store (I39).
+#[test]
+#[ignore = "slow"]
+fn a_full_disk_holds_no_forwarded_write() {
+    Scenario::drawn(include_str!("full_disk_holds_forwarded_writes.json")).run();
+}
+
+/// Forwarded writes waited for an epoch that a resumed node was fetching over a dead link (I39).
+#[test]
+#[ignore = "slow"]
+fn a_resumed_node_holds_no_forwarded_write() {
+    Scenario::drawn(include_str!("resumed_node_holds_writes.json")).run();
+}
+
+/// A node that reached only a new node kept coordinating writes (I39).
+#[test]
+#[ignore = "slow"]
+fn a_new_node_does_not_hide_an_isolation() {
+    Scenario::drawn(include_str!("move_fails_serial_writes.json")).run();
+}
+
+/// A scan at `ALL` retried its Paxos read beside a full disk, while a write waited for the key (I39).
+#[test]
+#[ignore = "slow"]
+fn a_scan_at_all_blocks_no_serial_write() {
+    Scenario::drawn(include_str!("full_disk_beside_a_quota.json")).run();
+}
+
+/// A clone replaced an original that took more than a second to answer (I10).
+#[test]
+#[ignore = "slow"]
+fn a_clone_does_not_replace_a_slow_original() {
+    Scenario::nodes(3)
+        .levels(&["QUORUM", "ALL"])
+        .during(2_000..6_000, FaultKind::Clone { node: 2 })
+        .during(2_000..4_000, pause(2))
+        .seeds(1..=3)
+        .run();
 }

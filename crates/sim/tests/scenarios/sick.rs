@@ -1,6 +1,7 @@
 //! One of three nodes is sick while applications use the SDK. Every run checks I39 and I40.
 
 use atoll_sim::plan::FaultKind;
+use atoll_sim::run::Drill;
 
 use crate::builder::Scenario;
 use crate::trouble::{cut, kill, pause, stop};
@@ -106,4 +107,31 @@ fn a_starting_node_declines_forwarded_serial_writes() {
 #[test]
 fn a_quick_restart_after_a_crash_fails_nothing_more() {
     check(applications().during(3_000..5_500, kill(0)));
+}
+
+/// Node 2 still reaches node 3, which is too little for some of its keys.
+#[test]
+#[ignore = "slow"]
+fn a_partly_isolated_node_is_avoided() {
+    let four = applications().seeds(1..=2).adjusted(|plan| {
+        plan.shape.dcs[0].nodes = 4;
+        (plan.knobs.skew_ms, plan.knobs.drift_ppm) = (vec![0; 4], vec![0; 4]);
+    });
+    check(four.during(2_000..9_000, cut(&[2], &[0, 1])).during(2_000..9_000, cut(&[0, 1], &[2])));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_node_with_an_old_topology_declines_forwarded_writes() {
+    let changing = applications().adjusted(|plan| plan.workload.data.keyspace_changes = 4);
+    check(changing.seeds(1..=2).during(1_000..9_000, FaultKind::DiskFull { node: 0 }));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_request_at_all_gives_way_to_one_at_quorum() {
+    for fault in [FaultKind::DiskFull { node: 2 }, FaultKind::DiskHang { node: 2 }] {
+        let scenario = Scenario::nodes(3).seeds(1..=2).lasting(30_000);
+        scenario.during(0..30_000, fault).drill(Drill::QuorumBehindAll);
+    }
 }

@@ -2,10 +2,10 @@
 
 use super::features::{
     ALTERATIONS, BACKUPS, BAD_LINKS, CLOCK_STEPS, CLONE, CORRUPTION, DISK_ERRORS, DISK_FULL,
-    DISK_STALL, ELASTIC, EMPTIED_FOUNDER, EMPTY_DISKS, FACTORS, FEEDS, HINTS_ALONE, LARGE_CLUSTER,
+    DISK_STALL, ELASTIC, EMPTIED_FOUNDER, EMPTY_DISKS, FACTORS, HINTS_ALONE, LARGE_CLUSTER,
     LARGE_DC, LOSSY_READS, LOST_DC, LOST_MACHINES, LOST_NODE, MAJORITY_LOSS, MANY_CORES,
-    MANY_PARTITIONS, MIXED, MOVES, NEW_KEYSPACES, OVERLOAD, PARTITIONS, PERIODIC, POWER_CUTS,
-    PUBSUB, PURGES, QUOTAS, REDIS, REGROUPING, REQUEST_IDS, RESTARTS, RESTORE, RETIRED_NODES,
+    MANY_PARTITIONS, MOVES, NEW_KEYSPACES, OVERLOAD, PARTITIONS, PERIODIC, POWER_CUTS, PUBSUB,
+    PURGES, QUOTAS, REDIS, REGROUPING, REQUEST_IDS, RESTARTS, RESTORE, RETIRED_NODES,
     SECOND_FAULTS, SERIAL, SICK, SICK_DISK, SKEWED_CLOCKS, STALLS, TABLE_DAMAGE, THREE_REGIONS,
     TINY_DISKS, TOUCHES, WAN,
 };
@@ -69,13 +69,9 @@ pub(super) const EXCLUSIONS: &[(Names, &[Names], Reason)] = &[
         Conflict("purged and live keys must share partitions")),
     (&[OVERLOAD], &[&[MANY_CORES]],
         Conflict("the load is calibrated for the capacity of one stripe")),
-    (&[EMPTY_DISKS, RESTORE, CORRUPTION], &[LOST_NODES], OpenBug("refilling-voter-blocks-removal")),
     (&[REQUEST_IDS], &[&[CLOCK_STEPS, SKEWED_CLOCKS, SICK]], OpenBug("request-id-refused-after-correction")),
-    (&[SICK_DISK], &[&[MOVES, ELASTIC, ALTERATIONS, BACKUPS, FEEDS, MIXED, LARGE_DC, LARGE_CLUSTER]], OpenBug("full-disk-holds-forwarded-writes")),
-    (&[SICK_DISK], &[&[QUOTAS]], OpenBug("full-disk-beside-a-quota")),
-    (&[SICK], &[&[MOVES, ELASTIC]], OpenBug("move-fails-serial-writes")),
+    (&[SICK, SICK_DISK], &[&[ELASTIC]], OpenBug("new-nodes-hide-isolation")),
     (&[HINTS_ALONE], &[&[OVERLOAD]], OpenBug("overloaded-write-leaves-no-hint")),
-    (&[CLONE], &[&[WAN]], OpenBug("clone-acknowledges-writes")),
 ];
 
 /// The excluded pairs among the features that `has` selects.

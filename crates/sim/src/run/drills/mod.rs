@@ -3,11 +3,13 @@
 //! A function that returns `None` has recorded a finding, and ends the drill.
 
 mod clocks;
+mod compound;
 mod counters;
 mod damage;
 mod dead_node;
 mod deltas;
 mod founders;
+mod levels;
 mod newcomers;
 mod purge_leaders;
 mod quotas;
@@ -19,6 +21,7 @@ mod voters;
 use super::feeds::roll_back;
 use super::phases::warm_up;
 use crate::world::World;
+pub use compound::{CompoundFailure, FailureKind, Layout};
 
 /// A scripted event. Each needs one datacenter with the stated number of founders (initial nodes).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +37,8 @@ pub enum Drill {
     UnreadableTopology,
     /// Two nodes grow to three datacenters, and the first datacenter is lost. Old nodes are upgraded in between.
     FirstDatacenterLost,
+    /// The first of three nodes dies, and the second is drained before gossip notices. The replication factor must be 2.
+    DrainBesideDeadNode,
     /// Three nodes get more servers, which connect late or never start.
     SlowNewcomers,
     /// Twelve nodes join a cluster of three at once.
@@ -75,22 +80,19 @@ pub enum Drill {
     CounterChurn,
     /// A cluster with an old node is asked for a keyspace with data types.
     EarlyDataTypes,
+    /// A serial key is written at `ALL`, then at `QUORUM`. The plan's fault must hit the last of three nodes for 30 s.
+    QuorumBehindAll,
 }
 
 impl Drill {
     pub(super) fn execute(self, world: &mut World) {
-        world.boot_all();
-        if warm_up(world).is_none() {
-            return world.recorder.find("liveness", "the cluster did not come up".to_owned());
-        }
-        // Wait for the voters to commit their first topology change.
-        steps::pause(world);
         let script = match self {
             Self::ReinstalledFounder => founders::reinstall,
             Self::SecondCluster => founders::found_second_cluster,
             Self::OldRelease => releases::start_old_release,
             Self::UnreadableTopology => releases::start_without_feature,
             Self::FirstDatacenterLost => voters::lose_first_datacenter,
+            Self::DrainBesideDeadNode => voters::drain_beside_dead_node,
             Self::KeyspaceWithoutVoters => tables::create_without_voters,
             Self::KeyspaceDuringFinalization => tables::create_during_finalization,
             Self::RestartWithFastClock => clocks::restart_with_fast_clock,
@@ -106,12 +108,24 @@ impl Drill {
             Self::InterruptedSettling => counters::write_while_settling,
             Self::CounterChurn => counters::restart_and_move,
             Self::EarlyDataTypes => counters::create_before_finalization,
+            Self::QuorumBehindAll => levels::write_behind_all,
             Self::ClusterRollback => roll_back,
             Self::SlowNewcomers => newcomers::start_slowly,
             Self::ManyNewcomers => newcomers::start_together,
         };
-        if script(world).is_some() {
-            world.recorder.reach("drill completed");
-        }
+        run_script(world, script);
+    }
+}
+
+/// Starts the cluster, and runs `script` on it.
+fn run_script(world: &mut World, script: impl FnOnce(&mut World) -> Option<()>) {
+    world.boot_all();
+    if warm_up(world).is_none() {
+        return world.recorder.find("liveness", "the cluster did not come up".to_owned());
+    }
+    // Wait for the voters to commit their first topology change.
+    steps::pause(world);
+    if script(world).is_some() {
+        world.recorder.reach("drill completed");
     }
 }
