@@ -44,3 +44,11 @@ fn voters_spread_over_three_datacenters_once_finalized() {
 fn votes_avoid_a_node_that_has_just_died() {
     cluster(3).replicas(2).drill(Drill::DrainBesideDeadNode);
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_table_is_quarantined_while_a_replica_is_down() {
+    Scenario::drawn(include_str!("quarantine_across_a_power_loss.json"))
+        .run()
+        .all_had(&["damaged table quarantined", "damaged file salvaged"]);
+}
