@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use atoll_sim::batch::mutants::needs;
 use atoll_sim::plan::{FileError, Plan, Tier};
-use atoll_sim::run::Trace;
+use atoll_sim::run::{FailureKind, Layout, Trace};
 use clap::builder::PossibleValuesParser;
 use clap::{Args, ColorChoice, Parser, Subcommand, ValueEnum};
 
@@ -44,6 +44,8 @@ pub(crate) enum Command {
     Large(LargeArgs),
     /// Run one real node among scripted peers, a third of which stop responding
     Scripted(ScriptedArgs),
+    /// Inject overlapping failures, and recover from them as the manual says
+    Recover(RecoverArgs),
     /// Worker process of a batch; reads jobs from standard input
     #[command(hide = true)]
     Worker,
@@ -106,6 +108,21 @@ pub(crate) struct WorkerArgs {
 pub(crate) struct ReplayArgs {
     /// A failure file or a plan
     pub(crate) file: PathBuf,
+    #[command(flatten)]
+    pub(crate) tracing: TraceArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RecoverArgs {
+    /// The failures, in order [default: every ordered pair]
+    #[arg(value_enum, value_name = "FAILURE", num_args = 1..=3, action = clap::ArgAction::Set)]
+    pub(crate) kinds: Vec<FailureKind>,
+    /// The clusters
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "three-nodes,two-dcs")]
+    pub(crate) layout: Vec<Layout>,
+    /// Random seed, which also selects the failing nodes
+    #[arg(long, value_name = "S", default_value_t = 0)]
+    pub(crate) seed: u64,
     #[command(flatten)]
     pub(crate) tracing: TraceArgs,
 }

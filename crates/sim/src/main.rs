@@ -1,4 +1,5 @@
-//! The command line of the simulator: `run`, `replay`, `shrink`, `enumerate`, `mutants`, `list-mutants`, `scale`, `large`, `scripted`.
+//! The command line of the simulator: `run`, `replay`, `shrink`, `enumerate`, `mutants`, `list-mutants`, `scale`, `large`, `scripted`,
+//! `recover`.
 //!
 //! Results go to standard output, progress and traces to standard error. Exit codes: 0 no violation, 1 a violation or a run that
 //! could not be executed, 2 an invalid command line or file.
@@ -62,6 +63,7 @@ fn execute(cli: Cli) -> Result<Verdict, Error> {
         Command::Scale(arguments) => Ok(commands::scale(&arguments)),
         Command::Large(arguments) => sizes::large(&arguments),
         Command::Scripted(arguments) => Ok(sizes::scripted(&arguments)),
+        Command::Recover(arguments) => Ok(single::recover(&arguments)),
         Command::Worker => commands::work(),
     }
 }

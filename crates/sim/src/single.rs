@@ -1,15 +1,24 @@
-//! The commands that run one seed, replay or shrink a plan, and enumerate crash images.
+//! The commands that run one seed or recovery, replay or shrink a plan, and enumerate crash images.
 
 use std::path::Path;
 
 use atoll_sim::batch::{Job, Outcome, Process, Worker, describe_outcome, execute, invariants};
 use atoll_sim::enumerate;
 use atoll_sim::plan::{FailureFile, Plan};
-use atoll_sim::run::Trace;
+use atoll_sim::run::{CompoundFailure, Trace, run_recovery};
 use atoll_sim::shrink::{ShrinkProgress, shrink as shrink_plan};
 
-use crate::args::{EnumerateArgs, Error, RunArgs, ShrinkArgs, Verdict, say};
+use crate::args::{EnumerateArgs, Error, RecoverArgs, RunArgs, ShrinkArgs, Verdict, say};
 use crate::commands;
+
+/// The situations that `recover` prints.
+const RECOVERY_EVENTS: [&str; 5] = [
+    "damaged disk replaced",
+    "full disk cannot vote",
+    "voters replaced by force",
+    "acknowledged write lost",
+    "loss reported to the operator",
+];
 
 /// Runs one seed in this process, or saves its plan.
 pub(crate) fn run_seed(
@@ -31,6 +40,28 @@ pub(crate) fn replay(path: &Path, trace: Trace) -> Result<Verdict, Error> {
     let file = FailureFile::load(path)?;
     eprintln!("{}: {}", path.display(), file.plan.summary());
     Ok(run_plan(file.plan, trace))
+}
+
+/// Runs one compound failure or all pairs, and prints a line for each.
+pub(crate) fn recover(RecoverArgs { kinds, layout, seed, tracing }: &RecoverArgs) -> Verdict {
+    let failures = layout.iter().flat_map(|layout| match kinds.as_slice() {
+        [] => CompoundFailure::pairs(*layout, *seed).collect(),
+        kinds => vec![CompoundFailure::new(*layout, kinds, *seed)],
+    });
+    let mut verdict = Verdict::Kept;
+    for failure in failures {
+        let report = run_recovery(&failure, tracing.mode());
+        let mut line = format!("{}: {} s", failure.command(), report.simulated.as_secs());
+        for event in RECOVERY_EVENTS.into_iter().filter(|of| report.situations.contains_key(*of)) {
+            line.extend([", ", event]);
+        }
+        say(&format!("{line}\n"));
+        for violation in report.violations {
+            say(&format!("  VIOLATED {}: {}\n", violation.invariant, violation.detail));
+            verdict = Verdict::Violated;
+        }
+    }
+    verdict
 }
 
 fn run_plan(plan: Plan, trace: Trace) -> Verdict {

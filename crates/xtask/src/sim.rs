@@ -9,7 +9,7 @@ use std::process::{Command, ExitCode};
 use crate::process::{exit_code, optimized};
 
 /// Commands of the simulator that are written out.
-const COMMANDS: [&str; 9] = [
+const COMMANDS: [&str; 10] = [
     "run",
     "replay",
     "shrink",
@@ -19,6 +19,7 @@ const COMMANDS: [&str; 9] = [
     "scale",
     "large",
     "scripted",
+    "recover",
 ];
 
 /// Runs the simulator; its exit code is ours. `None` if the arguments name no command.

@@ -18,6 +18,7 @@ use super::data_types;
 use super::epochs::RETRY_DELAY;
 use super::phases::LWW;
 use super::recovery::{Doing, Operator, wait_for, wait_until_settled};
+use super::status::check_status_of_reads;
 use crate::history::LossKind;
 use crate::plan::{Incident, Plan};
 use crate::world::{Newcomer, World};
@@ -50,6 +51,9 @@ pub(super) fn begin_incident(world: &World, span: Duration) -> Doing {
 pub(super) fn end_incident(world: &mut World, doing: &Doing) -> bool {
     match world.plan().workload.incident {
         Some(Incident::LostNode | Incident::LostDc) => {
+            if doing.lock().is_some() {
+                check_status_of_reads(world);
+            }
             let is_over = wait_for(world, doing) && wait_until_settled(world);
             world.forget_ended();
             world.recorder.reach("lost machines given up");

@@ -12,18 +12,15 @@ use std::time::Duration;
 use atoll_prng::Prng;
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::topology::{Edit, Topology};
-use atoll_protocol::wire::{Reply, Request};
-use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::admin::Admin;
 use super::epochs::{Changes, Fate, RETRY_DELAY};
-use super::recovery::has_majority;
+use super::recovery::{Doing, Operator};
+use super::status::check_status_of_reads;
 use super::visitor::PATIENCE;
 use crate::clients::Control;
 use crate::exec::Owner;
 use crate::history::LossKind;
-use crate::record::Recorder;
 use crate::world::{Newcomer, World};
 
 /// Longest pause before each step of the administrator, and between two losses.
@@ -64,17 +61,14 @@ pub(super) struct Losses {
     /// The lost nodes. The list is emptied when they are added to the cluster again.
     lost: Mutex<Vec<Lost>>,
     /// A description of what the administrator is waiting for; `None` once the nodes are removed.
-    waits_for: Arc<Mutex<Option<String>>>,
+    waits_for: Doing,
 }
 
 /// The administrator that replaces the lost machines.
 struct Replacer {
-    admin: Admin,
-    recorder: Recorder,
+    /// Its requests go to the surviving initial nodes, and to the replacements once they start.
+    operator: Operator,
     lost: Vec<Lost>,
-    /// The processes that receive the requests: the surviving initial nodes, and the replacements once they start.
-    seats: Vec<usize>,
-    waits_for: Arc<Mutex<Option<String>>>,
 }
 
 /// Schedules the plan's machine losses within `span`, and starts an administrator that replaces them.
@@ -93,28 +87,28 @@ pub(super) fn lose_machines(world: &World, control: &Control, span: Duration) ->
     let losses: Vec<_> = numbers.iter().map(|number| world.lose(*number, how)).collect();
     let comebacks: Vec<_> = numbers.iter().map(|number| world.bring_back(*number)).collect();
     let Some((mut replacer, owner)) = Replacer::new(world, &lost) else { return Losses::default() };
-    let waits_for = Arc::clone(&replacer.waits_for);
+    let waits_for = Arc::clone(&replacer.operator.doing);
     let (control, begin) = (control.clone(), span.mul_f64(prng.below(60) as f64 / 100.0));
     let work = async move {
-        replacer.admin.env.sleep(begin).await;
+        replacer.operator.admin.env.sleep(begin).await;
         for lose in losses {
             lose();
             replacer.pause().await;
         }
         let was_forced = replacer.declare_lost().await;
         joins.iter().for_each(|join| join());
-        replacer.seats.extend(replacer.lost.iter().map(|lost| lost.successor.process.0));
+        replacer.operator.seats.extend(replacer.lost.iter().map(|lost| lost.successor.process.0));
         if returns == Return::WhileMoving && !was_forced {
             replacer.pause().await;
             comebacks.iter().for_each(|comeback| comeback());
-            replacer.recorder.reach("lost machine came back");
+            replacer.operator.recorder.reach("lost machine came back");
         }
         replacer.remove(&control).await;
         if returns == Return::AfterRemoval {
             comebacks.iter().for_each(|comeback| comeback());
-            replacer.recorder.reach("removed node came back");
+            replacer.operator.recorder.reach("removed node came back");
         }
-        *replacer.waits_for.lock() = None;
+        *replacer.operator.doing.lock() = None;
     };
     world.exec.spawn(owner, "admin", Box::pin(work));
     Losses { lost: Mutex::new(lost), waits_for }
@@ -152,27 +146,21 @@ impl Losses {
 
 impl Replacer {
     fn new(world: &World, lost: &[Lost]) -> Option<(Self, Owner)> {
-        let (admin, owner) = Admin::new(world)?;
         let mut seats: Vec<usize> = (0..usize::from(world.plan().shape.nodes())).collect();
         seats.retain(|seat| lost.iter().all(|lost| lost.number != *seat));
-        let waits_for = Arc::new(Mutex::new(Some("a topology".to_owned())));
-        let (recorder, lost) = (world.recorder.clone(), lost.to_vec());
-        Some((Self { admin, recorder, lost, seats, waits_for }, owner))
+        let (operator, owner) = Operator::new(world, seats)?;
+        Some((Self { operator, lost: lost.to_vec() }, owner))
     }
 
     async fn pause(&mut self) {
-        let pause = Duration::from_millis(self.admin.prng.below(PAUSE_MS_MAX));
-        self.admin.env.sleep(pause).await;
-    }
-
-    fn seat(&mut self) -> usize {
-        self.admin.prng.pick(&self.seats).copied().unwrap_or(0)
+        let pause = Duration::from_millis(self.operator.admin.prng.below(PAUSE_MS_MAX));
+        self.operator.admin.env.sleep(pause).await;
     }
 
     /// Submits `edits` to a surviving node and returns the resulting topology.
     async fn change(&mut self, edits: Vec<Edit>) -> Option<Topology> {
-        let seat = self.seat();
-        self.admin.change(seat, edits, &self.recorder).await.ok()
+        let seat = self.operator.seat();
+        self.operator.admin.change(seat, edits, &self.operator.recorder).await.ok()
     }
 
     fn names(&self) -> Vec<Name> {
@@ -187,17 +175,9 @@ impl Replacer {
             adds.chain(names.iter().cloned().map(|node| Edit::Lose { node })).collect();
         let mut was_forced = false;
         while self.change(edits.clone()).await.is_none() {
-            self.admin.env.sleep(RETRY_DELAY).await;
-            let Some(topology) = self.change(Vec::new()).await else { continue };
-            *self.waits_for.lock() = Some(format!("the voters of epoch {}", topology.epoch()));
-            if has_majority(&topology, &names) {
-                continue;
-            }
-            was_forced = true;
-            let (seat, force) = (self.seat(), Request::ReplaceVoters { lost: names.clone() });
-            if let Some((Reply::Topology, _)) = self.admin.ask(seat, &force, Bytes::new()).await {
-                self.recorder.reach("voters replaced by force");
-            }
+            self.operator.admin.env.sleep(RETRY_DELAY).await;
+            self.operator.note("the voters".to_owned());
+            was_forced |= self.operator.force_if_needed(&names).await;
         }
         was_forced
     }
@@ -206,15 +186,15 @@ impl Replacer {
     async fn remove(&mut self, control: &Control) {
         let edits: Vec<Edit> = self.names().into_iter().map(|node| Edit::Remove { node }).collect();
         while self.change(edits.clone()).await.is_none() {
-            self.admin.env.sleep(REMOVE_EVERY).await;
+            self.operator.admin.env.sleep(REMOVE_EVERY).await;
             let Some(topology) = self.change(Vec::new()).await else { continue };
             let (moves, epoch) = (topology.moves().len(), topology.epoch());
-            *self.waits_for.lock() = Some(format!("{moves} partitions in epoch {epoch}"));
+            self.operator.note(format!("{moves} partitions in epoch {epoch}"));
             if control.is_over() {
                 self.change(self.unblocking(&topology)).await;
             }
         }
-        self.recorder.reach("lost machine replaced");
+        self.operator.recorder.reach("lost machine replaced");
     }
 
     /// Edits that clear obstacles left by other administrators: paused moves, weights of nodes that never started, and a revert
@@ -249,6 +229,9 @@ pub(super) fn check_losses(world: &mut World, losses: &Losses, changes: &Changes
         return;
     }
     let end = world.exec.now().after(PATIENCE);
+    if losses.is_pending() {
+        check_status_of_reads(world);
+    }
     if !world.run_until(end, |_| losses.waits_for.lock().is_none()) {
         let detail = format!(
             "the administrator waits for {:?}; {}",
@@ -274,7 +257,7 @@ fn add_again(world: &mut World, lost: &[Lost]) {
     let work = async move {
         let edits: Vec<Edit> = replacer.lost.iter().map(|lost| lost.add_again.clone()).collect();
         while told.lock().is_none() {
-            replacer.admin.env.sleep(RETRY_DELAY).await;
+            replacer.operator.admin.env.sleep(RETRY_DELAY).await;
             let changed = replacer.change(edits.clone()).await;
             *told.lock() = changed.map(Arc::new);
         }

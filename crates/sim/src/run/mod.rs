@@ -31,8 +31,10 @@ mod keyspaces;
 mod epochs;
 mod factors;
 mod incidents;
-mod recovery;
 mod losses;
+mod manual;
+mod status;
+mod recovery;
 mod salvages;
 mod scaling;
 mod scans;
@@ -57,7 +59,7 @@ use crate::plan::{Incident, Knobs, Plan};
 use crate::world::World;
 
 pub use crate::exec::Trace;
-pub use drills::Drill;
+pub use drills::{CompoundFailure, Drill, FailureKind, Layout};
 pub use large::{Growth, Measurement, run_large, run_scripted};
 
 /// The result of a run.
@@ -90,6 +92,11 @@ pub fn run(plan: &Plan, trace: Trace) -> Report {
 /// Runs `drill` on the cluster of `plan`, instead of its workload and faults.
 pub fn run_drill(plan: &Plan, drill: Drill, trace: Trace) -> Report {
     run_with(plan, trace, |world| drill.execute(world))
+}
+
+/// Runs `failure`, and the operator's recovery from it.
+pub fn run_recovery(failure: &CompoundFailure, trace: Trace) -> Report {
+    run_with(&failure.plan(), trace, |world| failure.execute(world))
 }
 
 fn run_with(plan: &Plan, trace: Trace, execute: impl FnOnce(&mut World)) -> Report {

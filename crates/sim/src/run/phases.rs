@@ -45,6 +45,7 @@ use super::salvages::{check_salvages, damage_at_rest};
 use super::scaling::{begin_scaling, check_scaling};
 use super::scans::check_scans;
 use super::serial::{Counters, Serial, check_serial, start_serial};
+use super::status::check_status_of_reads;
 use super::steering::{resume_moves, steer_moves};
 use super::visitor::{PATIENCE, READ_DEADLINE, new_client};
 use super::wan::{check_drains, start_load};
@@ -109,6 +110,7 @@ pub(super) fn execute(world: &mut World) {
     }
     damage_at_rest(world);
     draw_rollback(world);
+    check_status_of_reads(world);
 }
 
 /// Waits for the cluster to start, and returns the workload's keys once a node knows their keyspaces.

@@ -1,15 +1,14 @@
 //! I33: documented commands bring any cluster back to health.
 //!
-//! [`Operator`] knows only what `docs/operate/nodes.md` says, and follows the typed reason of each rejection. It gives each command until it is
+//! [`Operator`] knows only what the manual says (`manual.rs`), and follows the typed reason of each rejection. It gives each command until it is
 //! accepted once: the nodes must finish the rest. [`check_health`] runs in every run, after everything else has ended.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_protocol::change::{Change, Reason, Rejection, Removal};
-use atoll_protocol::ids::Name;
+use atoll_protocol::change::{Change, Rejection, Removal};
 use atoll_protocol::topology::{ClusterVersion, Topology};
-use atoll_protocol::wire::{Reply, Request};
+use atoll_protocol::wire::{ChangeReport, Reply, Request};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
@@ -24,7 +23,7 @@ use crate::world::World;
 pub(super) const RECOVERABLE: &str = "I33 documented commands restore health";
 
 /// The codes of the status conditions that a healthy cluster must not report.
-const UNHEALTHY: [&str; 2] = ["replicas-differ", "data-lost"];
+const UNHEALTHY: [&str; 3] = ["replicas-differ", "data-lost", "majority-lost"];
 
 /// The deadline for creating a keyspace with settings. It is long because the request cannot be repeated after a timeout, and may
 /// have to wait for other topology changes.
@@ -37,23 +36,34 @@ pub(super) type Doing = Arc<Mutex<Option<String>>>;
 pub(super) struct Operator {
     pub(super) admin: Admin,
     pub(super) recorder: Recorder,
-    /// The number of nodes, counted from the first, to which the operator sends requests.
-    seats: usize,
-    doing: Doing,
+    /// The processes to which the operator sends requests.
+    pub(super) seats: Vec<usize>,
+    pub(super) doing: Doing,
 }
 
 impl Operator {
+    /// An operator on its own machine.
+    pub(super) fn new(world: &World, seats: Vec<usize>) -> Option<(Self, Owner)> {
+        let (admin, owner) = Admin::new(world)?;
+        let doing = Arc::new(Mutex::new(Some("nothing yet".to_owned())));
+        Some((Self { admin, recorder: world.recorder.clone(), seats, doing }, owner))
+    }
+
+    /// Records the current step, for the report of a timeout.
+    pub(super) fn note(&self, step: String) {
+        *self.doing.lock() = Some(step);
+    }
+
     /// Starts an operator that runs `work`, and sends its requests to the first `seats` nodes.
     pub(super) fn start<F>(world: &World, seats: usize, work: impl FnOnce(Self) -> F) -> Doing
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let Some((admin, owner)): Option<(Admin, Owner)> = Admin::new(world) else {
+        let Some((operator, owner)) = Self::new(world, (0..seats).collect()) else {
             return Doing::default();
         };
-        let doing = Arc::new(Mutex::new(Some("nothing yet".to_owned())));
-        let work =
-            work(Self { admin, recorder: world.recorder.clone(), seats, doing: doing.clone() });
+        let doing = operator.doing.clone();
+        let work = work(operator);
         let told = doing.clone();
         world.exec.spawn(
             owner,
@@ -74,15 +84,18 @@ impl Operator {
 
     /// A random one of the operator's nodes.
     pub(super) fn seat(&mut self) -> usize {
-        self.admin.prng.index(self.seats)
+        self.admin.prng.pick(&self.seats).copied().unwrap_or(0)
     }
 
     /// Sends a command once. The error contains the rejection, if any.
-    pub(super) async fn command(&mut self, change: &Change) -> Result<(), Option<Rejection>> {
+    pub(super) async fn command(
+        &mut self,
+        change: &Change,
+    ) -> Result<ChangeReport, Option<Rejection>> {
         let answer = self.ask(&Request::Change(change.clone())).await.map(|(reply, _)| reply);
-        *self.doing.lock() = Some(format!("{change:?}, answered with {answer:?}"));
+        self.note(format!("{change:?}, answered with {answer:?}"));
         match answer {
-            Some(Reply::Changed(changed)) => changed.map(drop).map_err(Some),
+            Some(Reply::Changed(changed)) => changed.map_err(Some),
             _ => Err(None),
         }
     }
@@ -102,37 +115,6 @@ impl Operator {
         }
     }
 
-    /// Declares the `lost` machines lost, with the command that `change` builds. Accepts data loss or replaces the voters if
-    /// necessary.
-    pub(super) async fn give_up(&mut self, lost: &[Name], change: impl Fn(Removal) -> Change) {
-        let mut removal = Removal::Lost;
-        while let Err(rejection) = self.command(&change(removal)).await {
-            match rejection.map(|rejection| rejection.reason) {
-                Some(Reason::LastReplicas) => removal = Removal::LostWithData,
-                Some(Reason::Undecided) => self.force_if_needed(lost).await,
-                _ => {}
-            }
-            self.admin.env.sleep(RETRY_DELAY).await;
-        }
-        if removal == Removal::LostWithData {
-            self.recorder.reach("loss of data accepted");
-        }
-    }
-
-    /// Replaces the voters if no majority is left without the `lost` ones.
-    async fn force_if_needed(&mut self, lost: &[Name]) {
-        let Some((Reply::Topology, document)) = self.ask(&Request::EditTopology(Vec::new())).await
-        else {
-            return;
-        };
-        if Topology::from_document(&document).is_ok_and(|topology| !has_majority(&topology, lost))
-            && let Some((Reply::Topology, _)) =
-                self.ask(&Request::ReplaceVoters { lost: lost.to_vec() }).await
-        {
-            self.recorder.reach("voters replaced by force");
-        }
-    }
-
     /// The conditions of all nodes that a healthy cluster does not have.
     async fn troubles(&mut self) -> Vec<String> {
         let Some((Reply::Conditions(reports), _)) = self.ask(&Request::Conditions).await else {
@@ -146,10 +128,25 @@ impl Operator {
     }
 }
 
-/// Whether enough voters are left without those that are `lost`.
-pub(super) fn has_majority(topology: &Topology, lost: &[Name]) -> bool {
-    let voters = topology.voters().iter().filter_map(|voter| topology.node(*voter));
-    voters.filter(|voter| !lost.contains(&voter.name)).count() >= topology.votes_needed()
+/// Runs `work` as an operator of the running nodes, and returns its result. On a timeout, records a finding.
+pub(super) fn perform<F>(world: &mut World, work: impl FnOnce(Operator) -> F) -> Option<F::Output>
+where
+    F: Future<Output: Send> + Send + 'static,
+{
+    let seats = world.running().iter().map(|node| node.process.0).collect();
+    let (operator, owner) = Operator::new(world, seats)?;
+    let (doing, result) = (operator.doing.clone(), Arc::new(Mutex::new(None)));
+    let (work, told) = (work(operator), result.clone());
+    let task = async move {
+        let output = work.await;
+        *told.lock() = Some(output);
+    };
+    world.exec.spawn(owner, "admin", Box::pin(task));
+    if !world.run_until(world.exec.now().after(PATIENCE), |_| result.lock().is_some()) {
+        report_stuck(world, &doing);
+    }
+    world.exec.kill(owner.process);
+    result.lock().take()
 }
 
 /// Waits until all nodes have `version`. A new cluster reaches its version with its first topology change.
@@ -165,12 +162,14 @@ pub(super) fn wait_for(world: &mut World, doing: &Doing) -> bool {
     let end = world.exec.now().after(PATIENCE);
     let is_done = world.run_until(end, |_| doing.lock().is_none());
     if !is_done {
-        world.recorder.find(
-            RECOVERABLE,
-            format!("the operator is stuck at {:?}; {}", doing.lock(), world.describe_down()),
-        );
+        report_stuck(world, doing);
     }
     is_done
+}
+
+fn report_stuck(world: &World, doing: &Doing) {
+    let detail = format!("the operator is stuck at {:?}; {}", doing.lock(), world.describe_down());
+    world.recorder.find(RECOVERABLE, detail);
 }
 
 /// Waits until no running member has a change in progress. On a timeout, records a violation and returns false.
@@ -208,7 +207,7 @@ pub(super) fn check_health(world: &mut World) {
     let members = world.members();
     let running =
         members.last().and_then(|(node, _)| topology.node(*node)).map(|node| node.name.clone());
-    let has_losses = !topology.losses().is_empty();
+    let has_losses = !topology.losses().is_empty() || !topology.lost_majorities().is_empty();
     let doing = Operator::start(world, members.len(), async move |mut operator| {
         if let Some(node) = running
             && operator
@@ -222,13 +221,13 @@ pub(super) fn check_health(world: &mut World) {
         }
         if has_losses {
             while operator.troubles().await.is_empty() {
-                *operator.doing.lock() = Some("waiting for a node to report the loss".to_owned());
+                operator.note("waiting for a node to report the loss".to_owned());
                 operator.admin.env.sleep(RETRY_DELAY).await;
             }
             operator.insist(&Change::AcknowledgeLoss).await;
         }
         while let troubles @ [_, ..] = operator.troubles().await.as_slice() {
-            *operator.doing.lock() = Some(troubles.join("; "));
+            operator.note(troubles.join("; "));
             operator.admin.env.sleep(RETRY_DELAY).await;
         }
     });

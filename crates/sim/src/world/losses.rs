@@ -2,15 +2,62 @@
 
 use std::sync::Arc;
 
+use atoll_protocol::directory::ServingState;
+use atoll_protocol::ids::Name;
 use atoll_protocol::topology::Topology;
 
 use super::member::Stop;
 use super::{Command, World};
 use crate::disk::Loss;
+use crate::exec::ProcessId;
 use crate::history::{Forgetting, LossKind};
 use crate::plan::Release;
 
+/// A member of the cluster whose process runs.
+pub(crate) struct Running {
+    /// Its position among the world's nodes.
+    pub(crate) number: usize,
+    pub(crate) process: ProcessId,
+    pub(crate) name: Name,
+    pub(crate) dc: Name,
+}
+
 impl World {
+    /// The running members of the newest topology.
+    pub(crate) fn running(&self) -> Vec<Running> {
+        let Some(topology) = self.newest_topology() else { return Vec::new() };
+        let members = self.nodes.iter().enumerate();
+        let members = members.filter(|(_, of)| of.is_up() && topology.has(of.own.0));
+        Vec::from_iter(members.filter_map(|(number, member)| {
+            let (node, dc) = (topology.node(member.own.0)?, topology.dc(member.own.1)?);
+            let (name, dc) = (node.name.clone(), dc.name.clone());
+            Some(Running { number, process: member.process, name, dc })
+        }))
+    }
+
+    /// Whether a node is refilling its data directory.
+    pub(crate) fn is_filling(&self, number: usize) -> bool {
+        let life = self.nodes.get(number).and_then(|member| member.life.as_ref());
+        life.is_some_and(|(_, node)| node.replica().standing() == ServingState::Filling)
+    }
+
+    /// Powers off the machines of the nodes that were removed.
+    pub(crate) fn switch_off_removed(&mut self) {
+        let Some(topology) = self.newest_topology() else { return };
+        let removed = self.present().filter(|member| !topology.has(member.own.0));
+        for process in Vec::from_iter(removed.map(|member| member.process)) {
+            self.on_retire(process);
+        }
+    }
+
+    /// Restarts a node on the snapshot of its disk.
+    pub(crate) fn restore_snapshot(&mut self, number: usize) {
+        self.count("older copy restored");
+        self.kill(number, Loss::PowerLost);
+        self.roll_back_disk(number);
+        self.boot(number);
+    }
+
     /// Returns a callback that powers off a founder's machine without restarting it. `how` says whether it may come back.
     pub fn lose(&self, node: usize, how: LossKind) -> impl Fn() + Send + Sync + use<> {
         let commands = self.commands.clone();
@@ -23,7 +70,8 @@ impl World {
         move || commands.lock().push_back(Command::Return(node))
     }
 
-    pub(super) fn on_lose(&mut self, number: usize, how: LossKind) {
+    /// Powers off a machine without restarting it.
+    pub(crate) fn lose_now(&mut self, number: usize, how: LossKind) {
         self.count("machine lost");
         self.kill(number, Loss::PowerLost);
         let Some(member) = self.nodes.get_mut(number) else { return };

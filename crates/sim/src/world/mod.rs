@@ -61,6 +61,7 @@ use crate::net::{Dial, Net};
 use crate::plan::{Plan, Release, Tier};
 use crate::record::Recorder;
 
+pub(crate) use losses::Running;
 pub use newcomer::Newcomer;
 pub(crate) use pubsub::{PUBSUB_DATABASE, SHARED_CHANNEL};
 pub use start::REPAIR_CYCLE;
@@ -431,7 +432,7 @@ impl World {
             Command::CheckWork => self.strike_work(),
             Command::Join(process) => self.on_join(process),
             Command::Retire(process) => self.on_retire(process),
-            Command::Lose { node, how } => self.on_lose(node, how),
+            Command::Lose { node, how } => self.lose_now(node, how),
             // Skip rollbacks after healing, because an operator may then finalize the upgrade.
             Command::Install(_, release) if self.is_healing && release < Release::Current => {}
             Command::Install(node, release) => self.install(node, release),

@@ -5,6 +5,7 @@
 //! - `clusters`: whole runs with most features in use.
 //! - `crash_images`: the storage engine alone, after a crash at every point of a workload.
 //! - `large`: small forms of the `large` and `scripted` commands, and large topologies.
+//! - `recovery`: overlapping failures, and an operator who follows the manual.
 //! - `requests`: situations on the request path that random plans rarely reach.
 //! - `builder`: how a scenario is written; `trouble`: names for the faults.
 //!
@@ -30,6 +31,7 @@ mod processes;
 mod pubsub;
 mod purges;
 mod quotas;
+mod recovery;
 mod regressions;
 mod requests;
 mod scaling;

@@ -43,6 +43,7 @@ const WITNESSES: &[(&str, &str)] = &[
     ("get-speculates-once", "I32 a request succeeds if its level can be met"),
     ("running-node-lost", "I33 a node that answers is not lost"),
     ("loss-needs-spare", "I33 documented commands restore health"),
+    ("running-counts-as-working", "I75 the status calls nothing available that keeps failing"),
     ("revoke-takes-both", "I34 a password is valid until it is revoked"),
     ("newest-hash-wins", "I35 a field stays until it is removed, and never returns"),
     ("deletion-forgets-context", "I53/P1 a delete removes exactly what it saw"),
