@@ -63,6 +63,16 @@ atoll_seeded_bug::mutants! {
     WanQueueUnbounded = "wan-queue-unbounded", "Atoll 2026-12", "P7", Tests("atoll_protocol", "wan::"),
         "the replication backlog grows in memory";
 
+    /// With data types, a put replaces a string that its context does not cover (`protocol/types/round`).
+    /// Circumstance: another write between a client's read and its put.
+    UnseenStringReplaced = "unseen-string-replaced", "Atoll 2027-01", "P2", Tests("atoll_protocol", "types::tests::data_types::edits::"),
+        "concurrent updates lose changes in a healthy datacenter";
+
+    /// With data types, a read of a missing key returns an empty context (`protocol/version`).
+    /// Circumstance: another client creates the key between that read and the put.
+    MissingKeyContextEmpty = "missing-key-context-empty", "Atoll 2027-01", "P2", Tests("atoll_protocol", "types::tests::data_types::edits::"),
+        "initializing a counter erases additions";
+
     /// A merge keeps both copies of one write if their expiries differ (`protocol::record`).
     /// Circumstance: a value's TTL is extended.
     ExtensionMakesSibling = "extension-makes-sibling", "Atoll 2026-12", "P2", Cluster,

@@ -99,10 +99,10 @@ impl KeyEdit {
             Kind::DataTypes => return Ok(()),
             Kind::Serial if self.request.is_none() => return Ok(()),
             Kind::Serial => {
-                "a serial keyspace does not remember request IDs; omit the ID, or use a keyspace that was created with --data-types"
+                "a serial keyspace does not remember request IDs; omit the ID, or use a keyspace that was created with --kind merged"
             }
             Kind::Available | Kind::Lww => {
-                "concurrent edits would be lost; use a serial keyspace, or create one with `atoll keyspace create NAME --data-types`"
+                "concurrent edits would be lost; use a serial keyspace, or create a merged one with `atoll keyspace create NAME --kind merged`"
             }
         };
         Err(Failure::coded(ErrorCode::NeedsDataTypes, detail))

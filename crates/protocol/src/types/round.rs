@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::fields::MergedFields;
 use super::journal::{Change, Journal, Start};
-use super::tallied::{Bases, Tallied, type_of};
+use super::tallied::{Bases, Tallied};
 use super::value::Value;
 use super::{Key, Kind, RequestId, Rules, Update};
 use crate::mutants::{Mutant, seeded_bug};
@@ -161,7 +161,7 @@ impl Round {
 /// A context has no totals, so the write cannot cancel only the additions that its client has seen.
 ///
 /// # Errors
-/// [`ErrorCode::StaleContext`] if that would remove fields or additions that `context` does not cover, unless it is empty.
+/// [`ErrorCode::StaleContext`] if that would replace a value that `context` does not cover, unless it is empty.
 /// [`ErrorCode::WrongType`] for a list.
 pub fn replacement(
     record: &Record,
@@ -171,9 +171,8 @@ pub fn replacement(
     now: WallTime,
 ) -> Result<(CellBody, Context), Failure> {
     debug_assert!(!body.is_deletion() || expires_at.is_none(), "a deletion never expires");
-    let is_checked: bool = context.entries().next().is_some() && !context.is_backfill();
-    if is_checked && record.cells().any(|(dot, cell)| !context.covers(dot) && has_edits(cell)) {
-        let detail = "the key was edited after it was read; read it again, or write without a context to replace all of it";
+    if misses_a_value(record, context) {
+        let detail = "the key was written after it was read; read it again, or write without a context to replace all of it";
         return Err(Failure::coded(ErrorCode::StaleContext, detail));
     }
     let mut round = Round::new(record, UNLIMITED, now, Timestamp::default());
@@ -197,10 +196,17 @@ pub fn replacement(
     Ok((round.into_body(), seen))
 }
 
-/// Whether `cell` holds collection fields or counter additions, which could survive a merge with a newer concurrent put.
-fn has_edits(cell: &Cell) -> bool {
-    type_of(cell).is_some_and(ValueType::is_collection)
-        || cell.body.ledger().is_some_and(|of| of.counted(ValueType::PLAIN).next().is_some())
+/// Whether `context` comes from a read that missed a value of `record`. An unseen deletion does not count, because it would lose
+/// to a concurrent put anyway.
+fn misses_a_value(record: &Record, context: &Context) -> bool {
+    let is_value = |cell: &Cell| {
+        cell.body.typed_value().is_some_and(|(value_type, _)| {
+            value_type.is_collection() || !seeded_bug(Mutant::UnseenStringReplaced)
+        })
+    };
+    !context.is_empty()
+        && !context.is_backfill()
+        && record.cells().any(|(dot, cell)| !context.covers(dot) && is_value(cell))
 }
 
 /// Cancels the earlier additions to every field that `changes` assigns or removes, or whose type is not `kept`.

@@ -9,6 +9,8 @@ use crate::keyspace::{Conflict, Keyspace};
 use crate::quorum::Level;
 use crate::topology::IfAbsent;
 
+const NOT_ATOMIC: &str = "as given, it would not be atomic across regions";
+
 /// How a database treats concurrent writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Kind {
@@ -72,13 +74,23 @@ impl Kind {
         matches!(self, Self::Available | Self::DataTypes)
     }
 
-    /// Its name in the manual.
+    /// Its name in JSON, which does not distinguish data types.
     pub fn name(self) -> &'static str {
         match self {
             Self::Serial => "serial",
             Self::Available | Self::DataTypes => "available",
             Self::Lww => "lww",
         }
+    }
+
+    /// The name of a keyspace of this kind, as `--kind` takes it.
+    pub fn keyspace_label(self) -> &'static str {
+        if self == Self::Available { "siblings" } else { self.database_label() }
+    }
+
+    /// The name of a Redis database of this kind in tables and messages.
+    pub fn database_label(self) -> &'static str {
+        if self == Self::DataTypes { "merged" } else { self.name() }
     }
 
     /// The default level of reads and writes.
@@ -124,23 +136,24 @@ impl Rules {
     pub fn require(&self, requirement: Requirement, command: &str) -> Result<(), Reply> {
         let (reason, alternative) = match requirement {
             _ if self.kind == Kind::Serial => return Ok(()),
-            Requirement::Fields if self.kind == Kind::Lww => {
-                ("concurrent fields would be lost", ", or one with --available")
-            }
+            Requirement::Fields if self.kind == Kind::Lww => (
+                "concurrent fields would be lost",
+                ", or one with --kind merged or --kind siblings",
+            ),
             Requirement::Existence if self.if_absent == IfAbsent::Refuse => (
                 "callers in two regions could both pass its condition",
                 ", or accept that by repeating the command for this one with --if-absent local",
             ),
             Requirement::DataTypes if self.kind == Kind::DataTypes => return Ok(()),
             Requirement::Serial if self.kind == Kind::DataTypes => (why_unmergeable(command), ""),
-            Requirement::Serial | Requirement::DataTypes => {
-                ("as given, it would not be atomic across regions", "")
-            }
+            Requirement::Serial => (NOT_ATOMIC, ""),
+            Requirement::DataTypes => (NOT_ATOMIC, ", or one with --kind merged"),
             Requirement::Any | Requirement::Fields | Requirement::Existence => return Ok(()),
         };
+        let article: &str = if self.kind == Kind::DataTypes { "a" } else { "an" };
         Err(Reply::error(format_args!(
-            "'{command}' is refused in an {} database: {reason}; use a serial database (atoll redis create NUMBER KEYSPACE){alternative}",
-            self.kind.name()
+            "'{command}' is refused in {article} {} database: {reason}; use a serial database (atoll redis create NUMBER KEYSPACE){alternative}",
+            self.kind.database_label()
         )))
     }
 }
@@ -159,6 +172,6 @@ fn why_unmergeable(command: &str) -> &'static str {
         _ if command.starts_with('l') || command.starts_with("rp") => {
             "concurrent changes to a list cannot be merged"
         }
-        _ => "as given, it would not be atomic across regions",
+        _ => NOT_ATOMIC,
     }
 }

@@ -144,6 +144,21 @@ impl Context {
         Self { token, ..Self::default() }
     }
 
+    /// This context as the result of a read of a key with data types. It is never [empty](Self::is_empty): that of a missing key
+    /// gets the lowest timestamp.
+    #[must_use]
+    pub fn into_read(mut self) -> Self {
+        if self.is_empty() && !seeded_bug(Mutant::MissingKeyContextEmpty) {
+            self.timestamp = Timestamp(1);
+        }
+        self
+    }
+
+    /// Whether it has neither entries nor a timestamp. With data types, a put with such a context replaces everything.
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty() && self.timestamp == Timestamp::default()
+    }
+
     /// Records that every live dot of `incarnation` up to `counter` was seen.
     pub fn observe(&mut self, incarnation: Incarnation, counter: u64) {
         let place = self.entries.partition_point(|(of, _)| *of < incarnation);

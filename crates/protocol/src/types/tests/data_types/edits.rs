@@ -168,6 +168,28 @@ fn a_native_write_replaces_the_whole_record() {
 }
 
 #[test]
+fn a_context_replaces_only_the_values_that_it_has_seen() {
+    for command in ["set k a", "incr k", "sadd k a"] {
+        for body in [CellBody::Value("0".into()), CellBody::Tombstone] {
+            let mut replicas = Replicas::new();
+            let replace = |replicas: &Replicas, context: &Context| {
+                replacement(&replicas.stored[0], &body, None, context, at(9)).err()?.code()
+            };
+            // The first read finds no key.
+            for _ in 0..2 {
+                let read: Context = replicas.stored[0].context(0).into_read();
+                assert_eq!(replace(&replicas, &read), None);
+                replicas.write(0, command);
+                assert_eq!(replace(&replicas, &read), Some(ErrorCode::StaleContext), "{command}");
+                assert_eq!(replace(&replicas, &Context::new(0)), None);
+            }
+            replicas.write(0, "del k");
+            assert_eq!(replace(&replicas, &Context::new(0).into_read()), None);
+        }
+    }
+}
+
+#[test]
 fn a_value_without_a_ledger_becomes_a_base() {
     let mut replicas = Replicas::new();
     replicas.put_natively(0, "10");
