@@ -6,7 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::Reply;
 use crate::keyspace::{Conflict, Keyspace};
+use crate::limits::{RECORD_BYTES_MAX_CEILING, SIBLINGS_MAX};
 use crate::quorum::Level;
+use crate::record::PIECE_BYTES_MIN;
 use crate::topology::IfAbsent;
 
 const NOT_ATOMIC: &str = "as given, it would not be atomic across regions";
@@ -91,6 +93,15 @@ impl Kind {
     /// The name of a Redis database of this kind in tables and messages.
     pub fn database_label(self) -> &'static str {
         if self == Self::DataTypes { "merged" } else { self.name() }
+    }
+
+    /// Whether a put may store a mergeable collection of `bytes`, even if that exceeds `record_bytes_max`. A merge can be as large
+    /// as all its siblings together, and its export or backup must still load.
+    pub fn accepts_merged(self, bytes: usize, record_bytes_max: usize) -> bool {
+        bytes < PIECE_BYTES_MIN
+            && (record_bytes_max == RECORD_BYTES_MAX_CEILING
+                || self == Self::DataTypes
+                    && bytes <= record_bytes_max.saturating_mul(SIBLINGS_MAX))
     }
 
     /// The default level of reads and writes.
