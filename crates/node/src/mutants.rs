@@ -620,6 +620,16 @@ atoll_seeded_bug::mutants! {
     SettledWithoutLateWrites = "settled-without-late-writes", "Atoll design", "P1", Tests("scenarios", "data_types::an_era"),
         "a tally is folded before its last change has arrived";
 
+    /// `RENAME` reads the old key again before it removes it (`request/coordinator/edits/rename`).
+    /// Circumstance: a write to the old key while its value is copied.
+    RenameRemovesUncopied = "rename-removes-uncopied", "Atoll 2027-01", "P2", Tests("atoll_node", "a_rename_removes_only"),
+        "an acknowledged addition is under neither key";
+
+    /// An edit runs without the writes that its session has seen (`request/coordinator/edits/route`).
+    /// Circumstance: a session moves to a datacenter that lacks its writes.
+    EditIgnoresSession = "edit-ignores-session", "Atoll 2027-01", "P4", Tests("atoll_node", "an_edit_includes_the_writes"),
+        "a sum omits the session's own additions";
+
     /// A write looks up how far a counter may be compacted only after reading the record, which may be outdated by then
     /// (`request/coordinator/edits/available`).
     /// Circumstance: a late write is fetched while the get of another write waits for a replica.
