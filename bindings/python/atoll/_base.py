@@ -110,7 +110,7 @@ class Target(NamedTuple):
 
     def update(self, key: Data, resolve: Resolver, expiry: Expiry) -> Call[bytes | None]:
         for _ in range(SERIAL_UPDATE_ROUNDS - 1):
-            # With data types, an addition after the read makes the node refuse the write.
+            # A merged keyspace refuses the write if the key was written after the read.
             with suppress(StaleContextError):
                 return (yield from self.read_and_replace(key, resolve, expiry))
         return (yield from self.read_and_replace(key, resolve, expiry))

@@ -112,7 +112,7 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
     ) -> int:
         """Add to a counter, and return the sum. ttl applies to a new one.
 
-        The keyspace must be serial, which allows bounds, or have data types, which allows once.
+        The keyspace must be serial, which allows bounds, or merged, which allows once.
         Attempts with the same once=request_id() count once, so they are safe to retry.
         """
         return await self._run(self._at(level).add(key, amount, at_least, at_most, ttl, once))
@@ -130,7 +130,7 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
     ) -> dict[bytes, float]:
         """Atomically remove, set and add to fields, in this order; return the sums of add.
 
-        The keyspace must be serial or have data types. ttl and once are as for add(), and once
+        The keyspace must be serial or merged. ttl and once are as for add(), and once
         excludes remove and set.
         """
         changes = of_map(remove, set, add)
@@ -196,6 +196,9 @@ class AsyncKeyspace(FeedSource[AsyncFeed]):
         The result keeps the memcached flags. Its TTL is ttl or the keyspace's default.
         With keep_ttl, an existing key keeps its expiry (of siblings, the latest), and ttl
         applies only to a new key.
+
+        In a merged keyspace, the newer string wins between replicas that have not heard of each
+        other's write, and the other update is lost.
         """
         return await self._run(self._at(level).update(key, resolve, Expiry(ttl, keep_ttl)))
 

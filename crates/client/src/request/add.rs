@@ -98,7 +98,7 @@ impl Add {
         let Self { target, addition: Addition { amount, min, max, ttl }, once } = self;
         if (min, max) != (i64::MIN, i64::MAX) {
             return Err(Error::message(
-                &"bounds need a serial keyspace, and a request ID needs one with data types; omit one of the two",
+                &"bounds need a serial keyspace, and a request ID needs a merged one; omit one of the two",
             ));
         }
         let edited = target.edit(EditAction::Add(amount), ttl, once, target.begin()).await;

@@ -2,8 +2,7 @@
 //!
 //! Invariants
 //! - An edit with an unknown outcome is retried only if it has a request ID.
-//! - In a session, an edit that sets or removes first brings the replicas up to what the session
-//!   has seen, because it replaces only what they hold.
+//! - In a session, an edit applies to a value that includes what the session has seen, or fails.
 
 use std::marker::PhantomData;
 use std::time::Duration;
@@ -12,12 +11,11 @@ use atoll_protocol::quorum::Level;
 use atoll_protocol::record::ValueType;
 use atoll_protocol::topology::Right;
 use atoll_protocol::types::{self, EditAction, FieldEdit, KeyEdit};
-use atoll_protocol::wire::{RedisRequest, Reply, Request};
+use atoll_protocol::wire::{Feature, RedisRequest, Reply, Request};
 use atoll_protocol::{codec, redis};
 use bytes::Bytes;
 
 use super::{Limits, RequestFuture, Target};
-use crate::context::Context;
 use crate::dispatch::Answer;
 use crate::error::{Error, Operation};
 use crate::request_id::RequestId;
@@ -213,8 +211,7 @@ impl Target {
         limits: Limits,
     ) -> Result<Edited, Error> {
         let (keyspace, key, level) = (self.name()?, self.key.clone(), Some(self.level));
-        // A full session must refuse before anything is written.
-        self.at_least(&keyspace)?;
+        let session = self.session_of_edit(&keyspace)?;
         let mut edit = KeyEdit::new(action);
         edit.ttl = ttl;
         edit.request = once.map(|id| id.0);
@@ -223,7 +220,8 @@ impl Target {
         // The node ignores the database number of an edit.
         let request =
             Request::Redis(RedisRequest { keyspace, database: 0, key, right: Right::Write, level });
-        let job = self.job(request, payload, (Operation::Write, self.level), limits)?;
+        let mut job = self.job(request, payload, (Operation::Write, self.level), limits)?;
+        job.extensions.session = session;
         let send = || self.keyspace.dispatcher.run(&job);
         let answer: Answer = match once {
             Some(_) => self.retry_unknown(limits, send).await?,
@@ -244,9 +242,11 @@ async fn edit_fields(
 ) -> Result<Edited, Error> {
     let limits = target.begin();
     let only_adds: bool = fields.iter().all(|(_, edit)| matches!(edit, FieldEdit::Add(_)));
-    let seen: Option<Bytes> = target.at_least(&target.name()?)?;
-    // A serial edit sees every earlier write without this read.
-    if !only_adds && seen.is_some_and(|seen| Context::new(seen).version().is_none()) {
+    // An older node ignores the session of an edit. Read repair brings it the writes that the edit must replace.
+    if !only_adds
+        && target.session_of_edit(&target.name()?)?.is_some()
+        && !target.keyspace.dispatcher.snapshot().claim().required.has(Feature::Version6)
+    {
         Box::pin(target.get_typed(limits)).await?;
     }
     target.edit(EditAction::Fields(value_type, fields), ttl, once, limits).await

@@ -432,6 +432,14 @@ impl Target {
         }
     }
 
+    /// Like [`Self::at_least`], for an edit. A serial key needs none, because its changes see
+    /// every earlier write. Fails if the session is full, before anything is written.
+    fn session_of_edit(&self, keyspace: &Name) -> Result<Option<Box<[u8]>>, Error> {
+        let seen =
+            self.at_least(keyspace)?.map(Context::new).filter(|seen| seen.version().is_none());
+        Ok(seen.map(|seen| seen.to_bytes().as_ref().into()))
+    }
+
     /// Records the context of `answer` in the session.
     async fn note(&self, context: &Context, answer: &Answer, limits: &Limits) -> Result<(), Error> {
         if let (Some(past), Ok(name)) = (&self.keyspace.past, &self.keyspace.name) {

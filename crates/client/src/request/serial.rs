@@ -20,11 +20,11 @@ impl Target {
         limits: Limits,
     ) -> Result<(Written, i64), Error> {
         let (keyspace, key, level) = (self.name()?, self.key.clone(), self.level);
-        // A full session must refuse before anything is written.
-        self.at_least(&keyspace)?;
+        let session = self.session_of_edit(&keyspace)?;
         let request =
             Request::Serial(SerialRequest { keyspace, key, level, change, trace: self.trace });
-        let job = self.job(request, value, (Operation::Write, level), limits)?;
+        let mut job = self.job(request, value, (Operation::Write, level), limits)?;
+        job.extensions.session = session;
         let answer = self.keyspace.dispatcher.run(&job).await?;
         let Reply::Serial(reply) = &answer.reply else { return Err(answer.unexpected()) };
         let written = Written::new(reply.acknowledged.clone());

@@ -3,7 +3,7 @@
 //! Invariant: every retry of the put carries the context of the same get. A retry after an unknown
 //! outcome therefore cannot overwrite an intervening write. At worst it adds a sibling with an
 //! equal value, which reads deduplicate.
-//! Keys with data types have no siblings, so there the last attempt wins.
+//! A merged keyspace refuses such a retry if the key has changed, and the outcome stays unknown.
 
 use std::time::Duration;
 

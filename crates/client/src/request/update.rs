@@ -48,8 +48,9 @@ pub enum Resolution {
 /// or a maximum. Incrementing a counter is not: if two clients read 4 and write 5, one increment is
 /// lost.
 ///
-/// A keyspace with data types keeps only the newer of two concurrent strings, so an update can be
-/// lost. Use [`Add`](crate::Add) or [`Edit`](crate::Edit) there.
+/// In a merged keyspace, the update starts again if the key was written after its read. But between
+/// replicas that have not heard of each other's string, the newer wins, and the other update is
+/// lost. Prefer [`Add`](crate::Add) or [`Edit`](crate::Edit) there.
 ///
 /// In a serial keyspace the update is atomic. It uses compare-and-set on the version that it read,
 /// and retries until it succeeds or the deadline expires.

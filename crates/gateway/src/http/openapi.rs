@@ -187,7 +187,7 @@ fn parameters(endpoint: Endpoint) -> Vec<Value> {
         all.push(json!({
             "name": IDEMPOTENCY_KEY,
             "in": "header",
-            "description": "Keyspaces with data types: a version 7 UUID from the last ten minutes. Additions with the same one count once. In a serial keyspace, `add` ignores it and `edit` refuses it.",
+            "description": "Merged keyspaces: a version 7 UUID from the last ten minutes. Additions with the same one count once. In a serial keyspace, `add` ignores it and `edit` refuses it.",
             "schema": {"type": "string", "format": "uuid"},
         }));
     }

@@ -51,7 +51,7 @@ pub(crate) struct Database {
     /// The level that the connection has chosen.
     pub(crate) level: Option<Level>,
     pub(crate) pipelines: Pipelines,
-    /// Whether the keyspace was created with `--data-types`.
+    /// Whether the keyspace is of the kind `merged`.
     pub(crate) has_data_types: bool,
     pub(super) at_rate_limit: AtRateLimit,
     pub(super) halt: Arc<Halt>,
@@ -176,16 +176,9 @@ impl Database {
     /// One reply for each operation.
     pub(crate) async fn execute(&self, key: &Bytes, operations: Vec<Operation>) -> Vec<Reply> {
         let right = operations.iter().map(Operation::right).max().unwrap_or(Right::Read);
-        let OpenDatabase { database, keyspace, .. } = &self.open;
         let result = self.retry(self.at_rate_limit, |deadline| {
-            let request = RedisRequest {
-                keyspace: keyspace.name.clone(),
-                database: database.number,
-                key: key.clone(),
-                right,
-                level: self.level,
-            };
-            let expected = Some(ExpectedKeyspace::of(keyspace));
+            let request = self.request(key, right);
+            let expected = Some(ExpectedKeyspace::of(&self.open.keyspace));
             self.backend.service.execute_in(
                 &self.identity,
                 expected,
@@ -205,6 +198,23 @@ impl Database {
             error @ Reply::Error(_) => Err(error),
             reply => Ok(reply),
         }
+    }
+
+    /// Asks a replica of `from` to move its value to `to`. The reply is `OK`, or that of [`Step::Dump`] if nothing has changed.
+    pub(crate) async fn rename(&self, from: &Bytes, to: &Bytes) -> Result<Reply, Reply> {
+        let expected = Some(ExpectedKeyspace::of(&self.open.keyspace));
+        let replies = self.retry(AtRateLimit::Retry, |deadline| {
+            let request = self.request(from, Right::Write);
+            Box::pin(self.backend.service.rename(&self.identity, expected, request, to, deadline))
+        });
+        let mut reply = replies.await?.pop().unwrap_or(Reply::Null);
+        self.share.charge(&mut reply);
+        if matches!(reply, Reply::Error(_)) { Err(reply) } else { Ok(reply) }
+    }
+
+    fn request(&self, key: &Bytes, right: Right) -> RedisRequest {
+        let (keyspace, database) = (self.open.keyspace.name.clone(), self.open.database.number);
+        RedisRequest { keyspace, database, key: key.clone(), right, level: self.level }
     }
 
     /// A page at the level that `right` uses.

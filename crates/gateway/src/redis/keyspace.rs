@@ -72,7 +72,7 @@ pub(super) fn flushall(redis: &mut Redis, context: &mut Context, args: &[Bytes])
     })
 }
 
-/// Writes the new key before it deletes the old one.
+/// Writes the new key before it deletes the old one. Where writes are merged, a replica does both, unless it has an older release.
 pub(super) fn rename(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -> Planned {
     let ([from, to], database) = (args, redis.database.open(context)?) else {
         return Err(Reply::wrong_arity("rename"));
@@ -88,7 +88,15 @@ pub(super) fn rename(redis: &mut Redis, context: &mut Context, args: &[Bytes]) -
         database.level.get_or_insert(Kind::of(&database.open.keyspace).level());
     }
     Plan::barrier(async move {
-        let item = dump(&database, &from).await?.ok_or_else(|| Reply::error("no such key"))?;
+        let item = if from != to && Kind::of(&database.open.keyspace).is_available() {
+            match database.rename(&from, &to).await? {
+                dumped @ Reply::Item(_) => item_of(dumped),
+                reply => return Ok(reply),
+            }
+        } else {
+            dump(&database, &from).await?
+        };
+        let item = item.ok_or_else(|| Reply::error("no such key"))?;
         if from == to {
             return Ok(Reply::OK);
         }
@@ -132,10 +140,14 @@ async fn finish_rename(
 }
 
 async fn dump(database: &Database, key: &Bytes) -> Result<Option<Item>, Reply> {
-    Ok(match database.run(key, Operation::Single(Step::Dump)).await? {
+    database.run(key, Operation::Single(Step::Dump)).await.map(item_of)
+}
+
+fn item_of(dumped: Reply) -> Option<Item> {
+    match dumped {
         Reply::Item(item) if item.status == ItemStatus::Done => Some(*item),
         _ => None,
-    })
+    }
 }
 
 async fn restore(database: &Database, key: &Bytes, item: &Item) -> Result<Reply, Reply> {

@@ -51,7 +51,7 @@ pub fn command_table() -> String {
     let (mut commands, mut table) = (
         Vec::from_iter(keyed.chain(builtins)),
         String::from(
-            "| group | serial and available | available only with `--if-absent local` | available only with `--data-types` | serial only |\n|---|---|---|---|---|\n",
+            "| group | serial and available | available only with `--if-absent local` | serial and merged | serial only |\n|---|---|---|---|---|\n",
         ),
     );
     while let Some(&(group, ..)) = commands.first() {

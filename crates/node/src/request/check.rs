@@ -1,8 +1,8 @@
 //! Validates keys, sizes and contexts before a request is executed.
 
 use atoll_protocol::keyspace::Keyspace;
-use atoll_protocol::limits::{KEY_BYTES_MAX, RECORD_BYTES_MAX_CEILING};
-use atoll_protocol::record::{PIECE_BYTES_MIN, ValueType};
+use atoll_protocol::limits::KEY_BYTES_MAX;
+use atoll_protocol::record::ValueType;
 use atoll_protocol::types::{self, Kind, Requirement};
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Invalid, PutBody};
@@ -57,21 +57,22 @@ pub(super) fn check_typed(
     value: &Bytes,
 ) -> Result<(), Invalid> {
     let (keyspace, name) = (&target.keyspace, value_type.name());
-    let has_largest_limit = keyspace.record_bytes_max as usize == RECORD_BYTES_MAX_CEILING;
     let is_merged = match (target.kind(), Requirement::of_type(value_type)) {
         (Kind::Available | Kind::DataTypes, Requirement::Fields)
         | (Kind::DataTypes, Requirement::DataTypes) => true,
         (Kind::Serial, _) | (_, Requirement::Any) => false,
-        _ => {
+        (_, requirement) => {
+            let alternative =
+                if requirement == Requirement::Serial { "" } else { ", or add --kind merged" };
             let detail = format!(
-                "keyspace `{}` cannot hold a {name}; use a serial one: atoll redis create NUMBER KEYSPACE",
+                "keyspace `{}` cannot hold a {name}; use a serial one: atoll redis create NUMBER KEYSPACE{alternative}",
                 keyspace.name
             );
             return Err(Invalid::Keyspace { detail });
         }
     };
-    // A value merged from siblings can exceed the size limit. Exempt it, so that its backup can still be restored.
-    let is_exempt = is_merged && has_largest_limit && value.len() < PIECE_BYTES_MIN;
+    let is_exempt =
+        is_merged && target.kind().accepts_merged(value.len(), keyspace.record_bytes_max as usize);
     if !is_exempt {
         check_size(keyspace, &target.key, value)?;
     }

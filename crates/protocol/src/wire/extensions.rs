@@ -41,6 +41,8 @@ const SHED: u16 = 32;
 const RENEWAL: u16 = 33;
 const STEP: u16 = 34;
 const OTHER_OPERATIONS: u16 = 35;
+const SESSION: u16 = 36;
+const RENAME_TO: u16 = 37;
 const SILENCE_DIGEST: u16 = 17;
 
 /// The extensions of one message.
@@ -89,6 +91,10 @@ pub struct Extensions {
     pub is_step: bool,
     /// On an acknowledgement or a vote: more operations with the same outcome. Only for nodes with [`Feature::GroupedAcks`].
     pub other_operations: Option<Box<[OperationId]>>,
+    /// On an addition or edit: the session's context for the key. The edit applies to a value that includes those writes.
+    pub session: Option<Box<[u8]>>,
+    /// On a forwarded `Dump`: move the value to this key. A receiver that does not know this extension returns the value instead.
+    pub rename_to: Option<Box<[u8]>>,
 }
 
 /// What a node announces about its traffic to other datacenters.
@@ -140,6 +146,8 @@ impl Extensions {
             is_renewal: false,
             is_step: false,
             other_operations: None,
+            session: None,
+            rename_to: None,
         }
     }
 
@@ -175,6 +183,8 @@ impl Extensions {
             is_renewal,
             is_step,
             other_operations,
+            session,
+            rename_to,
         } = self;
         fields.put_flag(accepts_extensions.then_some(ACCEPTS_EXTENSIONS));
         put_encoded(fields, TRACE, trace.as_ref())?;
@@ -210,6 +220,12 @@ impl Extensions {
         fields.put_flag(is_renewal.then_some(RENEWAL));
         fields.put_flag(is_step.then_some(STEP));
         put_encoded(fields, OTHER_OPERATIONS, other_operations.as_ref())?;
+        if let Some(context) = session {
+            fields.put(SESSION, context);
+        }
+        if let Some(key) = rename_to {
+            fields.put(RENAME_TO, key);
+        }
         Ok(())
     }
 
@@ -237,6 +253,8 @@ impl Extensions {
                 RENEWAL => extensions.is_renewal = true,
                 STEP => extensions.is_step = true,
                 OTHER_OPERATIONS => extensions.other_operations = Some(codec::decode(value)?),
+                SESSION => extensions.session = Some(value.into()),
+                RENAME_TO => extensions.rename_to = Some(value.into()),
                 SILENCE_DIGEST => {
                     extensions.silence_digest = NonZeroU64::new(codec::decode(value)?)
                 }

@@ -91,8 +91,8 @@ use timers::TimerQueue;
 
 pub use budget::{GETS_PER_READ, IN_ADVANCE};
 pub(crate) use decline::Source;
-pub(crate) use edits::EditCall;
 pub use edits::{Decided, RedisCall, RedisScan, SerialChange};
+pub(crate) use edits::{EditCall, Preparation};
 pub(crate) use failure::overloaded;
 pub use operations::Operations;
 pub use request::{Get, GetAnswer, Put};

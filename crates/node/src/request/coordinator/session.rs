@@ -1,4 +1,4 @@
-//! Session guarantees: a put or get must not use older state than its session has seen.
+//! Session guarantees: a put, edit or get must not use older state than its session has seen.
 //!
 //! Sessions guarantee monotonic writes and writes-follow-reads, so a put is minted only once the local replica has seen the
 //! session's versions. Otherwise the new write would appear concurrent with writes that the session already knows. Missing
@@ -59,7 +59,7 @@ impl Coordinator {
         if has_seen || seeded_bug(Mutant::SessionPutForgotten) {
             return Ok(());
         }
-        let found = self.fetch(put, session).await?;
+        let found = self.fetch(self.get_for(put), session).await?;
         self.store_found(put, &found).await
     }
 
@@ -121,9 +121,9 @@ impl Coordinator {
         self.inner.replica.check_standing(ReadSource::Disk).is_ok()
     }
 
-    /// Fetches a record that covers `session`.
-    async fn fetch(&self, put: &Put, session: &Context) -> Result<Record, Failure> {
-        let get = Get { level: Level::One, at_least: Some(session.clone()), ..self.get_for(put) };
+    /// Fetches a record that covers `session`, with the key and deadline of `get`.
+    pub(super) async fn fetch(&self, get: Get, session: &Context) -> Result<Record, Failure> {
+        let get = Get { level: Level::One, at_least: Some(session.clone()), ..get };
         match self.await_get(get).await {
             Ok(found) => Ok(found.record),
             Err(Failure::Deadline { answered, .. }) => Err(Failure::SessionBehind { answered }),

@@ -41,6 +41,8 @@ const ALL: Extensions = Extensions {
     is_renewal: false,
     is_step: false,
     other_operations: None,
+    session: None,
+    rename_to: None,
 };
 
 pub(super) fn call() -> Call {
@@ -177,6 +179,15 @@ fn the_admission_extensions_keep_their_bytes() {
     let meta = Request::Status.encode_meta(&extensions).unwrap();
     assert_eq!(Request::decode_meta(&meta).unwrap().extensions, extensions);
     assert_eq!(meta[4..], [32, 0, 4, 0, 0, 0, 7, 0, 0, 0, 33, 0, 0, 0, 0, 0, 34, 0, 0, 0, 0, 0]);
+}
+
+#[test]
+fn the_extensions_of_edits_keep_their_bytes() {
+    let (session, rename_to) = (Some([7].into()), Some([8].into()));
+    let extensions = Extensions { session, rename_to, ..Extensions::NONE };
+    let meta = Request::Status.encode_meta(&extensions).unwrap();
+    assert_eq!(Request::decode_meta(&meta).unwrap().extensions, extensions);
+    assert_eq!(meta[4..], [36, 0, 1, 0, 0, 0, 7, 37, 0, 1, 0, 0, 0, 8]);
 }
 
 #[test]

@@ -29,12 +29,22 @@ type Answers = (Vec<Vec<Reply>>, Acknowledged);
 /// The operations of one request.
 type Commands = (Rules, Vec<Operation>);
 
+/// A round whose operations have run, but whose result is not stored yet. Its write replaces only what it has read.
+pub(super) struct Draft {
+    pub(super) replies: Vec<Vec<Reply>>,
+    update: Update,
+    context: Context,
+    /// With data types, the context to acknowledge if nothing is written.
+    read: Option<Context>,
+}
+
 pub(super) const RELEASES_UNKNOWN: &str = "it does not know the releases of all other nodes yet";
 
 impl Edits<'_> {
     pub(super) async fn merge_and_write(&self, batch: Vec<Pending>) {
         let requests = Vec::from_iter(batch.iter().map(|pending| &pending.request));
-        match self.run_round(&requests).await {
+        let fetched = Vec::from_iter(batch.iter().filter_map(|pending| pending.fetched.as_deref()));
+        match self.run_round(&requests, &fetched).await {
             Ok((all, acknowledged)) => {
                 let reply = SerialReply { outcome: Outcome::Applied(Version(0)), acknowledged };
                 for (pending, replies) in batch.into_iter().zip(all) {
@@ -47,27 +57,59 @@ impl Edits<'_> {
         }
     }
 
-    pub(super) async fn run_round(&self, requests: &[&SerialChange]) -> Result<Answers, Failure> {
-        let Some(&&SerialChange { ref target, level, deadline, arrival, .. }) =
-            requests.iter().max_by_key(|request| request.deadline)
-        else {
+    /// Runs `requests` on the result of a get, joined with the records that were `fetched` for their sessions.
+    pub(super) async fn run_round(
+        &self,
+        requests: &[&SerialChange],
+        fetched: &[&Record],
+    ) -> Result<Answers, Failure> {
+        let Some(last) = requests.iter().max_by_key(|request| request.deadline) else {
             return Ok((Vec::new(), unwritten(Bytes::new(), 0)));
         };
-        let local = self.cluster.own_dc();
-        let get = Get::plain(self.retarget(target)?, level, local, deadline, arrival);
+        let get = self.get_for(last)?;
+        let all: Vec<Commands> = requests.iter().copied().map(commands_of).collect();
+        let draft = self.draft(&get, all, fetched).await?;
+        self.commit(draft, &get).await
+    }
+
+    /// A get with the key, level and deadline of `request`.
+    pub(super) fn get_for(&self, request: &SerialChange) -> Result<Get, Failure> {
+        let SerialChange { ref target, level, deadline, arrival, .. } = *request;
+        Ok(Get::plain(self.retarget(target)?, level, self.cluster.own_dc(), deadline, arrival))
+    }
+
+    /// Stores the result of `draft`, within the deadline of the `get` that it began with.
+    pub(super) async fn commit(&self, draft: Draft, get: &Get) -> Result<Answers, Failure> {
+        let Draft { replies, update, context, read } = draft;
+        let written = self.store(update, context, get).await?;
+        let acknowledged = match read {
+            Some(read) => written.unwrap_or_else(|| unwritten(read.encode(), 1)),
+            None => unwritten(Bytes::new(), 0),
+        };
+        Ok((replies, acknowledged))
+    }
+
+    /// Reads the key, and runs the operations on it.
+    pub(super) async fn draft(
+        &self,
+        get: &Get,
+        all: Vec<Commands>,
+        fetched: &[&Record],
+    ) -> Result<Draft, Failure> {
+        let Get { ref target, level, .. } = *get;
         let has_data_types = get.target.has_data_types();
         // Read the settled time (up to which counters may be compacted) first: it applies only to records that are read later.
         let settled = if has_data_types { self.settled_time(target) } else { None };
         let found = answer_of(|answer| self.node.get(get.clone(), answer)).await;
-        let record = found.map_err(|_| Failure::nothing_acked(level))??.record;
-        let all: Vec<Commands> = requests.iter().copied().map(commands_of).collect();
+        let mut record = found.map_err(|_| Failure::nothing_acked(level))??.record;
+        fetched.iter().for_each(|other| record.join(other));
         // Check the record and the requests too: their writers may have learned before this node that the keyspace has data
         // types.
         if has_data_types
             || record.is_mergeable()
             || all.iter().any(|(rules, _)| rules.kind == Kind::DataTypes)
         {
-            return self.run_with_data_types(all, record, settled, &get).await;
+            return Ok(self.run_with_data_types(all, record, settled, get).await);
         }
         let (now, mut key, mut replies) = (self.env.wall(), None, Vec::new());
         let merged = Merged::new(&record, now);
@@ -76,18 +118,17 @@ impl Edits<'_> {
             replies.push(key.run(&operations, rules, &NoScripts));
         }
         let update = key.map_or(Ok(Update::None), |key| self.readable_update(&merged, &key))?;
-        self.store(update, record.context(target.stored.binding()), &get).await?;
-        Ok((replies, unwritten(Bytes::new(), 0)))
+        Ok(Draft { replies, update, context: record.context(target.stored.binding()), read: None })
     }
 
-    /// Runs the operations on the `record` that `get` has found, and writes the result.
+    /// Runs the operations on the `record` that `get` has found.
     async fn run_with_data_types(
         &self,
         all: Vec<Commands>,
         mut record: Record,
         settled: Option<Timestamp>,
         get: &Get,
-    ) -> Result<Answers, Failure> {
+    ) -> Draft {
         let target = &get.target;
         let settled = self.join_settled(target, &mut record, settled).await;
         let rules = target.rules(IfAbsent::Refuse).with_data_types(true);
@@ -110,9 +151,8 @@ impl Edits<'_> {
         };
         let token = target.stored.binding();
         let context = round.context(token);
-        let written = self.store(round.finish(), context, get).await?;
-        let read = || unwritten(record.context(token).encode(), 1);
-        Ok((replies, written.unwrap_or_else(read)))
+        let read = Some(record.context(token).into_read());
+        Draft { replies, update: round.finish(), context, read }
     }
 
     fn settled_time(&self, target: &Target) -> Option<Timestamp> {
@@ -200,7 +240,7 @@ impl Edits<'_> {
     }
 }
 
-fn commands_of(request: &SerialChange) -> Commands {
+pub(super) fn commands_of(request: &SerialChange) -> Commands {
     let Action::Redis(rules) = request.change.action else {
         unreachable!("other changes need a serial keyspace")
     };
@@ -208,6 +248,6 @@ fn commands_of(request: &SerialChange) -> Commands {
 }
 
 /// An acknowledgement that counts no replicas. Its context is empty without data types, where clients get only Redis replies.
-fn unwritten(context: Bytes, siblings: u16) -> Acknowledged {
+pub(super) fn unwritten(context: Bytes, siblings: u16) -> Acknowledged {
     Acknowledged { context, siblings, acked: 0, held: 0 }
 }

@@ -9,9 +9,10 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::topology::IfAbsent;
 use atoll_protocol::types::{EditAction, Edited, KeyEdit};
 use atoll_protocol::version::Context;
-use atoll_protocol::wire::{Acknowledged, Failure};
+use atoll_protocol::wire::{Acknowledged, Failure, Feature};
 
-use super::{Decided, Edits, RedisCall, SerialChange};
+use super::{Decided, Edits, Preparation, RedisCall, SerialChange};
+use crate::cluster::features::Party;
 use crate::healing::purge::KeySweeper;
 use crate::request::coordinator::failure::not_applied;
 use crate::request::coordinator::session::with_session;
@@ -41,10 +42,15 @@ impl EditCall {
 
 impl Edits<'_> {
     /// Runs an edit at the first live replica of its key.
-    pub(crate) fn edit(&self, call: EditCall, answer: Answer<(Edited, Acknowledged)>) {
+    pub(crate) fn edit(
+        &self,
+        call: EditCall,
+        session: Option<Preparation>,
+        answer: Answer<(Edited, Acknowledged)>,
+    ) {
         match call.into_change() {
             Ok(change) => {
-                self.route(change, Box::new(|decided| answer(decided.and_then(result_of))))
+                self.route(change, session, Box::new(|decided| answer(decided.and_then(result_of))))
             }
             Err(failure) => answer(Err(failure)),
         }
@@ -70,15 +76,19 @@ impl Edits<'_> {
     }
 
     async fn touch_and_get(&self, get: Get, ttl: Duration) -> Result<GetAnswer, Failure> {
-        if get.at_least.is_some() {
-            // An edit ignores session guarantees, so run a get first. Its read repair brings the session's writes to the nearby
+        if get.at_least.is_some()
+            && !self.peers.supports(Party::Cluster, Feature::Version6).is_yes()
+        {
+            // An older proposer ignores the session, so run a get first. Its read repair brings the session's writes to the nearby
             // replicas.
             self.node.await_get(get.clone()).await?;
         }
         let Get { level, deadline, arrival, .. } = get;
         let edit = KeyEdit::new(EditAction::Touch(ttl));
         let call = EditCall { target: get.target.clone(), edit, level, deadline, arrival };
-        let edited = answer_of(|answer| self.edit(call, answer)).await;
+        let session =
+            get.at_least.as_ref().map(|seen| Preparation::Session(seen.encode().as_ref().into()));
+        let edited = answer_of(|answer| self.edit(call, session, answer)).await;
         let (_, acknowledged) = edited.map_err(|_| Failure::nothing_acked(level))??;
         let touched = Context::decode(&acknowledged.context, get.target.stored.binding())
             .map_err(|error| Failure::Internal { detail: error.to_string() })?;
@@ -104,7 +114,7 @@ impl KeySweeper for Coordinator {
             let arrival = Arrival { at: self.inner.env.mono(), trace: None };
             let change =
                 EditCall { target, edit, level: Level::One, deadline, arrival }.into_change()?;
-            self.edits().run_round(&[&change]).await.map(drop)
+            self.edits().run_round(&[&change], &[]).await.map(drop)
         })
     }
 }

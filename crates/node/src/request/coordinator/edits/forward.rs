@@ -11,10 +11,13 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::limits::Limit;
 use atoll_protocol::record::Record;
 use atoll_protocol::serial::Action;
-use atoll_protocol::wire::{Failure, Invalid, PeerReply, PeerRequest, SerialRequest};
+use atoll_protocol::wire::{
+    Extensions, Failure, Feature, Invalid, PeerReply, PeerRequest, SerialRequest,
+};
 use parking_lot::Mutex;
 
-use super::{Decided, Edits, Pending, SerialChange};
+use super::{Decided, Edits, Pending, Preparation, SerialChange};
+use crate::cluster::features::{Party, Support};
 use crate::cluster::net::{CallError, ForwardAnswer, ForwardCall};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::timers::{Deadlines, OnTimer};
@@ -88,11 +91,12 @@ impl Edits<'_> {
             hops: pending.request.hops - 1,
             ..pending.request
         };
+        let preparation = pending.preparation.clone();
         let (node, answer) = (self.node.clone(), pending.answer);
         pending.answer = Box::new(move |result: Result<Decided, Failure>| match result {
             Err(failure @ Failure::Storage { .. }) if !candidates.is_empty() => {
                 let Ok(slot) = node.enter() else { return answer(Err(failure)) };
-                let pending = Pending { request, answer, _slot: slot };
+                let pending = Pending { request, answer, preparation, fetched: None, _slot: slot };
                 node.edits().forward(pending, candidates, Some(failure));
             }
             result => answer(result),
@@ -106,11 +110,15 @@ impl Edits<'_> {
         let (keyspace, key) = (target.keyspace.name.clone(), target.key.clone());
         let request = SerialRequest { keyspace, key, level, change, trace: arrival.trace };
         let request = PeerRequest::Propose { request, keyspace: target.keyspace.id, hops };
+        let preparation = route.pending.preparation.clone().filter(|_| {
+            self.peers.supports(Party::Link(proposer), Feature::Version6) != Support::No
+        });
+        let extensions = preparation.map_or(Extensions::NONE, Preparation::into_extensions);
         let attempt = Arc::new(Attempt { coordinator: self.node.clone(), state: Mutex::new(None) });
         let receiver: Arc<Attempt> = attempt.clone();
         // Lock before sending, because another thread may receive the reply at once.
         let mut state = attempt.state.lock();
-        let call = self.peers.invoke(proposer, &request, deadline);
+        let call = self.peers.invoke(proposer, &request, deadline).extensions(&extensions);
         let call = call.planned(target.planned()).payload(value.clone());
         let Ok(call) = self.peers.begin_forward(call, move |answer| receiver.end(answer)) else {
             drop(state);

@@ -13,6 +13,7 @@ mod edit;
 mod redis;
 mod route;
 mod forward;
+mod rename;
 mod available;
 mod queue;
 #[cfg(test)]
@@ -25,7 +26,7 @@ use atoll_protocol::record::Record;
 use atoll_protocol::serial::Change;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::types::Reply;
-use atoll_protocol::wire::SerialReply;
+use atoll_protocol::wire::{Extensions, SerialReply};
 use bytes::Bytes;
 
 use super::slots::OperationSlot;
@@ -78,17 +79,47 @@ pub struct Decided {
     pub replies: Vec<Reply>,
 }
 
+/// Work that the proposer of a change does outside the key's queue, so that other changes never wait for it. It travels with a
+/// forwarded change as an extension. Serial keys need none.
+#[derive(Clone)]
+pub(crate) enum Preparation {
+    /// Fetch the writes that this encoded context of a session covers.
+    Session(Box<[u8]>),
+    /// Copy the value to this key, and then remove it.
+    Rename(Box<[u8]>),
+}
+
 /// An admitted change.
 pub(super) struct Pending {
     pub(super) request: SerialChange,
     pub(super) answer: Answer<Decided>,
+    preparation: Option<Preparation>,
+    /// The writes that were fetched for its session.
+    fetched: Option<Box<Record>>,
     _slot: OperationSlot,
+}
+
+impl Preparation {
+    /// The preparation that a peer asks for.
+    pub(crate) fn of(extensions: &Extensions) -> Option<Self> {
+        let session = || extensions.session.clone().map(Self::Session);
+        extensions.rename_to.clone().map(Self::Rename).or_else(session)
+    }
+
+    fn into_extensions(self) -> Extensions {
+        let mut extensions = Extensions::NONE;
+        match self {
+            Self::Session(context) => extensions.session = Some(context),
+            Self::Rename(key) => extensions.rename_to = Some(key),
+        }
+        extensions
+    }
 }
 
 impl Coordinator {
     /// Begins a change of a serial key, here or at another replica. Returns at once.
     pub fn change(&self, request: SerialChange, answer: Answer<Decided>) {
-        self.edits().route(request, answer);
+        self.edits().route(request, None, answer);
     }
 
     pub(crate) fn edits(&self) -> Edits<'_> {

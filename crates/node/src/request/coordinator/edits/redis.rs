@@ -228,7 +228,11 @@ impl Edits<'_> {
             Ok(change) => change,
             Err(failure) => return answer(Err(failure)),
         };
-        self.route(change, Box::new(|decided| answer(decided.map(|decided| decided.replies))));
+        self.route(
+            change,
+            None,
+            Box::new(|decided| answer(decided.map(|decided| decided.replies))),
+        );
     }
 
     fn run_without_key(&self, call: RedisCall, answer: Answer<Vec<Reply>>) {

@@ -6,25 +6,35 @@ use std::sync::Arc;
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::put::Liveness;
+use atoll_protocol::record::Record;
 use atoll_protocol::serial::{Action, write_level};
+use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Failure, Invalid};
 
 use super::forward::is_of_one_node;
-use super::{Decided, Edits, Pending, SerialChange};
+use super::{Decided, Edits, Pending, Preparation, SerialChange};
 use crate::cluster::state::PerReplica;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::{Answer, Source, Target};
 
 /// A change is forwarded at most twice: to its datacenter's proposer, and on to the global proposer if the key is contended.
 const HOPS_MAX: u8 = 2;
 
 impl Edits<'_> {
-    pub(super) fn route(&self, mut request: SerialChange, answer: Answer<Decided>) {
+    /// Begins a change, here or at another replica. Returns at once.
+    pub(crate) fn route(
+        &self,
+        mut request: SerialChange,
+        mut preparation: Option<Preparation>,
+        answer: Answer<Decided>,
+    ) {
         if request.target.keyspace.id.is_serial() {
             request.level = write_level(request.level);
+            preparation = None;
         }
         request.change.action = request.change.action.or_ttl(request.target.keyspace.ttl);
         let pending = match self.node.enter() {
-            Ok(slot) => Pending { request, answer, _slot: slot },
+            Ok(slot) => Pending { request, answer, preparation, fetched: None, _slot: slot },
             Err(failure) => return answer(Err(failure)),
         };
         if pending.request.hops >= HOPS_MAX || self.is_chosen(&pending.request) {
@@ -53,6 +63,45 @@ impl Edits<'_> {
         if let Err(failure) = self.check_proposer(&pending.request) {
             return self.pass_on(pending, failure);
         }
+        let Some(preparation) = pending.preparation.clone() else { return self.enqueue(pending) };
+        let node = self.node.clone();
+        self.node.inner.tasks.spawn_until_stopped("prepare-change", async move {
+            Box::pin(node.edits().prepare(pending, preparation)).await;
+        });
+    }
+
+    async fn prepare(&self, mut pending: Pending, preparation: Preparation) {
+        match preparation {
+            Preparation::Session(_) if seeded_bug(Mutant::EditIgnoresSession) => {
+                self.enqueue(pending)
+            }
+            Preparation::Session(context) => {
+                match self.fetch_session(&pending.request, &context).await {
+                    Ok(record) => {
+                        pending.fetched = Some(Box::new(record));
+                        self.enqueue(pending);
+                    }
+                    Err(failure) => self.pass_on(pending, failure),
+                }
+            }
+            Preparation::Rename(to) => match self.run_rename(&pending.request, to.into()).await {
+                Ok(decided) => (pending.answer)(Ok(decided)),
+                Err(failure) => self.pass_on(pending, failure),
+            },
+        }
+    }
+
+    async fn fetch_session(
+        &self,
+        request: &SerialChange,
+        context: &[u8],
+    ) -> Result<Record, Failure> {
+        let session = Context::decode(context, request.target.stored.binding())
+            .map_err(|error| Invalid::Context { detail: error.to_string() })?;
+        self.node.fetch(self.get_for(request)?, &session).await
+    }
+
+    fn enqueue(&self, pending: Pending) {
         let Some(mut turn) = self.queues.push(pending, self.cluster.own_dc()) else { return };
         let node = self.node.clone();
         self.node.inner.tasks.spawn_until_stopped("propose", async move {

@@ -7,7 +7,7 @@ use atoll_protocol::keyspace::DEFAULT_KEYSPACE_ID;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::{Cell, CellBody, Record};
 use atoll_protocol::redis::{
-    EditAction, KeyEdit, NoScripts, Operation, RequestId, Round, Step, Update, portable,
+    EditAction, KeyEdit, NoScripts, Operation, Reply, RequestId, Round, Step, Update, portable,
 };
 use atoll_protocol::serial::{Action, Change};
 use atoll_protocol::time::{MonoTime, WallTime};
@@ -18,7 +18,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use tempfile::TempDir;
 
-use super::{EditCall, Pending, SerialChange};
+use super::{EditCall, Pending, Preparation, RedisCall, SerialChange};
 use crate::cluster::net::fake_link::FakeLink;
 use crate::deps::Deps;
 use crate::deps::tests::first_of;
@@ -65,7 +65,7 @@ impl Bench {
         let Get { target, level, deadline, arrival, .. } = self.get.clone();
         let call = EditCall { target, edit, level, deadline, arrival };
         let (edited, _) =
-            answer_of(|answer| self.node.edits().edit(call, answer)).await.unwrap().unwrap();
+            answer_of(|answer| self.node.edits().edit(call, None, answer)).await.unwrap().unwrap();
         edited.sums[0].clone()
     }
 
@@ -115,6 +115,39 @@ async fn a_put_cancels_additions_unless_its_context_has_missed_them() {
     assert_eq!((record.sibling_count(), shown(&record).body), (1, hundred()));
     bench.put(CellBody::Tombstone, Some(blind)).await.unwrap();
     assert_eq!(bench.add(2, None).await, "2");
+}
+
+#[tokio::test]
+async fn a_rename_removes_only_what_it_has_read() {
+    let bench = Bench::new();
+    let (edits, rules) = (bench.node.edits(), bench.get.target.rules(IfAbsent::Refuse));
+    bench.add(10, None).await;
+    let removal = edits.draft_removal(&bench.get, rules).await.unwrap();
+    assert_eq!(bench.add(3, None).await, "13");
+    edits.commit_removal(removal, &bench.get, rules).await.unwrap();
+    assert_eq!(bench.add(1, None).await, "4");
+}
+
+#[tokio::test]
+async fn an_edit_includes_the_writes_of_its_session_or_fails() {
+    let (bench, elsewhere) = (Bench::new(), Bench::new());
+    elsewhere.add(100, None).await;
+    let seen: Record = elsewhere.read(None).await;
+    let Get { target, level, deadline, arrival, .. } = bench.get.clone();
+    let context: Bytes = seen.context(target.stored.binding()).encode();
+    let session = Some(Preparation::Session(context.as_ref().into()));
+    let edit = KeyEdit::new(EditAction::Add(7));
+    let call = EditCall { target: target.clone(), edit, level, deadline, arrival };
+    let edited = answer_of(|answer| bench.node.edits().edit(call, session, answer)).await.unwrap();
+    assert!(matches!(edited, Err(Failure::SessionBehind { .. })), "{edited:?}");
+
+    let rules = target.rules(IfAbsent::Refuse);
+    let operations = vec![Operation::Single(Step::Command(vec!["incr".into(), "k".into()]))];
+    let change =
+        RedisCall { target, rules, operations, level, deadline, arrival }.into_change().unwrap();
+    let (replies, _) = bench.node.edits().run_round(&[&change], &[&seen]).await.unwrap();
+    assert_eq!(replies, [[Reply::Integer(101)]]);
+    assert_eq!(bench.add(1, None).await, "102");
 }
 
 #[tokio::test]
@@ -171,7 +204,7 @@ async fn a_local_edit_overtakes_one_that_waits_for_another_datacenter() {
     let edit = KeyEdit::new(EditAction::Add(10));
     let call = EditCall { target, edit, level: Level::Quorum, deadline, arrival };
     let (sender, mut remote) = tokio::sync::oneshot::channel();
-    bench.node.edits().edit(call, Box::new(move |result| drop(sender.send(result))));
+    bench.node.edits().edit(call, None, Box::new(move |result| drop(sender.send(result))));
     assert_eq!(bench.add(1, None).await, "1");
     assert!(remote.try_recv().is_err() && !silent.sent.lock().is_empty(), "it is still waiting");
 }
@@ -212,6 +245,8 @@ async fn a_forwarded_change_ends_with_its_reply_or_its_deadline() {
         let pending = Pending {
             request,
             answer: Box::new(move |result| drop(sender.send(result.err().unwrap()))),
+            preparation: None,
+            fetched: None,
             _slot: bench.node.enter().unwrap(),
         };
         bench.node.edits().forward(pending, vec![PEER], None);

@@ -28,8 +28,8 @@ impl AdminService {
     ) -> Result<u16, Failure> {
         let has_data_types = request.settings.data_types == Some(true);
         if has_data_types && (request.serial || request.conflict != Conflict::Siblings) {
-            let detail = "data types need the conflict mode siblings; omit --conflict, or omit --data-types: a serial keyspace \
-                          has counters, maps and sets without it";
+            let detail = "data types need the conflict mode siblings; use --kind merged or --kind serial instead: both \
+                          have counters, maps and sets";
             return Err(Invalid::Keyspace { detail: detail.to_owned() }.into());
         }
         self.check_settings(&request.settings)?;

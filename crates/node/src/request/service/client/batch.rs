@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use atoll_protocol::ids::Name;
 use atoll_protocol::quorum::Level;
+use atoll_protocol::types::Kind;
 use atoll_protocol::version::Context;
 use atoll_protocol::wire::{
     BATCH_KEYS_MAX, BatchRequest, BatchedPut, Failure, Invalid, PutRequest, QuorumKind, Reply,
@@ -105,14 +106,15 @@ impl ClientService {
             Ok(target) => target,
             Err(failure) => return answer(Err(failure)),
         };
-        let (binding, is_serial) = (target.stored.binding(), target.keyspace.id.is_serial());
+        let (binding, kind) = (target.stored.binding(), target.kind());
         let deadline = deadline.min(arrival.at.after(self.parts.purge.get_max()));
         self.parts.coordinator.get(
             Get::plain(target, level, local, deadline, arrival),
             move |found| {
-                answer(found.map(|found| match is_serial {
-                    true => Context::serial(binding, found.record.timestamp_max()).encode(),
-                    false => found.record.context(binding).encode(),
+                answer(found.map(|found| match kind {
+                    Kind::Serial => Context::serial(binding, found.record.timestamp_max()).encode(),
+                    Kind::DataTypes => found.record.context(binding).into_read().encode(),
+                    Kind::Available | Kind::Lww => found.record.context(binding).encode(),
                 }));
             },
         );

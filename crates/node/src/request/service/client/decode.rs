@@ -29,6 +29,7 @@ use bytes::Bytes;
 use super::admission::{Requirements, kind_of};
 use super::load::KeyRequest;
 use crate::cluster::state::View;
+use crate::request::coordinator::Preparation;
 use crate::request::reports::Report;
 use crate::request::service::admin::{AdminRequest, Form, call_params, decode_call};
 use crate::request::service::reply::ReplyTo;
@@ -59,12 +60,14 @@ pub(super) enum Operation {
     Put(PutRequest),
     Contexts(BatchRequest<Bytes>),
     Puts(BatchRequest<BatchedPut>),
-    Serial(SerialRequest),
+    /// A change, with the session of an addition.
+    Serial(SerialRequest, Option<Preparation>),
     Scan(ScanRequest, ValueForm),
     Records(RecordsRequest, ValueForm),
     Feed(Box<ReadFeed>),
     CancelFeed(CancelFeed),
-    Redis(RedisRequest),
+    /// Redis operations, or an edit with its session.
+    Redis(RedisRequest, Option<Preparation>),
     Admin(Box<AdminRequest>),
 }
 
@@ -83,9 +86,10 @@ pub(super) fn decode(
     reply_to.known_topology = request.extensions.known_topology.take();
     let is_change = matches!(request.message, Request::Change(_));
     let expected = request.extensions.expected_epoch.take_if(|_| is_change);
+    let session = request.extensions.session.take().map(Preparation::Session);
     let request = request.refuse_critical().map_err(malformed)?;
     let mut requirements = Requirements::from(request.message.access());
-    let operation = convert(request.message, expected)?;
+    let operation = convert(request.message, expected, session)?;
     requirements.kind = operation.kind(view);
     requirements.count = operation.count();
     requirements.step = operation.step();
@@ -103,7 +107,7 @@ pub(super) fn decode(
     }
     let trace = request.extensions.trace.filter(|trace| trace.is_sampled());
     let is_renewal = request.extensions.is_renewal
-        && matches!(operation, Operation::Serial(_) | Operation::Get { .. });
+        && matches!(operation, Operation::Serial(..) | Operation::Get { .. });
     Ok(ClientRequest {
         priority: if is_renewal { Priority::Exempt } else { Priority::Normal },
         is_step: request.extensions.is_step,
@@ -121,8 +125,8 @@ impl Operation {
         match self {
             Self::Get { get, .. } => &get.key,
             Self::Put(put) => &put.key,
-            Self::Serial(serial) => &serial.key,
-            Self::Redis(redis) => &redis.key,
+            Self::Serial(serial, _) => &serial.key,
+            Self::Redis(redis, _) => &redis.key,
             Self::Contexts(_)
             | Self::Puts(_)
             | Self::Scan(..)
@@ -146,8 +150,8 @@ impl Operation {
             Self::Put(put) => Some(put.level),
             Self::Contexts(batch) => Some(batch.level),
             Self::Puts(batch) => Some(batch.level),
-            Self::Serial(serial) => Some(level_of_change(view, serial)),
-            Self::Redis(redis) => redis.level,
+            Self::Serial(serial, _) => Some(level_of_change(view, serial)),
+            Self::Redis(redis, _) => redis.level,
             Self::Scan(..)
             | Self::Records(..)
             | Self::Feed(_)
@@ -166,7 +170,7 @@ impl Operation {
             Self::Puts(batch) if batch.items.iter().all(|put| put.context.is_some()) => {
                 Step::Overwrite
             }
-            Self::Serial(serial) if serial.change.condition != Precondition::Always => {
+            Self::Serial(serial, _) if serial.change.condition != Precondition::Always => {
                 Step::Overwrite
             }
             _ => Step::Other,
@@ -185,8 +189,10 @@ impl Operation {
         match self {
             Self::Get { get, .. } => Some(RequestKind::Get(get.level)),
             Self::Put(put) => Some(RequestKind::Put(put.level)),
-            Self::Serial(serial) => Some(RequestKind::Put(level_of_change(view, serial))),
-            Self::Redis(redis) => Some(kind_of(redis.right, redis.level.unwrap_or(Level::Quorum))),
+            Self::Serial(serial, _) => Some(RequestKind::Put(level_of_change(view, serial))),
+            Self::Redis(redis, _) => {
+                Some(kind_of(redis.right, redis.level.unwrap_or(Level::Quorum)))
+            }
             Self::Contexts(_)
             | Self::Puts(_)
             | Self::Scan(..)
@@ -207,7 +213,11 @@ pub(super) fn level_of_change(view: &View, request: &SerialRequest) -> Level {
     if is_edit { request.level } else { write_level(request.level) }
 }
 
-fn convert(request: Request, expected: Option<Epoch>) -> Result<Operation, Failure> {
+fn convert(
+    request: Request,
+    expected: Option<Epoch>,
+    session: Option<Preparation>,
+) -> Result<Operation, Failure> {
     let read = |get, form, touch| Operation::Get { get, form, touch };
     let report = |report| admin(AdminRequest::Report(report));
     let change = |change, form| admin(AdminRequest::Change { change, expected, form });
@@ -218,12 +228,12 @@ fn convert(request: Request, expected: Option<Epoch>) -> Result<Operation, Failu
         Request::Put(put) | Request::TracedPut(_, put) => Operation::Put(put),
         Request::Contexts(batch) => Operation::Contexts(batch),
         Request::Puts(batch) => Operation::Puts(batch),
-        Request::Serial(serial) => Operation::Serial(serial),
+        Request::Serial(serial) => Operation::Serial(serial, session),
         Request::Scan(scan) => Operation::Scan(scan, ValueForm::Bytes),
         Request::Typed(TypedRead::Scan(scan)) => Operation::Scan(scan, ValueForm::Tagged),
         Request::Records(read) => Operation::Records(read, ValueForm::Plain),
         Request::Typed(TypedRead::Records(read)) => Operation::Records(read, ValueForm::Tagged),
-        Request::Redis(redis) => Operation::Redis(redis),
+        Request::Redis(redis) => Operation::Redis(redis, session),
 
         Request::Status => report(Report::Status),
         Request::Storage => report(Report::Storage),

@@ -35,7 +35,7 @@ use super::reply::{ReplyContext, ReplyTo};
 use super::values::ValueForm;
 use crate::cluster::net::ClientLink;
 use crate::request::check::{check_key, check_session};
-use crate::request::coordinator::{Get, Target, overloaded};
+use crate::request::coordinator::{Get, Preparation, Target, overloaded};
 use crate::request::feed::QuorumChecks;
 use crate::request::pubsub::PubSub;
 use crate::telemetry::counters::Counter;
@@ -146,12 +146,16 @@ impl ClientService {
             Operation::Put(put) => self.put_for(put, payload, params, reply_to),
             Operation::Contexts(batch) => self.contexts(batch, params, reply_to),
             Operation::Puts(batch) => self.put_batch(batch, payload, params, reply_to),
-            Operation::Serial(serial) => self.change(serial, payload, params, reply_to),
+            Operation::Serial(serial, session) => {
+                self.change(serial, payload, params, session, reply_to)
+            }
             Operation::Scan(scan, form) => self.scan(scan, form, params, reply_to),
             Operation::Records(records, form) => self.records(records, form, params, reply_to),
             Operation::Feed(feed) => self.feed(feed, params, reply_to),
             Operation::CancelFeed(cancel) => feed::cancel(cancel, reply_to),
-            Operation::Redis(redis) => self.redis_from_frame(redis, &payload, params, reply_to),
+            Operation::Redis(redis, session) => {
+                self.redis_from_frame(redis, &payload, params, session, reply_to)
+            }
             Operation::Admin(request) => self.admin.execute(*request, params.deadline, reply_to),
         }
     }
@@ -187,6 +191,7 @@ impl ClientService {
         let get = Get { target, level: get.level, local, at_least, ttl, deadline, arrival };
         let asked = RequestKind::Get(get.level);
         let (is_serial, is_decided) = (get.target.keyspace.id.is_serial(), get.is_linearizable());
+        let has_data_types = get.target.has_data_types();
         self.parts.coordinator.get(get, move |result| {
             reply_to.record_latency(asked, arrival.at, result.as_ref().err());
             match result {
@@ -202,6 +207,10 @@ impl ClientService {
                         form,
                     );
                 }
+                Ok(found) if has_data_types && found.record.is_empty() => {
+                    let context = Context::new(key.binding()).into_read();
+                    reply_to.found_at(&found, &context, WallTime::default(), &key, form);
+                }
                 Ok(found) => reply_to.found(&found, &key, form),
                 Err(failure) => reply_to.fail(failure),
             }
@@ -214,6 +223,7 @@ impl ClientService {
         request: SerialRequest,
         value: Bytes,
         params: RequestParams,
+        session: Option<Preparation>,
         mut reply_to: ReplyTo,
     ) {
         if let Action::PutTyped(..) = request.change.action
@@ -229,6 +239,7 @@ impl ClientService {
             value,
             params,
             None,
+            session,
             Box::new(move |result| {
                 reply_to.record_latency(asked, params.arrival.at, result.as_ref().err());
                 match result {

@@ -26,7 +26,7 @@ use crate::cluster::state::View;
 use crate::request::accounts::Slot;
 use crate::request::check::check_key;
 use crate::request::coordinator::{
-    Answer, Get, RedisCall, RedisScan, ScriptId, Scripts, Target, answer_of,
+    Answer, Get, Preparation, RedisCall, RedisScan, ScriptId, Scripts, Target, answer_of,
 };
 use crate::request::grants::right_to;
 use crate::request::service::params::RequestParams;
@@ -131,6 +131,39 @@ impl RedisService {
         operations: Vec<Operation>,
         deadline: MonoTime,
     ) -> Result<Vec<Reply>, Failure> {
+        let run = |request, operations, params| self.start(request, operations, params);
+        self.run_admitted(client, expected, request, operations, deadline, run).await
+    }
+
+    /// Moves the value of a key to the key `to`, and replies `OK`. Concurrent writes stay under the old key. Nothing changes if
+    /// the reply is that of [`Step::Dump`]: the key is missing, its proposer has an older release, or the database is serial.
+    ///
+    /// # Errors
+    /// As [`execute_in`](Self::execute_in).
+    pub async fn rename(
+        &self,
+        client: &Identity,
+        expected: Option<ExpectedKeyspace>,
+        request: RedisRequest,
+        to: &Bytes,
+        deadline: MonoTime,
+    ) -> Result<Vec<Reply>, Failure> {
+        check_key(to)?;
+        let request = RedisRequest { right: Right::Write, ..request };
+        let dump = vec![Operation::Single(Step::Dump)];
+        let run = |request, dump, params| self.0.rename(request, dump, to, params);
+        self.run_admitted(client, expected, request, dump, deadline, run).await
+    }
+
+    async fn run_admitted<F: Future<Output = Result<Vec<Reply>, Failure>>>(
+        &self,
+        client: &Identity,
+        expected: Option<ExpectedKeyspace>,
+        request: RedisRequest,
+        operations: Vec<Operation>,
+        deadline: MonoTime,
+        run: impl FnOnce(RedisRequest, Vec<Operation>, RequestParams) -> F,
+    ) -> Result<Vec<Reply>, Failure> {
         let kind = kind_of(request.right, request.level.unwrap_or(Level::Quorum));
         let mut requirements = Requirements::data(&request.keyspace, request.right, Some(kind));
         requirements.count = operations.len();
@@ -143,7 +176,7 @@ impl RedisService {
         });
         let (params, slot) = self.admit(client, &requirements, &request.key, deadline).await?;
         let params = RequestParams { expected, ..params };
-        let result: Result<Vec<Reply>, Failure> = self.start(request, operations, params).await;
+        let result: Result<Vec<Reply>, Failure> = run(request, operations, params).await;
         if let Some(slot) = slot {
             let now = || self.0.parts.deps.env.mono();
             self.0.admin.reports.accounts.release(slot, &client.role, result.as_ref().err(), now);
@@ -158,7 +191,7 @@ impl RedisService {
         operations: Vec<Operation>,
         params: RequestParams,
     ) -> impl Future<Output = Result<Vec<Reply>, Failure>> + use<> {
-        let replies = answer_of(|answer| self.0.redis(request, operations, params, answer));
+        let replies = answer_of(|answer| self.0.redis(request, operations, params, None, answer));
         async move {
             replies.await.unwrap_or_else(|_| {
                 Err(Failure::Internal { detail: "the node stopped during the request".to_owned() })
@@ -318,13 +351,16 @@ impl ClientService {
         request: RedisRequest,
         payload: &[u8],
         params: RequestParams,
+        session: Option<Preparation>,
         reply_to: ReplyTo,
     ) {
         match codec::decode_payload(payload) {
-            Ok(operations) => self.redis(request, operations, params, move |result| match result {
-                Ok(replies) => reply_to.send(&wire::Reply::Redis, encode_replies(replies)),
-                Err(failure) => reply_to.fail(failure),
-            }),
+            Ok(operations) => {
+                self.redis(request, operations, params, session, move |result| match result {
+                    Ok(replies) => reply_to.send(&wire::Reply::Redis, encode_replies(replies)),
+                    Err(failure) => reply_to.fail(failure),
+                })
+            }
             Err(error) => reply_to.fail(Invalid::Message { detail: error.to_string() }.into()),
         }
     }
@@ -334,6 +370,7 @@ impl ClientService {
         request: RedisRequest,
         operations: Vec<Operation>,
         params: RequestParams,
+        session: Option<Preparation>,
         answer: impl FnOnce(Result<Vec<Reply>, Failure>) + Send + 'static,
     ) {
         let right = request.right;
@@ -341,7 +378,7 @@ impl ClientService {
             && let Some(edit) = operation.as_edit()
             && right >= operation.right()
         {
-            return self.edit(request, edit.clone(), params, Box::new(answer));
+            return self.edit(request, edit.clone(), params, session, Box::new(answer));
         }
         let call = match self.check_redis(request, operations, params) {
             Ok(call) => call,
@@ -362,12 +399,32 @@ impl ClientService {
         }
     }
 
+    async fn rename(
+        &self,
+        request: RedisRequest,
+        dump: Vec<Operation>,
+        to: &[u8],
+        params: RequestParams,
+    ) -> Result<Vec<Reply>, Failure> {
+        let call: RedisCall = self.check_redis(request, dump, params)?;
+        if let Err(failure) = self.puts.sizes.check_quota(&call.target) {
+            return Ok(vec![Reply::Error(format!("OOM {failure}"))]);
+        }
+        let (level, at) = (call.level, params.arrival.at);
+        self.parts.deps.replica.pacer().note_request(at);
+        let decided = answer_of(|answer| self.parts.coordinator.edits().rename(call, to, answer));
+        let result = decided.await.unwrap_or_else(|_| Err(Failure::nothing_acked(level)));
+        self.parts.record_latency(RequestKind::Put(level), at, result.as_ref().err());
+        result.map(|decided| decided.replies)
+    }
+
     /// Runs a native edit. Its errors are failures of the request, and not Redis replies.
     fn edit(
         &self,
         request: RedisRequest,
         edit: KeyEdit,
         params: RequestParams,
+        session: Option<Preparation>,
         answer: Answer<Vec<Reply>>,
     ) {
         let RedisRequest { keyspace, key, level, .. } = request;
@@ -386,6 +443,7 @@ impl ClientService {
             edit,
             level,
             params,
+            session,
             Box::new(move |result| {
                 parts.record_latency(
                     RequestKind::Put(level),

@@ -38,7 +38,7 @@ use crate::cluster::net::PeerLink;
 use crate::cluster::state::Audience;
 use crate::deps::Deps;
 use crate::healing::repair;
-use crate::request::coordinator::{ScriptId, answer_of, overloaded};
+use crate::request::coordinator::{Preparation, ScriptId, answer_of, overloaded};
 use crate::request::delta::ReceivedRecords;
 use crate::request::pubsub::PubSub;
 use crate::request::reports::Reports;
@@ -139,8 +139,9 @@ impl PeerService {
         }
         let request = match request {
             PeerRequest::Propose { request, keyspace, hops } if self.is_ready_for(frame.epoch) => {
-                let by = Forwarded { keyspace, hops };
-                return self.propose_now(to, request, frame.payload, by, params);
+                let (by, preparation) =
+                    (Forwarded { keyspace, hops }, Preparation::of(&extensions));
+                return self.propose_now(to, request, frame.payload, by, preparation, params);
             }
             request => request,
         };
@@ -283,7 +284,13 @@ impl PeerService {
             payload = record;
         }
         let (handoff, peers) = (&self.parts.handoff, &self.parts.deps.peers);
+        let preparation = Preparation::of(&extensions);
         match (request, extensions.replicas) {
+            (PeerRequest::Propose { request, keyspace, hops }, _) => {
+                let (by, asked) = (Forwarded { keyspace, hops }, Asked { payload, ..asked });
+                let (reply, payload) = self.propose(request, by, preparation, asked).await;
+                (reply.into(), payload)
+            }
             (PeerRequest::Handoff(request), Some(targets)) => {
                 (handoff.answer_as_relay(from.peer, request, payload, &targets).await, Bytes::new())
             }
@@ -335,9 +342,7 @@ impl PeerService {
                 let params = RequestParams { local, ..params };
                 self.put_for_peer(request, Asked { params, ..asked }).await
             }
-            PeerRequest::Propose { request, keyspace, hops } => {
-                return self.propose(request, Forwarded { keyspace, hops }, asked).await;
-            }
+            PeerRequest::Propose { .. } => unreachable!("it was answered with its extensions"),
             PeerRequest::TracedRead { .. } | PeerRequest::TracedForward { .. } => {
                 unreachable!("the trace was split off")
             }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::asker::Asker;
 use super::{Asked, PeerService};
-use crate::request::coordinator::{Decided, answer_of};
+use crate::request::coordinator::{Decided, Preparation, answer_of};
 use crate::request::service::params::RequestParams;
 use crate::request::service::put::Forwarded;
 
@@ -17,6 +17,7 @@ impl PeerService {
         &self,
         request: SerialRequest,
         by: Forwarded,
+        preparation: Option<Preparation>,
         Asked { from, payload: value, params, planned }: Asked<'_>,
     ) -> (PeerReply, Bytes) {
         // A node that is still starting cannot vote. Wait only a quarter of the remaining time for its start, so that the sender
@@ -29,8 +30,9 @@ impl PeerService {
         }
         self.catch_up_with(from, planned, params.deadline).await;
         let unknown = Failure::nothing_acked(request.level);
-        let decided =
-            answer_of(|answer| self.puts.change(request, value, params, Some(by), answer));
+        let decided = answer_of(|answer| {
+            self.puts.change(request, value, params, Some(by), preparation, answer)
+        });
         reply_of(decided.await.unwrap_or(Err(unknown)))
     }
 
@@ -41,6 +43,7 @@ impl PeerService {
         request: SerialRequest,
         value: Bytes,
         by: Forwarded,
+        preparation: Option<Preparation>,
         params: RequestParams,
     ) {
         let parts = self.parts.clone();
@@ -48,7 +51,7 @@ impl PeerService {
             let (reply, payload) = reply_of(result);
             to.tell_eventually(&parts.deps, reply, payload);
         };
-        self.puts.change(request, value, params, Some(by), Box::new(answer));
+        self.puts.change(request, value, params, Some(by), preparation, Box::new(answer));
     }
 }
 

@@ -8,7 +8,7 @@ use atoll_protocol::version::Context;
 use atoll_protocol::wire::{Acknowledged, ErrorCode, Failure, Feature, Invalid, SerialReply};
 
 use super::PutRouter;
-use crate::request::coordinator::{Answer, Decided, EditCall, Target};
+use crate::request::coordinator::{Answer, Decided, EditCall, Preparation, Target};
 use crate::request::service::params::RequestParams;
 
 impl PutRouter {
@@ -19,6 +19,7 @@ impl PutRouter {
         edit: KeyEdit,
         level: Level,
         params: RequestParams,
+        session: Option<Preparation>,
         answer: Answer<(Edited, Acknowledged)>,
     ) {
         if let Err(failure) = self.check_edit(&target, &edit) {
@@ -27,7 +28,7 @@ impl PutRouter {
         let RequestParams { deadline, arrival, .. } = params;
         let deadline = deadline.min(arrival.at.after(self.parts.purge.get_max()));
         let call = EditCall { target, edit, level, deadline, arrival };
-        self.parts.coordinator.edits().edit(call, answer);
+        self.parts.coordinator.edits().edit(call, session, answer);
     }
 
     /// Runs a serial request in a keyspace with data types, where only a plain addition is possible.
@@ -37,6 +38,7 @@ impl PutRouter {
         change: Change,
         level: Level,
         params: RequestParams,
+        session: Option<Preparation>,
         answer: Answer<Decided>,
     ) {
         let Change {
@@ -46,7 +48,7 @@ impl PutRouter {
         else {
             let detail = format!(
                 "conditions, bounds and leases need a serial keyspace, because each region writes to `{}` independently; create \
-                 one with `atoll keyspace create NAME --conflict serial`",
+                 one with `atoll keyspace create NAME --kind serial`",
                 target.keyspace.name
             );
             return answer(Err(Invalid::Keyspace { detail }.into()));
@@ -55,7 +57,7 @@ impl PutRouter {
         edit.ttl = ttl;
         let token = target.stored.binding();
         let answer = Box::new(move |result| answer(sum_of(result, token)));
-        self.edit(target, edit, level, params, answer);
+        self.edit(target, edit, level, params, session, answer);
     }
 
     fn check_edit(&self, target: &Target, edit: &KeyEdit) -> Result<(), Failure> {

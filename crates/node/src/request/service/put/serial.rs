@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use super::PutRouter;
 use crate::request::check::{check_key, check_size, check_typed};
-use crate::request::coordinator::{Answer, Decided, SerialChange, Target};
+use crate::request::coordinator::{Answer, Decided, Preparation, SerialChange, Target};
 use crate::request::service::params::RequestParams;
 
 /// The parameters that accompany a change forwarded by a peer.
@@ -30,6 +30,7 @@ impl PutRouter {
         value: Bytes,
         params: RequestParams,
         forwarded: Option<Forwarded>,
+        preparation: Option<Preparation>,
         answer: Answer<Decided>,
     ) {
         let SerialRequest { keyspace: name, key, level, change, .. } = request;
@@ -45,8 +46,8 @@ impl PutRouter {
             }
             if !target.keyspace.id.is_serial() && !target.has_data_types() {
                 let detail = format!(
-                    "conditions, counters and leases need a serial keyspace, and `{name}` has the conflict mode {}; create one with \
-                     `atoll keyspace create NAME --conflict serial`. Counters without bounds also work with --data-types",
+                    "conditions, counters and leases need a serial keyspace, and `{name}` is of the kind {}; create one with \
+                     `atoll keyspace create NAME --kind serial`. Counters without bounds also work with --kind merged",
                     target.keyspace.conflict
                 );
                 return Err(Invalid::Keyspace { detail });
@@ -61,7 +62,7 @@ impl PutRouter {
         });
         match target {
             Ok(target) if !matches!(change.action, Action::Redis(_)) && target.has_data_types() => {
-                self.add(target, change, level, params, answer);
+                self.add(target, change, level, params, preparation, answer);
             }
             Ok(target) => {
                 if forwarded.is_none()
@@ -71,8 +72,9 @@ impl PutRouter {
                     return answer(Err(failure));
                 }
                 let hops = forwarded.map_or(0, |by| by.hops);
-                self.parts.coordinator.change(
+                self.parts.coordinator.edits().route(
                     SerialChange { hops, ..self.bounded(target, level, change, value, params) },
+                    preparation,
                     answer,
                 );
             }
