@@ -28,6 +28,17 @@ pub(crate) async fn find(client: &Client, name: &Name) -> Result<Option<Keyspace
         .find(|report| report.definition.name == *name && report.dropped_until.is_none()))
 }
 
+/// Changes `params` to create a keyspace of this kind.
+pub(crate) fn with_kind(mut params: CreateKeyspace, kind: Kind) -> CreateKeyspace {
+    match kind {
+        Kind::Available => params.conflict = Conflict::Siblings,
+        Kind::Lww => params.conflict = Conflict::Lww,
+        Kind::DataTypes => params.settings.data_types = Some(true),
+        Kind::Serial => params.serial = true,
+    }
+    params
+}
+
 /// Creates the keyspace, unless one of that name exists.
 pub(crate) async fn ensure_keyspace(
     client: &Client,
@@ -40,7 +51,7 @@ pub(crate) async fn ensure_keyspace(
         let request = KeyspaceRequest {
             name: name.clone(),
             replication_factor: factors,
-            conflict: Conflict::Siblings,
+            conflict: if kind == Kind::Lww { Conflict::Lww } else { Conflict::Siblings },
             ttl,
             record_bytes_max,
         };
@@ -48,9 +59,7 @@ pub(crate) async fn ensure_keyspace(
             Kind::Serial => client.create_serial_keyspace(request, Grouping::WholeKey).await?,
             Kind::Available | Kind::Lww => client.create_keyspace(request).await?,
             Kind::DataTypes => {
-                let mut params = CreateKeyspace::from(request);
-                params.settings.data_types = Some(true);
-                client.create_keyspace_with(&params).await?
+                client.create_keyspace_with(&with_kind(request.into(), kind)).await?
             }
         };
         found = find(client, &name).await?;

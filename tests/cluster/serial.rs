@@ -23,7 +23,7 @@ async fn a_failed_condition_writes_nothing_and_returns_the_current_version() {
     let cluster = Cluster::single().await;
     let cli = serial(&cluster).await;
     for line in ["set k v --if-absent", "add k 1", "lease run k -- true"] {
-        run(&cluster.cli(), line).await.expect_code(2).expect_words(&["--conflict serial"]);
+        run(&cluster.cli(), line).await.expect_code(2).expect_words(&["--kind serial"]);
     }
     let version = async |line: &str, code| {
         run(&cli, &format!("{line} -o json")).await.expect_code(code).json()["version"].clone()

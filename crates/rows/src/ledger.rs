@@ -214,6 +214,10 @@ fn check(row: Row, limits: &Limits, target: Target) -> Result<Row, String> {
         format!(
             "key and value have {record} bytes together; the keyspace allows {record_bytes} (record_bytes_max)"
         )
+    } else if count > 1 && target.rejects_siblings() {
+        format!(
+            "the key has {count} siblings, and a merged keyspace would keep only one; resolve them in the source, and export again"
+        )
     } else if count > siblings {
         format!("the key has {count} siblings; the limit is {siblings}")
     } else if total > siblings_bytes {

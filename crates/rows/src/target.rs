@@ -2,8 +2,7 @@
 //!
 //! Invariant: these rules match the node's validation of a typed put.
 
-use atoll_protocol::limits::RECORD_BYTES_MAX_CEILING;
-use atoll_protocol::record::{PIECE_BYTES_MIN, ValueType};
+use atoll_protocol::record::ValueType;
 use atoll_protocol::types::{Kind, Requirement};
 
 use crate::options::Limits;
@@ -27,11 +26,8 @@ impl Target {
         {
             return Ok(());
         }
-        let alternative = if requirement == Requirement::DataTypes {
-            ", or add --available --data-types"
-        } else {
-            ""
-        };
+        let alternative =
+            if requirement == Requirement::Serial { "" } else { ", or add --kind merged" };
         Err(format!(
             "is a {0}, and this keyspace cannot hold a {0}; use a serial one: atoll redis create NUMBER KEYSPACE{alternative}",
             value_type.name()
@@ -41,8 +37,7 @@ impl Target {
     /// True if the record size limit does not apply: a collection can exceed it when concurrent writes are merged.
     pub(crate) fn allows_oversized(self, value: &ExpiringValue, limits: &Limits) -> bool {
         self.merges(value.value_type)
-            && limits.record_bytes == RECORD_BYTES_MAX_CEILING
-            && value.value.len() < PIECE_BYTES_MIN
+            && self.kind().accepts_merged(value.value.len(), limits.record_bytes)
     }
 
     /// Whether this type is a collection whose concurrent writes the keyspace merges.
@@ -52,6 +47,11 @@ impl Target {
             (Kind::Available | Kind::DataTypes, Requirement::Fields)
                 | (Kind::DataTypes, Requirement::DataTypes)
         )
+    }
+
+    /// Whether rows with siblings are rejected. A user expects a merged keyspace to merge them, but each put replaces the last.
+    pub(crate) fn rejects_siblings(self) -> bool {
+        self.kind() == Kind::DataTypes
     }
 
     fn kind(self) -> Kind {

@@ -5,12 +5,14 @@
 use atoll_client::admin::{KeyspaceReport, Password};
 use atoll_client::{CreateKeyspace, KeyspaceEdit, Right};
 use atoll_protocol::ids::Name;
+use atoll_protocol::types::Kind;
 use clap::{ArgAction, Args, ValueEnum};
 
 use super::application::{Application, Target};
 use super::gateways::Gateways;
 use crate::cli::exit::Error;
 use crate::cli::flags::flag;
+use crate::cli::keyspace::kind;
 use crate::cli::output::Console;
 use crate::cli::redis;
 use crate::databases;
@@ -20,10 +22,13 @@ pub(super) struct CreateArgs {
     /// Keyspace to grant access to; it is created if it does not exist [default: the application's name]
     #[arg(short, long, value_name = "NAME")]
     keyspace: Option<Name>,
+    /// Kind of a new keyspace, as in `atoll keyspace create` [default: siblings, or serial with --redis]
+    #[arg(long, value_name = kind::NAMES, value_parser = kind::parse)]
+    kind: Option<Kind>,
     /// Permission on the keyspace [default: write, or unchanged]
     #[arg(long, value_name = "PERMISSION", ignore_case = true)]
     access: Option<Access>,
-    /// Make the keyspace a database for Redis and memcached clients, with the lowest free number; a new keyspace is serial
+    /// Make the keyspace a database for Redis and memcached clients, with the lowest free number
     #[arg(long)]
     redis: bool,
     /// Issue a certificate and a profile for the SDKs instead of a password; the default if the cluster has no gateway
@@ -56,6 +61,10 @@ pub(super) async fn create(
     let existing: Option<KeyspaceReport> =
         databases::find(client, keyspace).await.map_err(Error::read)?;
     check_keyspace(args, keyspace, existing.as_ref())?;
+    if let (Some(wanted), Some(found)) = (args.kind, &existing) {
+        let settings = client.keyspace_settings().await.map_err(Error::read)?;
+        kind::check(keyspace, kind::of(&found.definition, &settings), wanted)?;
+    }
     let gateways: Gateways = Gateways::fetch(client, console).await?;
     if args.redis && !gateways.serve_databases() {
         return Err(Error::usage(
@@ -78,12 +87,12 @@ pub(super) async fn create(
 
     let databases = client.databases().await.map_err(Error::read)?;
     if args.redis && databases.iter().all(|report| report.keyspace.name != *keyspace) {
-        redis::create_default(client, &databases, keyspace, console).await?;
+        let kind: Kind = args.kind.unwrap_or(Kind::Serial);
+        redis::create_default(client, &databases, keyspace, kind, console).await?;
     } else if existing.is_none() {
-        client
-            .create_keyspace_with(&CreateKeyspace::new(keyspace.clone()))
-            .await
-            .map_err(Error::change)?;
+        let kind: Kind = args.kind.unwrap_or(Kind::Available);
+        let params = databases::with_kind(CreateKeyspace::new(keyspace.clone()), kind);
+        client.create_keyspace_with(&params).await.map_err(Error::change)?;
         console.talk(format!("created keyspace `{keyspace}`"));
     }
     grant(app, args, keyspace, existing.as_ref(), console).await?;

@@ -60,9 +60,9 @@ pub(super) enum Command {
     Put(data::PutArgs),
     /// Extend a key's TTL
     Touch(data::TouchArgs),
-    /// Add to a counter in a serial keyspace or one with data types, and print the sum
+    /// Add to a counter in a merged or serial keyspace, and print the sum
     Add(data::AddArgs),
-    /// Change a map, set or sorted set in a serial keyspace or one with data types
+    /// Change a map, set or sorted set in a merged or serial keyspace
     ///
     /// The options can be repeated, and apply atomically: removals first, additions last. Prints the sum of each --add on its own line.
     Edit(data::EditArgs),

@@ -5,8 +5,8 @@
 use std::ffi::OsString;
 
 use atoll_client::{
-    Batch, BatchResult, BatchResults, Client, Context, Delete, Deleted, Error as ClientError, Get,
-    Keyspace, Scan,
+    Batch, BatchResult, BatchResults, Client, Context, Delete, Deleted, Error as ClientError,
+    ErrorCode, Get, Item, Keyspace, Scan,
 };
 use clap::Args;
 use serde_json::json;
@@ -153,12 +153,8 @@ pub(super) async fn delete_prefix(
         };
         let page = page.inspect_err(|_| tell_of_rest(count, console)).map_err(Error::read)?;
         let next = page.cursor().cloned();
-        // What was seen is deleted, and what comes meanwhile stays.
-        let delete = |item: &atoll_client::Item| {
-            with_options(keyspace.delete(item.key()).resolves(item.versions()), &how, &sloppy)
-        };
-        let batch = page.items().iter().map(delete).fold(keyspace.batch(), Batch::with);
-        if let Err(error) = delete_all(batch, &mut count).await {
+        let delete = |item: &Item| with_options(keyspace.delete(item.key()), &how, &sloppy);
+        if let Err(error) = delete_all(&keyspace, page.items(), delete, &mut count).await {
             tell_of_rest(count, console);
             return Err(Error::write(error));
         }
@@ -171,24 +167,41 @@ pub(super) async fn delete_prefix(
     print_count(count, how.output, console)
 }
 
-/// Runs deletions that have a context, with retries: a repeated one deletes nothing else. Adds them to `count`.
-async fn delete_all(mut batch: Batch, count: &mut u64) -> Result<(), ClientError> {
+/// Deletes the versions in `items`, with retries, and adds the keys to `count`. A value that was written meanwhile stays as a
+/// sibling. A merged keyspace refuses that, so there the key is deleted whole.
+async fn delete_all(
+    keyspace: &Keyspace,
+    items: &[Item],
+    delete: impl Fn(&Item) -> Delete,
+    count: &mut u64,
+) -> Result<(), ClientError> {
     let mut backoff = retry::Backoff::default();
-    loop {
-        let results = batch.await;
-        let done = results.iter().filter(|result| result.is_ok()).count();
-        if done > 0 {
-            backoff = retry::Backoff::default();
+    let mut left: Vec<(&Item, Delete)> =
+        items.iter().map(|item| (item, delete(item).resolves(item.versions()))).collect();
+    while !left.is_empty() {
+        let batch =
+            left.iter().map(|(_, request)| request.clone()).fold(keyspace.batch(), Batch::with);
+        let mut failure: Option<ClientError> = None;
+        for (result, (item, request)) in batch.await.into_iter().zip(std::mem::take(&mut left)) {
+            match result {
+                Ok(_) => {
+                    *count += 1;
+                    backoff = retry::Backoff::default();
+                }
+                Err(error) if error.code() == Some(ErrorCode::StaleContext) => {
+                    left.push((item, delete(item)))
+                }
+                Err(error) => {
+                    failure.get_or_insert(error);
+                    left.push((item, request));
+                }
+            }
         }
-        let error = results.iter().find_map(|result| result.as_ref().err());
-        let Some(pause) = error.and_then(|error| backoff.pause(error)) else {
-            return tally(results, count);
-        };
-        *count += done as u64;
-        let Err(failed) = results.into_result() else { return Ok(()) };
-        batch = failed.into_again();
-        tokio::time::sleep(pause).await;
+        if let Some(error) = failure {
+            tokio::time::sleep(backoff.pause(&error).ok_or(error)?).await;
+        }
     }
+    Ok(())
 }
 
 /// Shows the first keys of `scan`, and how many it has.

@@ -154,7 +154,7 @@ impl ConditionArgs {
 /// The request ID of an addition.
 #[derive(Clone, Copy, Debug, Args)]
 struct OnceArg {
-    /// Request ID that makes additions safe to retry for ten minutes: a version 7 UUID, or `new`. Needs a keyspace with data types
+    /// Request ID that makes additions safe to retry for ten minutes: a version 7 UUID, or `new`. Needs a merged keyspace
     #[arg(long, value_name = "ID", value_parser = parse_request_id)]
     once: Option<RequestId>,
 }

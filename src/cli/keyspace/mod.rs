@@ -11,6 +11,7 @@ use atoll_client::{
 };
 use atoll_protocol::ids::Name;
 use atoll_protocol::token::{GROUP_BYTES_MAX, Grouping};
+use atoll_protocol::types::Kind;
 use atoll_protocol::wire::methods::ClientPolicy;
 use clap::{Args, Subcommand};
 
@@ -23,6 +24,7 @@ mod access;
 mod change;
 mod drop;
 mod output;
+pub(super) mod kind;
 pub(super) mod settings;
 mod usage;
 #[cfg(test)]
@@ -84,10 +86,13 @@ struct CreateArgs {
     /// Replication factor per datacenter, such as eu=3,us=3; unlisted datacenters use the topology's default
     #[arg(long, value_name = "DC=N,…", value_delimiter = ',', value_parser = parse_replicas)]
     rf: Vec<(Name, u8)>,
-    /// Conflict resolution for concurrent writes: siblings (keep all), lww (last write wins) or serial (consensus per key, for conditions, counters and leases)
+    /// How concurrent writes are handled: siblings (keep all), lww (last write wins), merged (combine counters, maps and sets) or serial (consensus per key, for conditions and leases); cannot be changed later [default: siblings]
+    #[arg(long, value_name = kind::NAMES, value_parser = kind::parse, conflicts_with_all = ["conflict", "data_types"])]
+    kind: Option<Kind>,
+    /// Same as --kind, without merged
     #[arg(long, value_name = "siblings|lww|serial", default_value = "siblings", value_parser = parse_mode)]
-    conflict: Mode,
-    /// Merge counters, maps and sets that all regions write, instead of keeping siblings; cannot be changed later
+    conflict: Kind,
+    /// Same as --kind merged
     #[arg(long)]
     data_types: bool,
     #[command(flatten)]
@@ -100,20 +105,15 @@ struct CreateArgs {
     connect: ConnectArgs,
 }
 
-/// A conflict mode as users name it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mode {
-    Available(Conflict),
-    Serial,
-}
-
-fn parse_mode(text: &str) -> Result<Mode, &'static str> {
-    if atoll_protocol::units::is_word(text, "serial") {
-        return Ok(Mode::Serial);
+fn parse_mode(text: &str) -> Result<Kind, &'static str> {
+    match text.parse() {
+        Ok(Conflict::Siblings) => Ok(Kind::Available),
+        Ok(Conflict::Lww) => Ok(Kind::Lww),
+        Err(_) if atoll_protocol::units::is_word(text, "serial") => Ok(Kind::Serial),
+        Err(_) => {
+            Err("it is not a conflict mode: write `siblings`, `lww` or `serial`, or use --kind")
+        }
     }
-    text.parse()
-        .map(Mode::Available)
-        .map_err(|_| "it is not a conflict mode: write `siblings`, `lww` or `serial`")
 }
 
 /// Which keys lie together.
@@ -205,7 +205,7 @@ pub(super) async fn keyspace(args: KeyspaceArgs, console: &mut Console) -> Resul
 }
 
 async fn create(args: CreateArgs, console: &mut Console) -> Result<(), Error> {
-    let CreateArgs { name, rf, conflict, data_types, settings, grouping, .. } = args;
+    let CreateArgs { name, rf, kind, conflict, data_types, settings, grouping, .. } = args;
     let (output, connection) = (args.output, args.connect);
     let client = connect(&connection, Role::Admin).await?;
     let named: Vec<Name> = rf.iter().map(|(dc, _)| dc.clone()).collect();
@@ -214,10 +214,7 @@ async fn create(args: CreateArgs, console: &mut Console) -> Result<(), Error> {
     params.grouping = grouping.grouping();
     params.settings = settings.into();
     params.settings.data_types = data_types.then_some(true);
-    match conflict {
-        Mode::Available(conflict) => params.conflict = conflict,
-        Mode::Serial => params.serial = true,
-    }
+    let params = crate::databases::with_kind(params, kind.unwrap_or(conflict));
     let known_by = client.create_keyspace_with(&params).await.map_err(Error::change)?;
     console.talk(format!("keyspace `{name}` is created on {}", counted(known_by, "node")));
     let report = find(&client, &name).await?;

@@ -13,6 +13,7 @@ use atoll_protocol::wire::methods::{ClientPolicy, KeyspaceSize};
 use serde::Serialize;
 
 use super::access::Access;
+use super::kind;
 use crate::cli::exit::Error;
 use crate::cli::output::{Align, Columns, Console, NOTHING, ReportFormat, size, wall_moment};
 
@@ -157,7 +158,8 @@ pub(super) fn print_report(
         document.access = Access::of(report, policy);
         return console.json(&document);
     }
-    console.data(with_access(&table(&[&report.definition]), [Access::of(report, policy)]))?;
+    console
+        .data(with_access(&table(&[&report.definition], settings), [Access::of(report, policy)]))?;
     if !extended.keep_deletions.is_zero() {
         console.data(format!(
             "keep_deletions: {}",
@@ -190,11 +192,12 @@ pub(super) fn report_json(report: &KeyspaceReport) -> ReportJson<'_> {
 /// Prints one definition.
 pub(in crate::cli) fn print(
     keyspace: &KeyspaceDefinition,
+    settings: &SettingsById,
     format: ReportFormat,
     console: &mut Console,
 ) -> Result<(), Error> {
     match format {
-        ReportFormat::Table => console.data(table(&[keyspace]).render(0)),
+        ReportFormat::Table => console.data(table(&[keyspace], settings).render(0)),
         ReportFormat::Json => console.json(&json(keyspace)),
     }
 }
@@ -213,7 +216,7 @@ fn table_with_sizes(
     settings: &SettingsById,
     sizes: &SizesById,
 ) -> Columns {
-    let table: Columns = table(keyspaces);
+    let table: Columns = table(keyspaces, settings);
     let mut lines = table.lines(0);
     let titles: String = lines.next().unwrap_or_default();
     let mut wider = Columns::new(&[
@@ -237,10 +240,10 @@ fn table_with_sizes(
     wider
 }
 
-pub(super) fn table(keyspaces: &[&KeyspaceDefinition]) -> Columns {
+pub(super) fn table(keyspaces: &[&KeyspaceDefinition], settings: &SettingsById) -> Columns {
     let mut table = Columns::new(&[
         ("NAME", Align::Left),
-        ("CONFLICT", Align::Left),
+        ("KIND", Align::Left),
         ("RF", Align::Left),
         ("TTL", Align::Left),
         ("RECORD MAX", Align::Right),
@@ -253,7 +256,7 @@ pub(super) fn table(keyspaces: &[&KeyspaceDefinition]) -> Columns {
         let ttl = keyspace.ttl.map(|ttl| humantime::format_duration(ttl).to_string());
         table.row([
             keyspace.name.to_string(),
-            keyspace.conflict_name().to_owned(),
+            kind::of(keyspace, settings).keyspace_label().to_owned(),
             replicas.join(","),
             ttl.unwrap_or_else(|| NOTHING.to_owned()),
             format!("{} B", keyspace.record_bytes_max),

@@ -25,9 +25,9 @@ fn a_definition_is_a_row() {
         ttl: Some(Duration::from_secs(86_400)),
         record_bytes_max: 4_096,
     };
-    let expected = "NAME   CONFLICT  RF         TTL   RECORD MAX  GROUPS  ID\n\
-                    users  lww       eu=3,us=2  1day      4096 B  -       000000000000002a";
-    assert_eq!(table(&[&keyspace]).render(0), expected);
+    let expected = "NAME   KIND  RF         TTL   RECORD MAX  GROUPS  ID\n\
+                    users  lww   eu=3,us=2  1day      4096 B  -       000000000000002a";
+    assert_eq!(table(&[&keyspace], &Default::default()).render(0), expected);
     let document = serde_json::to_value(json(&keyspace)).unwrap();
     assert_eq!(document["replication_factor"]["us"], 2);
     assert_eq!((&document["conflict"], &document["ttl_seconds"]), (&"lww".into(), &86_400.into()));

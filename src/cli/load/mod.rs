@@ -105,8 +105,9 @@ pub(super) async fn load(args: LoadArgs, env: &Env, console: &mut Console) -> Re
     }
     if let (Conflict::Lww, rows @ 1..) = (definition.conflict, source.rows_with_siblings()) {
         let rows = counted(rows, "row");
+        let kind: &str = if definition.id.is_serial() { "a serial" } else { "an lww" };
         console.talk(format!(
-            "warning: siblings in {rows} are dropped: an lww keyspace keeps one value per key"
+            "warning: siblings in {rows} are dropped: {kind} keyspace keeps one value per key"
         ));
     }
     let content = block_in_place(|| source.input().open_raw().and_then(Fingerprint::of));
@@ -195,8 +196,7 @@ async fn find_target(client: &Client, keyspace: &KeyspaceDefinition) -> Result<T
     let databases = retry::run(|| client.databases()).await.map_err(Error::read)?;
     let is_database = databases.iter().any(|database| database.keyspace.id == keyspace.id);
     let settings = retry::run(|| client.keyspace_settings()).await.map_err(Error::read)?;
-    let data_types = settings.get(&keyspace.id).and_then(|settings| settings.data_types);
-    let kind = Kind::of(keyspace).with_data_types(data_types == Some(true));
+    let kind: Kind = super::keyspace::kind::of(keyspace, &settings);
     Ok(if is_database { Target::RedisDatabase(kind) } else { Target::Keyspace(kind) })
 }
 

@@ -15,8 +15,8 @@ use super::pipelines::{self, Outcome, PipelineModes};
 use super::{table, to_json};
 use crate::cli::common::ReachArgs;
 use crate::cli::exit::Error;
-use crate::cli::keyspace::access_note;
 use crate::cli::keyspace::settings::pipelines_parser;
+use crate::cli::keyspace::{access_note, kind};
 use crate::cli::output::{Console, ReportFormat};
 use crate::databases::{self, NewKeyspace};
 
@@ -26,7 +26,10 @@ pub(super) struct CreateArgs {
     number: u16,
     /// Keyspace name; it is created if it does not exist
     keyspace: Name,
-    /// Answer from the client's own region and merge concurrent writes, without locks or lists [default: serial]
+    /// Kind of a new keyspace: serial runs every command; the others answer from the client's own region, with strings (lww), also hashes and sets (siblings), and also counters and sorted sets (merged) [default: serial]
+    #[arg(long, value_name = kind::NAMES, value_parser = kind::parse, conflicts_with_all = ["available", "data_types"])]
+    kind: Option<Kind>,
+    /// Same as --kind siblings for a new keyspace [default: serial]
     #[arg(long)]
     available: bool,
     #[command(flatten)]
@@ -55,7 +58,7 @@ pub(super) struct CreateArgs {
 
 #[derive(Debug, Args)]
 struct MergingArgs {
-    /// With --available, also merge counters, sorted sets and HyperLogLogs; INCR then gives no unique IDs. Only for a new keyspace
+    /// With --available, same as --kind merged
     #[arg(long, requires = "available")]
     data_types: bool,
 }
@@ -83,7 +86,7 @@ pub(super) async fn create(
             kind
         }
         None if args.available => Kind::Available.with_data_types(args.merging.data_types),
-        None => Kind::Serial,
+        None => args.kind.unwrap_or(Kind::Serial),
     };
     let modes = args.modes(current.map(|report| report.database.modes).unwrap_or_default());
     let new = NewKeyspace { name, kind, factors: args.rf.clone(), ttl: args.ttl };
@@ -110,13 +113,13 @@ pub(in crate::cli) async fn create_default(
     client: &Client,
     existing: &[DatabaseReport],
     name: &Name,
+    kind: Kind,
     console: &mut Console,
 ) -> Result<u16, Error> {
     let number: u16 = (0..u16::MAX)
         .find(|number| existing.iter().all(|report| report.database.number != *number))
         .unwrap_or(u16::MAX);
-    let new =
-        NewKeyspace { name: name.clone(), kind: Kind::Serial, factors: Vec::new(), ttl: None };
+    let new = NewKeyspace { name: name.clone(), kind, factors: Vec::new(), ttl: None };
     let keyspace: KeyspaceDefinition =
         databases::ensure_keyspace(client, new).await.map_err(Error::change)?;
     let kind: Kind = PipelineModes::read(client).await?.kind(&keyspace);
@@ -192,11 +195,8 @@ None => console.talk(format!("{problem}; once all nodes are upgraded, run: atoll
                 "omit --available, or name a new keyspace",
             ));
         }
-        if self.merging.data_types && kind != Kind::DataTypes {
-            return Err(Error::usage(
-                format!("keyspace `{name}` has no data types, and that is permanent"),
-                "omit --data-types, or name a new keyspace",
-            ));
+        if let Some(wanted) = self.kind.or(self.merging.data_types.then_some(Kind::DataTypes)) {
+            kind::check(name, kind, wanted)?;
         }
         let has_factors = self
             .rf
@@ -221,10 +221,10 @@ fn notes(
     let name = &keyspace.name;
     let kind = match kind {
         Kind::Serial => (topology.dcs().len() > 1).then(|| {
-            format!("a read takes one round trip to a majority of the replicas{}, and a write one or two; for sessions and caches, use a database with --available", round_trips(keyspace, topology))
+            format!("a read takes one round trip to a majority of the replicas{}, and a write one or two; for sessions and caches, use a database with --kind siblings", round_trips(keyspace, topology))
         }),
-        Kind::Available => Some("this is an available database: requests do not wait for other regions; counters, locks, lists and scripts are refused".to_owned()),
-        Kind::DataTypes => Some("this is an available database with data types: each region counts on its own, and the sums are merged; do not use it for unique IDs, locks or exact limits".to_owned()),
+        Kind::Available => Some("this is an available database: requests do not wait for other regions; counters, locks, lists and scripts are refused; --kind merged has counters".to_owned()),
+        Kind::DataTypes => Some("this is a merged database: each region counts on its own, and the sums are merged; do not use it for unique IDs, locks or exact limits".to_owned()),
         Kind::Lww => Some("it is an lww keyspace: only strings work, and the last write wins".to_owned()),
     };
     let ttl = keyspace.ttl.is_none().then(|| format!("nothing is evicted; for a cache, set a default TTL: atoll keyspace alter {name} --ttl 7d"));

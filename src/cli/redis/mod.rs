@@ -129,7 +129,7 @@ fn cells(
     [
         database.number.to_string().as_str(),
         keyspace.name.as_str(),
-        if kind == Kind::DataTypes { "available, data types" } else { kind.name() },
+        kind.database_label(),
         modes.across_keys.name(),
         modes.if_absent.name(),
         &level,

@@ -9,6 +9,7 @@ use atoll_protocol::topology::Pipelines;
 use atoll_protocol::wire::{Failure, Invalid};
 
 use crate::cli::exit::Error;
+use crate::cli::keyspace::kind;
 
 /// The modes of the keyspaces that a client may use.
 pub(super) struct PipelineModes(BTreeMap<KeyspaceId, KeyspaceSettings>);
@@ -27,9 +28,7 @@ impl PipelineModes {
 
     /// The kind of a database on `keyspace`, which also depends on a setting.
     pub(super) fn kind(&self, keyspace: &KeyspaceDefinition) -> Kind {
-        let data_types: Option<bool> =
-            self.0.get(&keyspace.id).and_then(|settings| settings.data_types);
-        Kind::of(keyspace).with_data_types(data_types == Some(true))
+        kind::of(keyspace, &self.0)
     }
 
     pub(super) fn of(&self, keyspace: &KeyspaceDefinition) -> Pipelines {

@@ -30,9 +30,10 @@ pub(super) struct FactorArgs {
 pub(super) async fn change(args: FactorArgs, console: &mut Console) -> Result<(), Error> {
     let FactorArgs { keyspace: name, factors, reach: ReachArgs { output, connect: reach } } = args;
     let client = connect(&reach, Role::Admin).await?;
+    let settings = client.keyspace_settings().await.map_err(Error::read)?;
     let mut params = AlterKeyspace::new(name, Default::default());
     params.replication_factor = factors;
     let changed = alter_keyspace(&client, &params, &mut |line| console.talk(line)).await?;
     client.close().await;
-    print(&changed.definition, output.output, console)
+    print(&changed.definition, &settings, output.output, console)
 }

@@ -100,7 +100,7 @@ async fn every_reader_has_the_sums_of_both_sides_of_a_partition() {
     }
     for options in ["--as default", "--as default --only-missing"] {
         let refused = run(&cli, &format!("backup restore -k shop {options}")).await;
-        refused.expect_code(2).expect_words(&["data types"]);
+        refused.expect_code(2).expect_words(&["kind merged"]);
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod against_memcached;
 mod against_redis;
+mod busy_keys;
 mod data_types;
 mod data_types_setting;
 mod databases;

@@ -87,7 +87,7 @@ impl Job<'_> {
             return Ok(());
         }
         Err(Error::invalid(
-            format!("the saved keyspace has data types, but keyspace `{name}` does not"),
+            format!("the saved keyspace is of the kind merged, but keyspace `{name}` is not"),
             fix,
         ))
     }
@@ -190,7 +190,7 @@ impl Job<'_> {
             return Err(refuse("cannot have the conflict mode or the key groups of the backup"));
         }
         if has_data_types(&backup.settings) {
-            return Err(refuse("cannot have the data types of the backup"));
+            return Err(refuse("cannot have the kind merged of the backup"));
         }
         match RestoreMarker::in_grants(grants.as_ref()) {
             Some(marker) if marker == self.marker => return Ok(true),

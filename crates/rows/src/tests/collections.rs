@@ -229,3 +229,15 @@ fn an_oversized_merge_loads_where_a_node_accepts_it() {
         assert_eq!(loaded.unwrap().rows.len(), valid, "{name} in {kind:?}");
     }
 }
+
+#[test]
+fn a_merged_keyspace_takes_collections_up_to_the_size_of_all_siblings() {
+    for (name, bytes, valid) in [("hash", 100, 1), ("hash", 640, 0), ("string", 100, 0)] {
+        let value = format!(r#"[\"a\",\"{}\"]"#, "x".repeat(bytes));
+        let row = format!(r#"{{"key":"k","value":"{value}","atoll":{{"type":"{name}"}}}}"#);
+        let limits =
+            Limits { record_bytes: 10, siblings_bytes: 1_000, text_bytes: 1_000, ..LIMITS };
+        let load = Load { target: Target::Keyspace(Kind::DataTypes), limits, ..SERIAL };
+        assert_eq!(load.bytes(row.as_bytes()).unwrap().rows.len(), valid, "{name} of {bytes}");
+    }
+}

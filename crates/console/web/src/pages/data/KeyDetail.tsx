@@ -18,7 +18,7 @@ import { type Edit, editOf, ValueEditor } from "./ValueEditor";
 /** What happens to a write that arrives after the key was read, by conflict mode. */
 const NEWER_WRITES: Record<string, string> = {
   siblings: "A value that was written meanwhile is kept.",
-  merged: "This may fail if a counter or collection has changed meanwhile. A string written meanwhile may be lost.",
+  merged: "This fails if the key was written meanwhile. Of concurrent strings on different replicas, the newer wins.",
   serial: "This fails if the key has changed meanwhile.",
   lww: "A value that was written meanwhile is lost too.",
 };

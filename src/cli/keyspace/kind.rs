@@ -1,0 +1,41 @@
+//! `--kind`, for every command that creates a keyspace.
+
+use std::collections::BTreeMap;
+
+use atoll_client::{KeyspaceDefinition, KeyspaceId, KeyspaceSettings};
+use atoll_protocol::ids::Name;
+use atoll_protocol::types::Kind;
+use atoll_protocol::units::is_word;
+
+use crate::cli::exit::Error;
+
+/// The values of `--kind` in help texts.
+pub(in crate::cli) const NAMES: &str = "siblings|lww|merged|serial";
+
+pub(in crate::cli) fn parse(text: &str) -> Result<Kind, &'static str> {
+    [Kind::Available, Kind::Lww, Kind::DataTypes, Kind::Serial]
+        .into_iter()
+        .find(|kind| is_word(text, kind.keyspace_label()))
+        .ok_or("it is not a kind of keyspace: write `siblings`, `lww`, `merged` or `serial`")
+}
+
+/// The kind of `keyspace`, which also depends on a setting.
+pub(in crate::cli) fn of(
+    keyspace: &KeyspaceDefinition,
+    settings: &BTreeMap<KeyspaceId, KeyspaceSettings>,
+) -> Kind {
+    let data_types: Option<bool> = settings.get(&keyspace.id).and_then(|of| of.data_types);
+    Kind::of(keyspace).with_data_types(data_types == Some(true))
+}
+
+/// Fails if the existing keyspace `name` is not of the `wanted` kind.
+pub(in crate::cli) fn check(name: &Name, found: Kind, wanted: Kind) -> Result<(), Error> {
+    if found == wanted {
+        return Ok(());
+    }
+    let [found, wanted] = [found, wanted].map(Kind::keyspace_label);
+    Err(Error::usage(
+        format!("keyspace `{name}` is of the kind {found}, not {wanted}, and that is permanent"),
+        format!("use --kind {found}, or name a new keyspace"),
+    ))
+}
