@@ -10,6 +10,7 @@
 
 mod backups;
 mod commands;
+mod counters;
 mod finalization;
 mod loadgen;
 mod writer;
@@ -89,6 +90,7 @@ impl Upgrade<'_> {
     async fn run(&mut self) -> Result<()> {
         let cluster = self.cluster;
         join_all(self.writers.iter().map(Writer::progress)).await;
+        counters::create(cluster).await?;
         commands::check(cluster, "old").await?;
         finalization::check_all_old(cluster).await?;
         self.verify("all nodes are old").await?;
@@ -104,7 +106,8 @@ impl Upgrade<'_> {
         } else {
             self.restart(2, Build::Old).await?;
         }
-        self.restart(2, Build::New).await
+        self.restart(2, Build::New).await?;
+        counters::finish(cluster).await
     }
 
     /// The joining node receives data from both builds, and sends it back to both.
@@ -172,6 +175,7 @@ impl Upgrade<'_> {
         self.cluster.healthy().await;
         let writers = try_join_all(self.writers.iter().map(Writer::verify));
         tokio::join!(writers, self.loadgen.progress()).0?;
+        counters::verify(self.cluster).await?;
         eprintln!("verified: {stage}");
         Ok(())
     }

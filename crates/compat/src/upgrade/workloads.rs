@@ -17,6 +17,13 @@ pub(super) const SUITES: &[Suite] = &[
         workloads: &[
             row(Cli(Old), Counter, "add old 1 -k types --once new", "get old -k types -o raw"),
             row(Redis(2), Counter, "HINCRBY sums field 1", "HGET sums field"),
+            // Both builds must read each other's cancelled additions.
+            row(
+                Redis(2),
+                Counter,
+                "HINCRBY churn kept 1; HINCRBY churn {n} 1; HDEL churn {n}",
+                "HGET churn kept",
+            ),
             row(Redis(2), Members, "ZADD scores {n} v{n}", "ZRANGE scores 0 -1"),
         ],
     },
