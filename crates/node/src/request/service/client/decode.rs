@@ -260,11 +260,7 @@ fn convert(
         }
         Request::CreateKeyspace(new) => admin(AdminRequest::Create(new.into())),
         Request::CreateGroupedKeyspace(new, by) => admin(AdminRequest::Create(grouped(new, by))),
-        Request::CreateSerialKeyspace(new, by) => {
-            let mut create = grouped(new, by);
-            create.serial = true;
-            admin(AdminRequest::Create(create))
-        }
+        Request::CreateSerialKeyspace(new, by) => admin(AdminRequest::Create(serial(new, by))),
 
         Request::Features => admin(AdminRequest::Features),
         Request::Cluster => admin(AdminRequest::Cluster),
@@ -300,5 +296,11 @@ fn edit_topology(edits: Vec<Edit>, form: Form) -> Operation {
 fn grouped(request: KeyspaceRequest, grouping: Grouping) -> CreateKeyspace {
     let mut create = CreateKeyspace::from(request);
     create.grouping = grouping;
+    create
+}
+
+fn serial(request: KeyspaceRequest, grouping: Grouping) -> CreateKeyspace {
+    let mut create = grouped(request, grouping);
+    create.serial = true;
     create
 }
