@@ -719,4 +719,44 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a node is lost while another one refills.
     ForcePicksFillingVoter = "force-picks-filling-voter", "Atoll 2027-01", "P9", Tests("atoll_protocol", "topology::edit::"),
         "the only voter waits for a change that needs its vote";
+
+    /// A write drops the cancelled total of another writer, who may still add to it (`record/ledger`).
+    /// Circumstance: a removal is concurrent with an addition.
+    ForeignTallyRetired = "foreign-tally-retired", "Atoll 2027-01", "P1", Tests("atoll_protocol", "version_6::a_removed_member"),
+        "an addition to a removed member is lost";
+
+    /// A write after the local expiry removes the contents despite a concurrent renewal (`record/ledger`).
+    /// Circumstance: a partition outlasts the old TTL.
+    RenewalIgnored = "renewal-ignored", "Atoll 2027-01", "P1", Tests("atoll_protocol", "version_6::a_renewal"),
+        "a renewed cart loses its items";
+
+    /// The first TTL of a key counts as a renewal (`record/ledger`).
+    /// Circumstance: the rate limit windows of two regions overlap.
+    AnyExpiryRenews = "any-expiry-renews", "Atoll 2027-01", "P6", Tests("atoll_protocol", "version_6::expired_windows"),
+        "an expired window counts again";
+
+    /// A key keeps a creation time that is in the future (`record/ledger`).
+    /// Circumstance: concurrent writes with a TTL after a clock correction.
+    FutureCreationKept = "future-creation-kept", "Atoll 2027-01", "P1", Tests("atoll_protocol", "version_6::additions_survive"),
+        "an acknowledged addition is lost";
+
+    /// A request ID's deadline is compared with timestamps, which never go back (`types/request_id`).
+    /// Circumstance: fast clocks were corrected.
+    RequestJudgedByTimestamp = "request-judged-by-timestamp", "Atoll 2027-01", "P9", Tests("atoll_protocol", "version_6::a_correction"),
+        "new request IDs are refused";
+
+    /// A request ID's deadline is compared only with the clock (`types/request_id`).
+    /// Circumstance: a retry after fast clocks have purged the ID.
+    ForgottenRequestAccepted = "forgotten-request-accepted", "Atoll 2027-01", "P11", Tests("atoll_protocol", "version_6::a_correction"),
+        "a retry counts again";
+
+    /// Any edit with a known request ID counts as a retry (`types/journal`).
+    /// Circumstance: a client uses one ID for two edits.
+    ReusedRequestRepeated = "reused-request-repeated", "Atoll 2027-01", "P1", Tests("atoll_protocol", "version_6::an_id_for"),
+        "an acknowledged addition is dropped";
+
+    /// `PFADD` assigns the whole HyperLogLog anew (`types/key`).
+    /// Circumstance: it is concurrent with a deletion.
+    SketchReassigned = "sketch-reassigned", "Atoll 2027-01", "P6", Tests("atoll_protocol", "version_6::a_deletion_wins"),
+        "deleted elements return";
 }

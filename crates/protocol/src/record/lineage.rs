@@ -143,12 +143,11 @@ impl Lineage {
         Some(Self { seen, fields: FieldOrigins { writes, indices, hidden }, history })
     }
 
-    /// Whether `encoded` is valid for a cell in a keyspace with data types: format version 1, with a sorted context.
+    /// Whether `encoded` is valid for a cell in a keyspace with data types: it has a sorted context, and is not a copy.
     pub(super) fn is_mergeable(encoded: &Bytes) -> bool {
         let is_valid = |Self { seen, history, .. }: Self| {
             seen.is_sorted_by(|left, right| left.incarnation < right.incarnation)
                 && history.copy_of.is_none()
-                && history.expired.is_empty()
         };
         !Self::is_context(encoded) && Self::decode(encoded.clone()).is_some_and(is_valid)
     }

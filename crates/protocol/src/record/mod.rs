@@ -52,7 +52,9 @@ use entries::Entries;
 use entry::Entry;
 
 pub use encoding::RecordError;
-pub(crate) use ledger::{Account, Field, Ledger, Range};
+pub(crate) use ledger::{
+    Account, AccountEntry, Field, Ledger, LedgerVersion, Range, StoredRequest,
+};
 pub(crate) use lineage::{
     ExpiredFields, ExpiryHistory, FieldOrigins, INDEX_BYTES, Lineage, ORIGIN_BYTES, Origin,
 };

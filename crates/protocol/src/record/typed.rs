@@ -16,7 +16,6 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes};
 use serde::{Deserialize, Serialize};
 
-use super::ledger::OwnWrite;
 use super::{CellBody, Ledger, Lineage, Record};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::version::{Context, Timestamp};
@@ -165,15 +164,26 @@ impl CellBody {
         self.encoded_ledger().is_some()
     }
 
-    /// The latest timestamp with which this body may be written: the earliest deadline of its request IDs. After that, the key
-    /// may have forgotten an earlier attempt of the same request, which would then be applied twice.
+    /// The earliest deadline of the request IDs that this body adds. After that, the key may have forgotten an earlier attempt of
+    /// the same request, which would then be applied twice.
     pub fn mint_deadline(&self) -> Option<Timestamp> {
-        OwnWrite::decode(&mut self.encoded_ledger()?.clone())?.deadline
+        self.ledger_head()?.own.deadline
+    }
+
+    /// Like [`ledger`](Self::ledger), but without the additions.
+    pub(crate) fn ledger_head(&self) -> Option<Ledger> {
+        Ledger::decode_head(&mut &**self.encoded_ledger()?)
+    }
+
+    /// The encoded size of the metadata for merging siblings and counters.
+    pub fn metadata_bytes(&self) -> usize {
+        let Self::Typed(typed) = self else { return 0 };
+        typed.lineage.len() + typed.ledger.as_ref().map_or(0, Bytes::len)
     }
 
     /// The counter and expiry metadata as stored. The cell's own write is not applied yet, because that needs its dot.
     pub(crate) fn ledger(&self) -> Option<Ledger> {
-        let encoded: Bytes = self.encoded_ledger()?.clone();
+        let encoded: &Bytes = self.encoded_ledger()?;
         Some(Ledger::decode(encoded).expect("decoding the record has checked its ledgers"))
     }
 
@@ -278,7 +288,7 @@ impl TypedBody {
             (length <= body.lineage.len()).then(|| body.lineage.split_to(length))?;
         let is_valid: bool = body.value_type != Some(ValueType::List)
             && Lineage::is_mergeable(&body.lineage)
-            && Ledger::is_valid(ledger.clone());
+            && Ledger::is_valid(&ledger);
         is_valid.then_some(Self { ledger: Some(ledger), ..body })
     }
 

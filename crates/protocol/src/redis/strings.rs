@@ -37,12 +37,7 @@ pub(super) fn pfadd(key: &mut Key, elements: &[Bytes]) -> Outcome {
     let mut has_changed = !key.exists();
     elements.iter().for_each(|element| has_changed |= sketch.add(element));
     if has_changed {
-        key.replace_bytes(sketch.encode())?;
-    } else if key.journal.is_some()
-        && let Some(unchanged) = key.string()?.cloned()
-    {
-        // Rewrite the value, so that the elements survive a concurrent deletion.
-        key.replace_bytes(unchanged)?;
+        key.grow_sketch(sketch.encode())?;
     }
     Ok(Reply::Integer(has_changed.into()))
 }
@@ -54,7 +49,7 @@ pub(super) fn pfcount(key: &mut Key, _: &[Bytes]) -> Outcome {
 
 /// `PFMERGE` with only a destination, which creates the key if necessary.
 pub(super) fn pfmerge(key: &mut Key, _: &[Bytes]) -> Outcome {
-    key.replace_bytes(Sketch::of(key)?.encode()).map(|()| Reply::OK)
+    key.grow_sketch(Sketch::of(key)?.encode()).map(|()| Reply::OK)
 }
 
 impl<'a> Options<'a> {

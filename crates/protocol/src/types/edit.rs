@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::reply::Outcome;
 use super::{Key, Kind, Reply, RequestId, default_ttl, number};
@@ -144,10 +145,30 @@ impl KeyEdit {
         }
     }
 
+    /// A nonzero hash of the additions, which is stored with the request ID. It ignores their order and the spelling of amounts.
+    fn fingerprint(&self) -> u64 {
+        let hash = |value_type: ValueType, name: &[u8], amount: &[u8]| {
+            let amount: i128 = number::scaled(amount).unwrap_or_default();
+            xxh3_64_with_seed(&amount.to_le_bytes(), xxh3_64(&value_type.tagged(name)))
+        };
+        let sum: u64 = match &self.action {
+            EditAction::Add(amount) => hash(ValueType::PLAIN, &[], amount.to_string().as_bytes()),
+            EditAction::Fields(of, fields) => {
+                fields.iter().fold(0, |sum, (name, edit)| match edit {
+                    FieldEdit::Add(amount) => sum.wrapping_add(hash(*of, name, amount)),
+                    FieldEdit::Set(_) | FieldEdit::Remove => sum,
+                })
+            }
+            EditAction::Touch(_) | EditAction::Sweep => 0,
+        };
+        (sum >> u32::BITS) + 1
+    }
+
     /// Applies the edit, unless an earlier attempt with the same request ID was applied.
     fn run_once(&self, key: &mut Key) -> Result<Edited, Failure> {
+        let fingerprint: u64 = self.request.map_or(0, |_| self.fingerprint());
         if let (Some(id), Some(journal)) = (self.request, &mut key.journal) {
-            if journal.is_repeat(id)? {
+            if journal.is_repeat(id, fingerprint)? {
                 // Write again, because the first attempt may have reached too few replicas.
                 journal.is_changed = true;
                 return Ok(Edited {
@@ -165,7 +186,7 @@ impl KeyEdit {
             *key = before;
         }
         if let Some(journal) = &mut key.journal {
-            journal.end_request(&sums);
+            journal.end_request(&sums, fingerprint);
         }
         Ok(Edited { sums: sums?, version: key.version(), ..Edited::default() })
     }

@@ -14,9 +14,10 @@ use std::ops::RangeInclusive;
 use bytes::{BufMut, Bytes};
 
 use super::collection::{Collection, put_entry};
+use super::hyperloglog;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::record::{
-    Cell, ExpiredFields, FieldOrigins, INDEX_BYTES, Lineage, ORIGIN_BYTES, Origin, Record,
+    Cell, ExpiredFields, FieldOrigins, INDEX_BYTES, Ledger, Lineage, ORIGIN_BYTES, Origin, Record,
     ValueType,
 };
 use crate::time::WallTime;
@@ -90,27 +91,35 @@ impl MergedFields {
                 _ => expired.entry(version.layer.end).or_default().push(version),
             }
         }
-        let expired = expired.into_iter().rev().map(|(expired_at, versions)| {
-            let (data, origins) = encode(value_type, &versions);
-            ExpiredFields { value_type, expired_at, data, origins }
-        });
         let (data, origins) = encode_current(value_type, &shown);
-        Self { data, origins, own: None, expires_at, expired: expired.collect() }
+        Self { data, origins, own: None, expires_at, expired: encode_expired(value_type, expired) }
     }
 
-    /// Merges the fields of `cells`, without those that had expired at `created`. Cells with data types record when their key was
-    /// created, so its lifetime need not be inferred.
-    pub(super) fn alive_at(
-        created: WallTime,
+    /// Merges the fields of `cells` with data types. Their merged `ledger` tells when the key was created, so its lifetime need
+    /// not be inferred.
+    pub(super) fn alive_in(
+        ledger: &Ledger,
         cells: impl IntoIterator<Item = Self>,
         siblings: &[Lineage],
         value_type: ValueType,
     ) -> Self {
         let layers: Vec<Layer> = layers_of(cells, value_type);
-        let mut versions: Vec<Version<'_>> = surviving(&layers, siblings);
-        versions.retain(|version| version.layer.end > created);
-        let (data, origins) = encode_current(value_type, &versions);
-        Self { data, origins, ..Self::default() }
+        let has_sketches: bool = ledger.is_v2() && !value_type.is_collection();
+        let survivors = surviving_copies(&layers, siblings, |version, copies| {
+            let carried = copies.iter().filter(|of| of.layer.is_carried).map(|of| of.layer.end);
+            let ended: Option<WallTime> =
+                Some(version.layer.end).filter(|at| *at <= ledger.created);
+            let expiry = ended.or_else(|| carried.filter(|at| !ledger.revives(*at)).max());
+            (version, expiry, has_sketches.then(|| united(version, copies)).flatten())
+        });
+        let (mut shown, mut expired) = (Vec::new(), BTreeMap::<WallTime, Vec<_>>::new());
+        for (version, expiry, sketch) in &survivors {
+            let [name, value] = version.entry;
+            let version = Version { entry: [name, sketch.as_deref().unwrap_or(value)], ..*version };
+            expiry.map_or(&mut shown, |at| expired.entry(at).or_default()).push(version);
+        }
+        let (data, origins) = encode_current(layout_of(value_type), &shown);
+        Self { data, origins, expired: encode_expired(value_type, expired), ..Self::default() }
     }
 
     fn of_cell(dot: Dot, cell: &Cell, lineage: &mut Lineage, value_type: ValueType) -> Self {
@@ -138,7 +147,7 @@ impl MergedFields {
             origins,
         };
         [current].into_iter().chain(expired).enumerate().filter_map(move |(index, fields)| {
-            let entries = Collection::decode(value_type, &fields.data)
+            let entries = Collection::decode(layout_of(value_type), &fields.data)
                 .filter(|entries| !entries.is_empty())?;
             Some(Layer {
                 sibling,
@@ -219,6 +228,15 @@ fn alive_until(layers: &[Layer]) -> [Option<WallTime>; 2] {
 /// The field values that no sibling has removed, sorted by field and then by write. If several siblings have a copy of one value,
 /// the copy that expires last is returned.
 fn surviving<'a>(layers: &'a [Layer], siblings: &[Lineage]) -> Vec<Version<'a>> {
+    surviving_copies(layers, siblings, |version, _| version)
+}
+
+/// Like [`surviving`], but passes each value through `merge`, with all its copies.
+fn surviving_copies<'a, T>(
+    layers: &'a [Layer],
+    siblings: &[Lineage],
+    merge: impl Fn(Version<'a>, &[Version<'a>]) -> T,
+) -> Vec<T> {
     let identity = |version: &Version<'a>| (version.entry[0], version.origin);
     let mut all = Vec::from_iter(layers.iter().flat_map(Layer::versions));
     // Use the stable sort, because it merges the already sorted runs of the siblings in linear time.
@@ -229,9 +247,39 @@ fn surviving<'a>(layers: &'a [Layer], siblings: &[Lineage]) -> Vec<Version<'a>> 
             copies.iter().all(|copy| copy.layer.sibling != sibling)
                 && lineage.has_seen(version.origin.1)
         });
-        (!is_removed || seeded_bug(Mutant::HashesUnited)).then_some(version)
+        (!is_removed || seeded_bug(Mutant::HashesUnited)).then(|| merge(version, copies))
     };
     all.chunk_by(|left, right| identity(left) == identity(right)).filter_map(survivor).collect()
+}
+
+/// The type of collection that holds the assigned values of a key's fields. Lists are never written with data types.
+pub(super) fn layout_of(value_type: ValueType) -> ValueType {
+    match value_type {
+        ValueType::String(_) => ValueType::Hash,
+        ValueType::List => ValueType::Set,
+        _ => value_type,
+    }
+}
+
+/// The union of the `copies` of a tagged string, if it is a HyperLogLog to which siblings have added different elements.
+fn united(version: Version<'_>, copies: &[Version<'_>]) -> Option<Bytes> {
+    let untag = |of: &Version<'_>| ValueType::untag(&Bytes::copy_from_slice(of.entry[1]));
+    let mut others = copies.iter().filter(|copy| copy.entry != version.entry).peekable();
+    others.peek()?;
+    let (value_type, sketch) = untag(&version)?;
+    let union = hyperloglog::union(&sketch, others.filter_map(untag).map(|(_, bytes)| bytes))?;
+    Some(value_type.tagged(&union))
+}
+
+fn encode_expired(
+    value_type: ValueType,
+    expired: BTreeMap<WallTime, Vec<Version<'_>>>,
+) -> Vec<ExpiredFields> {
+    let latest_first = expired.into_iter().rev().map(|(expired_at, versions)| {
+        let (data, origins) = encode(layout_of(value_type), &versions);
+        ExpiredFields { value_type, expired_at, data, origins }
+    });
+    latest_first.collect()
 }
 
 fn encode(value_type: ValueType, versions: &[Version<'_>]) -> (Bytes, FieldOrigins) {

@@ -51,6 +51,10 @@ pub(super) fn union(newest: &[u8], others: impl Iterator<Item = Bytes>) -> Optio
     Some(union.encode().into())
 }
 
+pub(super) fn is_sketch(bytes: &[u8]) -> bool {
+    Sketch::decode(bytes).is_ok()
+}
+
 impl Sketch {
     pub(crate) fn of(key: &Key) -> Outcome<Self> {
         let Some(bytes) = key.string()? else {

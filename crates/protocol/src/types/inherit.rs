@@ -6,14 +6,14 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::collection::{Collection, Run};
-use super::fields::MergedFields;
+use super::fields::{MergedFields, layout_of};
 use crate::limits::RECORD_BYTES_MAX_CEILING;
 use crate::record::{ExpiredFields, FieldOrigins, INDEX_BYTES, ORIGIN_BYTES, Origin, ValueType};
 use crate::time::WallTime;
 
 /// How long new writes keep a copy of expired fields. A TTL renewal in another region restores these fields if the network
 /// partition between the regions lasts no longer than this.
-const CARRY_TIME_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+pub(super) const CARRY_TIME_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
 /// The size limit for the most recently expired fields that a new cell keeps, including their origins. The cell must still fit in
 /// one piece of a record (`record/pieces.rs`).
@@ -57,7 +57,9 @@ impl MergedFields {
             .chain(&self.expired)
             .filter(|fields| now < fields.expired_at.after(CARRY_TIME_MAX))
         {
-            let Some(mut entries) = Collection::decode(value_type, &fields.data) else { continue };
+            let Some(mut entries) = Collection::decode(layout_of(value_type), &fields.data) else {
+                continue;
+            };
             entries.remove(written.iter().filter_map(|name| entries.position(name)).collect());
             let origins = inherit(&fields.origins, self.own, &entries, &BTreeSet::new());
             let hidden: usize =

@@ -16,8 +16,9 @@ use super::journal::Journal;
 use super::reply::{Outcome, VALUE_TOO_LARGE};
 use super::value::Value;
 use super::{Item, ItemStatus, Kind, Reply, Rules, default_ttl};
+use crate::mutants::{Mutant, seeded_bug};
 use crate::outcome::{Failure, Invalid};
-use crate::record::{Cell, CellBody, Field, Range, ValueType};
+use crate::record::{AccountEntry, Cell, CellBody, Field, Range, ValueType};
 use crate::time::WallTime;
 use crate::version::Timestamp;
 
@@ -228,7 +229,7 @@ impl Key {
         debug_assert!(entries.size() <= size, "the growth was declared");
         if entries.is_empty() {
             self.expires_at = None;
-            self.note(|journal| journal.replace(None));
+            self.note(Journal::end_lifetime);
         } else {
             self.value = Some(Value::Collection(entries));
         }
@@ -327,6 +328,25 @@ impl Key {
     pub(crate) fn replace_bytes(&mut self, bytes: impl Into<Bytes>) -> Outcome<()> {
         debug_assert!(self.string().is_ok(), "the type was checked");
         self.replace(Value::String(bytes.into(), self.flags()))
+    }
+
+    /// Stores a HyperLogLog that includes the current one. With data types it keeps the origin of the current one, so that a
+    /// concurrent deletion removes it too.
+    pub(crate) fn grow_sketch(&mut self, bytes: Vec<u8>) -> Outcome<()> {
+        let exists: bool = self.exists();
+        let journal: Option<Box<Journal>> = self.journal.take_if(|journal| {
+            // The ledger has its own copy of a string that hides additions.
+            let account = journal.ledger.accounts.get(&Field::STRING).filter(|_| exists);
+            journal.ledger.is_v2()
+                && !account.is_some_and(AccountEntry::is_counted)
+                && !seeded_bug(Mutant::SketchReassigned)
+        });
+        let outcome: Outcome<()> = self.replace_bytes(bytes);
+        if let Some(mut journal) = journal {
+            journal.is_changed |= outcome.is_ok();
+            self.journal = Some(journal);
+        }
+        outcome
     }
 
     /// Deletes the value, and returns whether there was one.

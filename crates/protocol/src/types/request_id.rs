@@ -8,7 +8,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::mutants::{Mutant, seeded_bug};
+use crate::record::{CellBody, Ledger};
 use crate::time::WallTime;
+use crate::version::Timestamp;
 
 /// The number of bits below the creation time, which is in milliseconds.
 const TIME_SHIFT: u32 = 80;
@@ -28,6 +31,10 @@ const HIGH_BITS: u32 = 12;
 /// The number of hexadecimal digits in each group of the text form.
 const GROUPS: [usize; 5] = [8, 4, 4, 4, 12];
 
+/// How far a client's clock may be ahead while the purge frontier is in the future. IDs from further ahead may date from the
+/// period of the wrong clock.
+const CORRECTED_SKEW_MAX: Duration = Duration::from_secs(60);
+
 /// Identifies all attempts of one addition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RequestId(pub(super) u128);
@@ -39,6 +46,52 @@ pub struct RequestId(pub(super) u128);
 )]
 #[non_exhaustive]
 pub struct RequestIdError;
+
+/// Tells which request IDs a replica may have forgotten.
+///
+/// An ID is kept until the purge frontier has passed both its deadline and the timestamp of its write. A fast clock can leave the
+/// frontier beyond the deadlines of new IDs, but their writes still get timestamps beyond the frontier.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct RequestHorizon {
+    frontier: Timestamp,
+    age: Duration,
+}
+
+impl RequestHorizon {
+    /// For a replica whose purge frontier has had the timestamp `frontier` for at least `age`, by the monotonic clock.
+    pub fn new(frontier: Timestamp, age: Duration) -> Self {
+        Self { frontier, age }
+    }
+
+    /// Whether `body` may be minted with `timestamp`: no earlier attempt of its requests can have been forgotten.
+    pub fn admits(self, body: &CellBody, timestamp: Timestamp, now: WallTime) -> bool {
+        body.ledger_head().is_none_or(|ledger| {
+            ledger.own.deadline.is_none_or(|of| self.remembers(of, &ledger, timestamp, now))
+        })
+    }
+
+    /// Whether an ID with this `deadline` is valid for a write with `timestamp`, and the key would still know an earlier attempt.
+    pub(super) fn remembers(
+        self,
+        deadline: Timestamp,
+        ledger: &Ledger,
+        timestamp: Timestamp,
+        now: WallTime,
+    ) -> bool {
+        if !ledger.is_v2() || seeded_bug(Mutant::RequestJudgedByTimestamp) {
+            return timestamp <= deadline;
+        }
+        let (end, newest) = (WallTime::from_micros(deadline.0), now.after(RequestId::LIFETIME));
+        let is_younger_than_frontier: bool = end.after(self.age) > newest
+            && end <= newest.after(CORRECTED_SKEW_MAX)
+            && ledger.line() <= self.frontier;
+        now <= end
+            && (deadline > self.frontier.max(ledger.line())
+                || is_younger_than_frontier
+                || seeded_bug(Mutant::ForgottenRequestAccepted))
+    }
+}
 
 impl RequestId {
     /// How long after its creation an ID is accepted. The client's clock may also be this far ahead.

@@ -4,23 +4,31 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::fields::MergedFields;
-use super::journal::{Change, Journal, Start};
-use super::tallied::{Bases, Tallied};
+use super::inherit::CARRY_TIME_MAX;
+use super::journal::{Journal, LEDGER_BYTES_MAX, Start};
+use super::tallied::{Bases, Tallied, type_of};
 use super::value::Value;
-use super::{Key, Kind, RequestId, Rules, Update};
+use super::{Key, Kind, RequestHorizon, RequestId, Rules, Update};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::outcome::{ErrorCode, Failure};
-use crate::record::{Cell, CellBody, Field, FieldOrigins, Ledger, Lineage, Record, ValueType};
+use crate::record::{
+    Account, AccountEntry, Cell, CellBody, ExpiredFields, Field, FieldOrigins, Ledger,
+    LedgerVersion, Lineage, Record, StoredRequest, ValueType,
+};
 use crate::time::WallTime;
 use crate::topology::IfAbsent;
 use crate::version::{Context, Timestamp};
 
 /// The longest string that a cell keeps beside the newer one that hides it. This is enough for a HyperLogLog.
 const HIDDEN_STRING_BYTES_MAX: usize = 16 << 10;
+
+/// The most expiries whose contents a cell carries. It bounds the size of a rate limiter, which expires all the time.
+const CARRIED_EXPIRIES_MAX: usize = 8;
 
 /// The rules of a native put, whose size and expiry the node has already decided.
 const UNLIMITED: Rules = Rules {
@@ -35,6 +43,8 @@ const UNLIMITED: Rules = Rules {
 pub struct Round {
     pub(crate) key: Key,
     fields: MergedFields,
+    /// The type of `fields`, without flags.
+    stored_type: Option<ValueType>,
     /// The writes whose effects were read.
     seen: Context,
     settled: Timestamp,
@@ -47,18 +57,24 @@ impl Round {
     /// partition, or 0. It must be obtained before the record is read.
     pub fn new(record: &Record, rules: Rules, now: WallTime, settled: Timestamp) -> Self {
         let Tallied { mut cell, fields, ledger } = Tallied::new(record);
+        let carried_type = fields.expired.first().map(|of| of.value_type);
+        let stored_type = type_of(&cell).or(carried_type).map(ValueType::without_flags);
+        let is_bare: bool = stored_type.is_none() && ledger.past_expiries().is_empty();
         if !cell.is_visible(now) {
             cell.body = CellBody::Tombstone;
         }
         let mut key = Key::new(&cell, rules, now);
         let mut journal = Journal {
+            ledger_bytes: ledger.accounts.size(),
+            removed_bytes: ledger.accounts.removed_size(),
             ledger: Arc::new(ledger),
-            ledger_bytes: record.tally_bytes(),
-            clock: WallTime::from_micros(Timestamp::next(now, cell.timestamp.max(settled)).0),
+            timestamp: Timestamp::next(now, cell.timestamp.max(settled)),
+            now,
+            horizon: RequestHorizon::new(settled, Duration::ZERO),
             ..Journal::default()
         };
         if !key.exists() {
-            journal.replace(None);
+            journal.end_lifetime();
         }
         key.journal = Some(Box::new(journal));
         // Ignore the floors: a partly received record has them, but may lack the cells with the counter totals of those writes.
@@ -68,8 +84,24 @@ impl Round {
             let dots = cell.body.lineage().seen.into_iter().chain([dot]);
             dots.for_each(|dot| seen.observe(dot.incarnation, dot.counter));
         }
-        let is_deleted: bool = record.cells().all(|(_, cell)| cell.body.is_deletion());
-        Self { key, fields, seen, settled, is_deleted }
+        let is_deleted: bool = is_bare && record.cells().all(|(_, cell)| cell.body.is_deletion());
+        Self { key, fields, stored_type, seen, settled, is_deleted }
+    }
+
+    /// Uses the cell format and rules of cluster version 6. A key that has such a cell uses them anyway.
+    #[must_use]
+    pub fn with_version_6(mut self) -> Self {
+        if let Some(journal) = &mut self.key.journal {
+            Arc::make_mut(&mut journal.ledger).version = LedgerVersion::V2;
+        }
+        self
+    }
+
+    /// Judges request IDs by the `horizon` of the replica that will mint the write.
+    #[must_use]
+    pub fn with_horizon(mut self, horizon: RequestHorizon) -> Self {
+        self.key.journal.iter_mut().for_each(|journal| journal.horizon = horizon);
+        self
     }
 
     /// The context of the round's put, for the key with `token`.
@@ -82,7 +114,7 @@ impl Round {
 
     /// Whether the record has per-writer counter totals, which can be compacted only after further purge rounds.
     pub fn awaits_settling(&self) -> bool {
-        self.journal().ledger.tally_count() > 0
+        self.journal().ledger.has_tallies()
     }
 
     /// What must be stored: a new cell or nothing, never just a TTL extension.
@@ -103,37 +135,79 @@ impl Round {
         self.key.journal.as_deref().expect("a round has a journal")
     }
 
-    fn into_body(mut self) -> CellBody {
-        let Journal { ledger, start, lifetime, mut changes, cancelled, .. } =
-            *self.key.journal.take().expect("a round has a journal");
-        let now: WallTime = self.key.now;
-        let mut value: Option<Value> = self.key.into_value();
-        let value_type: ValueType = value.as_ref().map(Value::value_type).unwrap_or_default();
-        let mut ledger: Ledger = Arc::unwrap_or_clone(ledger);
+    /// Takes the ledger from `journal`, and applies what has happened to the key as a whole.
+    fn next_ledger(&self, journal: &mut Journal) -> Ledger {
+        let mut ledger: Ledger = Arc::unwrap_or_clone(std::mem::take(&mut journal.ledger));
+        let (now, lifetime, old_expiry) = (journal.now, journal.lifetime, self.fields.expires_at);
         if ledger.is_era_over(self.settled) {
             ledger.open_era();
         }
-        if lifetime.is_new {
-            ledger.created = now;
+        if let Some(at) = old_expiry.filter(|at| *at <= now) {
+            ledger.expire(at);
         }
-        if lifetime.is_new || lifetime.sets_expiry {
+        ledger.correct_creation(now);
+        if lifetime.is_new {
+            ledger.create(now);
+        } else if lifetime.sets_expiry {
+            let end: WallTime = self.key.expires_at().unwrap_or(WallTime::MAX);
+            ledger.is_renewed |= old_expiry.is_some_and(|old| old < end);
             ledger.expiries.clear();
         }
         ledger.own.sets_expiry = lifetime.sets_expiry;
-        for (field, id, amount) in cancelled {
-            add_request(&mut ledger, &field, (id, amount), now);
-        }
-        let is_replaced: bool = matches!(start, Start::Replaced(_));
-        reset_accounts(&mut ledger, &mut changes, (!is_replaced).then_some(value_type));
+        let is_removed = |entry: &AccountEntry| {
+            !self.keeps(entry.value_type, journal) || (lifetime.is_new && entry.is_counted())
+        };
+        ledger.accounts.update(is_removed, Account::reset);
+        ledger
+    }
 
+    /// Whether the earlier contents of this type may outlast the round, as current or as expired ones.
+    fn keeps(&self, value_type: ValueType, journal: &Journal) -> bool {
+        !journal.lifetime.is_cleared
+            && self.key.value().is_none_or(|value| value.value_type().without_flags() == value_type)
+    }
+
+    /// Returns the expired fields that the new cell keeps for a concurrent renewal, and applies the same limits to the expired
+    /// additions in `ledger`.
+    fn carry(&self, ledger: &mut Ledger, journal: &Journal) -> Vec<ExpiredFields> {
+        let mut fields: Vec<ExpiredFields> = Vec::new();
+        if let Some(value_type) = self.stored_type.filter(|of| self.keeps(*of, journal)) {
+            let written = journal.resets(value_type).map(|(field, _)| field.name.clone()).collect();
+            fields = self.fields.expired_after(value_type, &written, journal.now);
+        }
+        let mut times: BTreeSet<WallTime> = ledger.past_expiries();
+        times.extend(fields.iter().map(|of| of.expired_at));
+        let has_room: bool = ledger.is_v2() && journal.ledger_bytes < LEDGER_BYTES_MAX;
+        let is_kept = |at: &WallTime| {
+            has_room && *at <= ledger.created && journal.now < at.after(CARRY_TIME_MAX)
+        };
+        let latest = times.iter().rev().copied().filter(is_kept);
+        let kept: Vec<WallTime> = latest.take(CARRIED_EXPIRIES_MAX).collect();
+        if kept.len() < times.len() {
+            ledger.retain_expired(&kept);
+            fields.retain(|of| kept.contains(&of.expired_at));
+        }
+        fields
+    }
+
+    fn into_body(mut self) -> CellBody {
+        let mut journal: Journal = *self.key.journal.take().expect("a round has a journal");
+        let mut ledger: Ledger = self.next_ledger(&mut journal);
+        reset_accounts(&mut ledger, &mut journal);
+        let mut lineage = Lineage::after(&self.seen);
+        lineage.history.expired = self.carry(&mut ledger, &journal);
+
+        let mut value: Option<Value> = self.key.into_value();
+        let value_type: ValueType = value.as_ref().map(Value::value_type).unwrap_or_default();
+        let start: Start = std::mem::take(&mut journal.start);
+        let is_replaced: bool = matches!(start, Start::Replaced(_));
         let mut bases: Bases = match start {
             Start::Stored => Bases::decode(value_type, &self.fields.data),
             Start::Replaced(None) => Bases::decode(value_type, &Bytes::new()),
             Start::Replaced(Some(value)) => Bases::of(value),
         };
-        let resets = || changes.iter().filter(|(_, change)| change.is_reset);
+        let resets = || journal.resets(value_type);
         bases.assign(resets().map(|(field, change)| (field.name.clone(), change.value.clone())));
-        let mut lineage = Lineage::after(&self.seen);
         if !is_replaced && !bases.entries.is_empty() {
             let written: BTreeSet<Bytes> = resets().map(|(field, _)| field.name.clone()).collect();
             let mut origins: FieldOrigins = self.fields.origins_after(&bases.entries, &written);
@@ -144,7 +218,7 @@ impl Round {
         }
 
         // Take the new sums from the counter metadata, so that the cell rounds them exactly as a merge does.
-        let mut sums: BTreeMap<Bytes, Bytes> = add_amounts(&mut ledger, changes, &bases, now);
+        let mut sums: BTreeMap<Bytes, Bytes> = add_amounts(&mut ledger, &journal, &bases);
         match &mut value {
             Some(Value::Collection(entries)) => _ = entries.upsert(sums),
             Some(Value::String(bytes, _)) => {
@@ -209,55 +283,59 @@ fn misses_a_value(record: &Record, context: &Context) -> bool {
         && record.cells().any(|(dot, cell)| !context.covers(dot) && is_value(cell))
 }
 
-/// Cancels the earlier additions to every field that `changes` assigns or removes, or whose type is not `kept`.
-fn reset_accounts(
-    ledger: &mut Ledger,
-    changes: &mut BTreeMap<Field, Change>,
-    kept: Option<ValueType>,
-) {
-    for (field, account) in &mut ledger.accounts {
-        if Some(field.value_type) != kept.map(ValueType::without_flags) {
-            account.reset();
-        } else if let Some(change) = changes.get_mut(field) {
-            // If the sum was out of range, the client added to the clamped value that it saw. Assign that value first.
-            if !change.is_reset && account.is_clamped(field.value_type) {
-                (change.is_reset, change.value) = (true, Some(account.shown(field.value_type)));
-            }
-            if change.is_reset {
-                account.reset();
-            }
+/// Cancels the earlier additions to every field that the round has assigned or removed.
+fn reset_accounts(ledger: &mut Ledger, journal: &mut Journal) {
+    let mut accounts: BTreeMap<Field, Account> = BTreeMap::new();
+    for (field, id, amount) in &journal.cancelled {
+        let account = accounts.entry(field.clone()).or_insert_with(|| account_of(ledger, field));
+        account.add_request(note_request(ledger, journal, *id), *amount);
+    }
+    for (field, change) in &mut journal.changes {
+        let account: Account = account_of(ledger, field);
+        // If the sum was out of range, the client added to the clamped value that it saw. Assign that value first.
+        if !change.is_reset && account.is_clamped(field.value_type) {
+            (change.is_reset, change.value) = (true, Some(account.shown(field.value_type)));
+        }
+        if change.is_reset {
+            accounts.entry(field.clone()).or_insert(account);
         }
     }
+    accounts.values_mut().for_each(Account::reset);
+    ledger.accounts.store(&accounts);
 }
 
 /// Records the additions in the counter metadata `ledger`, and returns the new values of their fields.
-fn add_amounts(
-    ledger: &mut Ledger,
-    changes: BTreeMap<Field, Change>,
-    bases: &Bases,
-    now: WallTime,
-) -> BTreeMap<Bytes, Bytes> {
-    let mut sums: BTreeMap<Bytes, Bytes> = BTreeMap::new();
-    for (field, change) in changes.into_iter().filter(|(_, change)| !change.amounts.is_empty()) {
-        for request in change.amounts.iter().filter_map(|(id, amount)| Some(((*id)?, *amount))) {
-            add_request(ledger, &field, request, now);
+fn add_amounts(ledger: &mut Ledger, journal: &Journal, bases: &Bases) -> BTreeMap<Bytes, Bytes> {
+    let mut accounts: BTreeMap<Field, Account> = BTreeMap::new();
+    for (field, change) in journal.changes.iter().filter(|(_, change)| !change.amounts.is_empty()) {
+        let mut account: Account = account_of(ledger, field);
+        for (id, amount) in &change.amounts {
+            match id {
+                Some(id) => account.add_request(note_request(ledger, journal, *id), *amount),
+                None => account.own = Some(*amount),
+            }
         }
-        let account = ledger.accounts.entry(field.clone()).or_default();
-        account.own = change.amounts.get(&None).copied();
-        account.range = change.range;
-        account.base = bases.get(&field.name);
-        sums.insert(field.name, account.shown(field.value_type));
+        (account.range, account.base) = (change.range, bases.get(&field.name));
+        accounts.insert(field.clone(), account);
     }
-    sums
+    ledger.accounts.store(&accounts);
+    accounts.into_iter().map(|(field, of)| (field.name, of.shown(field.value_type))).collect()
 }
 
-fn add_request(ledger: &mut Ledger, field: &Field, (id, amount): (RequestId, i128), now: WallTime) {
+fn account_of(ledger: &Ledger, field: &Field) -> Account {
+    ledger.accounts.get(field).map(AccountEntry::account).unwrap_or_default()
+}
+
+/// Notes the deadline of a request that the cell adds, and returns what its fields must remember.
+fn note_request(ledger: &mut Ledger, journal: &Journal, id: RequestId) -> StoredRequest {
     let mut deadline = Timestamp(id.deadline().as_micros());
     if !seeded_bug(Mutant::LateRetryAccepted) {
         ledger.own.deadline = Some(ledger.own.deadline.unwrap_or(deadline).min(deadline));
     }
     if seeded_bug(Mutant::RetryCheckedOnlyAtWrite) {
-        deadline.0 += now.as_micros() % u64::from(u8::MAX);
+        deadline.0 += journal.now.as_micros() % u64::from(u8::MAX);
     }
-    ledger.accounts.entry(field.clone()).or_default().add_request(id.0, deadline, amount);
+    let known = journal.known.as_ref().filter(|_| ledger.is_v2());
+    let fingerprint: u64 = known.and_then(|known| known.get(&id)?.first().copied()).unwrap_or(0);
+    StoredRequest { id: id.0, kept_until: deadline, fingerprint }
 }

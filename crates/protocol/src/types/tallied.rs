@@ -13,11 +13,11 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::collection::Collection;
-use super::fields::MergedFields;
+use super::collection::{Collection, put_entry};
+use super::fields::{MergedFields, layout_of};
 use super::hyperloglog;
 use super::value::Value;
-use crate::record::{Cell, CellBody, FieldOrigins, Ledger, Lineage, Origin, Record, ValueType};
+use crate::record::{AccountEntry, Cell, CellBody, Ledger, Lineage, Origin, Record, ValueType};
 use crate::time::WallTime;
 use crate::version::Dot;
 
@@ -44,36 +44,50 @@ impl Tallied {
         let mut cells: Vec<(Dot, &Cell)> = record.cells().collect();
         if let [(dot, cell)] = cells[..] {
             let ledger = Ledger::of(dot, cell);
-            let fields = fields_of(cell, &ledger, cell.body.lineage().fields, dot);
+            let lineage: Lineage = cell.body.lineage();
+            let value_type: ValueType = types_of(cell, &lineage).next().unwrap_or_default();
+            let fields = fields_of((dot, cell), &ledger, &lineage, value_type);
             return Self { cell: cell.clone(), fields, ledger };
         }
         cells.sort_by_key(|(dot, cell)| (cell.timestamp, *dot));
-        let lineages: Vec<Lineage> = cells.iter().map(|(_, cell)| cell.body.lineage()).collect();
+        let mut lineages: Vec<Lineage> =
+            cells.iter().map(|(_, cell)| cell.body.lineage()).collect();
         let siblings: Vec<(&Cell, Ledger)> =
             cells.iter().map(|&(dot, cell)| (cell, Ledger::of(dot, cell))).collect();
         let mut ledger = Ledger::merge(&siblings, &lineages);
         let living = || cells.iter().map(|(_, cell)| *cell).filter(|cell| ledger.is_living(cell));
         let end = ledger.explicit_expiry().or_else(|| living().map(Cell::end).max());
         let mut types: Vec<ValueType> = living().rev().filter_map(type_of).collect();
+        // The other siblings' types show nothing, but their expired fields must be carried on.
+        types.extend(
+            cells.iter().zip(&lineages).rev().flat_map(|(of, lineage)| types_of(of.1, lineage)),
+        );
+        for ((cell, own), lineage) in siblings.iter().zip(&mut lineages) {
+            // In version 1, `PFADD` looks like a replacement of the sketch. It must not remove a concurrent `PFADD` of version 2.
+            let sketch = cell.body.value().filter(|_| own.version < ledger.version);
+            if sketch.is_some_and(|bytes| hyperloglog::is_sketch(bytes)) {
+                lineage.seen.clear();
+            }
+        }
         types.dedup();
-        let timestamp = record.timestamp_max();
+        let (timestamp, mut expired) = (record.timestamp_max(), Vec::new());
         for value_type in types {
             let parts = cells.iter().zip(&siblings).zip(&lineages);
-            let parts = parts.map(|(((dot, _), (cell, ledger)), lineage)| match type_of(cell) {
-                Some(other) if other.without_flags() == value_type.without_flags() => {
-                    fields_of(cell, ledger, lineage.fields.clone(), *dot)
-                }
-                _ => MergedFields::default(),
-            });
+            let parts =
+                parts.map(|((cell, (_, own)), lineage)| fields_of(*cell, own, lineage, value_type));
             let fields =
-                MergedFields::alive_at(ledger.created, parts, &lineages, layout_of(value_type));
-            if let Some(body) = show(value_type, &fields, &mut ledger) {
+                MergedFields::alive_in(&ledger, parts, &lineages, value_type.without_flags());
+            if let Some(body) = end.and_then(|_| show(value_type, &fields, &mut ledger)) {
                 let expires_at: Option<WallTime> = end.filter(|end| *end < WallTime::MAX);
+                let fields = MergedFields { expires_at, ..fields };
                 return Self { cell: Cell { timestamp, expires_at, body }, fields, ledger };
+            }
+            if expired.is_empty() {
+                expired = fields.expired;
             }
         }
         let cell = Cell { timestamp, expires_at: None, body: CellBody::Tombstone };
-        Self { cell, fields: MergedFields::default(), ledger }
+        Self { cell, fields: MergedFields { expired, ..MergedFields::default() }, ledger }
     }
 }
 
@@ -148,29 +162,52 @@ pub(super) fn type_of(cell: &Cell) -> Option<ValueType> {
     cell.body.typed_value().map(|(value_type, _)| value_type)
 }
 
-/// The type of collection that holds the assigned values of a key's fields. Lists are never written with data types.
-fn layout_of(value_type: ValueType) -> ValueType {
-    match value_type {
-        ValueType::String(_) => ValueType::Hash,
-        ValueType::List => ValueType::Set,
-        _ => value_type,
-    }
+/// The types of a cell's value and of the expired fields that it carries.
+fn types_of(cell: &Cell, lineage: &Lineage) -> impl Iterator<Item = ValueType> {
+    type_of(cell).into_iter().chain(lineage.history.expired.first().map(|of| of.value_type))
 }
 
-/// The assigned values of one cell's fields, without additions.
-fn fields_of(cell: &Cell, ledger: &Ledger, origins: FieldOrigins, dot: Dot) -> MergedFields {
-    let Some((value_type, data)) = cell.body.typed_value() else { return MergedFields::default() };
-    let mut counted = ledger.counted(value_type.without_flags()).peekable();
-    let data: Bytes = if value_type.is_collection() && counted.peek().is_none() {
-        data.clone()
-    } else {
-        Value::decode(value_type, data).map(Bases::of).map_or_else(Bytes::new, |mut bases| {
-            bases.assign(counted.map(|(field, of)| (field.name.clone(), of.base.clone())));
-            bases.entries.encode()
-        })
-    };
+/// The assigned values of one cell's fields of this type, without additions.
+fn fields_of(
+    (dot, cell): (Dot, &Cell),
+    ledger: &Ledger,
+    lineage: &Lineage,
+    value_type: ValueType,
+) -> MergedFields {
+    let is_meant = |other: ValueType| other.without_flags() == value_type.without_flags();
+    let expired = lineage.history.expired.iter().filter(|of| is_meant(of.value_type));
     let own: Option<Origin> = Some((cell.timestamp, dot));
-    MergedFields { data, origins, own, expires_at: cell.expires_at, expired: Vec::new() }
+    let mut fields =
+        MergedFields { own, expired: expired.cloned().collect(), ..MergedFields::default() };
+    if let Some((stored_type, data)) = cell.body.typed_value().filter(|(of, _)| is_meant(*of)) {
+        fields.data = without_additions(stored_type, data, ledger).unwrap_or_default();
+        (fields.origins, fields.expires_at) = (lineage.fields.clone(), cell.expires_at);
+    }
+    fields
+}
+
+/// Encodes the assigned values of the fields in `data`; `None` if it is malformed.
+fn without_additions(value_type: ValueType, data: &Bytes, ledger: &Ledger) -> Option<Bytes> {
+    let mut counted = ledger.counted(value_type.without_flags()).peekable();
+    let mut out: Vec<u8> = Vec::new();
+    if !value_type.is_collection() {
+        if let Some(base) = counted.next().map_or_else(|| Some(data.clone()), AccountEntry::base) {
+            put_entry(&mut out, layout_of(value_type), [&[], &value_type.tagged(&base)]);
+        }
+        return Some(out.into());
+    }
+    if counted.peek().is_none() {
+        return Some(data.clone());
+    }
+    // Both lists are sorted, and each counted field is in the data.
+    for entry @ [name, _] in Collection::decode(value_type, data)?.iter() {
+        match counted.next_if(|of| of.name() == name).map(AccountEntry::base) {
+            None => put_entry(&mut out, value_type, entry),
+            Some(Some(base)) => put_entry(&mut out, value_type, [name, &base]),
+            Some(None) => {}
+        }
+    }
+    Some(out.into())
 }
 
 /// Computes the visible value: each field's assigned value plus its additions. Also notes the assigned values in `ledger`.
@@ -187,12 +224,16 @@ fn show(value_type: ValueType, fields: &MergedFields, ledger: &mut Ledger) -> Op
         }
     }
     let mut sums: Vec<(Bytes, Option<Bytes>)> = Vec::new();
-    for (field, account) in &mut ledger.accounts {
-        if field.value_type == value_type.without_flags() && account.sum().is_some() {
-            account.base = bases.get(&field.name);
-            sums.push((field.name.clone(), Some(account.shown(value_type))));
+    let mut rebased = BTreeMap::new();
+    for entry in ledger.counted(value_type.without_flags()) {
+        let mut account = entry.account();
+        let before: Option<Bytes> = std::mem::replace(&mut account.base, bases.get(entry.name()));
+        sums.push((entry.field().name, Some(account.shown(value_type))));
+        if account.base != before {
+            rebased.insert(entry.field(), account);
         }
     }
+    ledger.accounts.store(&rebased);
     bases.assign(sums);
     match value_type {
         ValueType::String(_) => bases.string().map(|(of, bytes)| CellBody::of_type(of, bytes)),

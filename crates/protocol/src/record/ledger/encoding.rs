@@ -4,7 +4,9 @@
 
 use bytes::{Buf, BufMut, Bytes};
 
-use super::{Account, Eras, Field, Ledger, OwnWrite, Progress, Range, Tally, TallyName, Writer};
+use super::account::{Progress, Tally, TallyName, Writer};
+use super::accounts::{AccountEntry, Summary};
+use super::{Account, Eras, Ledger, LedgerVersion, OwnWrite, Range};
 use crate::ids::Incarnation;
 use crate::record::ValueType;
 use crate::time::WallTime;
@@ -25,121 +27,193 @@ const MORE: u8 = 1 << DIGIT_BITS;
 /// The initial buffer capacity for the header and for each incremented field, which is enough for three writers.
 const TYPICAL_BYTES: usize = 128;
 
+/// The amount of the number 1. Version 2 stores whole totals in this unit, which saves 8 bytes each.
+const WHOLE: i128 = 10_i128.pow(17);
+
 impl Ledger {
     pub(in crate::record) fn encode(&self) -> Bytes {
-        let mut out: Vec<u8> = Vec::with_capacity(TYPICAL_BYTES * (1 + self.accounts.len()));
+        let mut out: Vec<u8> = Vec::with_capacity(TYPICAL_BYTES + self.accounts.size());
         let OwnWrite { opens_era, sets_expiry, deadline } = self.own;
-        put_flags(&mut out, [opens_era, sets_expiry, deadline.is_some()]);
+        let is_renewed: bool = self.is_renewed && self.is_v2();
+        let corrected: Option<WallTime> = self.corrected.filter(|_| self.is_v2());
+        put_flags(
+            &mut out,
+            [
+                opens_era,
+                sets_expiry,
+                deadline.is_some(),
+                self.is_v2(),
+                is_renewed,
+                corrected.is_some(),
+            ],
+        );
         let Eras { line, previous, era } = self.eras;
         deadline.into_iter().chain([line, previous, era]).for_each(|time| out.put_u64_le(time.0));
         out.put_u64_le(self.created.as_micros());
+        corrected.into_iter().for_each(|at| out.put_u64_le(at.as_micros()));
         put_number(&mut out, self.expiries.len() as u128);
         for (dot, at) in &self.expiries {
             let words: [u64; 3] = [dot.incarnation.0, dot.counter, at.as_micros()];
             out.put_slice(words.map(u64::to_le_bytes).as_flattened());
         }
-        for (field, account) in self.accounts.iter().filter(|(_, account)| !account.is_empty()) {
-            put_tag(&mut out, &TYPES, &field.value_type);
-            put_bytes(&mut out, &field.name);
-            account.encode(&mut out);
-        }
+        self.accounts.iter().for_each(|entry| out.put_slice(&entry.bytes));
         out.into()
     }
 
-    pub(in crate::record) fn decode(bytes: Bytes) -> Option<Self> {
-        let mut accounts: Vec<(Field, Account)> = Vec::new();
-        let head: Self = Self::walk(bytes, |account| accounts.push(account))?;
-        Some(Self { accounts: accounts.into_iter().collect(), ..head })
+    pub(in crate::record) fn decode(encoded: &Bytes) -> Option<Self> {
+        let mut entries: Vec<AccountEntry> = Vec::new();
+        let mut ledger: Self = Self::walk(encoded, |value_type, bytes, name, account| {
+            let (bytes, summary) = (encoded.slice_ref(bytes), Summary::of(account));
+            entries.push(AccountEntry { value_type, bytes, name, summary });
+        })?;
+        ledger.accounts.0 = entries;
+        Some(ledger)
     }
 
-    pub(in crate::record) fn is_valid(bytes: Bytes) -> bool {
-        Self::walk(bytes, drop).is_some()
+    pub(in crate::record) fn is_valid(encoded: &Bytes) -> bool {
+        Self::walk(encoded, |_, _, _, _| {}).is_some()
     }
 
-    /// Decodes a cell's counter metadata, but passes each field's additions to `visit` instead of keeping them.
-    fn walk(mut bytes: Bytes, mut visit: impl FnMut((Field, Account))) -> Option<Self> {
-        let bytes: &mut Bytes = &mut bytes;
-        let own = OwnWrite::decode(bytes)?;
+    /// Decodes everything before the accounts.
+    pub(in crate::record) fn decode_head(bytes: &mut &[u8]) -> Option<Self> {
+        let [opens_era, sets_expiry, has_deadline, is_v2, is_renewed, is_corrected] =
+            take_flags(bytes)?;
+        let deadline = if has_deadline { Some(bytes.try_get_u64_le().ok()?) } else { None };
         let [line, previous, era] = take_words(bytes).filter(|of| of.is_sorted())?.map(Timestamp);
-        let [created] = take_words(bytes)?.map(WallTime::from_micros);
-        let expiries: Vec<(Dot, WallTime)> = take_list(bytes, |bytes| {
-            let [incarnation, counter, at] = take_words(bytes)?;
-            let dot = Dot { incarnation: Incarnation(incarnation), counter };
-            Some((dot, WallTime::from_micros(at)))
+        let created: WallTime = take_time(bytes)?;
+        let corrected = if is_corrected { Some(take_time(bytes)?) } else { None };
+        let expiries = (0..take_number(bytes)?).map(|_| {
+            let [incarnation, counter] = take_words(bytes)?;
+            Some((Dot { incarnation: Incarnation(incarnation), counter }, take_time(bytes)?))
+        });
+        let expiries: Vec<(Dot, WallTime)> = expiries.collect::<Option<_>>()?;
+        expiries.is_sorted_by(|left, right| left < right).then(|| Self {
+            version: if is_v2 { LedgerVersion::V2 } else { LedgerVersion::V1 },
+            eras: Eras { line, previous, era },
+            created,
+            corrected,
+            is_renewed,
+            expiries,
+            own: OwnWrite { opens_era, sets_expiry, deadline: deadline.map(Timestamp) },
+            ..Self::default()
         })
-        .filter(|expiries| expiries.is_sorted_by(|left, right| left < right))?;
-        let mut last: Option<Field> = None;
+    }
+
+    /// Decodes a ledger without keeping its accounts. For each field, `visit` gets the type, the bytes, the position of the name
+    /// in them, and the account.
+    fn walk(
+        encoded: &Bytes,
+        mut visit: impl FnMut(ValueType, &[u8], std::ops::Range<usize>, &Account),
+    ) -> Option<Self> {
+        let mut bytes: &[u8] = encoded;
+        let head: Self = Self::decode_head(&mut bytes)?;
+        let (mut last, mut account) = (None, Account::default());
         while !bytes.is_empty() {
-            let field = Field { value_type: take_tag(bytes, &TYPES)?, name: take_bytes(bytes)? };
-            let is_possible: bool = field.value_type.is_collection() || field.name.is_empty();
-            if !is_possible || last.replace(field.clone()).is_some_and(|last| last >= field) {
+            let start: &[u8] = bytes;
+            let field @ (value_type, name) =
+                (take_tag(&mut bytes, &TYPES)?, take_bytes(&mut bytes)?);
+            let is_possible: bool = value_type.is_collection() || name.is_empty();
+            if !is_possible || last.replace(field).is_some_and(|last| last >= field) {
                 return None;
             }
-            visit((field, Account::decode(bytes)?));
+            let name_end: usize = start.len() - bytes.len();
+            account.decode(encoded, &mut bytes)?;
+            let entry: &[u8] = start.get(..start.len() - bytes.len())?;
+            visit(value_type, entry, name_end - name.len()..name_end, &account);
         }
-        let eras = Eras { line, previous, era };
-        Some(Self { eras, created, expiries, own, ..Self::default() })
+        Some(head)
     }
 }
 
-impl OwnWrite {
-    /// Decodes the start of a cell's counter metadata.
-    pub(in crate::record) fn decode(bytes: &mut Bytes) -> Option<Self> {
-        let [opens_era, sets_expiry, has_deadline] = take_flags(bytes)?;
-        let deadline = if has_deadline { Some(bytes.try_get_u64_le().ok()?) } else { None };
-        Some(Self { opens_era, sets_expiry, deadline: deadline.map(Timestamp) })
+impl AccountEntry {
+    /// Encodes `account`; `None` if it is empty.
+    pub(super) fn new((value_type, name): (ValueType, &[u8]), account: &Account) -> Option<Self> {
+        if account.is_empty() {
+            return None;
+        }
+        let mut out: Vec<u8> = Vec::with_capacity(TYPICAL_BYTES + name.len());
+        put_tag(&mut out, &TYPES, &value_type);
+        put_bytes(&mut out, name);
+        let name = out.len() - name.len()..out.len();
+        account.encode(&mut out);
+        Some(Self { value_type, bytes: out.into(), name, summary: Summary::of(account) })
+    }
+
+    pub(crate) fn account(&self) -> Account {
+        let mut account = Account::default();
+        let mut bytes: &[u8] = self.bytes.split_at(self.name.end).1;
+        account.decode(&self.bytes, &mut bytes).expect("an entry is valid");
+        account
     }
 }
 
 impl Account {
     fn encode(&self, out: &mut Vec<u8>) {
-        put_tag(out, &RANGES, &self.range);
-        put_flags(out, [self.base.is_some(), self.own.is_some(), self.folded.is_some()]);
-        self.base.iter().for_each(|base| put_bytes(out, base));
-        self.own.into_iter().chain(self.folded).for_each(|amount| put_amount(out, amount));
-        put_number(out, self.tallies.len() as u128);
-        for Tally { name, added, cancelled } in &self.tallies {
-            out.put_u64_le(name.first.0);
-            put_flags(out, [matches!(name.writer, Writer::Request(_))]);
-            match name.writer {
-                Writer::Actor(actor) => out.put_u64_le(actor.0),
-                Writer::Request(id) => out.put_u128_le(id),
-            }
-            for progress in [added, cancelled] {
-                put_number(out, progress.count.into());
-                put_amount(out, progress.total);
-            }
-        }
+        let Self { base, range, own, folded, folded_expiry, tallies } = self;
+        put_tag(out, &RANGES, range);
+        put_flags(out, [base.is_some(), own.is_some(), folded.is_some(), folded_expiry.is_some()]);
+        base.iter().for_each(|base| put_bytes(out, base));
+        own.iter().chain(folded).for_each(|amount| put_amount(out, *amount));
+        folded_expiry.iter().for_each(|at| out.put_u64_le(at.as_micros()));
+        put_number(out, tallies.len() as u128);
+        tallies.iter().for_each(|tally| tally.encode(out));
     }
 
-    fn decode(bytes: &mut Bytes) -> Option<Self> {
-        let range: Range = take_tag(bytes, &RANGES)?;
-        let [has_base, has_own, has_folded] = take_flags(bytes)?;
-        let account = Self {
-            range,
-            base: if has_base { Some(take_bytes(bytes)?) } else { None },
-            own: if has_own { Some(take_amount(bytes)?) } else { None },
-            folded: if has_folded { Some(take_amount(bytes)?) } else { None },
-            tallies: take_list(bytes, Tally::decode)?,
-        };
-        let is_sorted: bool = account.tallies.is_sorted_by(|left, right| left.name < right.name);
-        (is_sorted && !account.is_empty()).then_some(account)
+    /// Decodes the start of `bytes`, a part of `encoded`, and reuses this account's memory for the result.
+    fn decode(&mut self, encoded: &Bytes, bytes: &mut &[u8]) -> Option<()> {
+        self.range = take_tag(bytes, &RANGES)?;
+        let [has_base, has_own, has_folded, has_expired] = take_flags(bytes)?;
+        self.base = if has_base { Some(encoded.slice_ref(take_bytes(bytes)?)) } else { None };
+        self.own = if has_own { Some(take_amount(bytes)?) } else { None };
+        self.folded = if has_folded { Some(take_amount(bytes)?) } else { None };
+        self.folded_expiry = if has_expired { Some(take_time(bytes)?) } else { None };
+        self.tallies.clear();
+        for _ in 0..take_number(bytes)? {
+            self.tallies.push(Tally::decode(bytes)?);
+        }
+        let is_sorted: bool = self.tallies.is_sorted_by(|left, right| left.name < right.name);
+        (is_sorted && !self.is_empty()).then_some(())
     }
 }
 
 impl Tally {
-    fn decode(bytes: &mut Bytes) -> Option<Self> {
+    fn encode(&self, out: &mut Vec<u8>) {
+        let Self { name, added, cancelled, expired, source, is_own } = *self;
+        let all = || [added, cancelled].into_iter().chain(expired.map(|(progress, _)| progress));
+        let is_whole: bool = source > 0 && all().all(|of| of.total % WHOLE == 0);
+        out.put_u64_le(name.first.0);
+        put_flags(out, [self.request().is_some(), source > 0, is_own, is_whole, expired.is_some()]);
+        match name.writer {
+            Writer::Actor(actor) => out.put_u64_le(actor.0),
+            Writer::Request(id) => out.put_u128_le(id),
+        }
+        if source > 0 {
+            put_number(out, source.into());
+        }
+        for Progress { count, total } in all() {
+            put_number(out, count.into());
+            put_amount(out, if is_whole { total / WHOLE } else { total });
+        }
+        expired.into_iter().for_each(|(_, at)| out.put_u64_le(at.as_micros()));
+    }
+
+    fn decode(bytes: &mut &[u8]) -> Option<Self> {
         let [first] = take_words(bytes)?.map(Timestamp);
-        let writer: Writer = match take_flags(bytes)? {
-            [false] => Writer::Actor(Incarnation(bytes.try_get_u64_le().ok()?)),
-            [true] => Writer::Request(bytes.try_get_u128_le().ok()?),
+        let [is_request, has_source, is_own, is_whole, has_expired] = take_flags(bytes)?;
+        let writer: Writer = if is_request {
+            Writer::Request(bytes.try_get_u128_le().ok()?)
+        } else {
+            Writer::Actor(Incarnation(bytes.try_get_u64_le().ok()?))
         };
+        let source: u64 = if has_source { u64::try_from(take_number(bytes)?).ok()? } else { 0 };
+        let unit: i128 = if is_whole { WHOLE } else { 1 };
         let mut progress = || {
             let count = u64::try_from(take_number(bytes)?).ok()?;
-            Some(Progress { count, total: take_amount(bytes)? })
+            Some(Progress { count, total: take_amount(bytes)?.wrapping_mul(unit) })
         };
-        let added: Progress = progress().filter(|added| added.count > 0)?;
-        Some(Self { name: TallyName { first, writer }, added, cancelled: progress()? })
+        let (added, cancelled) = (progress().filter(|added| added.count > 0)?, progress()?);
+        let expired = if has_expired { Some((progress()?, take_time(bytes)?)) } else { None };
+        Some(Self { name: TallyName { first, writer }, added, cancelled, expired, source, is_own })
     }
 }
 
@@ -147,7 +221,7 @@ fn put_flags<const N: usize>(out: &mut Vec<u8>, flags: [bool; N]) {
     out.push(flags.into_iter().rev().fold(0, |byte, flag| byte << 1 | u8::from(flag)));
 }
 
-fn take_flags<const N: usize>(bytes: &mut Bytes) -> Option<[bool; N]> {
+fn take_flags<const N: usize>(bytes: &mut &[u8]) -> Option<[bool; N]> {
     let byte: u8 = bytes.try_get_u8().ok().filter(|byte| byte >> N == 0)?;
     Some(std::array::from_fn(|bit| byte >> bit & 1 == 1))
 }
@@ -157,7 +231,7 @@ fn put_tag<T: PartialEq>(out: &mut Vec<u8>, all: &[T], item: &T) {
     put_number(out, tag as u128);
 }
 
-fn take_tag<T: Copy>(bytes: &mut Bytes, all: &[T]) -> Option<T> {
+fn take_tag<T: Copy>(bytes: &mut &[u8], all: &[T]) -> Option<T> {
     all.get(usize::from(bytes.try_get_u8().ok()?)).copied()
 }
 
@@ -169,7 +243,15 @@ fn put_number(out: &mut Vec<u8>, mut number: u128) {
     out.push(number.to_le_bytes()[0]);
 }
 
-fn take_number(bytes: &mut Bytes) -> Option<u128> {
+#[inline]
+fn take_number(bytes: &mut &[u8]) -> Option<u128> {
+    if *bytes.first()? < MORE {
+        return Some(bytes.get_u8().into());
+    }
+    take_long_number(bytes)
+}
+
+fn take_long_number(bytes: &mut &[u8]) -> Option<u128> {
     let length: usize = bytes.iter().position(|byte| *byte < MORE)? + 1;
     let digits: &[u8] = bytes.get(..length).filter(|digits| !matches!(digits, [_, .., 0]))?;
     let number: Option<u128> = digits.iter().rev().try_fold(0_u128, |number, byte| {
@@ -184,7 +266,7 @@ fn put_amount(out: &mut Vec<u8>, amount: i128) {
     put_number(out, (amount << 1 ^ amount >> (i128::BITS - 1)).cast_unsigned());
 }
 
-fn take_amount(bytes: &mut Bytes) -> Option<i128> {
+fn take_amount(bytes: &mut &[u8]) -> Option<i128> {
     take_number(bytes).map(|number| (number >> 1).cast_signed() ^ -(number & 1).cast_signed())
 }
 
@@ -193,15 +275,15 @@ fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.put_slice(bytes);
 }
 
-fn take_bytes(bytes: &mut Bytes) -> Option<Bytes> {
+fn take_bytes<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = usize::try_from(take_number(bytes)?).ok()?;
-    (length <= bytes.len()).then(|| bytes.split_to(length))
+    bytes.split_off(..length)
 }
 
-fn take_words<const N: usize>(bytes: &mut Bytes) -> Option<[u64; N]> {
+fn take_words<const N: usize>(bytes: &mut &[u8]) -> Option<[u64; N]> {
     (bytes.len() >= size_of::<[u64; N]>()).then(|| std::array::from_fn(|_| bytes.get_u64_le()))
 }
 
-fn take_list<T>(bytes: &mut Bytes, take: impl Fn(&mut Bytes) -> Option<T>) -> Option<Vec<T>> {
-    (0..take_number(bytes)?).map(|_| take(bytes)).collect()
+fn take_time(bytes: &mut &[u8]) -> Option<WallTime> {
+    bytes.try_get_u64_le().ok().map(WallTime::from_micros)
 }

@@ -6,31 +6,55 @@
 //!
 //! Invariants
 //! - Only a writer that has read a tally's latest state adds to it, so a higher count includes every lower one.
-//! - A reset cancels a tally and keeps it. Only folding removes tallies.
+//! - A reset cancels a tally and keeps it. Only its own writer, or folding, removes a tally.
 //! - The last three eras start at `line <= previous <= era`. Tallies from before `era` get no more additions, and those from
 //!   before `line` are folded.
 
+mod account;
+mod accounts;
 mod encoding;
 mod merge;
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::time::Duration;
 
 use bytes::Bytes;
 
+pub(crate) use self::account::{Account, Range, StoredRequest};
+use self::account::{TallyName, Writer};
+pub(crate) use self::accounts::AccountEntry;
+use self::accounts::Accounts;
 use super::{Cell, Record, ValueType};
-use crate::ids::Incarnation;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::time::WallTime;
 use crate::version::{Dot, Timestamp};
 
+/// A creation time that is further ahead than this comes from a wrong clock, and not from the usual skew.
+const SKEW_MAX: Duration = Duration::from_secs(1);
+
+/// The format of a ledger. A key that has a cell of version 2 stays at that version.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum LedgerVersion {
+    /// Expiry counts as a removal, and cancelled totals stay until they are compacted.
+    #[default]
+    V1,
+    /// From cluster version 6.
+    V2,
+}
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Ledger {
+    pub(crate) version: LedgerVersion,
     pub(crate) eras: Eras,
     /// When the key was last created. Siblings that had expired by then belong to an earlier lifetime.
     pub(crate) created: WallTime,
+    /// The future creation time that `created` replaces, which siblings may still have.
+    corrected: Option<WallTime>,
+    /// Whether a client has extended or removed the expiry in this lifetime.
+    pub(crate) is_renewed: bool,
     /// The concurrent writes of the expiry, sorted. [`WallTime::MAX`] means never.
     pub(crate) expiries: Vec<(Dot, WallTime)>,
-    pub(crate) accounts: BTreeMap<Field, Account>,
+    pub(crate) accounts: Accounts,
     pub(crate) own: OwnWrite,
 }
 
@@ -62,60 +86,6 @@ pub(crate) struct Field {
     pub(crate) name: Bytes,
 }
 
-/// The additions to one field. Amounts have 17 decimal places, and wrap.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Account {
-    /// The value last assigned to the field, kept while the field has uncancelled additions. The cell's data holds this value
-    /// plus the additions.
-    pub(crate) base: Option<Bytes>,
-    pub(crate) range: Range,
-    /// The amount that the cell itself adds.
-    pub(crate) own: Option<i128>,
-    /// The compacted sum of old per-writer totals (those from before `Eras::line`); `None` if all were cancelled.
-    pub(crate) folded: Option<i128>,
-    /// The running totals of the field's writers and request IDs, sorted by their `TallyName`.
-    tallies: Vec<Tally>,
-}
-
-/// The range to which a counter's value is clamped. It is set by the command that last added to the field.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Range {
-    /// A memcached counter.
-    #[default]
-    Unsigned,
-    /// A 64-bit integer.
-    Signed,
-    /// Any decimal number.
-    Decimal,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Tally {
-    name: TallyName,
-    added: Progress,
-    cancelled: Progress,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct TallyName {
-    /// The timestamp of the first addition, or the deadline of a request ID.
-    first: Timestamp,
-    writer: Writer,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Writer {
-    Actor(Incarnation),
-    Request(u128),
-}
-
-/// One writer's running total for a field after `count` writes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Progress {
-    count: u64,
-    total: i128,
-}
-
 impl Field {
     pub(crate) const STRING: Self = Self { value_type: ValueType::PLAIN, name: Bytes::new() };
 
@@ -145,10 +115,54 @@ impl Ledger {
         let last_moment = WallTime::from_micros(cell.end().as_micros().saturating_sub(1));
         ledger.created = ledger.created.min(last_moment);
         let name = TallyName { first: timestamp, writer: Writer::Actor(dot.incarnation) };
-        for account in ledger.accounts.values_mut() {
-            account.apply_own(name, ledger.eras.era);
-        }
+        let source: u64 = if ledger.is_v2() { dot.counter } else { 0 };
+        ledger.accounts.update(
+            |entry| entry.concerns(dot.incarnation) || seeded_bug(Mutant::ForeignTallyRetired),
+            |account| account.apply_own(name, source, ledger.eras.era),
+        );
         ledger
+    }
+
+    pub(crate) fn is_v2(&self) -> bool {
+        self.version == LedgerVersion::V2
+    }
+
+    /// The time before which totals and request IDs have been compacted.
+    pub(crate) fn line(&self) -> Timestamp {
+        self.eras.line
+    }
+
+    /// Begins a new lifetime of the key.
+    pub(crate) fn create(&mut self, now: WallTime) {
+        (self.created, self.corrected, self.is_renewed) = (now, None, false);
+        self.expiries.clear();
+    }
+
+    /// Lowers a creation time that a fast clock has set. Concurrent writes with a TTL would otherwise seem to have expired.
+    pub(crate) fn correct_creation(&mut self, now: WallTime) {
+        if self.created > now.after(SKEW_MAX) && !seeded_bug(Mutant::FutureCreationKept) {
+            self.corrected = Some(std::mem::replace(&mut self.created, now));
+        }
+    }
+
+    /// Stops counting all additions, because the key expired at `at`.
+    pub(crate) fn expire(&mut self, at: WallTime) {
+        self.accounts.update(AccountEntry::is_counted, |account| account.expire(at));
+    }
+
+    /// The times at which additions have expired.
+    pub(crate) fn past_expiries(&self) -> BTreeSet<WallTime> {
+        let mut times = BTreeSet::new();
+        for entry in self.accounts.iter().filter(|entry| entry.has_expired()) {
+            times.extend(entry.account().expiries());
+        }
+        times
+    }
+
+    /// Cancels the expired additions, except those that expired at one of the `kept` times.
+    pub(crate) fn retain_expired(&mut self, kept: &[WallTime]) {
+        let retain = |account: &mut Account| account.retain_expired(|at| kept.contains(&at));
+        self.accounts.update(AccountEntry::has_expired, retain);
     }
 
     /// Whether the next compaction of per-writer totals is due. It is once `settled`, the time up to which every owner has held
@@ -164,98 +178,26 @@ impl Ledger {
         let line: Timestamp = if seeded_bug(Mutant::FoldOneEraEarly) { era } else { previous };
         self.eras = Eras { line, previous: era, era };
         self.own.opens_era = true;
-        for account in self.accounts.values_mut() {
-            let count: usize = account.tallies.partition_point(|tally| tally.name.first < line);
-            let amounts = account.tallies.drain(..count).filter_map(|tally| tally.amount());
-            account.folded = amounts.chain(account.folded).reduce(i128::wrapping_add);
-        }
+        self.accounts.update(|entry| entry.summary.has_tallies, |account| account.fold(line));
     }
 
-    /// The IDs of the requests whose additions are still stored separately, with their deadlines. An ID appears once per field.
-    pub(crate) fn requests(&self) -> impl Iterator<Item = (u128, Timestamp)> {
-        let tallies = self.accounts.values().flat_map(|account| &account.tallies);
-        tallies.filter_map(|tally| match tally.name.writer {
-            Writer::Request(id) => Some((id, tally.name.first)),
-            Writer::Actor(_) => None,
-        })
+    /// The requests whose additions are still stored separately. Each appears once per field.
+    pub(crate) fn requests(&self) -> impl Iterator<Item = StoredRequest> {
+        let entries = self.accounts.iter().filter(|entry| entry.summary.has_requests);
+        entries.flat_map(|entry| entry.account().tallies).filter_map(|tally| tally.request())
     }
 
-    pub(crate) fn tally_count(&self) -> usize {
-        self.accounts.values().map(|account| account.tallies.len()).sum()
+    pub(crate) fn has_tallies(&self) -> bool {
+        self.accounts.iter().any(|entry| entry.summary.has_tallies)
     }
 
-    /// The fields of this type that have uncancelled additions.
-    pub(crate) fn counted(
-        &self,
-        value_type: ValueType,
-    ) -> impl Iterator<Item = (&Field, &Account)> {
-        self.accounts.iter().filter(move |(field, account)| {
-            field.value_type == value_type && account.sum().is_some()
-        })
-    }
-}
-
-impl Account {
-    /// The sum of the additions that are not cancelled; `None` if there are none.
-    pub(crate) fn sum(&self) -> Option<i128> {
-        let amounts = self.tallies.iter().filter_map(Tally::amount);
-        amounts.chain(self.folded).chain(self.own).reduce(i128::wrapping_add)
+    /// The fields of this type whose additions count.
+    pub(crate) fn counted(&self, value_type: ValueType) -> impl Iterator<Item = &AccountEntry> {
+        self.accounts.iter().filter(move |of| of.value_type == value_type && of.is_counted())
     }
 
-    /// Cancels all known additions to this field.
-    pub(crate) fn reset(&mut self) {
-        (self.base, self.folded, self.own) = (None, None, None);
-        for tally in &mut self.tallies {
-            tally.cancelled = tally.added;
-            if seeded_bug(Mutant::ResetCancelsUnseen) {
-                tally.cancelled.count = u64::MAX;
-            }
-        }
-        self.tallies.retain(|_| !seeded_bug(Mutant::ResetDropsTally));
-    }
-
-    /// Stores a request's addition under its ID and deadline. These are the same in every attempt, so a merge counts it once.
-    pub(crate) fn add_request(&mut self, id: u128, deadline: Timestamp, amount: i128) {
-        let name = TallyName { first: deadline, writer: Writer::Request(id) };
-        self.tally(name).added = Progress { count: 1, total: amount };
-    }
-
-    /// Moves the cell's own amount to the running total that its writer began at or after `era`, or to a new one called `new`.
-    fn apply_own(&mut self, new: TallyName, era: Timestamp) {
-        let Some(amount) = self.own.take() else { return };
-        let open = self.tallies.iter().map(|tally| tally.name).rfind(|name| {
-            name.writer == new.writer
-                && (name.first >= era || seeded_bug(Mutant::ClosedTallyExtended))
-        });
-        let added: &mut Progress = &mut self.tally(open.unwrap_or(new)).added;
-        added.count = added.count.saturating_add(1);
-        added.total = added.total.wrapping_add(amount);
-    }
-
-    /// The running total of the writer or request in `name`, which is created if necessary.
-    fn tally(&mut self, name: TallyName) -> &mut Tally {
-        let position: usize = self.search(name).unwrap_or_else(|position| {
-            let zero = Progress::default();
-            self.tallies.insert(position, Tally { name, added: zero, cancelled: zero });
-            position
-        });
-        self.tallies.get_mut(position).expect("it was found or inserted")
-    }
-
-    fn search(&self, name: TallyName) -> Result<usize, usize> {
-        self.tallies.binary_search_by_key(&name, |tally| tally.name)
-    }
-
-    fn is_empty(&self) -> bool {
-        self.tallies.is_empty() && self.sum().is_none()
-    }
-}
-
-impl Tally {
-    /// The amount that this running total adds to its field; `None` if all its additions were cancelled.
-    fn amount(&self) -> Option<i128> {
-        (self.added.count > self.cancelled.count)
-            .then(|| self.added.total.wrapping_sub(self.cancelled.total))
+    fn tally_count(&self) -> usize {
+        self.accounts.iter().map(|entry| entry.account().tallies.len()).sum()
     }
 }
 
@@ -267,7 +209,11 @@ impl Cell {
 
     /// Whether the cell records a request ID that can still be retried after `time`.
     pub(crate) fn awaits_retry(&self, time: Timestamp) -> bool {
-        let is_open = |ledger: Ledger| ledger.requests().any(|(_, deadline)| deadline > time);
+        let is_open = |ledger: Ledger| {
+            let adds_request: bool = ledger.is_v2() && ledger.own.deadline.is_some();
+            (adds_request && self.timestamp > time)
+                || ledger.requests().any(|of| of.kept_until > time)
+        };
         self.body.ledger().is_some_and(is_open) && !seeded_bug(Mutant::PurgeForgetsRequest)
     }
 }

@@ -16,7 +16,7 @@ use super::*;
 use crate::ids::Incarnation;
 use crate::keyspace::Conflict;
 use crate::purge::{PurgeFrontier, Trimmed};
-use crate::record::{Cell, CellBody, Record, ValueType};
+use crate::record::{Cell, CellBody, LedgerVersion, Record, ValueType};
 use crate::redis::{NoScripts, Operation, Script, ScriptEngine, Step};
 use crate::time::WallTime;
 use crate::topology::IfAbsent;
@@ -31,6 +31,7 @@ struct Replicas {
     /// The time in milliseconds, which also serves as the counter of the last dot.
     clock: u64,
     version: LineageVersion,
+    ledger: LedgerVersion,
 }
 
 fn words(line: &str) -> Vec<Bytes> {
@@ -63,6 +64,7 @@ impl Replicas {
             frontier: PurgeFrontier::default(),
             clock: 0,
             version: LineageVersion::V2,
+            ledger: LedgerVersion::V2,
         }
     }
 

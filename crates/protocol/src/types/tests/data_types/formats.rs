@@ -10,8 +10,8 @@ fn assert_hex(bytes: &[u8], golden: &str) {
 }
 
 /// Two siblings with an assigned value, a compacted sum, active and cancelled per-writer totals, a request ID and an expiry.
-fn sample() -> Record {
-    let mut replicas = Replicas::new();
+fn history(ledger: LedgerVersion) -> Replicas {
+    let mut replicas = Replicas { ledger, ..Replicas::new() };
     replicas.write(0, "hset k f 100; pexpireat k 50");
     for _ in 0..4 {
         replicas.agree_on_frontier();
@@ -22,7 +22,39 @@ fn sample() -> Record {
     let action: EditAction = edit_of(ValueType::Hash, "h+7").action;
     replicas.edit(1, KeyEdit { action, ..addition(0, 9) }).unwrap();
     replicas.assert_converges_to("hash f 93 h 7");
+    replicas
+}
+
+fn sample() -> Record {
+    history(LedgerVersion::V1).stored[0].clone()
+}
+
+/// The same in ledger version 2, followed by a renewal and a concurrent write that carries the expired contents.
+fn renewed_sample() -> Record {
+    let mut replicas: Replicas = history(LedgerVersion::V2);
+    replicas.write(0, "persist k");
+    replicas.clock = 60;
+    let action: EditAction = edit_of(ValueType::Hash, "h+0.5").action;
+    replicas.edit(1, KeyEdit { action, ..addition(0, 10) }).unwrap();
+    replicas.assert_converges_to("hash f 93 h 7.5");
     replicas.stored[0].clone()
+}
+
+// format: ledger v2
+#[test]
+fn golden_bytes_of_a_renewed_record() {
+    assert_hex(&renewed_sample().encode(), include_str!("ledger-2.hex"));
+}
+
+#[test]
+fn old_cells_keep_their_values_beside_new_ones() {
+    let mut replicas: Replicas = history(LedgerVersion::V1);
+    replicas.write(0, "hincrby k f 1; hincrby k g 1");
+    replicas.ledger = LedgerVersion::V2;
+    replicas.write(1, "hincrby k f 2");
+    let action: EditAction = edit_of(ValueType::Hash, "h+7").action;
+    assert!(replicas.edit(1, KeyEdit { action, ..addition(0, 9) }).unwrap().is_repeat);
+    replicas.assert_converges_to("hash f 96 g 1 h 7");
 }
 
 // format: record v3
@@ -34,7 +66,11 @@ fn golden_bytes_of_a_mergeable_record() {
 
 #[test]
 fn a_damaged_record_is_refused_or_usable() {
-    let bytes: Bytes = sample().encode();
+    damage(&sample().encode());
+    damage(&renewed_sample().encode());
+}
+
+fn damage(bytes: &Bytes) {
     for (index, mask) in (0..bytes.len()).flat_map(|index| [(index, 1), (index, 0x82)]) {
         assert!(Record::decode(bytes.slice(..index)).is_err(), "{index} bytes");
         let mut damaged: Vec<u8> = bytes.to_vec();

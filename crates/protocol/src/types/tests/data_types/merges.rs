@@ -93,7 +93,7 @@ fn a_writer_that_never_saw_a_folded_sum_does_not_remove_it() {
 
 #[test]
 fn hyperloglogs_are_united() {
-    for (newer, count) in [("pfadd k c d", 4), ("del k", 2)] {
+    for (newer, count) in [("pfadd k c d", 4), ("del k; pfadd k c", 1)] {
         let mut replicas = Replicas::concurrent("pfadd k a", "pfadd k b", newer);
         assert_eq!(replicas.write(2, "expire k 9; pfcount k"), Reply::Integer(count));
         replicas.write(0, "pfadd k e");

@@ -5,6 +5,7 @@ mod formats;
 mod merges;
 mod model;
 mod oracle;
+mod version_6;
 
 use std::time::Duration;
 
@@ -40,6 +41,9 @@ impl Replicas {
     fn round(&mut self, replica: usize, operations: &[Operation]) -> Vec<Reply> {
         let settled: Timestamp = self.frontier.timestamp();
         let mut round = Round::new(&self.stored[replica], TYPES, at(self.clock), settled);
+        if self.ledger == LedgerVersion::V2 {
+            round = round.with_version_6();
+        }
         let replies: Vec<Reply> = round.run(operations, TYPES, &Lines);
         let context: Context = round.context(0);
         self.store(replica, round.finish(), &context);

@@ -74,6 +74,10 @@ struct World {
     stale: Option<usize>,
     actions: [(Action, u32); 8],
     delivered_per_mille: u32,
+    /// When each node learns of cluster version 6.
+    upgrades: [u64; NODES],
+    /// How far each node's timestamps are ahead of its clock, as after a correction, in milliseconds.
+    leads: [u64; NODES],
 }
 
 /// Randomly multiplies `weight` by 0, 1 or 3, so that different actions dominate in different histories.
@@ -118,6 +122,10 @@ impl World {
             actions: actions
                 .map(|(of, weight)| (of, if of == Add { 16 } else { vary(&mut random, weight) })),
             delivered_per_mille: [100, 400, 900][random.index(3)],
+            upgrades: std::array::from_fn(|_| {
+                1_000_000 + random.below(400) * u64::from(seed % 4 == 1)
+            }),
+            leads: std::array::from_fn(|_| random.below(60) * u64::from(seed % 4 == 2)),
             random,
         }
     }
@@ -175,6 +183,10 @@ impl World {
         let is_new: bool = !read.cell.is_visible(at(get.clock));
         let created: WallTime = if is_new { at(get.clock) } else { read.ledger.created };
         let mut round = Round::new(&get.record, TYPES, at(get.clock), get.settled);
+        let is_v2: bool = read.ledger.is_v2() || self.now >= self.upgrades[index];
+        if is_v2 {
+            round = round.with_version_6();
+        }
         let (operation, mut effects, mut removed) = self.plan(action);
         round.run(&[operation], TYPES, &NoScripts);
         if action == if is_new { Action::Limit } else { Action::Expire } {
@@ -189,13 +201,19 @@ impl World {
         let node: &mut Node = &mut self.nodes[index];
         let seen =
             node.record.timestamp_max().max(context.timestamp()).max(node.frontier.timestamp());
-        let timestamp = Timestamp::next(at(self.now + node.skew), seen);
-        if body.mint_deadline().is_some_and(|deadline| timestamp > deadline) {
+        let timestamp = Timestamp::next(at(self.now + node.skew + self.leads[index]), seen);
+        let horizon = RequestHorizon::new(node.frontier.timestamp(), Duration::ZERO);
+        if !horizon.admits(&body, timestamp, at(self.now + node.skew)) {
             return;
         }
         let (number, history) = (self.oracle.writes.len(), self.oracle.history(&get.record));
-        let removed: Bits = self.oracle.effects_of(history)
-            & if is_new || body.is_deletion() { Bits::MAX } else { removed };
+        let (known, shown) = (self.oracle.effects_of(history), self.oracle.shown(&read));
+        let expired: Bits = if is_new || body.is_deletion() { known } else { 0 };
+        let erased: Bits = known & removed | if is_v2 { 0 } else { expired | ended };
+        // The removal of a field that is not shown does nothing.
+        let is_idle: bool = action == Action::Remove && (is_new || shown & removed == 0);
+        let removed: Bits = if is_idle { 0 } else { known & removed };
+        let is_longer = |end: &WallTime| is_v2 && !is_new && *end > read.cell.end();
         let incarnation: Incarnation = node.record.informed_actor(node.life, &context).unwrap();
         let dot = Dot { incarnation, counter: number as u64 + 1 };
         node.record.apply_put(dot, Cell { timestamp, expires_at, body }, &context);
@@ -205,12 +223,20 @@ impl World {
             effects,
             // A removal or assignment on a disk restored from an older copy may miss the compacted sum of old additions.
             must_remove: if self.stale == Some(index) { 0 } else { removed },
-            may_remove: removed | ended,
+            may_remove: removed | expired | ended,
             shown: 0,
             created,
+            expired: if self.stale == Some(index) { 0 } else { expired },
+            carried: read.cell.expires_at.filter(|_| is_new).map(|end| (end, shown)),
+            erased,
+            renewal: expires_at.filter(is_longer),
         });
         self.oracle.writes[number].shown = self.oracle.shown(&Tallied::new(&node.record.only(dot)));
-        let sent = Record::decode(node.record.encode()).unwrap();
+        self.replicate(index);
+    }
+
+    fn replicate(&mut self, index: usize) {
+        let sent = Record::decode(self.nodes[index].record.encode()).unwrap();
         for to in (0..NODES).filter(|to| *to != index) {
             if self.random.per_mille(self.delivered_per_mille) {
                 self.messages.push((index, to, sent.clone()));

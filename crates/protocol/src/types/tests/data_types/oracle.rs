@@ -35,6 +35,14 @@ pub(super) struct Write {
     pub(super) may_remove: Bits,
     pub(super) shown: Bits,
     pub(super) created: WallTime,
+    /// The effects that had expired for this write. Only a concurrent renewal may restore them.
+    pub(super) expired: Bits,
+    /// The expiry that this write found passed, and what the key showed until then.
+    pub(super) carried: Option<(WallTime, Bits)>,
+    /// The effects that this write has seen and may remove despite any renewal.
+    pub(super) erased: Bits,
+    /// The new expiry, if this write has extended one.
+    pub(super) renewal: Option<WallTime>,
 }
 
 #[derive(Default)]
@@ -107,7 +115,14 @@ impl Oracle {
         let (shown, written) = (self.shown(&merged), self.effects_of(history));
         let values = || record.values(at(0));
         let created = values().map(|(dot, _)| self.write(dot).created).max().unwrap_or_default();
+        let is_renewed: bool = self.select(history).any(|write| write.renewal.is_some());
+        assert_eq!(self.renewed(record, created) & !shown, 0, "a renewal has lost contents");
+        let created = if is_renewed { created.min(merged.ledger.created) } else { created };
         assert!(merged.cell.body.is_deletion() || merged.ledger.created == created);
+        for write in self.select(history & !self.lost).filter(|of| of.expired & shown != 0) {
+            let unseen: Bits = self.effects_of(history & !write.history) & self.of_field(EXPIRY);
+            assert!(is_renewed && unseen != 0, "an expired window has returned");
+        }
         let alive: Bits = union(record.values(created).map(|(dot, _)| self.write(dot).shown));
         let expiring_by =
             |time: u64| self.matching(|of| of.field == EXPIRY && of.amount <= time.into());
@@ -120,7 +135,11 @@ impl Oracle {
         assert_eq!(self.effects_of(history & !self.lost) & !may_go & !shown, 0, "a write is lost");
 
         // An expired addition still counts if it is in the same per-writer total or compacted sum as an unexpired one.
-        for (field, name) in FIELDS.into_iter().enumerate().filter(|_| ended & shown != 0) {
+        for (field, name) in FIELDS
+            .into_iter()
+            .enumerate()
+            .filter(|_| ended & shown != 0 && !merged.ledger.is_renewed)
+        {
             let account = merged.ledger.accounts.get(&Field::new(ValueType::Hash, &name.into()));
             let of_field: Bits = self.of_field(field);
             let writers = |effects: Bits| {
@@ -129,7 +148,7 @@ impl Oracle {
                 writes.map(|write| write.dot.incarnation)
             };
             assert!(
-                account.is_some_and(|account| account.folded.is_some())
+                account.is_some_and(|account| account.account().folded.is_some())
                     || writers(ended & shown).all(|actor| writers(alive).any(|of| of == actor)),
                 "an earlier lifetime is counted"
             );
@@ -144,6 +163,22 @@ impl Oracle {
             assert!(end <= latest_clock || shown & self.purged == 0, "something purged is shown");
         }
         (merged, ended)
+    }
+
+    /// What must be shown because a sibling renewed the key beyond `created`, while concurrent writes saw one expiry pass.
+    fn renewed(&self, record: &Record, created: WallTime) -> Bits {
+        let history: Bits = self.history(record);
+        let erased: Bits = union(self.select(history).map(|write| write.erased));
+        let siblings = record.cells().map(|(dot, _)| self.write(dot));
+        let kept = siblings.filter(|write| write.renewal > Some(created)).map(|renewal| {
+            let carried = || self.select(history & !renewal.history).filter_map(|of| of.carried);
+            let Some((end, _)) = carried().next() else { return 0 };
+            let is_covered: bool = end > renewal.created && carried().all(|(of, _)| of == end);
+            if is_covered { union(carried().map(|(_, shown)| shown)) } else { 0 }
+        });
+        union(kept)
+            & self.effects_of(history & !self.lost)
+            & !(erased | self.purged | self.of_field(EXPIRY))
     }
 
     fn write(&self, dot: Dot) -> &Write {
