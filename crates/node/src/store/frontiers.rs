@@ -116,7 +116,7 @@ impl FrontierStore {
         };
         is_true()?;
         self.env.blocking(store).await?;
-        stored.adopt(joined);
+        stored.adopt_at(joined, self.env.mono());
         // Check again, because records may have been lost while the frontiers were being stored.
         match is_true() {
             Ok(()) => Ok(()),

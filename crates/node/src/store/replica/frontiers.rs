@@ -9,9 +9,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use atoll_protocol::ids::KeyspaceId;
 use atoll_protocol::purge::PurgeFrontier;
+use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::{Partition, Partitions};
 use atoll_protocol::version::Timestamp;
 use parking_lot::RwLock;
@@ -30,6 +32,10 @@ const CUTS_MAX: usize = 8;
 #[derive(Debug, Default)]
 pub struct Frontiers {
     stored: RwLock<BTreeMap<(KeyspaceId, Partition), Arc<PurgeFrontier>>>,
+    /// When the timestamp of each frontier last rose in this process.
+    raised: RwLock<BTreeMap<(KeyspaceId, Partition), MonoTime>>,
+    /// When the persisted frontiers were loaded.
+    loaded: MonoTime,
     /// The cuts (counter snapshots of recent purge rounds) by partition, oldest first. Every mint updates those of its partition.
     cuts: Sharded<BTreeMap<Partition, VecDeque<OpenCut>>>,
     /// For each partition, the timestamp up to which the Paxos terms of serial keys have ended.
@@ -57,8 +63,17 @@ impl Frontiers {
     }
 
     /// Like [`new`](Self::new), but takes the number of lock shards from `sizing`.
-    pub(super) fn sized(stored: impl IntoIterator<Item = StoredFrontier>, sizing: Sizing) -> Self {
-        Self { cuts: Sharded::new(sizing), unsettled: Sharded::new(sizing), ..Self::new(stored) }
+    pub(super) fn sized(
+        stored: impl IntoIterator<Item = StoredFrontier>,
+        sizing: Sizing,
+        now: MonoTime,
+    ) -> Self {
+        Self {
+            loaded: now,
+            cuts: Sharded::new(sizing),
+            unsettled: Sharded::new(sizing),
+            ..Self::new(stored)
+        }
     }
 
     /// The frontier that applies to `key`.
@@ -131,6 +146,33 @@ impl Frontiers {
         self.stored.write().extend(adopted);
     }
 
+    /// Like [`adopt`](Self::adopt), and notes which timestamps have risen at `now`.
+    pub(crate) fn adopt_at(&self, frontiers: Vec<StoredFrontier>, now: MonoTime) {
+        for (of, frontier) in &frontiers {
+            if self.get(of.0, of.1).is_none_or(|old| old.timestamp() < frontier.timestamp()) {
+                self.raised.write().insert(*of, now);
+            }
+        }
+        self.adopt(frontiers);
+    }
+
+    /// The timestamp of the frontier that applies to `key`, and a lower bound for how long it has been in effect.
+    pub(crate) fn timestamp_and_age(
+        &self,
+        key: &StoredKey,
+        partitions: Partitions,
+        now: MonoTime,
+    ) -> (Timestamp, Duration) {
+        let found = StoredKey::keyspace_in(key.as_bytes()).and_then(|keyspace| {
+            let partition: Partition = key.partition(partitions);
+            // Read the timestamp first, so that a concurrent adoption can only make the age too low.
+            let timestamp: Timestamp = self.get(keyspace, partition)?.timestamp();
+            let raised: Option<MonoTime> = self.raised.read().get(&(keyspace, partition)).copied();
+            Some((timestamp, now.since(raised.unwrap_or(self.loaded))))
+        });
+        found.unwrap_or_default()
+    }
+
     /// The keyspace and partition of every frontier in the selected partitions.
     pub fn in_partitions(
         &self,
@@ -143,6 +185,7 @@ impl Frontiers {
     /// Removes the `lost` frontiers after a loss of records, with all state of purge rounds (`cuts` and `settled`).
     pub fn forget(&self, lost: &[(KeyspaceId, Partition)]) {
         self.stored.write().retain(|of, _| !lost.contains(of));
+        self.raised.write().retain(|of, _| !lost.contains(of));
         self.cuts.each().for_each(|mut cuts| cuts.clear());
         self.settled.write().clear();
     }
@@ -281,6 +324,19 @@ mod tests {
             lose(&frontiers);
             assert!(!frontiers.settle(7, keyspace, partition, Timestamp(30)));
             assert_eq!(frontiers.settled_time(keyspace, partition), None);
+        }
+    }
+
+    #[test]
+    fn only_a_later_timestamp_resets_the_age_of_a_frontier() {
+        let (frontiers, partitions) = (Frontiers::default(), Partitions::new(4).unwrap());
+        let key = StoredKey::new(KeyspaceId(3), b"key");
+        for (now, timestamp, age) in [(10, 5, 0), (30, 5, 20), (40, 6, 0)] {
+            let (now, frontier) =
+                (MonoTime::from_nanos(now), PurgeFrontier::at(WallTime::from_micros(timestamp)));
+            frontiers.adopt_at(vec![((KeyspaceId(3), key.partition(partitions)), frontier)], now);
+            let expected = (Timestamp(timestamp), Duration::from_nanos(age));
+            assert_eq!(frontiers.timestamp_and_age(&key, partitions, now), expected);
         }
     }
 

@@ -9,7 +9,7 @@ use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::limits::{SIBLINGS_MAX, VERSION_ENTRIES_MAX};
 use atoll_protocol::record::{Cell, CellBody, Record};
 use atoll_protocol::time::{MonoTime, WallTime};
-use atoll_protocol::types::replacement;
+use atoll_protocol::types::{RequestHorizon, replacement};
 use atoll_protocol::version::{Context, Dot, Timestamp, is_of_life};
 use atoll_protocol::wire::Failure;
 
@@ -75,7 +75,7 @@ pub enum MintError {
     /// The deadline passed while the request waited.
     #[error("the deadline passed before the write began")]
     Expired,
-    /// The write includes an edit whose request ID expired before the write's timestamp.
+    /// The write includes an edit whose request ID has expired, or may have been forgotten.
     #[error("a request ID expired before the write began")]
     RequestExpired,
     /// The put cannot replace the value of a key with data types.
@@ -105,6 +105,8 @@ pub(super) struct MintTime {
     pub(super) now: WallTime,
     /// An exclusive lower bound for the cell's timestamp, regardless of the clock.
     pub(super) later_than: Timestamp,
+    /// How long `later_than` has been the timestamp of the purge frontier.
+    pub(super) frontier_age: Duration,
 }
 
 /// Adds a cell to `record` under the partition's next dot, and advances `counter`. The dot's incarnation is the node's base
@@ -119,6 +121,10 @@ pub(super) fn mint(
     check_siblings(record, &request.context)?;
     check_context(&request.context, life, *counter)?;
     let timestamp = timestamp(record, request, time)?;
+    let horizon = RequestHorizon::new(time.later_than, time.frontier_age);
+    if !horizon.admits(&request.body, timestamp, time.now) {
+        return Err(MintError::RequestExpired);
+    }
     add_cell(record, request, life, counter, timestamp, time.now)
 }
 
@@ -153,9 +159,6 @@ fn add_cell(
     now: WallTime,
 ) -> Result<CounterHistory, MintError> {
     let incarnation: Option<Incarnation> = if request.body.is_mergeable() {
-        if request.body.mint_deadline().is_some_and(|deadline| timestamp > deadline) {
-            return Err(MintError::RequestExpired);
-        }
         record.informed_actor(life, &request.context)
     } else {
         record.actor_of(life, &request.context)
@@ -228,7 +231,7 @@ fn check_context(context: &Context, life: Incarnation, counter: u64) -> Result<(
 fn seen_timestamp(
     record: &Record,
     context: &Context,
-    MintTime { now, later_than }: MintTime,
+    MintTime { now, later_than, .. }: MintTime,
 ) -> Result<Timestamp, MintError> {
     let stored = record.timestamp_max().max(later_than);
     let mut bound = Timestamp(now.after(CLOCK_AHEAD_MAX).as_micros());

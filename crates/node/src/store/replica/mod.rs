@@ -250,6 +250,7 @@ impl Replica {
         let purge_index = PurgeIndex::new(partitions, engine.options().memtable_bytes_max);
         let key_index = KeyIndex::new(partitions, env.thresholds().key_index_bytes_max);
         let sizes = sizes::Samples::new(env.machine_wall().as_micros(), partitions, count);
+        let frontiers = Frontiers::sized(state.frontiers, sizing, env.mono());
         let inner = Arc::new(Inner {
             env,
             engine,
@@ -262,7 +263,7 @@ impl Replica {
             marks: DirtyLeaves::new(partitions),
             deletions: DeletionMarks::new(partitions),
             purge_index,
-            frontiers: Frontiers::sized(state.frontiers, sizing),
+            frontiers,
             pacer: Arc::default(),
             refusal: Refusal::default(),
             standing: AtomicU8::new(ServingState::Serving as u8),

@@ -632,7 +632,11 @@ fn a_backfill_loses_to_a_write_that_it_has_not_seen_whatever_the_clocks() {
         let mut record = record.clone();
         let request =
             MintRequest { conflict: record.conflict(), body, context, expiry: None, deadline: FAR };
-        let time = MintTime { now: WallTime::from_micros(now), later_than: Timestamp(100) };
+        let time = MintTime {
+            now: WallTime::from_micros(now),
+            later_than: Timestamp(100),
+            ..MintTime::default()
+        };
         mint(&mut record, &request, Incarnation(node), &mut 0, time).map(|_| record)
     };
     let shown =
@@ -702,7 +706,8 @@ fn a_request_id_is_not_minted_after_its_deadline() {
         MintRequest { conflict: Conflict::Siblings, body, context, expiry: None, deadline: FAR };
 
     // The purge frontier forces a timestamp after the request ID's deadline, although this node's clock has not reached it.
-    let late = MintTime { now, later_than: Timestamp(id.deadline().as_micros()) };
+    let late =
+        MintTime { now, later_than: Timestamp(id.deadline().as_micros()), ..MintTime::default() };
     assert_eq!(
         mint(&mut record, &request, Incarnation(1), &mut 0, late),
         Err(MintError::RequestExpired)

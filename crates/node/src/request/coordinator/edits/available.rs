@@ -11,8 +11,10 @@ use atoll_protocol::record::Record;
 use atoll_protocol::redis::{NoScripts, Operation, ScriptEngine, decode_operations};
 use atoll_protocol::serial::{Action, Outcome, Version};
 use atoll_protocol::time::WallTime;
-use atoll_protocol::topology::IfAbsent;
-use atoll_protocol::types::{Key, Kind, LineageVersion, Merged, Reply, Round, Rules, Update};
+use atoll_protocol::topology::{ClusterVersion, IfAbsent};
+use atoll_protocol::types::{
+    Key, Kind, LineageVersion, Merged, Reply, RequestHorizon, Round, Rules, Update,
+};
 use atoll_protocol::version::{Context, Timestamp};
 use atoll_protocol::wire::{Acknowledged, Failure, Feature, QuorumKind, SerialReply};
 use bytes::Bytes;
@@ -131,8 +133,7 @@ impl Edits<'_> {
     ) -> Draft {
         let target = &get.target;
         let settled = self.join_settled(target, &mut record, settled).await;
-        let rules = target.rules(IfAbsent::Refuse).with_data_types(true);
-        let mut round = Round::new(&record, rules, self.env.wall(), settled.unwrap_or_default());
+        let mut round = self.begin_round(target, &record, settled.unwrap_or_default());
         if round.awaits_settling() {
             self.replica.frontiers().request_settling(target.keyspace.id, target.partition);
         }
@@ -153,6 +154,17 @@ impl Edits<'_> {
         let context = round.context(token);
         let read = Some(record.context(token).into_read());
         Draft { replies, update: round.finish(), context, read }
+    }
+
+    fn begin_round(&self, target: &Target, record: &Record, settled: Timestamp) -> Round {
+        let rules = target.rules(IfAbsent::Refuse).with_data_types(true);
+        let (frontiers, partitions) = (self.replica.frontiers(), self.replica.partitions());
+        let (frontier, age) =
+            frontiers.timestamp_and_age(&target.stored, partitions, self.env.mono());
+        let round = Round::new(record, rules, self.env.wall(), settled)
+            .with_horizon(RequestHorizon::new(frontier, age));
+        let is_version_6 = target.view.topology.cluster_version() >= ClusterVersion::V6;
+        if is_version_6 { round.with_version_6() } else { round }
     }
 
     fn settled_time(&self, target: &Target) -> Option<Timestamp> {

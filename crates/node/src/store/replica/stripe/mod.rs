@@ -276,9 +276,12 @@ impl Stripe {
             if seeded_bug(Mutant::CounterRestart) {
                 *counter = record.counter_max(incarnation);
             }
-            let frontier = self.inner.frontiers.of(key, self.inner.partitions);
-            let later_than = frontier.map(|frontier| frontier.timestamp()).unwrap_or_default();
-            let time = MintTime { now: self.inner.env.wall(), later_than };
+            let (later_than, frontier_age) = self.inner.frontiers.timestamp_and_age(
+                key,
+                self.inner.partitions,
+                self.inner.env.mono(),
+            );
+            let time = MintTime { now: self.inner.env.wall(), later_than, frontier_age };
             if has_data_types || record.is_mergeable() {
                 mint::mint_mergeable(&mut record, request, incarnation, counter, time)?
             } else {
