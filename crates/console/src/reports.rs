@@ -100,7 +100,9 @@ async fn usage(call: Call) -> Reply<usage::Usage> {
 }
 
 async fn replicas(call: Call) -> Reply<KeyReplicas> {
-    Ok(KeyReplicas::of(&call.client.explain(&call.keyspace, &call.key).await?))
+    let (explained, metadata) =
+        call.client.explain_with_metadata(&call.keyspace, &call.key).await?;
+    Ok(KeyReplicas::with_metadata(&explained, &metadata))
 }
 
 async fn repair(call: Call, command: RepairCommand) -> Reply<Vec<NodeResult<repair::Repair>>> {

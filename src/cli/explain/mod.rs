@@ -42,14 +42,21 @@ pub(super) async fn explain(args: ExplainArgs, console: &mut Console) -> Result<
     let key = key_bytes(key);
     super::ring::check_key(&key)?;
     let client = connect_for(&connection, &keyspace.keyspace).await?;
-    let explained = client.explain(keyspace.keyspace.as_str(), &key).await.map_err(Error::read)?;
+    let (explained, metadata) = client
+        .explain_with_metadata(keyspace.keyspace.as_str(), &key)
+        .await
+        .map_err(Error::read)?;
     client.close().await;
     let findings = Findings::of(&explained);
     match output.output {
-        ReportFormat::Json => console.json(&KeyReplicas::of(&explained)),
+        ReportFormat::Json => console.json(&KeyReplicas::with_metadata(&explained, &metadata)),
         ReportFormat::Table => {
             let keyspace = &keyspace.keyspace;
             console.data(format!("key        {}   keyspace {keyspace}", brief(&key)))?;
+            if !metadata.is_empty() {
+                let bytes: u64 = metadata.values().sum();
+                console.data(format!("metadata   {bytes} bytes in all versions"))?;
+            }
             print(&explained, &findings, console)
         }
     }

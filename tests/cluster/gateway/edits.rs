@@ -88,6 +88,7 @@ async fn the_command_line_edits_and_reads(cli: &Cli) {
     let first = atoll(cli, "add views 5 -k shop --once new").await;
     let id: &str = first.stderr.split_whitespace().next_back().unwrap();
     assert_eq!(atoll(cli, &format!("add views 5 -k shop --once {id}")).await.text().trim(), "7");
+    assert!(atoll(cli, "explain views -k shop").await.text().contains("\nmetadata "));
     let edited = atoll(cli, "edit cart -k shop --add n=-1 --remove name --set q=a=b").await;
     assert_eq!(edited.text().trim(), "3");
     let cart = atoll(cli, "get cart -k shop --types -o json").await.json();

@@ -53,17 +53,25 @@ struct KeyVersion {
     written_at: String,
     /// `null` for a deletion.
     bytes: Option<u32>,
+    /// The size of the metadata for merging. Present only in a merged keyspace.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    metadata_bytes: Option<u64>,
 }
 
 impl KeyReplicas {
     /// The document of `explained`.
     pub fn of(explained: &Explanation) -> Self {
+        Self::with_metadata(explained, &BTreeMap::new())
+    }
+
+    /// The document of `explained`, with the size of each version's `metadata`.
+    pub fn with_metadata(explained: &Explanation, metadata: &BTreeMap<Dot, u64>) -> Self {
         let findings = Findings::of(explained);
         let replicas = explained.replicas.iter().map(|report| KeyReplica {
             dc: report.dc.clone(),
             node: report.node.clone(),
             rack: report.rack.clone(),
-            state: state_json(&report.state),
+            state: state_json(&report.state, metadata),
             serves_local_quorum: findings.serving.contains(&report.node),
             rtt_us: report.rtt.map(micros),
         });
@@ -78,7 +86,7 @@ impl KeyReplicas {
     }
 }
 
-fn state_json(state: &ReplicaState) -> StateJson {
+fn state_json(state: &ReplicaState, metadata: &BTreeMap<Dot, u64>) -> StateJson {
     match state {
         ReplicaState::Absent => StateJson::Absent,
         ReplicaState::Unreachable { reason } => StateJson::Unreachable { reason: reason.clone() },
@@ -87,6 +95,7 @@ fn state_json(state: &ReplicaState) -> StateJson {
                 dot: version.dot.to_string(),
                 written_at: moment(when(version.timestamp)),
                 bytes: version.length,
+                metadata_bytes: metadata.get(&version.dot).copied(),
             });
             StateJson::Present { digest: format!("{digest:032x}"), versions: versions.collect() }
         }

@@ -3,13 +3,16 @@
 //! Any node can coordinate these requests, except those that name a specific node. Reads are
 //! retried on another node like a get. Changes are not retried if they may have been applied.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::codec;
 use atoll_protocol::ids::Name;
 use atoll_protocol::keyspace::Keyspace as KeyspaceDefinition;
 use atoll_protocol::token::Grouping;
 use atoll_protocol::topology::{Edit as TopologyEdit, KeyspaceEdit, PasswordHash, Topology};
+use atoll_protocol::version::Dot;
 use atoll_protocol::wire::methods::CreateKeyspace;
 use atoll_protocol::wire::{
     ActivityReport, ClusterView, ConditionsReport, Explanation, FaultCommand, HintsCommand,
@@ -379,12 +382,27 @@ impl Client {
         keyspace: &str,
         key: impl AsRef<[u8]>,
     ) -> Result<Explanation, Error> {
+        Ok(self.explain_with_metadata(keyspace, key).await?.0)
+    }
+
+    /// Like [`explain`](Self::explain), and also returns the bytes of metadata of each version in a merged keyspace. Nodes of
+    /// earlier releases report none.
+    ///
+    /// # Errors
+    /// Fails if no node can be reached, or the request is rejected or times out.
+    pub async fn explain_with_metadata(
+        &self,
+        keyspace: &str,
+        key: impl AsRef<[u8]>,
+    ) -> Result<(Explanation, BTreeMap<Dot, u64>), Error> {
         let keyspace = Name::new(keyspace).map_err(|error| Error::message(&error))?;
         let key = Bytes::copy_from_slice(key.as_ref());
         let job = self.control(Request::Explain { keyspace, key }, Operation::Read);
         let answer = self.dispatcher.run(&job).await?;
         match answer.reply {
-            Reply::Explain(explanation) => Ok(explanation),
+            Reply::Explain(explanation) => {
+                Ok((explanation, codec::decode_payload(&answer.payload).unwrap_or_default()))
+            }
             _ => Err(answer.unexpected()),
         }
     }

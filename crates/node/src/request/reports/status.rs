@@ -2,15 +2,17 @@
 //!
 //! Invariant: every node lists all its peers if that fits one message. Otherwise only the coordinator does.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use atoll_protocol::codec;
 use atoll_protocol::ids::{Name, NodeIndex};
 use atoll_protocol::limits::META_BYTES_MAX;
 use atoll_protocol::put::Liveness;
 use atoll_protocol::record::Record;
 use atoll_protocol::time::MonoTime;
+use atoll_protocol::version::Dot;
 use atoll_protocol::wire::large::{fits_meta, shorten_status};
 use atoll_protocol::wire::{
     Explanation, Failure, NodeReport, NodeState, NodeStatus, PathStatus, PeerReply, PeerRequest,
@@ -179,18 +181,21 @@ impl Reports {
         suspicions.suspicions.iter().filter_map(status).collect()
     }
 
-    /// The state of one key at every replica.
+    /// The state of one key at every replica. The payload has the metadata size of each version with data types.
     pub(crate) async fn explain(
         &self,
         keyspace: &Name,
         key: Bytes,
         deadline: MonoTime,
-    ) -> Result<Reply, Failure> {
+    ) -> Result<(Reply, Bytes), Failure> {
         check_key(&key)?;
         let target = Target::locate(&self.parts.deps.cluster, keyspace, key)?;
         let replicas = target.replicas.nodes.iter();
-        let reports = replicas.map(|&(node, _)| self.replica_report(&target, node, deadline));
-        let reports = join_all(reports).await.into_iter();
+        let reads = replicas.clone().map(|&(node, _)| self.read_replica(&target, node, deadline));
+        let records: Vec<Result<Option<Record>, String>> = join_all(reads).await;
+        let reports = replicas
+            .zip(&records)
+            .map(|(&(node, _), read)| self.replica_report(&target, node, read));
         let costs = target.replicas.nodes.iter().map(|&(node, _)| self.read_cost(node));
         let mut replicas: Vec<_> =
             costs.zip(reports).filter_map(|(cost, report)| Some((cost, report?))).collect();
@@ -200,12 +205,13 @@ impl Reports {
             .fallbacks()
             .filter_map(|(node, _)| target.view.node_name(node).cloned())
             .collect();
-        Ok(Reply::Explain(Explanation {
+        let explanation = Explanation {
             token: target.stored.token().0,
             partition: target.partition.0,
             replicas,
             fallbacks,
-        }))
+        };
+        Ok((Reply::Explain(explanation), metadata_sizes(records.iter().flatten().flatten())))
     }
 
     fn read_cost(&self, node: NodeIndex) -> Duration {
@@ -215,20 +221,16 @@ impl Reports {
         }
     }
 
-    async fn replica_report(
+    fn replica_report(
         &self,
         target: &Target,
         index: NodeIndex,
-        deadline: MonoTime,
+        read: &Result<Option<Record>, String>,
     ) -> Option<ReplicaReport> {
         let node = target.view.topology.node(index)?;
-        let state = if index == self.parts.deps.cluster.own() {
-            match self.parts.deps.replica.read_anywhere(&target.stored, deadline).await {
-                Ok(record) => replica_state(record.as_ref()),
-                Err(error) => ReplicaState::Unreachable { reason: error.to_string() },
-            }
-        } else {
-            self.peer_replica_state(target, index, deadline).await
+        let state = match read {
+            Ok(record) => replica_state(record.as_ref()),
+            Err(reason) => ReplicaState::Unreachable { reason: reason.clone() },
         };
         Some(ReplicaReport {
             node: node.name.clone(),
@@ -240,27 +242,30 @@ impl Reports {
         })
     }
 
-    async fn peer_replica_state(
+    /// The record of one replica, or why it cannot be read.
+    async fn read_replica(
         &self,
         target: &Target,
         index: NodeIndex,
         deadline: MonoTime,
-    ) -> ReplicaState {
+    ) -> Result<Option<Record>, String> {
+        if index == self.parts.deps.cluster.own() {
+            let read = self.parts.deps.replica.read_anywhere(&target.stored, deadline).await;
+            return read.map_err(|error| error.to_string());
+        }
         let request = PeerRequest::Read {
             keyspace: target.keyspace.id,
             key: target.key.clone(),
             known: None,
         };
-        let unreachable = |reason: String| ReplicaState::Unreachable { reason };
         match self.parts.deps.peers.invoke(index, &request, deadline).await {
-            Ok((PeerReply::Absent, _)) => ReplicaState::Absent,
-            Ok((PeerReply::Record, payload)) => match Record::decode(payload) {
-                Ok(record) => replica_state(Some(&record)),
-                Err(error) => unreachable(error.to_string()),
-            },
-            Ok((PeerReply::Failed(failure), _)) => unreachable(failure.to_string()),
-            Ok(_) => unreachable("it answered something else".to_owned()),
-            Err(error) => unreachable(error.to_string()),
+            Ok((PeerReply::Absent, _)) => Ok(None),
+            Ok((PeerReply::Record, payload)) => {
+                Record::decode(payload).map(Some).map_err(|error| error.to_string())
+            }
+            Ok((PeerReply::Failed(failure), _)) => Err(failure.to_string()),
+            Ok(_) => Err("it answered something else".to_owned()),
+            Err(error) => Err(error.to_string()),
         }
     }
 }
@@ -280,6 +285,14 @@ fn may_fit(view: &View, up: usize) -> bool {
     let names = view.topology.node_indices().filter_map(|node| view.node_name(node));
     let peers: usize = names.map(|name| PEER_BYTES + name.as_str().len()).sum();
     up * (peers + up * CONNECTION_BYTES) <= META_BYTES_MAX
+}
+
+/// Encodes the metadata size of each cell with data types. Empty without such cells.
+fn metadata_sizes<'a>(records: impl Iterator<Item = &'a Record>) -> Bytes {
+    let cells = records.flat_map(Record::cells).filter(|(_, cell)| cell.body.is_mergeable());
+    let sizes: BTreeMap<Dot, u64> =
+        cells.map(|(dot, cell)| (dot, cell.body.metadata_bytes() as u64)).collect();
+    codec::encode_payload(&sizes).ok().filter(|_| !sizes.is_empty()).unwrap_or_default()
 }
 
 fn replica_state(record: Option<&Record>) -> ReplicaState {
@@ -304,7 +317,7 @@ fn number_local_order(replicas: &mut [(Duration, ReplicaReport)]) {
             (is_unreachable, *cost)
         })
     });
-    let mut next_in_dc = std::collections::BTreeMap::<Name, u16>::new();
+    let mut next_in_dc = BTreeMap::<Name, u16>::new();
     for index in order {
         let Some((_, report)) = replicas.get_mut(index) else {
             continue;

@@ -204,13 +204,24 @@ impl ReplyTo {
         deadline: MonoTime,
         late: Failure,
     ) {
+        self.ask_all_with_payload(async move { (reply.await, Bytes::new()) }, deadline, late);
+    }
+
+    /// Like [`ask_all`](Self::ask_all), with a payload that is omitted if the reply itself needs that space.
+    pub(super) fn ask_all_with_payload(
+        self,
+        reply: impl Future<Output = (Reply, Bytes)> + Send + 'static,
+        deadline: MonoTime,
+        late: Failure,
+    ) {
         let env = self.context.parts.deps.env.clone();
         self.in_turn(move |reply_to| async move {
             let reply = env.until(deadline.after(GATHER_GRACE), reply).await;
-            let (reply, space) = (reply.unwrap_or(Reply::Failed(late)), reply_to.space);
+            let (reply, extra) = reply.unwrap_or((Reply::Failed(late), Bytes::new()));
+            let space = reply_to.space;
             let reports = reply_to.context.reports.clone();
             let (reply, payload) = reports.compute(move || pack(reply, space)).await;
-            reply_to.send(&reply, payload);
+            reply_to.send(&reply, if payload.is_empty() { extra } else { payload });
         });
     }
 

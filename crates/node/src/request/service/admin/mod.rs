@@ -170,9 +170,10 @@ impl AdminService {
     ) {
         let service = self.clone();
         let ask = async move {
-            service.reports.explain(&keyspace, key, deadline).await.unwrap_or_else(Reply::Failed)
+            let explained = service.reports.explain(&keyspace, key, deadline).await;
+            explained.unwrap_or_else(|failure| (Reply::Failed(failure), Bytes::new()))
         };
-        reply_to.ask_all(ask, deadline, late());
+        reply_to.ask_all_with_payload(ask, deadline, late());
     }
 
     fn create(self: &Arc<Self>, request: CreateKeyspace, deadline: MonoTime, reply_to: ReplyTo) {
