@@ -90,3 +90,10 @@ fn a_node_accepts_additions_before_it_knows_the_releases_of_its_peers() {
 fn hints_deliver_an_addition_that_was_refused_during_a_move() {
     Scenario::drawn(include_str!("refused_copy.json")).run();
 }
+
+/// A fast clock left timestamps in the future, which made new request IDs seem expired (I74).
+#[test]
+#[ignore = "slow"]
+fn new_request_ids_work_after_a_clock_correction() {
+    Scenario::drawn(include_str!("request_id_after_correction.json")).run();
+}

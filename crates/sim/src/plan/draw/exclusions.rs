@@ -5,9 +5,9 @@ use super::features::{
     DISK_STALL, ELASTIC, EMPTIED_FOUNDER, EMPTY_DISKS, FACTORS, FEEDS, HINTS_ALONE, LARGE_CLUSTER,
     LARGE_DC, LOSSY_READS, LOST_DC, LOST_MACHINES, LOST_NODE, MAJORITY_LOSS, MANY_CORES,
     MANY_PARTITIONS, MIXED, MOVES, NEW_KEYSPACES, OVERLOAD, PARTITIONS, PERIODIC, POWER_CUTS,
-    PUBSUB, PURGES, QUOTAS, REDIS, REGROUPING, REQUEST_IDS, RESTARTS, RESTORE, RETIRED_NODES,
-    SECOND_FAULTS, SERIAL, SICK, SICK_DISK, SKEWED_CLOCKS, STALLS, TABLE_DAMAGE, THREE_REGIONS,
-    TINY_DISKS, TOUCHES, WAN,
+    PUBSUB, PURGES, QUOTAS, REDIS, REGROUPING, RESTARTS, RESTORE, RETIRED_NODES, SECOND_FAULTS,
+    SERIAL, SICK, SICK_DISK, SKEWED_CLOCKS, STALLS, TABLE_DAMAGE, THREE_REGIONS, TINY_DISKS,
+    TOUCHES, WAN,
 };
 
 /// Why two features are not combined.
@@ -70,7 +70,6 @@ pub(super) const EXCLUSIONS: &[(Names, &[Names], Reason)] = &[
     (&[OVERLOAD], &[&[MANY_CORES]],
         Conflict("the load is calibrated for the capacity of one stripe")),
     (&[EMPTY_DISKS, RESTORE, CORRUPTION], &[LOST_NODES], OpenBug("refilling-voter-blocks-removal")),
-    (&[REQUEST_IDS], &[&[CLOCK_STEPS, SKEWED_CLOCKS, SICK]], OpenBug("request-id-refused-after-correction")),
     (&[SICK_DISK], &[&[MOVES, ELASTIC, ALTERATIONS, BACKUPS, FEEDS, MIXED, LARGE_DC, LARGE_CLUSTER]], OpenBug("full-disk-holds-forwarded-writes")),
     (&[SICK_DISK], &[&[QUOTAS]], OpenBug("full-disk-beside-a-quota")),
     (&[SICK], &[&[MOVES, ELASTIC]], OpenBug("move-fails-serial-writes")),

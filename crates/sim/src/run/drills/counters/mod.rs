@@ -56,10 +56,11 @@ const GET: Query = Query::Get(None);
 
 /// The test cases, each with an invariant, four steps of Redis commands, and the expected result of the last step. The steps run
 /// before a network partition, on its left side, later on its right side, and after it has healed.
-const RACES: [(&str, [&str; 4], i64); 12] = [
+const RACES: [(&str, [&str; 4], i64); 15] = [
     (COUNTED, ["exists", "incrby 5", "incrby 5", "get"], 10),
     (COUNTED, ["incrby 10", "decrby 3", "incrby 1", "get"], 8),
     (COUNTED, ["pfadd a", "pfadd b", "pfadd c", "pfcount"], 3),
+    (RESET, ["pfadd a", "del", "pfadd b", "pfcount"], 0),
     (RESET, ["incrby 10", "incrby 3", "del", "get"], 3),
     (RESET, ["incrby 10", "incrby 3", "set 100", "get"], 103),
     (RESET, ["incrby 10", "set 50; incrby 3", "set 100", "get"], 103),
@@ -69,6 +70,9 @@ const RACES: [(&str, [&str; 4], i64); 12] = [
     (WINDOW, ["hincrby n 10", "expire 1", "hset other 1", "exists"], 0),
     (WINDOW, ["incrby 10", "expire 3600", "expire 1", "get"], 10),
     (WINDOW, ["exists", "incrby 5; expire 1 nx", "incrby 1; expire 3600 nx", "get"], 1),
+    // These come last, so that the left side renews them before they expire.
+    (COUNTED, ["incrby 10; expire 3", "persist", "incrby 3", "get"], 13),
+    (COUNTED, ["hset a 1; expire 3", "expire 3600", "hset b 1", "hlen"], 2),
 ];
 
 pub(super) fn write_on_both_sides(world: &mut World) -> Option<()> {
