@@ -101,7 +101,7 @@ async fn an_edit_in_a_cut_off_region_never_misses_its_session() {
     for dc in ["eu", "us"] {
         until("the region knows the keyspace", async || {
             let added = run(&cli, &format!("add other 1 -k shop --dc {dc}")).await;
-            if added.code == 0 { Ok(()) } else { Err(added.to_string()) }
+            if added.code == Some(0) { Ok(()) } else { Err(added.to_string()) }
         })
         .await;
     }
@@ -110,7 +110,7 @@ async fn an_edit_in_a_cut_off_region_never_misses_its_session() {
     let add = "add used 1 -k shop --dc us --session seen";
     for options in ["", "--once new"] {
         let refused = run(&cli, format!("{add} --deadline 2s {options}").trim_end()).await;
-        assert_ne!(refused.code, 0, "{refused}");
+        assert_ne!(refused.code, Some(0), "{refused}");
     }
     assert_eq!(atoll(&cli, "add used 10 -k shop --dc us").await.text().trim(), "10");
     atoll(&cli, "fault heal").await;

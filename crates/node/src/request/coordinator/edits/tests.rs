@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::ids::{Incarnation, NodeIndex};
 use atoll_protocol::keyspace::DEFAULT_KEYSPACE_ID;
 use atoll_protocol::quorum::Level;
 use atoll_protocol::record::{Cell, CellBody, Record};
@@ -12,7 +12,7 @@ use atoll_protocol::redis::{
 use atoll_protocol::serial::{Action, Change};
 use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::topology::{Edit, IfAbsent, KeyspaceSettings};
-use atoll_protocol::version::{Context, Timestamp};
+use atoll_protocol::version::{Context, Dot, Timestamp};
 use atoll_protocol::wire::{self, Envelope, ErrorCode, Failure, PeerReply};
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -130,9 +130,12 @@ async fn a_rename_removes_only_what_it_has_read() {
 
 #[tokio::test]
 async fn an_edit_includes_the_writes_of_its_session_or_fails() {
-    let (bench, elsewhere) = (Bench::new(), Bench::new());
-    elsewhere.add(100, None).await;
-    let seen: Record = elsewhere.read(None).await;
+    let bench = Bench::new();
+    // Only a replica that cannot be reached has this write.
+    let mut seen: Record = bench.read(None).await;
+    let cell =
+        Cell { timestamp: Timestamp(1), expires_at: None, body: CellBody::Value("100".into()) };
+    seen.apply_put(Dot { incarnation: Incarnation(2), counter: 1 }, cell, &Context::new(0));
     let Get { target, level, deadline, arrival, .. } = bench.get.clone();
     let context: Bytes = seen.context(target.stored.binding()).encode();
     let session = Some(Preparation::Session(context.as_ref().into()));
