@@ -63,6 +63,16 @@ atoll_seeded_bug::mutants! {
     WanQueueUnbounded = "wan-queue-unbounded", "Atoll 2026-12", "P7", Tests("atoll_protocol", "wan::"),
         "the replication backlog grows in memory";
 
+    /// With data types, a put replaces a string that its context does not cover (`protocol/types/round`).
+    /// Circumstance: another write between a client's read and its put.
+    UnseenStringReplaced = "unseen-string-replaced", "Atoll 2027-01", "P2", Tests("atoll_protocol", "types::tests::data_types::edits::"),
+        "concurrent updates lose changes in a healthy datacenter";
+
+    /// With data types, a read of a missing key returns an empty context (`protocol/version`).
+    /// Circumstance: another client creates the key between that read and the put.
+    MissingKeyContextEmpty = "missing-key-context-empty", "Atoll 2027-01", "P2", Tests("atoll_protocol", "types::tests::data_types::edits::"),
+        "initializing a counter erases additions";
+
     /// A merge keeps both copies of one write if their expiries differ (`protocol::record`).
     /// Circumstance: a value's TTL is extended.
     ExtensionMakesSibling = "extension-makes-sibling", "Atoll 2026-12", "P2", Cluster,
@@ -714,4 +724,44 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: a voter leaves while another node is down.
     VotesGoToDeadNodes = "votes-go-to-dead-nodes", "Atoll 2027-01", "P9", Tests("scenarios", "lifecycle::votes_avoid"),
         "no further change can be decided";
+
+    /// A write drops the cancelled total of another writer, who may still add to it (`record/ledger`).
+    /// Circumstance: a removal is concurrent with an addition.
+    ForeignTallyRetired = "foreign-tally-retired", "Atoll 2027-01", "P1", Tests("atoll_protocol", "version_6::a_removed_member"),
+        "an addition to a removed member is lost";
+
+    /// A write after the local expiry removes the contents despite a concurrent renewal (`record/ledger`).
+    /// Circumstance: a partition outlasts the old TTL.
+    RenewalIgnored = "renewal-ignored", "Atoll 2027-01", "P1", Tests("atoll_protocol", "version_6::a_renewal"),
+        "a renewed cart loses its items";
+
+    /// The first TTL of a key counts as a renewal (`record/ledger`).
+    /// Circumstance: the rate limit windows of two regions overlap.
+    AnyExpiryRenews = "any-expiry-renews", "Atoll 2027-01", "P6", Tests("atoll_protocol", "version_6::expired_windows"),
+        "an expired window counts again";
+
+    /// A key keeps a creation time that is in the future (`record/ledger`).
+    /// Circumstance: concurrent writes with a TTL after a clock correction.
+    FutureCreationKept = "future-creation-kept", "Atoll 2027-01", "P1", Tests("atoll_protocol", "version_6::additions_survive"),
+        "an acknowledged addition is lost";
+
+    /// A request ID's deadline is compared with timestamps, which never go back (`types/request_id`).
+    /// Circumstance: fast clocks were corrected.
+    RequestJudgedByTimestamp = "request-judged-by-timestamp", "Atoll 2027-01", "P9", Tests("atoll_protocol", "version_6::a_correction"),
+        "new request IDs are refused";
+
+    /// A request ID's deadline is compared only with the clock (`types/request_id`).
+    /// Circumstance: a retry after fast clocks have purged the ID.
+    ForgottenRequestAccepted = "forgotten-request-accepted", "Atoll 2027-01", "P11", Tests("atoll_protocol", "version_6::a_correction"),
+        "a retry counts again";
+
+    /// Any edit with a known request ID counts as a retry (`types/journal`).
+    /// Circumstance: a client uses one ID for two edits.
+    ReusedRequestRepeated = "reused-request-repeated", "Atoll 2027-01", "P1", Tests("atoll_protocol", "version_6::an_id_for"),
+        "an acknowledged addition is dropped";
+
+    /// `PFADD` assigns the whole HyperLogLog anew (`types/key`).
+    /// Circumstance: it is concurrent with a deletion.
+    SketchReassigned = "sketch-reassigned", "Atoll 2027-01", "P6", Tests("atoll_protocol", "version_6::a_deletion_wins"),
+        "deleted elements return";
 }

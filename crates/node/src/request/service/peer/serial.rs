@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::asker::Asker;
 use super::{Asked, PeerService};
-use crate::request::coordinator::{Decided, answer_of};
+use crate::request::coordinator::{Decided, Preparation, answer_of};
 use crate::request::service::params::RequestParams;
 use crate::request::service::put::Forwarded;
 
@@ -17,6 +17,7 @@ impl PeerService {
         &self,
         request: SerialRequest,
         by: Forwarded,
+        preparation: Option<Preparation>,
         Asked { from, payload: value, params, planned }: Asked<'_>,
     ) -> (PeerReply, Bytes) {
         // A node that is still starting cannot vote. Wait only a quarter of the remaining time for its start, so that the sender
@@ -31,8 +32,9 @@ impl PeerService {
             return reply_of(Err(failure));
         }
         let unknown = Failure::nothing_acked(request.level);
-        let decided =
-            answer_of(|answer| self.puts.change(request, value, params, Some(by), answer));
+        let decided = answer_of(|answer| {
+            self.puts.change(request, value, params, Some(by), preparation, answer)
+        });
         reply_of(decided.await.unwrap_or(Err(unknown)))
     }
 
@@ -43,6 +45,7 @@ impl PeerService {
         request: SerialRequest,
         value: Bytes,
         by: Forwarded,
+        preparation: Option<Preparation>,
         params: RequestParams,
     ) {
         let parts = self.parts.clone();
@@ -50,7 +53,7 @@ impl PeerService {
             let (reply, payload) = reply_of(result);
             to.tell_eventually(&parts.deps, reply, payload);
         };
-        self.puts.change(request, value, params, Some(by), Box::new(answer));
+        self.puts.change(request, value, params, Some(by), preparation, Box::new(answer));
     }
 }
 
