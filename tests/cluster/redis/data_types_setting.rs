@@ -16,7 +16,6 @@ async fn only_a_new_siblings_keyspace_gets_data_types() {
         ("keyspace create other --data-types --conflict serial", "conflict mode siblings"),
         ("redis create 1 default --available --data-types", "not merged"),
         ("redis create 0 app --kind serial", "not serial"),
-        ("app create app --kind lww", "not lww"),
         ("keyspace create other --kind merged --conflict lww", "--kind"),
         ("redis create 1 other --data-types", "--available"),
     ] {
@@ -52,6 +51,7 @@ async fn every_kind_is_created_and_listed_by_its_name() {
         }
     }
     assert_eq!(atoll(&cli, "keyspace show k3 -o json").await.json()["conflict"], "siblings");
+    run(&cli, "app create a3 --kind lww").await.expect_code(2).expect_words(&["not lww"]);
     gateways.database(1).await.check("INCR hits => -ERR …--kind merged").await;
 }
 
