@@ -807,6 +807,11 @@ atoll_seeded_bug::mutants! {
     ReinstalledFounderTimesOut = "reinstalled-founder-times-out", "Atoll 2027-01", "P3", Tests("atoll_node", "healing::data_dir::"),
         "late DNS records split the cluster";
 
+    /// Every replica mints the puts of a merged keyspace (`request/service/put/forward`).
+    /// Circumstance: clients of two nodes update one string.
+    AnyReplicaChecksContext = "any-replica-checks-context", "Atoll 2027-01", "P2", Tests("scenarios", "data_types::concurrent_updates"),
+        "an acknowledged update is lost in a healthy datacenter";
+
     /// The status counts every running node as a working replica (`cluster/state/quorums`).
     /// Circumstance: one replica is down, and another one refills or has a full disk.
     RunningCountsAsWorking = "running-counts-as-working", "Atoll 2027-01", "P11", Tests("scenarios", "recovery::a_node_dies"),

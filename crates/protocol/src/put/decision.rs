@@ -32,6 +32,8 @@ pub enum Fitness {
     NoReplica(Epoch),
     /// It is stopping, or its clock or disk is impaired.
     Impaired(Failure),
+    /// Another replica checks the contexts of this key of a merged keyspace.
+    NotPreferred,
 }
 
 /// A put, and the facts about its keyspace that [`decide`] needs. The functions are called only if their result matters.
@@ -83,7 +85,7 @@ pub enum PutDecision {
 /// Decides what a node with the given `fitness` does with `put`.
 pub fn decide(put: &PutFacts<'_>, origin: Origin, fitness: Fitness) -> PutDecision {
     match (origin, fitness) {
-        (_, Fitness::Fit) | (Origin::Peer(_), Fitness::DiskFull) => {}
+        (_, Fitness::Fit) | (Origin::Peer(_), Fitness::DiskFull | Fitness::NotPreferred) => {}
         (Origin::Peer(_), Fitness::Impaired(failure)) => return PutDecision::Refuse(failure),
         (Origin::Peer(planned), Fitness::NoReplica(epoch)) if epoch <= planned => {
             let detail = "a put was forwarded to a node that does not replicate its key";

@@ -97,3 +97,9 @@ fn hints_deliver_an_addition_that_was_refused_during_a_move() {
 fn new_request_ids_work_after_a_clock_correction() {
     Scenario::drawn(include_str!("request_id_after_correction.json")).run();
 }
+
+#[test]
+#[ignore = "slow"]
+fn concurrent_updates_in_one_datacenter_are_all_kept() {
+    Scenario::nodes(3).seeds(1..=3).drill(Drill::ConcurrentUpdates);
+}

@@ -32,6 +32,7 @@ fn an_unfit_node_forwards_for_clients_but_never_in_a_loop() {
     // The decisions for a client, and for a peer in epoch 2.
     let table = [
         (Fitness::Fit, [write.clone(), write.clone()]),
+        (Fitness::NotPreferred, [PutDecision::Forward, write.clone()]),
         (Fitness::DiskFull, [PutDecision::Forward, write]),
         (Fitness::Impaired(stalled.clone()), [PutDecision::Forward, PutDecision::Refuse(stalled)]),
         (Fitness::NoReplica(Epoch(1)), [PutDecision::Forward, misrouted.clone()]),

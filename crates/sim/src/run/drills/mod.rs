@@ -80,6 +80,8 @@ pub enum Drill {
     CounterChurn,
     /// A cluster with an old node is asked for a keyspace with data types.
     EarlyDataTypes,
+    /// Clients of all three nodes update one string in a merged keyspace.
+    ConcurrentUpdates,
     /// A serial key is written at `ALL`, then at `QUORUM`. The plan's fault must hit the last of three nodes for 30 s.
     QuorumBehindAll,
 }
@@ -108,6 +110,7 @@ impl Drill {
             Self::InterruptedSettling => counters::write_while_settling,
             Self::CounterChurn => counters::restart_and_move,
             Self::EarlyDataTypes => counters::create_before_finalization,
+            Self::ConcurrentUpdates => counters::update_through_all_nodes,
             Self::QuorumBehindAll => levels::write_behind_all,
             Self::ClusterRollback => roll_back,
             Self::SlowNewcomers => newcomers::start_slowly,

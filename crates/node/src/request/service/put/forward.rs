@@ -1,4 +1,4 @@
-//! Puts that arrive at a node which does not replicate their key, or cannot coordinate them.
+//! Puts that arrive at a node which does not replicate their key, or should not coordinate them.
 //!
 //! 1. Candidates are the key's replicas, nearest first; for a local level only those of the local datacenter.
 //! 2. A candidate is skipped if the request cannot be sent to it or its outbox is full. Once the request has left this node, the
@@ -13,8 +13,10 @@ use std::time::Duration;
 use atoll_protocol::ids::{DcIndex, NodeIndex};
 use atoll_protocol::limits::Limit;
 use atoll_protocol::put::Liveness;
+use atoll_protocol::quorum::Level;
+use atoll_protocol::version::Context;
 use atoll_protocol::wire::{
-    Acknowledged, Failure, Feature, Invalid, PeerReply, PeerRequest, PutRequest,
+    Acknowledged, Failure, Feature, Invalid, PeerReply, PeerRequest, PutRequest, QuorumKind,
 };
 use bytes::Bytes;
 
@@ -127,6 +129,38 @@ impl PutRouter {
         answer(Err(refused.unwrap_or_else(|| coordinator.no_coordinator(&target, level))));
     }
 
+    /// Whether another replica should mint `put`. In a merged keyspace, only the minting replica can refuse a stale context, so
+    /// each datacenter uses one. A put that this node could acknowledge alone stays here.
+    pub(super) fn belongs_elsewhere(
+        &self,
+        put: &PutRequest,
+        context: &Context,
+        target: &Target,
+        local: DcIndex,
+    ) -> bool {
+        !context.is_empty()
+            && !context.is_backfill()
+            && put.quorum == QuorumKind::Strict
+            && !matches!(put.level, Level::One | Level::LocalOne)
+            && self
+                .preferred_replica(target, local)
+                .is_some_and(|node| node != self.parts.deps.cluster.own())
+    }
+
+    /// The first healthy replica in the datacenter `local`, if the keyspace is merged.
+    fn preferred_replica(&self, target: &Target, local: DcIndex) -> Option<NodeIndex> {
+        if !target.has_data_types() || seeded_bug(Mutant::AnyReplicaChecksContext) {
+            return None;
+        }
+        let Deps { cluster, peers, env, .. } = &self.parts.deps;
+        let mut near =
+            target.replicas.complete().filter(|(_, dc)| *dc == local).map(|(node, _)| node);
+        near.find(|&node| {
+            node == cluster.own()
+                || peers.liveness(node) == Liveness::Alive && !peers.is_avoided(node, env.mono())
+        })
+    }
+
     fn takes_extensions(&self, node: NodeIndex) -> bool {
         let peers = &self.parts.deps.peers;
         peers.supports(Party::Cluster, Feature::Extensions).is_yes()
@@ -140,9 +174,10 @@ impl PutRouter {
         let now = self.parts.deps.env.mono();
         let live =
             target.replicas.complete().filter(|(node, _)| peers.liveness(*node) == Liveness::Alive);
+        let preferred = self.preferred_replica(target, local);
         let mut candidates = Vec::from_iter(live.map(|(node, dc)| {
             let rtt = peers.rtt(node).unwrap_or(Duration::MAX);
-            (peers.is_avoided(node, now), dc != local, rtt, node)
+            (peers.is_avoided(node, now), dc != local, Some(node) != preferred, rtt, node)
         }));
         candidates.sort();
         candidates.into_iter().map(|(.., node)| node).collect()

@@ -56,6 +56,9 @@ impl PutRouter {
         let health = match self.check_coordinator(&target, &put, origin) {
             Err(failure) => Fitness::Impaired(failure),
             Ok(()) if self.has_better_coordinator(&target) => Fitness::DiskFull,
+            Ok(()) if self.belongs_elsewhere(&put, &context, &target, params.local) => {
+                Fitness::NotPreferred
+            }
             Ok(()) => Fitness::Fit,
         };
         let RequestParams { local, deadline, arrival, .. } = params;

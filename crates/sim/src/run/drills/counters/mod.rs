@@ -5,6 +5,7 @@
 
 mod eras;
 mod regions;
+mod updates;
 
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ use crate::run::data_types::{Query, creation, keyspace, request_id, stored};
 use crate::world::World;
 pub(super) use eras::write_while_settling;
 use regions::{LEFT, NODES, RIGHT, Regions};
+pub(super) use updates::update_through_all_nodes;
 
 /// The time allowed for the owners to agree on a purge frontier and remove dead records, with a `purge_after` of one second.
 const SETTLING: Duration = Duration::from_secs(4);
@@ -160,7 +162,7 @@ pub(super) fn reset_beside_folds(world: &mut World) -> Option<()> {
         }
         regions.write(RIGHT, &added, Level::LocalQuorum, "incrby 2")?;
         regions.write(RIGHT, &deleted, Level::LocalQuorum, "del")?;
-        regions.ask(RIGHT, blind_put(replaced), Bytes::from_static(b"500"))?;
+        regions.ask(RIGHT, Request::Put(blind_put(replaced)), Bytes::from_static(b"500"))?;
     }
     regions.reconnect()?;
     for age in 1..=ERAS {
@@ -273,8 +275,8 @@ fn add_and_count_tallies(regions: &mut Regions<'_>, node: usize, sum: &mut i64) 
     Some(record.tally_count())
 }
 
-fn blind_put(key: String) -> Request {
-    Request::Put(PutRequest {
+fn blind_put(key: String) -> PutRequest {
+    PutRequest {
         keyspace: keyspace(),
         key: key.into(),
         level: Level::LocalQuorum,
@@ -283,5 +285,5 @@ fn blind_put(key: String) -> Request {
         ttl: None,
         quorum: QuorumKind::Strict,
         at_least: None,
-    })
+    }
 }
