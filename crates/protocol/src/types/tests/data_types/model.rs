@@ -520,7 +520,9 @@ fn merges_agree_with_the_history() {
 #[expect(clippy::disallowed_methods, reason = "a longer search is started by hand")]
 fn merges_agree_with_many_histories() {
     let count: Option<String> = std::env::var("ATOLL_MODEL_SEEDS").ok();
-    run_seeds(0..count.map_or(64, |count| count.parse().unwrap()));
+    let seeds: &str = count.as_deref().unwrap_or("64");
+    let (first, end) = seeds.split_once("..").unwrap_or(("0", seeds));
+    run_seeds(first.parse().unwrap()..end.parse().unwrap());
 }
 
 #[test]

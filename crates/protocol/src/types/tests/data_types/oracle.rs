@@ -25,6 +25,7 @@ pub(super) struct Effect {
     pub(super) amount: i128,
 }
 
+#[derive(Debug)]
 pub(super) struct Write {
     /// The write's dot. Its counter is the write's index in `Oracle::writes` plus one.
     pub(super) dot: Dot,
@@ -116,7 +117,13 @@ impl Oracle {
         let values = || record.values(at(0));
         let created = values().map(|(dot, _)| self.write(dot).created).max().unwrap_or_default();
         let is_renewed: bool = self.select(history).any(|write| write.renewal.is_some());
-        assert_eq!(self.renewed(record, created) & !shown, 0, "a renewal has lost contents");
+        let lost: Bits = self.renewed(record, created) & !shown;
+        assert_eq!(
+            lost,
+            0,
+            "a renewal has lost contents: {:?}",
+            Vec::from_iter(self.select(history))
+        );
         let created = if is_renewed { created.min(merged.ledger.created) } else { created };
         assert!(merged.cell.body.is_deletion() || merged.ledger.created == created);
         for write in self.select(history & !self.lost).filter(|of| of.expired & shown != 0) {
@@ -174,7 +181,10 @@ impl Oracle {
             let carried = || self.select(history & !renewal.history).filter_map(|of| of.carried);
             let Some((end, _)) = carried().next() else { return 0 };
             let is_covered: bool = end > renewal.created && carried().all(|(of, _)| of == end);
-            if is_covered { union(carried().map(|(_, shown)| shown)) } else { 0 }
+            // A renewal does not restore what had expired before its own lifetime.
+            let over: Bits =
+                union(self.select(renewal.history).map(|of| of.expired)) & !renewal.shown;
+            if is_covered { union(carried().map(|(_, shown)| shown)) & !over } else { 0 }
         });
         union(kept)
             & self.effects_of(history & !self.lost)
