@@ -106,7 +106,8 @@ impl Directory {
         let Deps { cluster, conditions, peers, replica, .. } = &self.inner.deps;
         let topology = &cluster.view().topology;
         let has_topology = topology.epoch().min(peers.epoch()) > Epoch(1);
-        if !(has_topology || cluster.is_removed() || self.is_remembered_by_member()) {
+        let has_met_cluster = self.is_remembered_by_member() || self.has_serving_peers();
+        if !(has_topology || cluster.is_removed() || has_met_cluster) {
             return;
         }
         // The topology may come from another emptied founder, whose verdict cannot show that this directory was replaced.
@@ -124,6 +125,16 @@ impl Directory {
             matches!(opinion, Opinion::Said(Verdict::Outdated { .. }))
                 && others.standing(node) != ServingState::Undecided
         })
+    }
+
+    /// Whether the cluster has formed without this founder. It then stays at epoch 1 until this node votes. One serving peer is
+    /// not enough: it may be an emptied founder that serves only because it has met this node.
+    fn has_serving_peers(&self) -> bool {
+        let others = &self.inner.others;
+        let serving = others.opinions().into_iter().filter(|(node, opinion)| {
+            matches!(opinion, Opinion::Said(_)) && others.standing(*node) == ServingState::Serving
+        });
+        serving.count() >= 2
     }
 
     /// Whether this directory has taken the place of `named`, and has not been refilled since.

@@ -274,3 +274,15 @@ async fn a_used_directory_or_one_of_a_new_cluster_waits_for_no_member() {
         assert!(!open(&deps, stored, ServingState::Undecided, Founding::Forbidden).is_on_hold());
     }
 }
+
+#[tokio::test]
+async fn a_late_founder_joins_a_cluster_that_has_formed_without_it() {
+    let folder = TempDir::new().unwrap();
+    let deps = first_of_three(&folder);
+    let directory = reinstalled(&deps, ServingState::Undecided);
+    let unknown = Opinion::Said(Verdict::Unknown);
+    directory.inner.others.take_opinion(NodeIndex(1), unknown, ServingState::Serving);
+    directory.apply_verdicts();
+    assert!(directory.awaits_cluster());
+    assert_eq!(hear(&directory, Verdict::Unknown, ServingState::Serving), ServingState::Serving);
+}
