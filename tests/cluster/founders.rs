@@ -233,7 +233,9 @@ async fn a_founder_of_an_existing_cluster_founds_another_only_on_request() {
     // This is logged after the default wait has passed.
     founder.prints(&["waiting for the cluster"]).await;
     let write = cluster.cli().run(&["set", "k", "lost", "--deadline", "1s"]).await;
-    assert_ne!(write.code, Some(0), "{write}");
+    // A timeout would leave the outcome unknown, and no time for another node.
+    write.expect_code(4);
+    cluster.cli().run(&["status", "--check"]).await.expect_code(4);
     assert!(founder.terminate().await.success());
 
     let founder = start(&["--new-cluster"]);

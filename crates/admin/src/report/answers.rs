@@ -33,9 +33,17 @@ impl Answers {
             client.builds(),
             client.call(&request)
         );
-        let statuses = statuses?;
-        let conditions =
-            optional(conditions)?.into_iter().filter_map(|of| Some((of.node, of.told.ok()?)));
+        let (mut statuses, conditions) = (statuses?, optional(conditions)?);
+        // A node whose conditions are late may serve nothing, so it counts as silent.
+        let reason = CallError::Deadline.to_string();
+        let late = conditions.iter().filter(|of| of.told.as_ref().err() == Some(&reason));
+        let late = BTreeSet::from_iter(late.map(|of| of.node.clone()));
+        for status in &mut statuses {
+            if matches!(status.state, NodeState::Up(_)) && late.contains(&status.node) {
+                status.state = NodeState::Down { silent_for: None, reason: reason.clone() };
+            }
+        }
+        let conditions = conditions.into_iter().filter_map(|of| Some((of.node, of.told.ok()?)));
         let replication =
             optional(replication)?.into_iter().filter_map(|of| Some((of.node, of.result.ok()?)));
         // The health of the cluster does not depend on builds.

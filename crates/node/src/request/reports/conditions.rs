@@ -10,7 +10,9 @@ impl Reports {
     /// This node's conditions. After startup it first waits for its peers to verify its data directory, so that an operator does
     /// not move on to the next node while this one may be outdated.
     pub(crate) async fn own_conditions(&self, deadline: MonoTime) -> Vec<Condition> {
-        self.parts.wait_for_peers(deadline).await;
+        if !self.parts.directory.awaits_cluster() {
+            self.parts.wait_for_peers(deadline).await;
+        }
         if let Some(certificates) = &self.parts.certificates {
             // Refresh the warnings, because the caller's own certificate may be about to expire.
             certificates.warn();

@@ -134,6 +134,8 @@ impl ClientService {
         deadline: MonoTime,
     ) -> Result<Option<Slot>, Failure> {
         match self.is_on_hold(request.class) {
+            // This hold has no time limit, so leave the client time for another node.
+            true if self.parts.directory.awaits_cluster() => {}
             true => self.parts.deps.replica.decided(deadline).await,
             false => self.parts.wait_for_start(deadline).await?,
         }
