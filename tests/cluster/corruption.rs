@@ -263,6 +263,27 @@ async fn a_keyspace_without_another_replica_holds_up_no_other() {
     sound(cluster).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_table_keeps_its_filter_while_a_replica_is_down() {
+    let mut cluster = Cluster::start(Seats::one().await, &[("eu", 3), ("us", 1)], &[]).await;
+    let cli = cluster.cli();
+    crate::topology::decided(&cli).await;
+    cli.ok(&["keyspace", "create", "local", "--rf", "eu=3,us=0"]).await;
+    write(&cluster.client().await, Level::All).await;
+    cluster.kill(3);
+    assert!(cluster.stop(DAMAGED).await.success());
+    let table: PathBuf = newest_table(&cluster.path("eu-2/storage"));
+    damage(&cluster, DAMAGED, &["sst"]);
+    cluster.restart(DAMAGED).await;
+    until("the repair has waited twice for the remote replica", async || {
+        let log: String = cluster.node(DAMAGED).output();
+        (log.matches("node us-0 is not connected").count() >= 2).then_some(()).ok_or(log)
+    })
+    .await;
+    assert!(table.exists());
+}
+
 pub(crate) fn newest_table(store: &Path) -> PathBuf {
     let paths = fs::read_dir(store).unwrap().map(|entry| entry.unwrap().path());
     paths.filter(|path| path.extension().is_some_and(|of| of == "sst")).max().unwrap()

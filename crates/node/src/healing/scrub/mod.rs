@@ -12,7 +12,7 @@
 //!    engine then rewrites the affected tables without it.
 //! 4. A failed repair is retried. Meanwhile reads of the damaged data keep failing, so coordinators use other replicas,
 //!    and the node reports the condition `files-damaged`.
-//! 5. After finalization, a table that blocks compaction or can be repaired only in part is quarantined: the engine rewrites it, and
+//! 5. After finalization, a table that blocks compaction or waits only for `accept-loss` is quarantined: the engine rewrites it, and
 //!    records its unreadable ranges. These are then repaired by keyspace.
 //!
 //! Invariants

@@ -176,8 +176,10 @@ impl Scrub {
         let waiting: BTreeSet<KeyspaceId> = &selection.keyspaces - &gathered;
         let has_sources: bool = recoveries.iter().any(Recovery::has_sources);
         // Keep the table while a quarantine gains nothing: its filter lets most reads in the lost ranges succeed.
-        let is_useful =
-            has_sources || known.is_some() || !gathered.is_disjoint(&selection.accepted);
+        // Also keep it while a keyspace waits for a replica, because that keyspace may need this node for its quorum.
+        let is_useful = has_sources && unfinished == Outcome::Alone
+            || self.inner.engine.quarantines().iter().any(|of| of.file() == file)
+            || !gathered.is_disjoint(&selection.accepted);
         if !waiting.is_empty() && (gathered.is_empty() || !is_useful) {
             return Ok(unfinished);
         }
