@@ -95,6 +95,7 @@ pub(super) fn without_names(conditions: &mut Vec<Condition>) {
     for (kind, problem) in [
         (ConditionKind::DataLost, "data is lost"),
         (ConditionKind::MajorityLost, "acknowledged writes may be lost"),
+        (ConditionKind::FilesDamaged, "files are damaged"),
         (ConditionKind::KeyspaceIdShared, "two keyspaces share their data"),
     ] {
         for condition in conditions.iter_mut().filter(|condition| condition.code == kind.code()) {
@@ -121,6 +122,7 @@ mod tests {
             ConditionKind::KeyspaceDefinedTwice,
             ConditionKind::DataLost,
             ConditionKind::MajorityLost,
+            ConditionKind::FilesDamaged,
             ConditionKind::KeyspaceIdShared,
         ];
         let mut conditions = Vec::from(kinds.map(|kind| Condition {
@@ -130,7 +132,7 @@ mod tests {
             since: Default::default(),
         }));
         without_names(&mut conditions);
-        assert_eq!(conditions.len(), 3);
+        assert_eq!(conditions.len(), 4);
         assert!(conditions.iter().all(|condition| !condition.detail.contains("payroll")));
     }
 }
