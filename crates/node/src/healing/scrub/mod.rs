@@ -295,7 +295,7 @@ impl State {
         names
             .extend((alone.len() > NAMED_MAX).then(|| format!("{} more", alone.len() - NAMED_MAX)));
         Some(format!(
-            "{summary}. Parts of {} stay unreadable: run `atoll repair accept-loss {node}`, then restore them from a backup",
+            "{summary}. Run `atoll repair accept-loss {node}`, then restore these partly unreadable keyspaces from a backup: {}",
             names.join(", ")
         ))
     }
