@@ -55,7 +55,7 @@ fn a_survivor_is_not_isolated() {
 #[test]
 fn one_link_or_one_rack_of_a_large_datacenter_is_no_partial_isolation() {
     for (lost, neighbours, expected) in [(1, 2, false), (2, 6, true), (3, 8, false), (4, 8, true)] {
-        assert_eq!(super::is_partly_isolated(lost, neighbours), expected, "{lost} of {neighbours}");
+        assert_eq!(is_partly_isolated(lost, neighbours), expected, "{lost} of {neighbours}");
     }
 }
 
