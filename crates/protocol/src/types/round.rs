@@ -56,7 +56,7 @@ impl Round {
     /// Begins a batch of operations on `record`. `settled` is a time up to which every owner has held all writes of the
     /// partition, or 0. It must be obtained before the record is read.
     pub fn new(record: &Record, rules: Rules, now: WallTime, settled: Timestamp) -> Self {
-        let Tallied { mut cell, fields, ledger } = Tallied::new(record);
+        let Tallied { mut cell, fields, ledger } = Tallied::for_write(record, now);
         let carried_type = fields.expired.first().map(|of| of.value_type);
         let stored_type = type_of(&cell).or(carried_type).map(ValueType::without_flags);
         let is_bare: bool = stored_type.is_none() && ledger.past_expiries().is_empty();

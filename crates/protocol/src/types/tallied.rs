@@ -6,10 +6,11 @@
 //! 3. A field shows its newest base plus its tallies. The newest sibling of whose type something survives decides the type.
 //!
 //! Invariants
-//! - The result depends only on the set of cells, and not on the time.
+//! - The result depends only on the set of cells, and not on the time, except in [`Tallied::for_write`].
 //! - The data of a cell is the value that it shows on its own, so reading a single cell needs no merge.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -20,6 +21,10 @@ use super::value::Value;
 use crate::record::{AccountEntry, Cell, CellBody, Ledger, Lineage, Origin, Record, ValueType};
 use crate::time::WallTime;
 use crate::version::Dot;
+
+/// A write distrusts a sibling's creation time that is further ahead than this. The margin is wide, because a slow clock would
+/// otherwise restore a rate limiter's previous window.
+const CREATION_AHEAD_MAX: Duration = Duration::from_secs(60);
 
 /// The merged siblings.
 #[derive(Debug)]
@@ -41,6 +46,16 @@ pub(super) struct Bases {
 
 impl Tallied {
     pub(super) fn new(record: &Record) -> Self {
+        Self::merge(record, None)
+    }
+
+    /// Like [`new`](Self::new), but first lowers the creation times that a fast clock has set. The write would otherwise discard
+    /// the siblings that expire before such a time.
+    pub(super) fn for_write(record: &Record, now: WallTime) -> Self {
+        Self::merge(record, Some(now))
+    }
+
+    fn merge(record: &Record, now: Option<WallTime>) -> Self {
         let mut cells: Vec<(Dot, &Cell)> = record.cells().collect();
         if let [(dot, cell)] = cells[..] {
             let ledger = Ledger::of(dot, cell);
@@ -52,9 +67,13 @@ impl Tallied {
         cells.sort_by_key(|(dot, cell)| (cell.timestamp, *dot));
         let mut lineages: Vec<Lineage> =
             cells.iter().map(|(_, cell)| cell.body.lineage()).collect();
-        let siblings: Vec<(&Cell, Ledger)> =
+        let mut siblings: Vec<(&Cell, Ledger)> =
             cells.iter().map(|&(dot, cell)| (cell, Ledger::of(dot, cell))).collect();
         let mut ledger = Ledger::merge(&siblings, &lineages);
+        if let Some(now) = now.filter(|now| ledger.created > now.after(CREATION_AHEAD_MAX)) {
+            siblings.iter_mut().for_each(|(_, own)| own.correct_creation(now));
+            ledger = Ledger::merge(&siblings, &lineages);
+        }
         let living = || cells.iter().map(|(_, cell)| *cell).filter(|cell| ledger.is_living(cell));
         let end = ledger.explicit_expiry().or_else(|| living().map(Cell::end).max());
         let mut types: Vec<ValueType> = living().rev().filter_map(type_of).collect();

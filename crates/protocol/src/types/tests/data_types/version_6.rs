@@ -71,6 +71,17 @@ fn additions_survive_a_corrected_clock() {
 }
 
 #[test]
+fn a_write_restores_what_an_unseen_future_creation_hides() {
+    let mut replicas = Replicas { clock: HOUR, ..Replicas::new() };
+    replicas.write(0, "incr k");
+    replicas.clock = 0;
+    replicas.write(1, "incrby k 100; expire k 600");
+    replicas.repair();
+    assert_eq!(replicas.write(2, "incr k"), Reply::Integer(102));
+    replicas.assert_converges_to("string 102");
+}
+
+#[test]
 fn a_correction_refuses_only_the_ids_from_before_it() {
     // The frontier jumped ahead at 4 s, and it is now 9 s.
     let frontier = Timestamp(at(HOUR).as_micros());
