@@ -259,6 +259,11 @@ pub fn replacement(
         // A backfill (a put that restores a missing value) must lose to every concurrent write, so its expiry does not count as
         // explicitly set.
         round.key.note(|journal| journal.lifetime.sets_expiry = !context.is_backfill());
+        // The key still has its old expiry, so the round cannot recognize a renewal by itself.
+        let end: WallTime = expires_at.unwrap_or(WallTime::MAX);
+        if !context.is_backfill() && round.key.expires_at().is_some_and(|old| old < end) {
+            round.key.note(|journal| Arc::make_mut(&mut journal.ledger).is_renewed = true);
+        }
     } else {
         round.key.delete();
     }

@@ -47,6 +47,21 @@ fn expired_contents_are_carried_for_seven_days() {
 }
 
 #[test]
+fn a_put_that_extends_the_expiry_is_a_renewal() {
+    for expires_at in [None, Some(at(900))] {
+        let mut replicas = Replicas::concurrent("set k 10; pexpireat k 50", "exists k", "exists k");
+        let (body, now) = (CellBody::Value("100".into()), at(replicas.clock));
+        let (body, context) =
+            replacement(&replicas.stored[0], &body, expires_at, &Context::new(0), now).unwrap();
+        replicas.store(0, Update::Put(body, expires_at), &context);
+        replicas.write(1, "incrby k 3");
+        replicas.clock = 60;
+        replicas.write(1, "incr k");
+        replicas.assert_converges_to("string 104");
+    }
+}
+
+#[test]
 fn expired_windows_never_return() {
     let mut replicas = Replicas::new();
     for window in 0..60 {
