@@ -67,6 +67,8 @@ pub(super) struct Lifetime {
     pub(super) sets_expiry: bool,
     /// Whether a client has replaced or deleted the whole key, which also removes its expired contents.
     pub(super) is_cleared: bool,
+    /// Whether a deletion leaves the expired contents, because it belongs to a `RENAME`, which has not copied them.
+    pub(super) spares_expired: bool,
 }
 
 /// The last assignment or removal of a field, and the additions after it.
@@ -85,7 +87,7 @@ impl Journal {
         if value.is_none() {
             (self.lifetime.is_new, self.lifetime.sets_expiry) = (true, false);
         }
-        self.lifetime.is_cleared = true;
+        self.lifetime.is_cleared |= value.is_some() || !self.lifetime.spares_expired;
         self.start = Start::Replaced(value);
         for (field, change) in std::mem::take(&mut self.changes) {
             self.cancel(&field, change);

@@ -104,6 +104,13 @@ impl Round {
         self
     }
 
+    /// Makes a deletion remove only the visible value. A concurrent renewal can still restore the expired contents.
+    #[must_use]
+    pub fn sparing_expired(mut self) -> Self {
+        self.key.journal.iter_mut().for_each(|journal| journal.lifetime.spares_expired = true);
+        self
+    }
+
     /// The context of the round's put, for the key with `token`.
     pub fn context(&self, token: u64) -> Context {
         let mut context = Context::new(token);
@@ -154,6 +161,9 @@ impl Round {
             ledger.expiries.clear();
         }
         ledger.own.sets_expiry = lifetime.sets_expiry;
+        if lifetime.is_new && lifetime.spares_expired {
+            ledger.accounts.update(AccountEntry::is_counted, Account::cancel_counted);
+        }
         let is_removed = |entry: &AccountEntry| {
             !self.keeps(entry.value_type, journal) || (lifetime.is_new && entry.is_counted())
         };

@@ -101,6 +101,15 @@ impl Account {
         self.tallies.retain(|_| !seeded_bug(Mutant::ResetDropsTally));
     }
 
+    /// Like [`reset`](Self::reset), but keeps the totals that have expired entirely.
+    pub(crate) fn cancel_counted(&mut self) {
+        (self.base, self.own) = (None, None);
+        self.folded = self.folded_expiry.and(self.folded);
+        for tally in self.tallies.iter_mut().filter(|tally| tally.amount().is_some()) {
+            (tally.cancelled, tally.expired) = (tally.added, None);
+        }
+    }
+
     /// Stops counting all additions, because the key expired at `at`.
     pub(super) fn expire(&mut self, at: WallTime) {
         self.base = None;

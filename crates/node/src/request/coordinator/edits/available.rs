@@ -70,7 +70,7 @@ impl Edits<'_> {
         };
         let get = self.get_for(last)?;
         let all: Vec<Commands> = requests.iter().copied().map(commands_of).collect();
-        let draft = self.draft(&get, all, fetched).await?;
+        let draft = self.draft(&get, all, fetched, std::convert::identity).await?;
         self.commit(draft, &get).await
     }
 
@@ -91,12 +91,13 @@ impl Edits<'_> {
         Ok((replies, acknowledged))
     }
 
-    /// Reads the key, and runs the operations on it.
+    /// Reads the key, and runs the operations on it. With data types, `configure` adjusts the round first.
     pub(super) async fn draft(
         &self,
         get: &Get,
         all: Vec<Commands>,
         fetched: &[&Record],
+        configure: fn(Round) -> Round,
     ) -> Result<Draft, Failure> {
         let Get { ref target, level, .. } = *get;
         let has_data_types = get.target.has_data_types();
@@ -111,7 +112,7 @@ impl Edits<'_> {
             || record.is_mergeable()
             || all.iter().any(|(rules, _)| rules.kind == Kind::DataTypes)
         {
-            return Ok(self.run_with_data_types(all, record, settled, get).await);
+            return Ok(self.run_with_data_types(all, record, settled, get, configure).await);
         }
         let (now, mut key, mut replies) = (self.env.wall(), None, Vec::new());
         let merged = Merged::new(&record, now);
@@ -130,10 +131,11 @@ impl Edits<'_> {
         mut record: Record,
         settled: Option<Timestamp>,
         get: &Get,
+        configure: fn(Round) -> Round,
     ) -> Draft {
         let target = &get.target;
         let settled = self.join_settled(target, &mut record, settled).await;
-        let mut round = self.begin_round(target, &record, settled.unwrap_or_default());
+        let mut round = configure(self.begin_round(target, &record, settled.unwrap_or_default()));
         if round.awaits_settling() {
             self.replica.frontiers().request_settling(target.keyspace.id, target.partition);
         }

@@ -10,7 +10,7 @@
 
 use atoll_protocol::redis::{Item, ItemStatus, Operation, Step};
 use atoll_protocol::serial::{Outcome, Version};
-use atoll_protocol::types::{Reply, Rules};
+use atoll_protocol::types::{Reply, Round, Rules};
 use atoll_protocol::wire::{Failure, SerialReply};
 use bytes::Bytes;
 
@@ -56,7 +56,8 @@ impl Edits<'_> {
     /// Computes the removal of the key. The first reply has the value that it removes.
     pub(super) async fn draft_removal(&self, get: &Get, rules: Rules) -> Result<Draft, Failure> {
         let steps = [Step::Dump, Step::Command(vec!["del".into(), get.target.key.clone()])];
-        self.draft(get, vec![(rules, steps.map(Operation::Single).into())], &[]).await
+        let commands = vec![(rules, steps.map(Operation::Single).into())];
+        self.draft(get, commands, &[], Round::sparing_expired).await
     }
 
     pub(super) async fn commit_removal(

@@ -35,6 +35,25 @@ fn a_renewal_keeps_the_contents() {
 }
 
 #[test]
+fn a_rename_leaves_the_expired_contents() {
+    for (first, after_expiry, expected) in
+        [("incrby k 100", "incr k", "string 100"), ("hset k a 1", "hset k b 2", "hash a 1")]
+    {
+        let first: String = format!("{first}; pexpireat k 50");
+        let mut replicas = Replicas::concurrent(&first, "exists k", "exists k");
+        replicas.write(0, "persist k");
+        replicas.clock = 60;
+        replicas.write(1, after_expiry);
+        let mut round = Round::new(&replicas.stored[1], TYPES, at(replicas.clock), Timestamp(0))
+            .sparing_expired();
+        round.run(&[command("del k")], TYPES, &NoScripts);
+        let context: Context = round.context(0);
+        replicas.store(1, round.finish(), &context);
+        replicas.assert_converges_to(expected);
+    }
+}
+
+#[test]
 fn expired_contents_are_carried_for_seven_days() {
     for (days, expected) in [(6, "hash a 1 b 2 c 3"), (8, "hash c 3")] {
         let first: &str = "hset k a 1; hincrby k b 2; pexpireat k 50";
