@@ -106,11 +106,17 @@ impl MergedFields {
         let layers: Vec<Layer> = layers_of(cells, value_type);
         let has_sketches: bool = ledger.is_v2() && !value_type.is_collection();
         let survivors = surviving_copies(&layers, siblings, |version, copies| {
-            let carried = copies.iter().filter(|of| of.layer.is_carried).map(|of| of.layer.end);
+            let sketch: Option<Bytes> = has_sketches.then(|| united(version, copies)).flatten();
+            // A sketch cannot be split, so an expired copy hides it only if that copy has all its elements.
+            let grown: Option<&[u8]> = sketch.as_deref().filter(|_| !version.layer.is_carried);
+            let carried = copies
+                .iter()
+                .filter(|of| of.layer.is_carried && grown.is_none_or(|all| all == of.entry[1]))
+                .map(|of| of.layer.end);
             let ended: Option<WallTime> =
                 Some(version.layer.end).filter(|at| *at <= ledger.created);
             let expiry = ended.or_else(|| carried.filter(|at| !ledger.revives(*at)).max());
-            (version, expiry, has_sketches.then(|| united(version, copies)).flatten())
+            (version, expiry, sketch)
         });
         let (mut shown, mut expired) = (Vec::new(), BTreeMap::<WallTime, Vec<_>>::new());
         for (version, expiry, sketch) in &survivors {

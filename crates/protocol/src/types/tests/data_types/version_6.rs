@@ -169,6 +169,19 @@ fn a_deletion_wins_against_additions_to_its_sketch() {
 }
 
 #[test]
+fn an_expiry_elsewhere_spares_additions_to_a_living_sketch() {
+    for (living, expected) in [("pfadd k c d", 5), ("pexpireat k 900", 1)] {
+        let mut replicas = Replicas::concurrent("pfadd k a b", "exists k", "exists k");
+        replicas.write(1, "pexpireat k 50");
+        replicas.clock = 60;
+        replicas.write(1, "pfadd k e");
+        replicas.write(0, living);
+        replicas.repair();
+        assert_eq!(replicas.write(2, "pfcount k"), Reply::Integer(expected), "{living}");
+    }
+}
+
+#[test]
 fn sketches_of_any_origin_and_version_are_united() {
     let mut replicas = Replicas { ledger: LedgerVersion::V1, ..Replicas::new() };
     for step in 0..9 {
