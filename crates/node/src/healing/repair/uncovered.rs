@@ -223,7 +223,7 @@ impl Initiator {
                     let view = self.cluster.view();
                     let keyspace =
                         view.keyspaces.by_id(keyspace_of(key)).map(|of| of.name.as_str());
-                    tracing::warn!(keyspace, key = ?key.user_key(), "kept a value that may have been deleted");
+                    tracing::warn!(keyspace, key = %key.user_key().escape_ascii(), "kept a value that may have been deleted");
                 }
             }
         }
