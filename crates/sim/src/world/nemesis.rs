@@ -8,6 +8,7 @@ use crate::disk::{DiskFaults, Loss, Space};
 use crate::exec::{ProcessId, Suspension};
 use crate::net::{Effect, FaultId, Impairment};
 use crate::plan::{DiskCalls, FaultKind, Release};
+use atoll_protocol::time::WallTime;
 
 impl World {
     /// Schedules every fault of the plan, relative to now.
@@ -148,14 +149,15 @@ impl World {
         self.with(node, "suspension", |world, process| world.exec.suspend(process, suspension));
     }
 
-    /// Steps every clock that is more than `skew_max` behind to the time of the fastest one.
-    pub(crate) fn align_clocks(&mut self, skew_max: Duration) {
+    /// Steps every clock that is more than `skew_max` behind to the time of the fastest one, and returns that time.
+    pub(crate) fn align_clocks(&mut self, skew_max: Duration) -> Option<WallTime> {
         let running = (0..).zip(&self.nodes).filter(|(_, member)| member.life.is_some());
         let times = Vec::from_iter(running.map(|(node, it)| (node, self.recorder.wall(it.own.0))));
-        let Some(latest) = times.iter().map(|(_, time)| *time).max() else { return };
+        let latest = times.iter().map(|(_, time)| *time).max()?;
         for (node, time) in times.into_iter().filter(|(_, time)| time.after(skew_max) < latest) {
             self.jump_clock(node, ((latest.as_micros() - time.as_micros()) / 1_000).cast_signed());
         }
+        Some(latest)
     }
 
     fn jump_clock(&mut self, node: u16, by_ms: i64) {
