@@ -91,7 +91,9 @@ struct DamagedFile {
     alone: BTreeSet<KeyspaceId>,
     /// The keyspaces whose loss an operator has accepted.
     accepted: BTreeSet<KeyspaceId>,
-    /// Whether it has made a compaction fail.
+    /// The bytes that the engine had written when the file first made a compaction fail.
+    blocked_at: Option<u64>,
+    /// Whether that compaction can no longer wait.
     is_blocking: bool,
     uncovering: Uncovering,
     /// The latest reason why its repair had to wait.
@@ -182,11 +184,29 @@ impl Scrub {
         }
         if let Some(file) = engine.take_blocking_file() {
             self.note(&file, Evidence::Read, env.mono());
-            self.with_file(&file, |damaged| {
-                if !std::mem::replace(&mut damaged.is_blocking, true) {
-                    damaged.due = env.mono();
-                }
-            });
+            let written: u64 = engine.statistics().written_bytes;
+            self.with_file(&file, |damaged| _ = damaged.blocked_at.get_or_insert(written));
+        }
+        self.note_urgent_compaction();
+    }
+
+    /// Marks the files whose compaction can no longer wait. A quarantine makes more keys unreadable, so an idle node avoids it.
+    fn note_urgent_compaction(&self) {
+        let Inner { engine, deps, .. } = &*self.inner;
+        let waits = |file: &DamagedFile| file.blocked_at.filter(|_| !file.is_blocking);
+        if self.state.lock().damaged.values().all(|file| waits(file).is_none()) {
+            return;
+        }
+        let (statistics, options) = (engine.statistics(), engine.options());
+        let is_due: bool =
+            statistics.tables_l0 >= options.tables_l0_trigger as u64 || deps.replica.is_refusing();
+        let has_grown = |since: u64| {
+            statistics.written_bytes.saturating_sub(since) >= options.memtable_bytes_max
+        };
+        for file in self.state.lock().damaged.values_mut() {
+            if waits(file).is_some_and(|since| is_due || has_grown(since)) {
+                (file.is_blocking, file.due) = (true, deps.env.mono());
+            }
         }
     }
 
@@ -234,6 +254,7 @@ impl Scrub {
             attempts: 0,
             alone: BTreeSet::new(),
             accepted: BTreeSet::new(),
+            blocked_at: None,
             is_blocking: false,
             uncovering: Uncovering::default(),
             obstacle: None,
