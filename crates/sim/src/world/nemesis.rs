@@ -149,15 +149,28 @@ impl World {
         self.with(node, "suspension", |world, process| world.exec.suspend(process, suspension));
     }
 
-    /// Steps every clock that is more than `skew_max` behind to the time of the fastest one, and returns that time.
-    pub(crate) fn align_clocks(&mut self, skew_max: Duration) -> Option<WallTime> {
+    /// Steps every machine's clock that is more than `skew_max` from the time of the fastest node to that time. Then waits
+    /// until the nodes go by their machines, because they keep their old time until their peers confirm a step.
+    pub(crate) fn align_clocks(&mut self, skew_max: Duration) {
         let running = (0..).zip(&self.nodes).filter(|(_, member)| member.life.is_some());
-        let times = Vec::from_iter(running.map(|(node, it)| (node, self.recorder.wall(it.own.0))));
-        let latest = times.iter().map(|(_, time)| *time).max()?;
-        for (node, time) in times.into_iter().filter(|(_, time)| time.after(skew_max) < latest) {
-            self.jump_clock(node, ((latest.as_micros() - time.as_micros()) / 1_000).cast_signed());
+        let running = Vec::from_iter(running.map(|(node, member): (u16, _)| (node, member.own.0)));
+        let times = running.iter().map(|(_, index)| self.recorder.wall(*index));
+        let Some(latest) = times.max() else { return };
+        let correction_ms = |world: &Self, node: u16, to: WallTime| {
+            let machine = world.exec.wall(world.nodes.get(usize::from(node))?.process);
+            let micros = to.as_micros().cast_signed() - machine.as_micros().cast_signed();
+            (Duration::from_micros(micros.unsigned_abs()) > skew_max).then_some(micros / 1_000)
+        };
+        for &(node, _) in &running {
+            if let Some(by_ms) = correction_ms(self, node, latest) {
+                self.jump_clock(node, by_ms);
+            }
         }
-        Some(latest)
+        self.run_until(self.exec.now().after(skew_max), |world| {
+            running.iter().all(|&(node, index)| {
+                correction_ms(world, node, world.recorder.wall(index)).is_none()
+            })
+        });
     }
 
     fn jump_clock(&mut self, node: u16, by_ms: i64) {

@@ -22,8 +22,9 @@ impl Counters {
         if count == 0 || self.is_gone(world) {
             return;
         }
-        // A node keeps its old time until its peers have confirmed the step, so the IDs must not use a node's time.
-        let Some(now) = world.align_clocks(SKEW_MAX) else { return };
+        world.align_clocks(SKEW_MAX);
+        let Some(&(coordinator, _)) = self.founders.first() else { return };
+        let now = world.recorder.wall(coordinator);
         for usage in self.all.iter().take(count).map(|counter| counter.lock().usage) {
             let id = RequestId::from_parts(now, u64::MAX.into());
             let (request, payload) =
