@@ -150,7 +150,7 @@ impl World {
     }
 
     /// Steps every machine's clock that is more than `skew_max` from the time of the fastest node to that time. Then waits
-    /// until the nodes go by their machines, because they keep their old time until their peers confirm a step.
+    /// until each node uses its system clock, because a node keeps its old time until its peers confirm a step.
     pub(crate) fn align_clocks(&mut self, skew_max: Duration) {
         let running = (0..).zip(&self.nodes).filter(|(_, member)| member.life.is_some());
         let running = Vec::from_iter(running.map(|(node, member): (u16, _)| (node, member.own.0)));

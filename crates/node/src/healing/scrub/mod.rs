@@ -93,7 +93,7 @@ struct DamagedFile {
     accepted: BTreeSet<KeyspaceId>,
     /// The bytes that the engine had written when the file first made a compaction fail.
     blocked_at: Option<u64>,
-    /// Whether that compaction can no longer wait.
+    /// Whether that compaction is urgent.
     is_blocking: bool,
     uncovering: Uncovering,
     /// The latest reason why its repair had to wait.
@@ -190,7 +190,7 @@ impl Scrub {
         self.note_urgent_compaction();
     }
 
-    /// Marks the files whose compaction can no longer wait. A quarantine makes more keys unreadable, so an idle node avoids it.
+    /// Marks the files whose compaction is urgent. A quarantine makes more keys unreadable, so an idle node avoids it.
     fn note_urgent_compaction(&self) {
         let Inner { engine, deps, .. } = &*self.inner;
         let waits = |file: &DamagedFile| file.blocked_at.filter(|_| !file.is_blocking);
