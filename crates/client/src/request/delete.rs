@@ -31,7 +31,8 @@ use crate::versions::{Deleted, Versions};
 /// ```
 ///
 /// # Errors
-/// The same as for [`Put`](crate::Put). Check [`Error::may_have_applied`] before retrying.
+/// The same as for [`Put`](crate::Put). A delete that has read the key retries a write whose outcome
+/// is unknown, using the same context. If it still fails, check [`Error::may_have_applied`].
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Delete {
@@ -93,7 +94,9 @@ impl Delete {
                 return Ok(deleted.unwrap_or(Deleted::Nothing { context }));
             }
             let write = Write { context: Some(found.context().clone()), ..self.write.clone() };
-            let written = self.target.put(write.clone(), limits).await;
+            // A retry has the same context, so it cannot remove a later write.
+            let put = || self.target.put(write.clone(), limits);
+            let written = self.target.retry_unknown(limits, put).await;
             if written.as_ref().is_err_and(Error::is_stale_context) {
                 return self.target.put_over_changes(write, limits).await.map(Deleted::Marked);
             }

@@ -3,8 +3,10 @@
 //! Invariant: every retry of the put carries the context of the same get. A retry after an unknown
 //! outcome therefore cannot overwrite an intervening write. At worst it adds a sibling with an
 //! equal value, which reads deduplicate.
-//! A merged keyspace refuses such a retry if the key has changed, and the outcome stays unknown.
+//! A merged keyspace refuses such a retry if the key has changed. If the key now has the new value,
+//! the retry replaces exactly that; otherwise the outcome stays unknown.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use atoll_protocol::quorum::Level;
@@ -106,12 +108,30 @@ impl Set {
 
     /// Runs the put, retrying unknown outcomes with the same context within the request's limits.
     async fn put(&self, write: Write, limits: Limits) -> Result<Written, Error> {
-        let put = || self.target.put(write.clone(), limits);
+        let was_sent = AtomicBool::new(false);
+        let put = || async {
+            let is_retry: bool = was_sent.swap(true, Ordering::Relaxed);
+            match self.target.put(write.clone(), limits).await {
+                Err(stale) if is_retry && stale.is_stale_context() => {
+                    Box::pin(self.put_over_equal(limits)).await.unwrap_or(Err(stale))
+                }
+                written => written,
+            }
+        };
         let written = self.target.retry_unknown(limits, put).await;
         if written.as_ref().is_err_and(Error::is_stale_context) {
             return self.target.put_over_changes(write, limits).await;
         }
         written
+    }
+
+    /// Writes the value again if the key already has it, because the attempt that stored it may
+    /// have missed its quorum.
+    async fn put_over_equal(&self, limits: Limits) -> Option<Result<Written, Error>> {
+        let found = self.target.get_any(limits).await.ok()?;
+        found.bytes().filter(|bytes| **bytes == self.write.value)?;
+        let write = Write { context: Some(found.context().clone()), ..self.write.clone() };
+        Some(self.target.put(write, limits).await)
     }
 }
 

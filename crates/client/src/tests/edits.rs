@@ -96,6 +96,30 @@ async fn a_stale_context_is_dropped_only_if_the_caller_has_not_seen_it() {
 }
 
 #[tokio::test]
+async fn a_set_completes_an_unknown_outcome_only_over_its_own_value() {
+    let (cluster, client) = start().await;
+    let shop = client.keyspace("default");
+    shop.set("k", "1").await.unwrap();
+    for (value, is_acknowledged) in [("1", true), ("2", false)] {
+        cluster.script([Act::Serve, Act::Fail(UNKNOWN), refuse(ErrorCode::StaleContext)]);
+        assert_eq!(shop.set("k", value).await.is_ok(), is_acknowledged);
+        assert!(!last_put_covers_nothing(&cluster));
+    }
+}
+
+#[tokio::test]
+async fn a_delete_retries_an_unknown_outcome_with_its_context() {
+    let (cluster, client) = start().await;
+    let shop = client.keyspace("default");
+    shop.set("k", "1").await.unwrap();
+    cluster.script([Act::Serve, Act::Fail(UNKNOWN), refuse(ErrorCode::StaleContext)]);
+    assert!(shop.delete("k").await.unwrap_err().may_have_applied());
+    cluster.script([Act::Serve, Act::Fail(UNKNOWN)]);
+    shop.delete("k").await.unwrap();
+    assert!(!last_put_covers_nothing(&cluster));
+}
+
+#[tokio::test]
 async fn a_session_removes_nothing_before_it_has_read_its_own_writes() {
     let (cluster, client) = start().await;
     let shop = client.session().keyspace("default");
