@@ -176,6 +176,22 @@ impl<'a> Merged<'a> {
         }
     }
 
+    /// The update that deletes only the visible value. A concurrent renewal can still restore the expired fields.
+    /// `None` if the key has none, so that an ordinary deletion does the same.
+    pub fn removal_sparing_expired(&self, now: WallTime) -> Option<Update> {
+        let value_type @ (ValueType::Hash | ValueType::Set) = type_of(&self.cell)? else {
+            return None;
+        };
+        let mut lineage = Lineage::after(&self.record.context(0));
+        lineage.history.expired = MergedFields::new(self.record, value_type).expired_after(
+            value_type,
+            &BTreeSet::new(),
+            now,
+        );
+        (!lineage.history.expired.is_empty())
+            .then(|| Update::Put(CellBody::Tombstone.or_lineage(&lineage), None))
+    }
+
     fn lineage(&self, key: &Key) -> Lineage {
         let mut lineage = Lineage::after(&self.record.context(0));
         let (value_type, written) = match (key.written(), type_of(&self.cell)) {

@@ -31,6 +31,6 @@ pub use key::{Key, Stamp};
 pub use merge::{LineageVersion, Merged, Update, portable};
 pub use reply::{Item, ItemStatus, Reply, encode_replies};
 pub use request_id::{RequestHorizon, RequestId, RequestIdError};
-pub use round::{Round, replacement};
+pub use round::{Round, replacement, replacement_in};
 pub use rules::{Kind, Requirement, Rules};
 pub use value::{elements_of, encode_collection, is_valid};

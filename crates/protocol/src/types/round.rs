@@ -21,7 +21,7 @@ use crate::record::{
     LedgerVersion, Lineage, Record, StoredRequest, ValueType,
 };
 use crate::time::WallTime;
-use crate::topology::IfAbsent;
+use crate::topology::{ClusterVersion, IfAbsent};
 use crate::version::{Context, Timestamp};
 
 /// The longest string that a cell keeps beside the newer one that hides it. This is enough for a HyperLogLog.
@@ -133,7 +133,7 @@ impl Round {
             journal.is_full() && journal.ledger.is_era_over(self.settled) && self.awaits_settling();
         if must_fold || (journal.is_changed && !stays_deleted) {
             let expires_at: Option<WallTime> = self.key.expires_at();
-            return Update::Put(self.into_body(), expires_at);
+            return Update::Put(self.into_body(expires_at), expires_at);
         }
         Update::None
     }
@@ -143,7 +143,7 @@ impl Round {
     }
 
     /// Takes the ledger from `journal`, and applies what has happened to the key as a whole.
-    fn next_ledger(&self, journal: &mut Journal) -> Ledger {
+    fn next_ledger(&self, journal: &mut Journal, expires_at: Option<WallTime>) -> Ledger {
         let mut ledger: Ledger = Arc::unwrap_or_clone(std::mem::take(&mut journal.ledger));
         let (now, lifetime, old_expiry) = (journal.now, journal.lifetime, self.fields.expires_at);
         if ledger.is_era_over(self.settled) {
@@ -156,7 +156,7 @@ impl Round {
         if lifetime.is_new {
             ledger.create(now);
         } else if lifetime.sets_expiry {
-            let end: WallTime = self.key.expires_at().unwrap_or(WallTime::MAX);
+            let end: WallTime = expires_at.unwrap_or(WallTime::MAX);
             ledger.is_renewed |= old_expiry.is_some_and(|old| old < end);
             ledger.expiries.clear();
         }
@@ -200,9 +200,9 @@ impl Round {
         fields
     }
 
-    fn into_body(mut self) -> CellBody {
+    fn into_body(mut self, expires_at: Option<WallTime>) -> CellBody {
         let mut journal: Journal = *self.key.journal.take().expect("a round has a journal");
-        let mut ledger: Ledger = self.next_ledger(&mut journal);
+        let mut ledger: Ledger = self.next_ledger(&mut journal, expires_at);
         reset_accounts(&mut ledger, &mut journal);
         let mut lineage = Lineage::after(&self.seen);
         lineage.history.expired = self.carry(&mut ledger, &journal);
@@ -240,6 +240,20 @@ impl Round {
     }
 }
 
+/// [`replacement_in`] a cluster at the first version with data types.
+///
+/// # Errors
+/// The same as for that function.
+pub fn replacement(
+    record: &Record,
+    body: &CellBody,
+    expires_at: Option<WallTime>,
+    context: &Context,
+    now: WallTime,
+) -> Result<(CellBody, Context), Failure> {
+    replacement_in(ClusterVersion::V5, record, body, expires_at, context, now)
+}
+
 /// Turns a native put or delete into a write that replaces all of `record`. Returns the body and the context to mint it with.
 ///
 /// A context has no totals, so the write cannot cancel only the additions that its client has seen.
@@ -247,7 +261,8 @@ impl Round {
 /// # Errors
 /// [`ErrorCode::StaleContext`] if that would replace a value that `context` does not cover, unless it is empty.
 /// [`ErrorCode::WrongType`] for a list.
-pub fn replacement(
+pub fn replacement_in(
+    version: ClusterVersion,
     record: &Record,
     body: &CellBody,
     expires_at: Option<WallTime>,
@@ -260,6 +275,9 @@ pub fn replacement(
         return Err(Failure::coded(ErrorCode::StaleContext, detail));
     }
     let mut round = Round::new(record, UNLIMITED, now, Timestamp::default());
+    if version >= ClusterVersion::V6 {
+        round = round.with_version_6();
+    }
     if let Some((value_type, data)) = body.typed_value() {
         let value = Value::decode(value_type, data).filter(|_| value_type != ValueType::List);
         value.and_then(|value| round.key.replace(value).ok()).ok_or_else(|| {
@@ -269,11 +287,6 @@ pub fn replacement(
         // A backfill (a put that restores a missing value) must lose to every concurrent write, so its expiry does not count as
         // explicitly set.
         round.key.note(|journal| journal.lifetime.sets_expiry = !context.is_backfill());
-        // The key still has its old expiry, so the round cannot recognize a renewal by itself.
-        let end: WallTime = expires_at.unwrap_or(WallTime::MAX);
-        if !context.is_backfill() && round.key.expires_at().is_some_and(|old| old < end) {
-            round.key.note(|journal| Arc::make_mut(&mut journal.ledger).is_renewed = true);
-        }
     } else {
         round.key.delete();
     }
@@ -282,7 +295,7 @@ pub fn replacement(
     if context.is_backfill() {
         seen = seen.backfill(context.timestamp());
     }
-    Ok((round.into_body(), seen))
+    Ok((round.into_body(expires_at), seen))
 }
 
 /// Whether `context` comes from a read that missed a value of `record`. An unseen deletion does not count, because it would lose

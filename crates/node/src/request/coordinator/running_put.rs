@@ -21,6 +21,7 @@ use atoll_protocol::put::{Miss, PutEffect, PutInput, PutMachine, PutOutcome};
 use atoll_protocol::record::{CellBody, Record};
 use atoll_protocol::serial::{Proposal, Vote};
 use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::types::Kind;
 use atoll_protocol::version::Context;
 use atoll_protocol::wan::Class;
@@ -399,6 +400,10 @@ impl RunningPut {
 impl Minter for RunningPut {
     fn has_data_types(&self) -> bool {
         self.operation.kind == Kind::DataTypes
+    }
+
+    fn cluster_version(&self) -> ClusterVersion {
+        self.operation.target.view.topology.cluster_version()
     }
 
     fn minted(self: Arc<Self>, minted: Result<Minted, MintError>) {

@@ -9,7 +9,8 @@ use atoll_protocol::keyspace::Conflict;
 use atoll_protocol::limits::{SIBLINGS_MAX, VERSION_ENTRIES_MAX};
 use atoll_protocol::record::{Cell, CellBody, Record};
 use atoll_protocol::time::{MonoTime, WallTime};
-use atoll_protocol::types::{RequestHorizon, replacement};
+use atoll_protocol::topology::ClusterVersion;
+use atoll_protocol::types::{RequestHorizon, replacement_in};
 use atoll_protocol::version::{Context, Dot, Timestamp, is_of_life};
 use atoll_protocol::wire::Failure;
 
@@ -130,6 +131,7 @@ pub(super) fn mint(
 
 /// Like [`mint`], for a key with data types. A plain put or delete replaces the whole of `record`, and cancels its additions.
 pub(super) fn mint_mergeable(
+    version: ClusterVersion,
     record: &mut Record,
     request: &MintRequest,
     life: Incarnation,
@@ -145,7 +147,7 @@ pub(super) fn mint_mergeable(
     let timestamp: Timestamp = timestamp(record, request, time)?;
     let expires_at: Option<WallTime> = request.expiry.map(|expiry| expiry.moment(time.now));
     let (body, context) =
-        replacement(record, &request.body, expires_at, &request.context, time.now)
+        replacement_in(version, record, &request.body, expires_at, &request.context, time.now)
             .map_err(|failure| MintError::NotReplaced(Box::new(failure)))?;
     add_cell(record, &MintRequest { body, context, ..*request }, life, counter, timestamp, time.now)
 }

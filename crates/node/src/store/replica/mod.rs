@@ -71,6 +71,7 @@ use atoll_protocol::purge::{PurgeFrontier, Trimmed};
 use atoll_protocol::record::Record;
 use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::{Partition, Partitions};
+use atoll_protocol::topology::ClusterVersion;
 use atoll_protocol::version::Dot;
 use atoll_storage::{Engine, Statistics};
 use bytes::Bytes;
@@ -177,6 +178,11 @@ pub trait Minter: Send + Sync {
     /// Whether the keyspace of the put has data types.
     fn has_data_types(&self) -> bool {
         false
+    }
+
+    /// The cluster version, which selects the format of a cell with data types.
+    fn cluster_version(&self) -> ClusterVersion {
+        ClusterVersion::V5
     }
 }
 

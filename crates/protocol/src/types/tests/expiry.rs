@@ -28,6 +28,21 @@ fn a_change_of_expiry_never_wins_over_a_value() {
 }
 
 #[test]
+fn a_rename_leaves_the_expired_fields_to_a_concurrent_renewal() {
+    for (other, expected) in [("pexpireat k 900", "hash a 1"), ("exists k", "none")] {
+        let mut replicas = Replicas::after("hset k a 1; pexpireat k 50");
+        replicas.run(0, other);
+        replicas.clock = 60;
+        replicas.run(1, "hset k b 2");
+        let (record, now) = (&replicas.stored[1], at(replicas.clock));
+        let removal = Merged::new(record, now).removal_sparing_expired(now).unwrap();
+        let context = record.context(0);
+        replicas.store(1, removal, &context);
+        replicas.assert_converges_to(expected);
+    }
+}
+
+#[test]
 fn a_change_of_expiry_does_not_undo_a_native_deletion() {
     let mut replicas = Replicas::new();
     replicas.store(0, Update::Put(CellBody::Value("v".into()), None), &Context::new(0));

@@ -42,6 +42,14 @@ pub(super) struct Draft {
 
 pub(super) const RELEASES_UNKNOWN: &str = "it does not know the releases of all other nodes yet";
 
+/// What a deletion among the operations removes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Deletion {
+    Whole,
+    /// The key's expired contents stay, for a concurrent renewal. The deletion must be the last operation.
+    OfVisible,
+}
+
 impl Edits<'_> {
     pub(super) async fn merge_and_write(&self, batch: Vec<Pending>) {
         let requests = Vec::from_iter(batch.iter().map(|pending| &pending.request));
@@ -70,7 +78,7 @@ impl Edits<'_> {
         };
         let get = self.get_for(last)?;
         let all: Vec<Commands> = requests.iter().copied().map(commands_of).collect();
-        let draft = self.draft(&get, all, fetched, std::convert::identity).await?;
+        let draft = self.draft(&get, all, fetched, Deletion::Whole).await?;
         self.commit(draft, &get).await
     }
 
@@ -91,13 +99,13 @@ impl Edits<'_> {
         Ok((replies, acknowledged))
     }
 
-    /// Reads the key, and runs the operations on it. With data types, `configure` adjusts the round first.
+    /// Reads the key, and runs the operations on it.
     pub(super) async fn draft(
         &self,
         get: &Get,
         all: Vec<Commands>,
         fetched: &[&Record],
-        configure: fn(Round) -> Round,
+        deletion: Deletion,
     ) -> Result<Draft, Failure> {
         let Get { ref target, level, .. } = *get;
         let has_data_types = get.target.has_data_types();
@@ -112,7 +120,7 @@ impl Edits<'_> {
             || record.is_mergeable()
             || all.iter().any(|(rules, _)| rules.kind == Kind::DataTypes)
         {
-            return Ok(self.run_with_data_types(all, record, settled, get, configure).await);
+            return Ok(self.run_with_data_types(all, record, settled, get, deletion).await);
         }
         let (now, mut key, mut replies) = (self.env.wall(), None, Vec::new());
         let merged = Merged::new(&record, now);
@@ -121,6 +129,12 @@ impl Edits<'_> {
             replies.push(key.run(&operations, rules, &NoScripts));
         }
         let update = key.map_or(Ok(Update::None), |key| self.readable_update(&merged, &key))?;
+        let update = match (deletion, &update) {
+            (Deletion::OfVisible, Update::Put(..)) => {
+                merged.removal_sparing_expired(now).unwrap_or(update)
+            }
+            _ => update,
+        };
         Ok(Draft { replies, update, context: record.context(target.stored.binding()), read: None })
     }
 
@@ -131,11 +145,14 @@ impl Edits<'_> {
         mut record: Record,
         settled: Option<Timestamp>,
         get: &Get,
-        configure: fn(Round) -> Round,
+        deletion: Deletion,
     ) -> Draft {
         let target = &get.target;
         let settled = self.join_settled(target, &mut record, settled).await;
-        let mut round = configure(self.begin_round(target, &record, settled.unwrap_or_default()));
+        let mut round = self.begin_round(target, &record, settled.unwrap_or_default());
+        if deletion == Deletion::OfVisible {
+            round = round.sparing_expired();
+        }
         if round.awaits_settling() {
             self.replica.frontiers().request_settling(target.keyspace.id, target.partition);
         }

@@ -10,11 +10,11 @@
 
 use atoll_protocol::redis::{Item, ItemStatus, Operation, Step};
 use atoll_protocol::serial::{Outcome, Version};
-use atoll_protocol::types::{Reply, Round, Rules};
+use atoll_protocol::types::{Reply, Rules};
 use atoll_protocol::wire::{Failure, SerialReply};
 use bytes::Bytes;
 
-use super::available::{Draft, commands_of, unwritten};
+use super::available::{Deletion, Draft, commands_of, unwritten};
 use super::{Decided, Edits, Preparation, RedisCall, SerialChange};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::coordinator::{Answer, Get, Target, answer_of};
@@ -57,7 +57,7 @@ impl Edits<'_> {
     pub(super) async fn draft_removal(&self, get: &Get, rules: Rules) -> Result<Draft, Failure> {
         let steps = [Step::Dump, Step::Command(vec!["del".into(), get.target.key.clone()])];
         let commands = vec![(rules, steps.map(Operation::Single).into())];
-        self.draft(get, commands, &[], Round::sparing_expired).await
+        self.draft(get, commands, &[], Deletion::OfVisible).await
     }
 
     pub(super) async fn commit_removal(

@@ -283,7 +283,8 @@ impl Stripe {
             );
             let time = MintTime { now: self.inner.env.wall(), later_than, frontier_age };
             if has_data_types || record.is_mergeable() {
-                mint::mint_mergeable(&mut record, request, incarnation, counter, time)?
+                let version = minter.cluster_version();
+                mint::mint_mergeable(version, &mut record, request, incarnation, counter, time)?
             } else {
                 mint::mint(&mut record, request, incarnation, counter, time)?
             }

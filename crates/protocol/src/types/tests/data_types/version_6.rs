@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::record::ValueType::{Hash, SortedSet};
+use crate::topology::ClusterVersion;
 
 const HOUR: u64 = 3_600_000;
 
@@ -67,12 +68,19 @@ fn expired_contents_are_carried_for_seven_days() {
 
 #[test]
 fn a_put_that_extends_the_expiry_is_a_renewal() {
-    for expires_at in [None, Some(at(900))] {
-        let mut replicas = Replicas::concurrent("set k 10; pexpireat k 50", "exists k", "exists k");
-        let (body, now) = (CellBody::Value("100".into()), at(replicas.clock));
+    let put = |replicas: &mut Replicas, value: &'static str, expires_at| {
+        let (body, now, blind) =
+            (CellBody::Value(value.into()), at(replicas.clock), Context::new(0));
         let (body, context) =
-            replacement(&replicas.stored[0], &body, expires_at, &Context::new(0), now).unwrap();
+            replacement_in(ClusterVersion::V6, &replicas.stored[0], &body, expires_at, &blind, now)
+                .unwrap();
         replicas.store(0, Update::Put(body, expires_at), &context);
+    };
+    for expires_at in [None, Some(at(900))] {
+        let mut replicas = Replicas::new();
+        put(&mut replicas, "10", Some(at(50)));
+        replicas.repair();
+        put(&mut replicas, "100", expires_at);
         replicas.write(1, "incrby k 3");
         replicas.clock = 60;
         replicas.write(1, "incr k");
