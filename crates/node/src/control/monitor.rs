@@ -7,6 +7,7 @@ use atoll_protocol::bottleneck::BottleneckDetector;
 use atoll_protocol::health::{
     Contact, DiskState, SAMPLE_INTERVAL, StallDetector, is_isolated, is_partly_isolated,
 };
+use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::time::MonoTime;
 
 use super::overload::sample_overload;
@@ -81,12 +82,21 @@ fn check_isolation(Deps { cluster, peers, .. }: &Deps, now: MonoTime) -> bool {
 
 /// Returns whether this node has lost several nodes of its datacenter that its other peers still hear. It probes them first.
 fn check_partial_isolation(Deps { cluster, peers, .. }: &Deps, now: MonoTime) -> bool {
-    let holders = cluster.view().topology.holders_in(cluster.own_dc());
+    let view = cluster.view();
+    let holders = view.topology.holders_in(cluster.own_dc());
     let met = holders.filter(|node| peers.last_heard(*node) != MonoTime::ZERO);
     let neighbours = met.clone().count();
     let is_heard = |node| now.since(peers.last_heard(node)) <= PROBE_AFTER;
+    let rack = |node: &NodeIndex| view.topology.node(*node).map(|node| &node.rack);
+    let are_too_many = |lost: &[NodeIndex]| {
+        is_partly_isolated(
+            &rack(&cluster.own()),
+            &Vec::from_iter(lost.iter().map(rack)),
+            neighbours,
+        )
+    };
     let mut lost = Vec::from_iter(met.filter(|node| !is_heard(*node)));
-    if !is_partly_isolated(lost.len(), neighbours) || seeded_bug(Mutant::OnePeerHidesIsolation) {
+    if !are_too_many(&lost) || seeded_bug(Mutant::OnePeerHidesIsolation) {
         return false;
     }
     let relays = BTreeSet::from_iter(cluster.others().filter(|node| is_heard(*node)));
@@ -97,5 +107,5 @@ fn check_partial_isolation(Deps { cluster, peers, .. }: &Deps, now: MonoTime) ->
         true => peers.is_still_unresponsive(*node, now),
         false => peers.is_unresponsive(*node, now),
     });
-    is_partly_isolated(lost.len(), neighbours)
+    are_too_many(&lost)
 }

@@ -7,6 +7,9 @@ use crate::ids::DcIndex;
 /// With more neighbours than this, two of them hold a majority for less than 5% of a node's keys: 1 of 21 pairs.
 const FEW_NEIGHBOURS_MAX: usize = 6;
 
+/// The same limit for 1% of the keys: 1 of 105 pairs. It applies if no rack failure explains the loss.
+const SCATTERED_NEIGHBOURS_MAX: usize = 14;
+
 /// How a node reaches one of its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -35,6 +38,9 @@ pub fn is_isolated(own: DcIndex, peers: &[(DcIndex, Contact)]) -> bool {
 
 /// Whether a node is a poor coordinator because `lost` of the `neighbours` in its datacenter respond only to other nodes. One
 /// lost neighbour leaves every quorum intact. A large datacenter requires half, so that a rack failure does not impair all nodes.
-pub fn is_partly_isolated(lost: usize, neighbours: usize) -> bool {
-    lost >= 2 && (neighbours <= FEW_NEIGHBOURS_MAX || 2 * lost >= neighbours)
+/// `lost` has the rack of each such neighbour.
+pub fn is_partly_isolated<R: PartialEq>(own_rack: &R, lost: &[R], neighbours: usize) -> bool {
+    let is_one_rack = lost.iter().all(|rack| rack != own_rack && Some(rack) == lost.first());
+    let few = if is_one_rack { FEW_NEIGHBOURS_MAX } else { SCATTERED_NEIGHBOURS_MAX };
+    lost.len() >= 2 && (neighbours <= few || 2 * lost.len() >= neighbours)
 }

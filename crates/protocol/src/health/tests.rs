@@ -54,8 +54,20 @@ fn a_survivor_is_not_isolated() {
 
 #[test]
 fn one_link_or_one_rack_of_a_large_datacenter_is_no_partial_isolation() {
-    for (lost, neighbours, expected) in [(1, 2, false), (2, 6, true), (3, 8, false), (4, 8, true)] {
-        assert_eq!(is_partly_isolated(lost, neighbours), expected, "{lost} of {neighbours}");
+    for (lost, neighbours, expected) in [
+        ("b", 2, false),
+        ("bb", 6, true),
+        ("bbb", 8, false),
+        ("bbbb", 8, true),
+        ("bc", 14, true),
+        ("aa", 14, true),
+        ("bc", 15, false),
+    ] {
+        assert_eq!(
+            is_partly_isolated(&b'a', lost.as_bytes(), neighbours),
+            expected,
+            "{lost} of {neighbours}"
+        );
     }
 }
 
