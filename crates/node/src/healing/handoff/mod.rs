@@ -33,6 +33,7 @@ mod checkpoint;
 mod deliver;
 mod leaver;
 mod pass_on;
+mod orphans;
 mod page;
 mod relay;
 mod take;
@@ -74,6 +75,7 @@ use backlog::Backlogs;
 pub(crate) use barrier::GetUndelivered;
 use deliver::{Deliverer, PAGES_MAX};
 pub use leaver::due_before_leaving;
+pub(crate) use orphans::RepairOrphans;
 use pass_on::RemovedTargets;
 use relay::Detours;
 use stamps::Stamps;
@@ -285,6 +287,9 @@ impl Handoff {
     /// that write counts as replication lag until the repair succeeds.
     pub(crate) fn compare_since(&self, target: NodeIndex, key: &StoredKey, since: WallTime) {
         if !self.replicates(self.inner.cluster.own(), key) {
+            if self.is_remote(target) {
+                self.inner.repair.add_orphan(target, self.partition(key), since);
+            }
             return;
         }
         let group = StoredKey::keyspace_in(key.as_bytes())

@@ -14,7 +14,8 @@ use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::workers::{Next, Report, Worker};
 use crate::store::replica::StoredKey;
 
-/// The worker that forwards hints for removed nodes. Such hints can arrive late or be found at startup.
+/// The worker that forwards hints for removed nodes. Such hints can arrive late or be found at startup. It also follows up
+/// on the missed writes of partitions that were handed over (`orphans.rs`).
 pub(super) struct RemovedTargets(pub(super) Handoff);
 
 impl Worker for RemovedTargets {
@@ -29,6 +30,7 @@ impl Worker for RemovedTargets {
             handoff.pass_on_oldest(*target).await;
             handoff.expire(*target, backlog).await;
         }
+        handoff.follow_orphans().await;
         report.pending(waiting());
         if waiting() < before { Next::Step } else { Next::Wait(POLL_INTERVAL) }
     }

@@ -170,7 +170,7 @@ impl Initiator {
 
     /// Fetches the `wanted` records in the leaves that are `left`. Busy partitions are retried alone: under load, there may be no
     /// moment at which all are free.
-    async fn fetch_leaves(
+    pub(super) async fn fetch_leaves(
         &self,
         mut left: Leaves,
         wanted: &[KeyRange],

@@ -94,6 +94,7 @@ pub use gather::Gathered;
 pub(crate) use gather::{Recovery, Selection, Witnesses};
 pub use owned::MerkleTreeId;
 pub use pace::Urgency;
+pub(crate) use pending::Orphans;
 pub use ranges::{runs_of, tokens_of};
 pub use records::RecordBatch;
 pub(crate) use records::split;

@@ -5,11 +5,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use atoll_protocol::ids::NodeIndex;
+use atoll_protocol::ids::{Epoch, NodeIndex};
 use atoll_protocol::time::{MonoTime, WallTime};
+use atoll_protocol::token::Partition;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::Repair;
 use super::owned::MerkleTreeId;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::per_node::PerNode;
@@ -23,6 +25,7 @@ pub(super) struct PendingComparisons {
 struct PeerComparisons {
     trees: Mutex<BTreeSet<MerkleTreeId>>,
     gaps: Mutex<BTreeMap<MerkleTreeId, Gap>>,
+    orphans: Mutex<Option<Orphans>>,
     /// The last seen value of `View::regroupings`. It changes when a keyspace moves to another placement group, and `gaps` must
     /// then be updated.
     regroupings: AtomicU64,
@@ -37,6 +40,17 @@ struct Gap {
     since: WallTime,
     /// The time of the oldest write missed since the last comparison began.
     uncovered: Option<WallTime>,
+}
+
+/// The gaps of one peer in partitions that this node has handed over (`handoff/orphans.rs`).
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Orphans {
+    since: WallTime,
+    /// Counts the additions, so that an answer about earlier ones is not taken for all.
+    additions: u64,
+    pub(crate) partitions: BTreeSet<Partition>,
+    /// What each current owner has answered to the first request of an epoch.
+    pub(crate) tickets: BTreeMap<(Epoch, NodeIndex), WallTime>,
 }
 
 impl PendingComparisons {
@@ -60,6 +74,16 @@ impl PendingComparisons {
         self.add(peer, tree);
     }
 
+    pub(super) fn add_orphan(&self, peer: NodeIndex, partition: Partition, since: WallTime) {
+        let mut orphans = self.peers[peer].orphans.lock();
+        let (since, additions, mut partitions) = match orphans.take() {
+            Some(old) => (since.min(old.since), old.additions + 1, old.partitions),
+            None => (since, 0, BTreeSet::new()),
+        };
+        partitions.insert(partition);
+        *orphans = Some(Orphans { since, additions, partitions, tickets: BTreeMap::new() });
+    }
+
     pub(super) fn gaps(&self, peer: NodeIndex) -> Vec<(MerkleTreeId, WallTime)> {
         self.peers[peer].gaps.lock().iter().map(|(tree, gap)| (*tree, gap.since)).collect()
     }
@@ -72,7 +96,12 @@ impl PendingComparisons {
 
     pub(super) fn oldest_gap(&self, peer: NodeIndex) -> Option<WallTime> {
         let oldest = self.peers[peer].gaps.lock().values().map(|gap| gap.since).min();
-        oldest.filter(|_| !seeded_bug(Mutant::LagIgnoresDroppedHints))
+        let orphaned = self.peers[peer].orphans.lock().as_ref().map(|orphans| orphans.since);
+        oldest
+            .into_iter()
+            .chain(orphaned)
+            .min()
+            .filter(|_| !seeded_bug(Mutant::LagIgnoresDroppedHints))
     }
 
     /// Records the start of a comparison of `trees`, which covers all writes missed so far. Only the worker of `peer` calls this.
@@ -113,5 +142,34 @@ impl PendingComparisons {
     /// Resolves once a comparison has been added since the previous wait.
     pub(super) async fn added(&self, peer: NodeIndex) {
         self.peers[peer].added.notified().await;
+    }
+}
+
+impl Repair {
+    /// The time of the oldest write to `tree` that only a comparison can bring to `peer`.
+    pub(crate) fn gap_since(&self, peer: NodeIndex, tree: MerkleTreeId) -> Option<WallTime> {
+        self.schedule().pending.peers[peer].gaps.lock().get(&tree).map(|gap| gap.since)
+    }
+
+    pub(crate) fn add_orphan(&self, peer: NodeIndex, partition: Partition, since: WallTime) {
+        self.schedule().pending.add_orphan(peer, partition, since);
+    }
+
+    pub(crate) fn orphans(&self) -> Vec<(NodeIndex, Orphans)> {
+        let peers = self.schedule().pending.peers.used();
+        peers.filter_map(|(peer, of)| Some((peer, of.orphans.lock().clone()?))).collect()
+    }
+
+    /// Replaces the orphans of `peer`, unless more were added since `before`.
+    pub(crate) fn replace_orphans(
+        &self,
+        peer: NodeIndex,
+        before: &Orphans,
+        after: Option<Orphans>,
+    ) {
+        let mut orphans = self.schedule().pending.peers[peer].orphans.lock();
+        if orphans.as_ref() == Some(before) {
+            *orphans = after;
+        }
     }
 }

@@ -133,6 +133,8 @@ impl Schedule {
                     successors.for_each(|(node, _)| {
                         self.pending.add_gap(*node, MerkleTreeId { sets, ..tree }, since)
                     });
+                } else if sets == tree.sets {
+                    self.pending.add_orphan(peer, tree.partition, since);
                 }
             }
             self.pending.begin(peer, &[tree]);

@@ -89,3 +89,32 @@ async fn a_full_disk_is_not_announced_to_an_older_release() {
         assert_eq!(differing_after_repair(full, Features::ADDED).await, [""; 0]);
     }
 }
+
+#[tokio::test]
+async fn a_recovery_retries_only_the_busy_partitions() {
+    let folder = TempDir::new().unwrap();
+    let deps = first_of_three(&folder);
+    let repair = Repair::new(&deps, RepairPacing { cycle: Duration::MAX });
+    let (peer, link) = (NodeIndex(1), FakeLink::create());
+    deps.peers.learn_features(peer, deps.peers.adopt(peer, link.clone()), Features::OWN);
+    let mut asked = Vec::new();
+    let answer = async |request: PeerRequest, _| {
+        let mut reply = RepairReply::Busy;
+        if let PeerRequest::Tree(RepairRequest::Everything { partition, .. }) = request {
+            asked.push(partition.0);
+            if asked.len() != 2 {
+                reply =
+                    RepairReply::Everything { keys: Vec::new(), lengths: Vec::new(), more: false };
+            }
+        }
+        (PeerReply::Tree(reply), Bytes::new())
+    };
+    let sets = repair.initiator.owned_trees()[0].tree.sets;
+    let leaves = [0, 1, 2].map(Partition).map(|partition| {
+        ((peer, MerkleTreeId { sets, partition }), [atoll_protocol::merkle::Leaf(0)].into())
+    });
+    let mut repaired = Default::default();
+    let fetching = Box::pin(repair.initiator.fetch_leaves(leaves.into(), &[], &mut repaired));
+    assert!(with_peer(&deps.peers, &link, answer, fetching).await.is_ok());
+    assert_eq!(asked, [0, 1, 2, 1]);
+}

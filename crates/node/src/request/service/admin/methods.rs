@@ -19,7 +19,7 @@ use crate::build;
 use crate::cluster::net::PeerMethod;
 use crate::control::handover::{Handover, answer_handover};
 use crate::control::topology::{ChangeError, MayVote};
-use crate::healing::handoff::GetUndelivered;
+use crate::healing::handoff::{GetUndelivered, RepairOrphans};
 use crate::healing::repair::{Lead, Probe};
 use crate::request::console_logins::UseToken;
 use crate::request::feed::AskReplica;
@@ -58,6 +58,7 @@ pub(super) const METHODS: &[Route] = &[
     from_peer!(|report: ShortReport, call| call.reports.own_short(report).await),
     from_peer!(|poll: PollSizes, call| call.reports.sizes.exchange.serve(poll).await),
     from_peer!(|get: GetUndelivered, call| call.reports.parts.handoff.undelivered(get.until)),
+    from_peer!(|ask: RepairOrphans, call| call.reports.parts.handoff.repair_orphans(&ask)),
     from_peer!(|probe: Probe, call| call.reports.parts.repair.syncs().answer_probe(&probe).await),
     from_peer!(|lead: Lead, call| call.reports.parts.repair.syncs().lead(&lead).await),
     from_peer!(|question: MayVote, call| call.reports.parts.epochs.could_vote(&question)),
