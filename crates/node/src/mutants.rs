@@ -829,6 +829,6 @@ atoll_seeded_bug::mutants! {
 
     /// The repair of a table starts over if one partition is busy at one replica (`healing/repair/gather`).
     /// Circumstance: many replicas, with anti-entropy under load.
-    BusyPeerRestartsSalvage = "busy-peer-restarts-salvage", "Atoll 2027-01", "P7", Cluster,
+    BusyPeerRestartsSalvage = "busy-peer-restarts-salvage", "Atoll 2027-01", "P7", Tests("atoll_node", "a_recovery_retries_only"),
         "a damaged table is not repaired while the load lasts";
 }

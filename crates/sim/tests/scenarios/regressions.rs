@@ -209,7 +209,7 @@ fn a_forced_change_gives_the_votes_to_serving_nodes() {
 #[test]
 #[ignore = "slow"]
 fn a_damaged_table_is_repaired_under_load() {
-    Scenario::drawn(include_str!("../../plans/mutants/busy-peer-restarts-salvage.json")).run();
+    Scenario::drawn(include_str!("salvage_under_load.json")).run();
 }
 
 /// The original answered a probe late, so its clone was admitted and acknowledged writes (I10).
@@ -264,4 +264,25 @@ fn a_clone_does_not_replace_a_slow_original() {
         .during(2_000..4_000, pause(2))
         .seeds(1..=3)
         .run();
+}
+
+/// A hint expired after its partition had been handed over, and nothing took its place (I38).
+#[test]
+#[ignore = "slow"]
+fn hints_that_expire_after_a_move_count_as_lag() {
+    Scenario::drawn(include_str!("lag_reported_too_low.json")).run();
+}
+
+/// A simulated node of the first release began epoch 2 as the only voter (I36).
+#[test]
+#[ignore = "slow"]
+fn the_first_release_decides_no_topology() {
+    Scenario::drawn(include_str!("topology_requested_from_first_release.json")).run();
+}
+
+/// A node that reached six new nodes, and none of the old ones, kept coordinating writes (I39).
+#[test]
+#[ignore = "slow"]
+fn many_new_nodes_do_not_hide_an_isolation() {
+    Scenario::drawn(include_str!("new_nodes_hide_isolation.json")).run();
 }

@@ -6,7 +6,7 @@ use super::features::{
     LARGE_DC, LOSSY_READS, LOST_DC, LOST_MACHINES, LOST_NODE, MAJORITY_LOSS, MANY_CORES,
     MANY_PARTITIONS, MOVES, NEW_KEYSPACES, OVERLOAD, PARTITIONS, PERIODIC, POWER_CUTS, PUBSUB,
     PURGES, QUOTAS, REDIS, REGROUPING, RESTARTS, RESTORE, RETIRED_NODES, SECOND_FAULTS, SERIAL,
-    SICK, SICK_DISK, SKEWED_CLOCKS, STALLS, TABLE_DAMAGE, THREE_REGIONS, TINY_DISKS, TOUCHES, WAN,
+    SICK, SKEWED_CLOCKS, STALLS, TABLE_DAMAGE, THREE_REGIONS, TINY_DISKS, TOUCHES, WAN,
 };
 
 /// Why two features are not combined.
@@ -68,7 +68,6 @@ pub(super) const EXCLUSIONS: &[(Names, &[Names], Reason)] = &[
         Conflict("purged and live keys must share partitions")),
     (&[OVERLOAD], &[&[MANY_CORES]],
         Conflict("the load is calibrated for the capacity of one stripe")),
-    (&[SICK, SICK_DISK], &[&[ELASTIC]], OpenBug("new-nodes-hide-isolation")),
     (&[HINTS_ALONE], &[&[OVERLOAD]], OpenBug("overloaded-write-leaves-no-hint")),
 ];
 

@@ -245,8 +245,13 @@ impl Epochs {
         let own = self.inner.deps.cluster.own();
         let directories = self.inner.directory.directories();
         let is_ready = |&voter: &NodeIndex| {
-            let knows = voter == own
-                || self.inner.deps.peers.supports(Party::Node(voter), Feature::Epochs).is_yes();
+            let knows = match voter == own {
+                // The simulator runs older releases as this code with fewer features.
+                true => self.inner.deps.env.features().has(Feature::Epochs),
+                false => {
+                    self.inner.deps.peers.supports(Party::Node(voter), Feature::Epochs).is_yes()
+                }
+            };
             knows && directories.iter().any(|(node, _)| *node == voter)
         };
         let is_undetermined = self.is_founding(topology) && !self.have_voters_greeted(topology);
