@@ -286,3 +286,10 @@ fn the_first_release_decides_no_topology() {
 fn many_new_nodes_do_not_hide_an_isolation() {
     Scenario::drawn(include_str!("new_nodes_hide_isolation.json")).run();
 }
+
+/// A resumed node missed all epochs while it waited for a topology on a dead link, so its peers refused its proposals (I39).
+#[test]
+#[ignore = "slow"]
+fn a_resumed_node_follows_the_topology() {
+    Scenario::drawn(include_str!("fetch_over_dead_link.json")).run();
+}

@@ -32,6 +32,9 @@ const SETTLE: Duration = Duration::from_secs(5);
 /// The timeout for fetching a topology, and for this node's own proposals.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How often a fetch checks that its connection is still the current one: a quarter of a request's default deadline.
+const LINK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
 /// How long a majority of voters must have had new data directories before the voters are replaced. It must outlast any proposal
 /// that they answered with their old directories.
 const FORGOTTEN: Duration = Duration::from_secs(10);
@@ -69,7 +72,7 @@ impl Worker for Follower {
         // Compare the epochs again, because the last fetch has usually brought any epoch that was announced while it ran.
         if let Some((node, epoch)) = ahead
             && epoch > self.epochs.inner.deps.peers.epoch()
-            && let Err(error) = self.epochs.follow(node).await
+            && let Err(error) = self.fetch(node).await
         {
             report.error(format!("the newest topology is not stored: {error}"));
         }
@@ -99,6 +102,21 @@ impl Worker for Follower {
 }
 
 impl Follower {
+    /// Fetches the topology of `node`, unless the connection is replaced first. After a pause, the old one is dead but still open,
+    /// and this node would miss all further epochs until the timeout.
+    async fn fetch(&self, node: NodeIndex) -> Result<(), MetaError> {
+        let Deps { env, peers, .. } = &self.epochs.inner.deps;
+        let link = peers.newest_link(node);
+        let mut fetching = Box::pin(self.epochs.fetch_later(node));
+        loop {
+            match env.until(env.mono().after(LINK_CHECK_INTERVAL), &mut fetching).await {
+                Some(topology) => return self.epochs.install_from(node, topology).await,
+                None if peers.newest_link(node) != link => return Ok(()),
+                None => {}
+            }
+        }
+    }
+
     /// Whether a majority of voters have had new data directories for long enough, and this node is responsible for recording
     /// them.
     fn have_voters_forgotten(&mut self) -> bool {
@@ -175,6 +193,10 @@ impl Epochs {
     /// Fetches the topology of `node` and installs it if it is newer. A failed fetch is ignored: the node will announce its epoch
     /// again.
     pub(super) async fn follow(&self, node: NodeIndex) -> Result<(), MetaError> {
+        self.install_from(node, self.fetch_later(node).await).await
+    }
+
+    async fn fetch_later(&self, node: NodeIndex) -> Option<Topology> {
         let Deps { env, peers, cluster, .. } = &self.inner.deps;
         let (view, deadline) = (cluster.view(), env.mono().after(REPLY_TIMEOUT));
         let (epoch, base) = (view.topology.epoch(), view.document().clone());
@@ -185,12 +207,20 @@ impl Epochs {
         }
         let call = peers.invoke(node, &PeerRequest::Topology, deadline);
         let answer = call.planned(epoch).extensions(&extensions).await;
-        let Ok((PeerReply::Topology, update)) = answer else { return Ok(()) };
+        let Ok((PeerReply::Topology, update)) = answer else { return None };
         let (epochs, latest) = (self.clone(), peers.latest_epoch());
         let decoded = cluster.with_documents(env, Audience::Peer, move |_| {
             epochs.read_topology(&difference::apply(&base, &update).unwrap_or_default(), latest)
         });
-        let Some(topology) = decoded.await else { return Ok(()) };
+        decoded.await
+    }
+
+    async fn install_from(
+        &self,
+        node: NodeIndex,
+        fetched: Option<Topology>,
+    ) -> Result<(), MetaError> {
+        let Some(topology) = fetched else { return Ok(()) };
         let theirs = topology.ancestry();
         if self.install(topology).await?.topology.ancestry().conflicts_with(theirs) {
             self.disconnect(node);
