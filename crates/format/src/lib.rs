@@ -1,4 +1,4 @@
-//! Text output that the node, the command line and the load generator share.
+//! Text formats that the node, the command line and the load generator share.
 
 #![forbid(unsafe_code)]
 
@@ -6,8 +6,10 @@ mod table;
 mod size;
 mod rate;
 mod escape;
+mod traffic;
 
 pub use escape::escape;
 pub use rate::bit_rate;
 pub use size::size;
 pub use table::{Align, Columns};
+pub use traffic::parse_traffic;
