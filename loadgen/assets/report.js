@@ -15,7 +15,11 @@ addEventListener("DOMContentLoaded", () => {
   }
   const count = (n) => Math.round(n).toString().replace(/\B(?=(\d{3})+(?!\d))/g, "\u202f");
   const short = (n) => (n >= 1e6 ? +(n / 1e6).toPrecision(3) + "M" : n >= 1e3 ? +(n / 1e3).toPrecision(3) + "k" : +n.toPrecision(3) + "");
-  const ms = (v) => (v < 10 ? v.toFixed(3) : v < 100 ? v.toFixed(2) : v < 1000 ? v.toFixed(1) : v.toFixed(0));
+  const ms = (v) => (v === null ? "failed" : v < 10 ? v.toFixed(3) : v < 100 ? v.toFixed(2) : v < 1000 ? v.toFixed(1) : v.toFixed(0));
+
+  // A long run has more values than a call can take as arguments.
+  const greatest = (values, start = -Infinity) => values.reduce((a, b) => Math.max(a, b), start);
+  const least = (values, start = Infinity) => values.reduce((a, b) => Math.min(a, b), start);
 
   const width = 560, left = 52, right = 14, top = 14, bottom = 30;
 
@@ -94,11 +98,11 @@ addEventListener("DOMContentLoaded", () => {
       if (curve.latency.length) chart.append(line(curve.latency.map(place), colours[i % 5]));
     });
     const entries = curves.flatMap((c, i) => [[`${c.name}`, colours[i % 5]], [`${c.name}, service time`, colours[i % 5], true]]);
-    return figure("percentiles", "Latency by percentile", "milliseconds since requests were due, on an axis of 1/(1−p); dashed: since they were begun", true, legend(entries), chart);
+    return figure("percentiles", "Latency by percentile", "of successful requests, in milliseconds since due, on an axis of 1/(1−p); dashed: since they were begun", true, legend(entries), chart);
   }
 
-  const end = () => Math.max(...data.seconds.map((s) => s.t + s.s), 1);
-  const begin = () => Math.min(...data.seconds.map((s) => s.t), 0);
+  const end = () => greatest(data.seconds.map((s) => s.t + s.s), 1);
+  const begin = () => least(data.seconds.map((s) => s.t), 0);
   function timeAxis(w) {
     const scale = linear(begin(), end(), left, w - right);
     return { scale, ticks: ticks(begin(), end()).map((t) => [t, t + " s"]) };
@@ -117,31 +121,52 @@ addEventListener("DOMContentLoaded", () => {
     });
     return g;
   }
+  /// Splits a line where it has no value, so that an outage shows as a gap.
+  function unbroken(points) {
+    const parts = [[]];
+    for (const point of points) if (point[1] === null) parts.push([]); else parts.at(-1).push(point);
+    return parts.filter((part) => part.length);
+  }
   function overTime(name, title, note, lines, options = {}) {
-    const h = 230, x = timeAxis(width);
+    const w = options.width || width, h = options.height || 230, x = timeAxis(w);
     const values = lines.flatMap((l) => l.points.map((p) => p[1]));
-    const high = Math.max(...values, options.least || 1e-9);
+    const high = greatest(values, options.least || 1e-9);
     const positive = values.filter((v) => v > 0);
-    const low = options.log ? Math.min(...positive, high) * 0.8 : 0;
+    const low = options.log ? least(positive, high) * 0.8 : 0;
     const y = options.log ? logarithmic(low, high * 1.2, h - bottom, top) : linear(0, high * 1.08, h - bottom, top);
-    const steps = options.log ? logTicks(low, high * 1.2) : ticks(0, high * 1.08);
-    const chart = canvas(width, h, marks(width, h, x.scale), axes(width, h, x, { scale: y, ticks: steps }, options.format));
+    const steps = options.log ? logTicks(low, high * 1.2) : ticks(0, high * 1.08).filter((t) => !options.whole || Number.isInteger(t));
+    const chart = canvas(w, h, marks(w, h, x.scale), axes(w, h, x, { scale: y, ticks: steps }, options.format));
     for (const l of lines) {
-      const shown = options.log ? l.points.filter((p) => p[1] > 0) : l.points;
-      if (shown.length) chart.append(line(shown.map(([t, v]) => [x.scale(t), y(v)]), l.colour));
+      for (const part of unbroken(l.points)) chart.append(line(part.map(([t, v]) => [x.scale(t), y(v)]), l.colour, l.dashed));
     }
-    return figure(name, title, note, false, legend(lines.map((l) => [l.name, l.colour])), chart);
+    return figure(name, title, note, w > width, legend(lines.map((l) => [l.name, l.colour, l.dashed])), chart);
   }
   const over = (key) => data.seconds.map((s) => [s.t + s.s / 2, s[key]]);
+
+  /// Requests, latency and nodes, one above the other on the same time axis.
+  function timeline() {
+    const size = { width: 1140, height: 210 };
+    const series = ([name, key, colour, dashed]) => ({ name, colour: `var(--${colour})`, points: over(key), dashed });
+    const problems = [["refused", "refused", "c1"], ["timed out", "timed_out", "c3"], ["outcome unknown", "unknown", "bad"], ["late or dropped", "late", "warn", true]];
+    const rates = [["successful", "ok", "c0"], ["offered", "offered", "ink", true], ...problems.filter(([, key]) => data.seconds.some((s) => s[key]))];
+    const counts = data.nodes_up.filter(([at]) => at < end());
+    const nodes = counts.flatMap(([at, up], i) => [[at, up], [counts[i + 1]?.[0] ?? end(), up]]);
+    return [
+      overTime("throughput", "Requests per second", "offered when they began, and with their result when they ended", rates.map(series), size),
+      overTime("latency", "Percentiles over time", "of successful requests, in milliseconds since due, logarithmic; a gap is a second without one",
+        [["p50", "p50", "c0"], ["p99", "p99", "c1"], ["p99.9", "p999", "c3"]].map(series), { ...size, log: true }),
+      ...(nodes.length ? [overTime("nodes", "Nodes", "that answered a status query; a gap is a failed query", [{ name: "up", colour: "var(--c2)", points: nodes }], { ...size, height: 120, whole: true })] : []),
+    ];
+  }
 
   function heatmap() {
     const w = 1140, h = 320, x = timeAxis(w), map = data.heatmap;
     const rows = map.cells.map((c) => c[1]);
-    const low = Math.max(0, Math.min(...rows) - 1), high = Math.max(...rows) + 2;
+    const low = Math.max(0, least(rows) - 1), high = greatest(rows) + 2;
     const value = (row) => map.bottom * 2 ** (row / map.rows);
     const y = linear(low, high, h - bottom, top);
     const place = (v) => y(Math.log2(v / map.bottom) * map.rows);
-    const most = Math.max(...map.cells.map((c) => c[2]));
+    const most = greatest(map.cells.map((c) => c[2]));
     const chart = canvas(w, h, axes(w, h, x, { scale: place, ticks: logTicks(value(low), value(high)) }));
     for (const [column, row, n] of map.cells) {
       const second = data.seconds[column];
@@ -158,7 +183,7 @@ addEventListener("DOMContentLoaded", () => {
 
   function matrix() {
     const links = data.links || [];
-    if (!links.length) return figure("matrix", "Datacenters", "the nodes' round trips are not known: a cluster of one node, or one that did not answer", false, html("p", { class: "mark" }, "no links"));
+    if (!links.length) return figure("matrix", "Datacenters", "the nodes' round trips are not known: there is one node, no answer, or no profile", false, html("p", { class: "mark" }, "no links"));
     const from = [...new Set(links.map((l) => l.from))].sort(), to = [...new Set(links.map((l) => l.to))].sort();
     const most = Math.max(...links.map((l) => l.milliseconds), 1e-6);
     const cell = 46, w = width, labels = 110, size = Math.min(110, (w - labels - 10) / to.length);
@@ -189,12 +214,14 @@ addEventListener("DOMContentLoaded", () => {
 
   function summary() {
     const quantiles = ["p50", "p90", "p99", "p99.9", "p99.99", "max"];
-    const head = html("tr", {}, ...["operation", "level", "client in"].map((t) => html("th", { class: "word" }, t)), ...["ok", "per s", "failed", ...quantiles].map((t) => html("th", {}, t)));
+    const head = html("tr", {}, ...["operation", "level", "client in"].map((t) => html("th", { class: "word" }, t)), ...["ok", "per s", "refused", "timed out", "unknown", ...quantiles].map((t) => html("th", {}, t)));
     const body = data.table.map((row) => html("tr", {}, ...row.name.map((t) => html("td", { class: "word mark" }, t)),
-      html("td", {}, count(row.ok)), html("td", {}, count(row.rate)), html("td", row.failed ? { class: "bad" } : {}, count(row.failed)), ...row.ms.map((v) => html("td", {}, ms(v)))));
+      html("td", {}, count(row.ok)), html("td", {}, count(row.rate)),
+      ...["refused", "timed_out", "unknown"].map((key) => html("td", row.failures[key] ? { class: "bad" } : {}, count(row.failures[key]))),
+      ...row.ms.map((v) => html("td", v === null ? { class: "bad" } : {}, ms(v)))));
     const failures = data.table.filter((row) => row.failed).map((row) => html("p", { class: "note" },
       `${row.name.join(" ")}: ${Object.entries(row.errors).map(([k, n]) => `${k} ${count(n)}`).join(", ")}; first: ${row.first}`));
-    return figure("summary", "Latency", "milliseconds since requests were due; failed requests are not part of it", true, html("div", { class: "scroll" }, html("table", {}, head, ...body)), ...failures);
+    return figure("summary", "Latency", "milliseconds since requests were due; a failed request ranks as the slowest", true, html("div", { class: "scroll" }, html("table", {}, head, ...body)), ...failures);
   }
 
   function events() {
@@ -208,18 +235,15 @@ addEventListener("DOMContentLoaded", () => {
     return html("div", { class: "facts" }, ...pairs.map(([name, value]) => html("div", {}, html("span", {}, name), typeof value === "number" ? count(value) : value)));
   }
   function banners() {
-    return [...(data.invalid || []).map((t) => html("div", { class: "banner bad" }, "INVALID: " + t)), ...(data.warnings || []).map((t) => html("div", { class: "banner warn" }, t))];
+    return [...(data.invalid || []).map((t) => html("div", { class: "banner bad" }, "INVALID: " + t)),
+      ...data.missed.map((t) => html("div", { class: "banner bad" }, "MISSED: " + t)), ...(data.warnings || []).map((t) => html("div", { class: "banner warn" }, t))];
   }
 
   function run() {
     const grid = html("div", { class: "grid" });
-    grid.append(summary());
-    if (data.percentiles.length) grid.append(percentileChart());
+    grid.append(summary(), ...timeline());
     if (data.heatmap.cells.length) grid.append(heatmap());
-    grid.append(overTime("throughput", "Requests per second", "that succeeded, failed, were late or dropped", [
-      { name: "ok", colour: "var(--c0)", points: over("ok") }, { name: "failed", colour: "var(--bad)", points: over("failed") }, { name: "late or dropped", colour: "var(--warn)", points: over("late") }]));
-    grid.append(overTime("latency", "Percentiles over time", "milliseconds since due, second by second, logarithmic", [
-      { name: "p50", colour: "var(--c0)", points: over("p50") }, { name: "p99", colour: "var(--c1)", points: over("p99") }, { name: "p99.9", colour: "var(--c3)", points: over("p999") }], { log: true }));
+    if (data.percentiles.some((curve) => curve.count)) grid.append(percentileChart());
     const node = (key, factor) => data.nodes.map((n, i) => ({ name: n.name, colour: colours[(i + 1) % 5], points: n.seconds.map((s) => [s.at, s[key] * factor]) }));
     grid.append(overTime("processors", "Processors in use", "by the generator, and by the nodes that were watched", [{ name: "loadgen", colour: "var(--c0)", points: over("cores") }, ...node("cores", 1)], { least: 0.1 }));
     grid.append(overTime("memory", "Memory", "resident, in MiB", [{ name: "loadgen", colour: "var(--c0)", points: data.seconds.filter((s) => s.memory).map((s) => [s.t + s.s / 2, s.memory / 1048576]) }, ...node("memory_bytes", 1 / 1048576)], { least: 1 }));
@@ -232,19 +256,19 @@ addEventListener("DOMContentLoaded", () => {
 
   function sweep() {
     const steps = [...data.steps].sort((a, b) => a.rate - b.rate), h = 360, w = 1140;
-    const low = Math.min(...steps.map((s) => s.milliseconds[0])) * 0.8, high = Math.max(...steps.map((s) => s.milliseconds[3])) * 1.2;
+    const low = least(steps.map((s) => s.milliseconds[0]).filter((v) => v > 0), 1e3) * 0.8, high = greatest(steps.map((s) => s.ranked_ms[3] ?? s.milliseconds[4]), low) * 1.2;
     const from = steps[0].rate, to = Math.max(steps[steps.length - 1].rate, from * 1.01);
     const x = linear(from - (to - from) * 0.03, to + (to - from) * 0.03, left, w - right), y = logarithmic(low, high, h - bottom, top);
     const chart = canvas(w, h, axes(w, h, { scale: x, ticks: ticks(from, to).map((t) => [t, short(t) + "/s"]) }, { scale: y, ticks: logTicks(low, high) }));
     const names = ["p50", "p90", "p99", "p99.9"];
-    names.forEach((name, i) => chart.append(line(steps.map((s) => [x(s.rate), y(Math.max(s.milliseconds[i], low))]), colours[i])));
-    for (const s of steps) chart.append(svg("circle", { class: "mark", cx: x(s.rate), cy: y(s.milliseconds[2]), r: 4, fill: s.judgement === "met" ? "var(--c2)" : "var(--bad)" }, svg("title", {}, `${count(s.rate)}/s: ${s.missed.join("; ") || "met"}`)));
+    names.forEach((name, i) => unbroken(steps.map((s) => [s.rate, s.ranked_ms[i]])).forEach((part) => chart.append(line(part.map(([rate, v]) => [x(rate), y(v)]), colours[i]))));
+    for (const s of steps) chart.append(svg("circle", { class: "mark", cx: x(s.rate), cy: y(s.ranked_ms[2] ?? high), r: 4, fill: s.judgement === "met" ? "var(--c2)" : "var(--bad)" }, svg("title", {}, `${count(s.rate)}/s: ${s.missed.join("; ") || "met"}`)));
     if (data.knee) {
       chart.append(svg("line", { class: "event", x1: x(data.knee), x2: x(data.knee), y1: top, y2: h - bottom }));
       chart.append(svg("text", { class: "event-label", x: x(data.knee) + 5, y: top + 10 }, `${count(data.knee)}/s`));
     }
     const head = html("tr", {}, ...["rate", "ok/s", ...names, "max", "errors", "late"].map((t) => html("th", {}, t)), html("th", { class: "word" }, "verdict"));
-    const body = steps.map((s) => html("tr", {}, html("td", { class: "mark" }, count(s.rate)), html("td", {}, count(s.throughput)), ...s.milliseconds.map((v) => html("td", {}, ms(v))),
+    const body = steps.map((s) => html("tr", {}, html("td", { class: "mark" }, count(s.rate)), html("td", {}, count(s.throughput)), ...s.ranked_ms.map((v) => html("td", {}, ms(v))),
       html("td", {}, count(s.errors)), html("td", {}, (s.late * 100).toFixed(2) + "%"), html("td", { class: s.judgement === "met" ? "fill" : "fill bad" }, s.missed.join("; ") || "met")));
     const found = data.knee ? `${count(data.knee)}/s is the highest rate measured that meets ${data.objectives.join(" ")}` : `no rate meets ${data.objectives.join(" ")}`;
     root.append(html("h1", {}, data.title), html("p", {}, found), facts(data.config), html("div", { class: "grid" },

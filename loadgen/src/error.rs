@@ -7,7 +7,7 @@
 //! | 2 | an invalid argument or input file |
 //! | 4 | the cluster cannot be reached |
 //! | 7 | authentication failed, or permission was denied |
-//! | 8 | the run is invalid, too many requests failed, an objective was missed, or a comparison is worse |
+//! | 8 | the run is invalid, too many requests failed, an objective was missed, a write is missing, or a comparison is worse |
 //! | 130 | Ctrl-C ended the run early; its report was written |
 //!
 //! Invariants
@@ -34,6 +34,9 @@ pub(crate) enum Error {
     /// A client could not connect.
     #[error("no client in dc \"{dc}\": {error}")]
     Client { dc: String, error: Box<ClientError> },
+    /// A `--target` cannot be reached, or lacks an operation.
+    #[error("cannot use {url}: {problem}")]
+    Target { url: String, kind: ErrorKind, problem: String },
     /// An input file is unreadable or invalid.
     #[error("{}: {problem}", .path.display())]
     File { path: PathBuf, problem: String },
@@ -49,6 +52,9 @@ pub(crate) enum Error {
     /// The run was interrupted, and a partial report was written.
     #[error("the run was interrupted; its report has what was measured until then")]
     Interrupted,
+    /// Ctrl-C came before `--start-at`.
+    #[error("the run was interrupted before it started")]
+    NotStarted,
     /// An I/O operation failed.
     #[error("cannot {action}: {source}")]
     Io { action: String, source: io::Error },
@@ -94,15 +100,10 @@ impl Error {
             Self::Usage { .. } | Self::File { .. } => 2,
             Self::Profile(ProfileError::NoAdmin) => 7,
             Self::Profile(_) => 2,
-            Self::Client { error, .. } => match error.kind() {
-                ErrorKind::Invalid => 2,
-                ErrorKind::Auth | ErrorKind::Denied => 7,
-                ErrorKind::Internal => 1,
-                // The cluster is unreachable or unavailable.
-                _ => 4,
-            },
+            Self::Client { error, .. } => code_of(error.kind()),
+            Self::Target { kind, .. } => code_of(*kind),
             Self::Agent { failure, .. } => failure.code,
-            Self::Interrupted => INTERRUPTED,
+            Self::Interrupted | Self::NotStarted => INTERRUPTED,
             Self::InvalidRun { .. } | Self::Missed { .. } => 8,
             Self::Io { .. } | Self::Output(_) => 1,
         }
@@ -111,6 +112,16 @@ impl Error {
     /// Converts the error for sending to the controller.
     pub(crate) fn to_failure(&self) -> AgentFailure {
         AgentFailure { code: self.code(), words: self.to_string() }
+    }
+}
+
+fn code_of(kind: ErrorKind) -> u8 {
+    match kind {
+        ErrorKind::Invalid => 2,
+        ErrorKind::Auth | ErrorKind::Denied => 7,
+        ErrorKind::Internal => 1,
+        // The store is unreachable or unavailable.
+        _ => 4,
     }
 }
 

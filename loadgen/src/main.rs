@@ -1,7 +1,7 @@
 //! `loadgen`: the load generator of Atoll. Open loop, free of coordinated omission, with exact histograms.
 //!
 //! ```text
-//! cli ─▶ sweep ─▶ controller ─▶ agent ─▶ SDK ─▶ cluster          act
+//! cli ─▶ sweep ─▶ controller ─▶ agent ─▶ driver ─▶ store         act
 //!          │         │         │
 //!       search    report    draws, workload, arrivals, measure     decide
 //! ```
@@ -12,7 +12,7 @@
 //!
 //! Invariants
 //! - The request schedule never depends on replies, except in a closed loop, which the report flags.
-//! - Everything below `agent` in this list is pure, except `system`, `interrupt`, `console` and `clock`.
+//! - Everything below `driver` in this list is pure, except `system`, `interrupt`, `console` and `clock`.
 //!
 //! Modules are in layer order: a module uses only modules listed below itself.
 
@@ -21,6 +21,8 @@
 mod cli;
 mod controller;
 mod agent;
+mod driver;
+mod judge;
 mod report;
 mod stats;
 mod slo;
@@ -31,6 +33,8 @@ mod system;
 mod measure;
 mod workload;
 mod arrivals;
+mod traffic;
+mod endpoint;
 mod units;
 mod interrupt;
 mod console;

@@ -40,7 +40,10 @@ pub(crate) async fn run(executor: &Arc<Executor>, plan: &Plan, agent: u64, calle
 
 /// Whether to send another request. After the warm-up, also decrements the remaining request count.
 fn may_send(executor: &Executor, left: &AtomicU64, now: u64) -> bool {
-    if interrupt::is_requested() || executor.timeline.end().is_some_and(|end| now >= end) {
+    if interrupt::is_requested()
+        || executor.retries.has_given_up()
+        || executor.timeline.end().is_some_and(|end| now >= end)
+    {
         return false;
     }
     if now < executor.timeline.warmup() {

@@ -1,21 +1,20 @@
 //! An agent is one process of a run. It connects, sends its share of the requests, and reports its measurements every second.
 //!
 //! ```text
-//! pacer (thread): execute, first poll ─▶ SDK ─▶ cluster
-//!        └──begun──▶ runtime: execute ◀─ SDK ◀──┘
+//! pacer (thread): execute, first poll ─▶ driver ─▶ store
+//!        └──begun──▶ runtime: execute ◀─ driver ◀──┘
 //!                              │
 //!                           shards ◀──every second── collect (thread) ──▶ intervals
 //! ```
 //!
 //! `timeline` tracks the phases, `inflight` limits requests in flight, `memory` caches contexts, `callers` runs the closed loop,
-//! `dry_run` simulates replies, and `precedence` sets thread priorities.
+//! `verify` reads the writes back, and `precedence` sets thread priorities.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use atoll_client::{Client, ProfileFile, Role};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::task::TaskTracker;
@@ -23,11 +22,12 @@ use tokio_util::task::TaskTracker;
 use crate::arrivals::Arrivals;
 use crate::clock;
 use crate::draws::{self, Draws};
+use crate::driver::{self, Driver};
 use crate::error::Error;
-use crate::measure::{Interval, Phase};
-use crate::plan::{Answers, Pace, Plan};
+use crate::interrupt;
+use crate::measure::{Interval, Phase, Verification};
+use crate::plan::{Kind, Pace, Plan, RUN_EPOCH};
 use crate::units;
-use crate::workload::mix::Op;
 use collect::Collector;
 use execute::{Executor, drain_timeout};
 use inflight::Inflight;
@@ -43,72 +43,75 @@ mod memory;
 mod write_order;
 mod pacer;
 mod precedence;
-mod dry_run;
-mod scan;
+mod reads;
+mod retry;
 mod timeline;
+mod verify;
+mod writes;
+
+#[cfg(test)]
+mod tests;
 
 pub(crate) use precedence::raise_worker;
-
-/// The request timeout if neither the plan nor the profile sets one. Matches the SDK's default.
-const DEADLINE: Duration = Duration::from_secs(1);
 
 /// A connected load-generating process.
 pub(crate) struct Agent {
     plan: Arc<Plan>,
+    /// Its index among the processes of all machines.
     number: u64,
-    clients: Vec<Client>,
+    drivers: Vec<Arc<dyn Driver>>,
     drain_timeout: Duration,
 }
 
 impl Agent {
-    /// Connects process `number` of `plan`, if there is a cluster.
-    pub(crate) async fn connect(plan: Arc<Plan>, number: u64) -> Result<Self, Error> {
-        let asked = plan.target.deadline_seconds.map(Duration::from_secs_f64);
-        if plan.target.answers == Answers::Generator {
-            let drain_timeout = drain_timeout(asked.unwrap_or(DEADLINE));
-            return Ok(Self { plan, number, clients: Vec::new(), drain_timeout });
+    /// Connects this machine's `process` of `plan`.
+    pub(crate) async fn connect(plan: Arc<Plan>, process: u64) -> Result<Self, Error> {
+        let connections = usize::try_from(plan.target.connections).unwrap_or(1);
+        let mut drivers = Vec::new();
+        for index in 0..plan.target.dcs.len() {
+            drivers.push(driver::connect(&plan, index, connections).await?);
         }
-        let file = ProfileFile::load(&plan.target.profile)?;
-        let deadline = asked.or(file.deadline).unwrap_or(DEADLINE);
-        let mut clients = Vec::new();
-        for dc in &plan.target.dcs {
-            clients.push(connect(&file, Some(dc), asked).await?);
-        }
-        if let Some(client) = clients.first().filter(|_| plan.workload.mix.has(Op::Scan)) {
-            scan::check_grouping(client, &plan.target.keyspace).await?;
-        }
-        Ok(Self { plan, number, clients, drain_timeout: drain_timeout(deadline) })
+        let drain_timeout = drain_timeout(plan.target.deadline());
+        Ok(Self { number: plan.agent(process), plan, drivers, drain_timeout })
     }
 
-    /// Runs the plan, starting at the Unix time `start`.
+    /// Runs the plan, starting at the Unix time `start`. Returns the result of `--verify`.
     pub(crate) async fn run(
         self,
         start: Duration,
         sink: mpsc::Sender<Interval>,
-    ) -> Result<(), Error> {
+    ) -> Result<Option<Verification>, Error> {
         let timeline = Timeline::new(&self.plan, clock::instant_of(start));
-        let name = &self.plan.target.keyspace;
-        let spaces = self.clients.iter().map(|client| client.keyspace(name)).collect();
-        let executor = Arc::new(Executor::new(&self.plan, self.number, spaces, timeline));
+        // The steps of a sweep, and runs that begin within a second, share a run number. A process writes less than once per
+        // microsecond, so this keeps their values in order.
+        let elapsed = start.saturating_sub(RUN_EPOCH + Duration::from_secs(self.plan.run.into()));
+        let sequence = units::nanos(elapsed) / 1_000 + 1;
+        let executor = Arc::new(Executor::new(
+            &self.plan,
+            self.number,
+            self.drivers.clone(),
+            timeline,
+            sequence,
+        ));
         tokio::time::sleep_until(timeline.instant(0).into()).await;
         let is_over = Arc::new(AtomicBool::new(false));
-        let collector = Collector {
-            executor: Arc::clone(&executor),
-            clients: self.clients.clone(),
-            sink,
-            is_over: Arc::clone(&is_over),
-        };
+        let collector =
+            Collector { executor: Arc::clone(&executor), sink, is_over: Arc::clone(&is_over) };
         let collector = start_thread("collector", || collector.run())?;
         let paced = self.send(&executor).await;
         is_over.store(true, Ordering::Release);
         collector.thread().unpark();
         let collected = Handle::current().spawn_blocking(move || collector.join()).await;
-        for client in &self.clients {
-            client.close().await;
+        let verification = match self.plan.workload.verify && !interrupt::is_requested() {
+            true => Some(executor.verify(verify::ROUND_PAUSE).await),
+            false => None,
+        };
+        for driver in &self.drivers {
+            driver.close().await;
         }
         paced?;
         match collected {
-            Ok(Ok(())) => Ok(()),
+            Ok(Ok(())) => Ok(verification),
             _ => Err(Error::io("collect")(std::io::Error::other("its thread panicked"))),
         }
     }
@@ -124,13 +127,14 @@ impl Agent {
             }
             Pace::Open { rate, spacing } => (rate, spacing),
         };
-        let place = (self.number, plan.processes);
+        let place = (self.number, plan.agents());
         let bound = plan.share(plan.inflight_max, self.number);
         let inflight = Arc::new(Inflight::new(bound));
         let tasks = TaskTracker::new();
         let prng = draws::arrival_prng(plan, self.number);
+        let schedule = plan.traffic.as_ref().map(|traffic| traffic.schedule(plan.warmup_seconds));
         let pacer = Pacer {
-            arrivals: Arrivals::new(spacing, rate, place, prng),
+            arrivals: Arrivals::new(spacing, rate, place, prng).following(schedule),
             draws: Draws::new(plan, self.number),
             executor: Arc::clone(executor),
             inflight: Arc::clone(&inflight),
@@ -149,29 +153,14 @@ impl Agent {
         start_thread("pacer", run)?;
         ended.await.map_err(|_| Error::io("pace")(std::io::Error::other("its thread panicked")))?;
         tasks.close();
-        if tokio::time::timeout(self.drain_timeout, tasks.wait()).await.is_err() {
+        if plan.kind == Kind::Load {
+            // Its retries have their own limit.
+            tasks.wait().await;
+        } else if tokio::time::timeout(self.drain_timeout, tasks.wait()).await.is_err() {
             executor.shards.abandoned(Phase::Measured, inflight.count());
         }
         Ok(())
     }
-}
-
-/// Connects a client with the profile `file`. `dc` defaults to the profile's datacenter, or else the nearest.
-pub(crate) async fn connect(
-    file: &ProfileFile,
-    dc: Option<&str>,
-    deadline: Option<Duration>,
-) -> Result<Client, Error> {
-    let mut builder = Client::from_profile(file, Role::Client)?;
-    if let Some(dc) = dc {
-        builder = builder.dc(dc);
-    }
-    if let Some(deadline) = deadline {
-        builder = builder.deadline(deadline);
-    }
-    let shown = dc.or(file.dc.as_ref().map(|dc| dc.as_str())).unwrap_or("nearest").to_owned();
-    let failed = |error| Error::Client { dc: shown, error: Box::new(error) };
-    builder.connect().await.map_err(failed)
 }
 
 fn start_thread(name: &str, run: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, Error> {

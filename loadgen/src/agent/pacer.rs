@@ -3,7 +3,7 @@
 //! The runtime's timers have millisecond resolution, so this thread uses `park_timeout`, which wakes within about 60 µs, or less
 //! with the timer slack set to 1 ns. It never spins, and sleeps for at least 100 µs.
 //!
-//! This thread polls each request once, which submits it to the SDK. The request then moves to the runtime only to await its
+//! This thread polls each request once, which submits it to the driver. The request then moves to the runtime only to await its
 //! reply, so a runtime that is busy with replies does not delay new requests.
 //!
 //! 1. Start the queued requests, then those that have become due, oldest first.
@@ -32,6 +32,7 @@ use crate::arrivals::Arrivals;
 use crate::draws::{Draws, Request};
 use crate::interrupt;
 use crate::measure::Wait;
+use crate::plan::Kind;
 
 /// Maximum requests started before the batch is passed to the runtime. Their replies are not handled until then, and starting
 /// this many takes about 0.5 ms.
@@ -40,6 +41,9 @@ const BATCH_MAX: usize = 64;
 /// Minimum sleep. Each wake-up costs about 30 µs of CPU time here and in the runtime, so above 10 000 requests per second several
 /// requests share one.
 const PAUSE_LEAST: Duration = Duration::from_micros(100);
+
+/// Maximum sleep, so that an interrupt is noticed while no request is due.
+const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// Maximum sleep while requests are queued, which bounds the delay from a missed wake-up.
 const ROOM_POLL: Duration = Duration::from_millis(5);
@@ -72,7 +76,7 @@ impl Pacer {
         // Cannot fail: the pacer's priority is set only here.
         let _ = self.executor.pacer.set(raise_pacer());
         let runtime = self.runtime.clone();
-        // The SDK needs the runtime's context for its timers and tasks when a request is polled on this thread.
+        // A driver needs the runtime's context for its timers and tasks when a request is polled on this thread.
         let _guard = runtime.enter();
         let mut waiting: VecDeque<Due> = VecDeque::new();
         let mut next = self.arrivals.next();
@@ -81,7 +85,11 @@ impl Pacer {
             let now = self.executor.timeline.now();
             let mut batch = Vec::new();
             let mut taken = self.refill(&mut waiting, &mut batch);
-            while next <= now && self.is_due(next, measured) && taken < BATCH_MAX {
+            while next <= now
+                && self.is_due(next, measured)
+                && taken < BATCH_MAX
+                && !self.holds_back(&waiting)
+            {
                 measured += u64::from(next >= self.executor.timeline.warmup());
                 self.admit(next, &mut waiting, &mut batch);
                 next = self.arrivals.next();
@@ -90,22 +98,36 @@ impl Pacer {
             let is_full = taken >= BATCH_MAX;
             self.hand_over(batch);
             let is_over = !self.is_due(next, measured);
-            if is_over && (waiting.is_empty() || now > next.saturating_add(self.drain_timeout)) {
+            let is_overdue =
+                now > next.saturating_add(self.drain_timeout) && !self.holds_back(&waiting);
+            if is_over && (waiting.is_empty() || is_overdue) {
                 break;
             }
             if !is_full {
-                let until = if is_over { u64::MAX } else { next };
+                let until = if is_over || self.holds_back(&waiting) { u64::MAX } else { next };
                 self.sleep(until, &waiting);
             }
         }
         self.give_up(&waiting);
+        // The traffic may end with a rate of 0.
+        let end = self.executor.timeline.end().unwrap_or(0);
+        while self.executor.timeline.now() < end && !interrupt::is_requested() {
+            self.sleep(end, &VecDeque::new());
+        }
     }
 
     /// Whether a request scheduled at `due` is still part of the run, given `measured` earlier requests in the measured phase.
     fn is_due(&self, due: u64, measured: u64) -> bool {
         let in_time =
             self.executor.timeline.end().is_none_or(|end| due < end) && !interrupt::is_requested();
-        in_time && self.ops.is_none_or(|ops| measured < ops)
+        in_time
+            && !self.executor.retries.has_given_up()
+            && self.ops.is_none_or(|ops| measured < ops)
+    }
+
+    /// A load must write every key, so it falls behind its schedule instead of dropping requests.
+    fn holds_back(&self, waiting: &VecDeque<Due>) -> bool {
+        self.executor.plan.kind == Kind::Load && !waiting.is_empty()
     }
 
     /// Starts queued requests while slots are free, and returns their number.
@@ -129,7 +151,7 @@ impl Pacer {
         } else if waiting.len() < self.waiting_max {
             waiting.push_back((request, due));
         } else {
-            self.drop_request(request, due);
+            self.drop_request(&request, due);
         }
     }
 
@@ -170,7 +192,7 @@ impl Pacer {
             left = left.min(ROOM_POLL);
         }
         if !left.is_zero() {
-            thread::park_timeout(left.max(PAUSE_LEAST));
+            thread::park_timeout(left.clamp(PAUSE_LEAST, PAUSE_MAX));
         }
     }
 
@@ -178,11 +200,11 @@ impl Pacer {
     fn give_up(&self, waiting: &VecDeque<Due>) {
         self.inflight.forget_room();
         for (request, due) in waiting {
-            self.drop_request(*request, *due);
+            self.drop_request(request, *due);
         }
     }
 
-    fn drop_request(&self, request: Request, due: u64) {
+    fn drop_request(&self, request: &Request, due: u64) {
         self.executor.shards.dropped(self.executor.timeline.phase(due), 1);
         if let Some(insertion) = request.insertion {
             self.executor.insertions.note_end(insertion);

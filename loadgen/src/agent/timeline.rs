@@ -13,6 +13,8 @@ pub(crate) struct Timeline {
     begin: Instant,
     warmup: u64,
     end: Option<u64>,
+    #[cfg(test)]
+    scripted: Option<&'static std::sync::atomic::AtomicU64>,
 }
 
 impl Timeline {
@@ -23,11 +25,27 @@ impl Timeline {
             Extent::Seconds(seconds) => Some(warmup + units::floor(seconds * NANOS)),
             Extent::Ops(_) => None,
         };
-        Self { begin, warmup, end }
+        Self {
+            begin,
+            warmup,
+            end,
+            #[cfg(test)]
+            scripted: None,
+        }
+    }
+
+    /// Takes the time from `now` instead of the clock.
+    #[cfg(test)]
+    pub(super) fn scripted(self, now: &'static std::sync::atomic::AtomicU64) -> Self {
+        Self { scripted: Some(now), ..self }
     }
 
     /// Nanoseconds since the warm-up began, or 0 before that.
     pub(crate) fn now(&self) -> u64 {
+        #[cfg(test)]
+        if let Some(now) = self.scripted {
+            return now.load(std::sync::atomic::Ordering::SeqCst);
+        }
         units::nanos(clock::now().saturating_duration_since(self.begin))
     }
 

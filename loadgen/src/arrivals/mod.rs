@@ -15,6 +15,7 @@ use std::str::FromStr;
 use atoll_prng::Prng;
 use serde::{Deserialize, Serialize};
 
+use crate::traffic::Schedule;
 use crate::units::NANOS;
 
 #[cfg(test)]
@@ -35,13 +36,13 @@ pub(crate) enum Spacing {
 #[derive(Clone, Debug)]
 pub(crate) struct Arrivals {
     spacing: Spacing,
-    /// Mean gap in nanoseconds.
-    gap: f64,
-    /// The offset of the first request in a constant schedule, as a multiple of `gap`.
-    phase: f64,
-    count: u64,
-    /// The time of the last Poisson arrival, in nanoseconds since the start.
-    last: f64,
+    rate: f64,
+    /// Replaces `rate` if the traffic changes.
+    schedule: Option<Schedule>,
+    /// The number of processes.
+    stride: f64,
+    /// How many requests of all processes are expected before the next one of this process.
+    position: f64,
     prng: Prng,
 }
 
@@ -54,23 +55,41 @@ impl Arrivals {
         prng: Prng,
     ) -> Self {
         assert!(rate > 0.0 && agents > agent, "a rate above zero, and an agent among the agents");
-        let gap = NANOS * agents as f64 / rate;
-        let phase = agent as f64 / agents as f64;
-        Self { spacing, gap, phase, count: 0, last: 0.0, prng }
+        let mut this = Self {
+            spacing,
+            rate,
+            schedule: None,
+            stride: agents as f64,
+            position: agent as f64,
+            prng,
+        };
+        if spacing == Spacing::Poisson {
+            this.position = this.gap();
+        }
+        this
     }
 
-    /// When the next request is due, in nanoseconds since the start.
+    /// Follows `schedule` instead of the constant rate.
+    pub(crate) fn following(self, schedule: Option<Schedule>) -> Self {
+        Self { schedule, ..self }
+    }
+
+    /// When the next request is due, in nanoseconds since the start; `u64::MAX` if the traffic has ended.
     pub(crate) fn next(&mut self) -> u64 {
-        let due = match self.spacing {
-            Spacing::Constant => (self.count as f64 + self.phase) * self.gap,
-            Spacing::Poisson => {
-                // `1 - fraction` is never zero, so the logarithm is finite.
-                self.last -= (1.0 - self.prng.fraction()).ln() * self.gap;
-                self.last
-            }
+        let seconds = match &mut self.schedule {
+            Some(schedule) => schedule.time_of(self.position).unwrap_or(f64::INFINITY),
+            None => self.position / self.rate,
         };
-        self.count += 1;
-        crate::units::floor(due)
+        self.position += self.gap();
+        crate::units::floor((seconds * NANOS).round())
+    }
+
+    fn gap(&mut self) -> f64 {
+        match self.spacing {
+            Spacing::Constant => self.stride,
+            // `1 - fraction` is never zero, so the logarithm is finite.
+            Spacing::Poisson => -(1.0 - self.prng.fraction()).ln() * self.stride,
+        }
     }
 }
 

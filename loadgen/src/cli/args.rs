@@ -8,16 +8,17 @@ use clap::{ArgAction, Args, Parser, Subcommand, ValueEnum};
 
 use crate::arrivals::Spacing;
 use crate::controller::ScheduledEvent;
-use crate::plan::{Answers, Check, ShortRuns, Writes};
+use crate::plan::{Answers, Check, Shard, ShortRuns, Writes};
 use crate::search::Range;
 use crate::slo::Objective;
+use crate::traffic::Shape;
 use crate::units;
 use crate::workload::keys::Distribution;
 use crate::workload::levels::LevelOption;
 use crate::workload::mix::Mix;
 use crate::workload::value::Lengths;
 
-/// Open-loop load generator for Atoll that avoids coordinated omission
+/// Open-loop load generator for Atoll, Redis and Valkey that avoids coordinated omission
 #[derive(Debug, Parser)]
 #[command(name = "loadgen", version = env!("ATOLL_BUILD_VERSION"), disable_help_subcommand = true)]
 pub(super) struct Cli {
@@ -38,6 +39,8 @@ pub(super) enum Command {
     Show(ShowArgs),
     /// Compare two runs; exit with code 8 if the second is a regression
     Compare(CompareArgs),
+    /// Join the reports of all shards of a run
+    Merge(MergeArgs),
     /// Print the percentiles of an .hlog or .hgrm file
     Hdr(HdrArgs),
     /// Worker process of a run; started by the other commands
@@ -61,6 +64,22 @@ pub(super) struct TargetArgs {
     /// Client profile (addresses, certificates) [default: $ATOLL_PROFILE, ./.atoll/client.toml or ~/.config/atoll/client.toml]
     #[arg(long, value_name = "FILE")]
     pub(super) profile: Option<PathBuf>,
+    /// Drive Redis, Valkey or a gateway of Atoll at a redis://, rediss://, http:// or https:// URL; repeatable. The password can
+    /// also be in $LOADGEN_PASSWORD
+    #[arg(long = "target", value_name = "URL", conflicts_with_all = ["client_dc", "answers"])]
+    pub(super) urls: Vec<String>,
+    /// Connections of each process to each --target; each carries one request at a time [default: 256, or the --closed clients]
+    #[arg(long, value_name = "COUNT", requires = "urls", value_parser = clap::value_parser!(u16).range(1..))]
+    pub(super) connections: Option<u16>,
+    /// CA certificates that verify a --target, in PEM [default: those of the system]
+    #[arg(long, value_name = "FILE", requires = "urls")]
+    pub(super) tls_ca: Option<PathBuf>,
+    /// Client certificate for a --target, in PEM
+    #[arg(long, value_name = "FILE", requires_all = ["urls", "tls_key"])]
+    pub(super) tls_cert: Option<PathBuf>,
+    /// Private key of --tls-cert, in PEM
+    #[arg(long, value_name = "FILE", requires = "tls_cert")]
+    pub(super) tls_key: Option<PathBuf>,
     /// Keyspace name
     #[arg(long, value_name = "NAME", default_value = "default")]
     pub(super) keyspace: String,
@@ -87,6 +106,15 @@ pub(super) struct WorkloadArgs {
     /// Number of keys, such as 10M
     #[arg(long, value_name = "COUNT", default_value = "100k", value_parser = units::count)]
     pub(super) keys: u64,
+    /// Text at the start of every key
+    #[arg(long, value_name = "TEXT", default_value = "user")]
+    pub(super) key_prefix: String,
+    /// Key size, including the prefix [default: the prefix and 12 digits]
+    #[arg(long, value_name = "BYTES", value_parser = units::bytes)]
+    pub(super) key_size: Option<u32>,
+    /// TTL of every write, such as 30m; a counter gets it when it is created
+    #[arg(long, value_name = "DURATION", value_parser = units::positive_span)]
+    pub(super) ttl: Option<Duration>,
     /// Value size distribution, such as fixed:1k or uniform:100..4k for random bytes, json:1k or json:500..4k for JSON
     #[arg(long, value_name = "KIND", default_value = "fixed:1k")]
     pub(super) value: Lengths,
@@ -96,6 +124,9 @@ pub(super) struct WorkloadArgs {
     /// Write self-verifying values, and check for corruption and stale reads
     #[arg(long, action = ArgAction::SetTrue, value_parser = flag(Check::Nothing, Check::Values))]
     pub(super) validate: Check,
+    /// Read all written keys back after the run, and exit with code 8 if an acknowledged write is missing; implies --validate
+    #[arg(long)]
+    pub(super) verify: bool,
     /// Random seed
     #[arg(long, value_name = "NUMBER", default_value_t = 1)]
     pub(super) seed: u64,
@@ -108,9 +139,12 @@ pub(super) struct ChoiceArgs {
     /// YCSB core workload: a, b, c, d, e or f
     #[arg(long, value_name = "NAME", conflicts_with = "mix")]
     pub(super) workload: Option<String>,
-    /// Weighted operation mix, such as get=95,put=5; operations: get, put, insert, update, delete, scan
+    /// Weighted operation mix, such as get=95,put=5; operations: get, put, insert, update, delete, scan, add, mget, mput
     #[arg(long, value_name = "MIX")]
     pub(super) mix: Option<Mix>,
+    /// Number of keys in an mget or mput
+    #[arg(long, value_name = "COUNT", default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..=1_000))]
+    pub(super) batch: u16,
     /// Key distribution: uniform, zipf:0.99, latest or hotspot:0.2:0.8 [default: from the workload, or uniform]
     #[arg(long, value_name = "DISTRIBUTION")]
     pub(super) dist: Option<Distribution>,
@@ -126,9 +160,10 @@ pub(super) struct PaceArgs {
     /// Arrival process: constant or poisson
     #[arg(long, value_name = "SPACING", default_value_t = Spacing::Constant)]
     pub(super) arrivals: Spacing,
-    /// Maximum number of requests in flight; the same number can be queued, and further ones are dropped
-    #[arg(long, value_name = "COUNT", default_value = "1k", value_parser = units::count)]
-    pub(super) max_inflight: u64,
+    /// Maximum number of requests in flight; the same number can be queued, and further ones are dropped. By default, twice the
+    /// requests of one --deadline, and at least 1k
+    #[arg(long, value_name = "COUNT", value_parser = units::count)]
+    pub(super) max_inflight: Option<u64>,
     /// Number of load-generating processes
     #[arg(long, value_name = "COUNT", default_value_t = 1)]
     pub(super) processes: u64,
@@ -138,9 +173,9 @@ pub(super) struct PaceArgs {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Load")]
 pub(super) struct ExtentArgs {
-    /// Duration of the measurement phase
-    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = units::positive_span)]
-    pub(super) duration: Duration,
+    /// Duration of the measurement phase [default: 30s]
+    #[arg(long, value_name = "DURATION", value_parser = units::positive_span)]
+    pub(super) duration: Option<Duration>,
     /// Number of requests to measure, instead of --duration
     #[arg(long, value_name = "COUNT", conflicts_with = "duration", value_parser = units::count)]
     pub(super) ops: Option<u64>,
@@ -154,6 +189,18 @@ pub(super) struct ExtentArgs {
         value_parser = flag(ShortRuns::Refused, ShortRuns::Forced)
     )]
     pub(super) force: ShortRuns,
+}
+
+/// This machine's part of a run.
+#[derive(Clone, Copy, Debug, Default, Args)]
+#[command(next_help_heading = "Several machines")]
+pub(super) struct ShardArgs {
+    /// Generate part I of N, such as 1/3; all other options describe the whole run
+    #[arg(long, value_name = "I/N", requires = "start_at")]
+    pub(super) shard: Option<Shard>,
+    /// Begin the warm-up at this time, such as 2027-03-01T12:00:00Z, or in Unix seconds
+    #[arg(long, value_name = "TIME", value_parser = units::moment)]
+    pub(super) start_at: Option<u64>,
 }
 
 /// The commands to run and the processes to monitor during a run.
@@ -205,6 +252,8 @@ pub(super) struct LoadArgs {
     #[command(flatten)]
     pub(super) target: TargetArgs,
     #[command(flatten)]
+    pub(super) part: ShardArgs,
+    #[command(flatten)]
     pub(super) watch: WatchArgs,
     #[command(flatten)]
     pub(super) output: OutputArgs,
@@ -232,7 +281,7 @@ pub(super) struct RunArgs {
     #[arg(
         long,
         value_name = "RATE",
-        required_unless_present = "closed",
+        required_unless_present_any = ["closed", "traffic", "rate_file"],
         conflicts_with = "closed",
         value_parser = units::count,
         help_heading = "Load"
@@ -241,8 +290,16 @@ pub(super) struct RunArgs {
     /// Number of closed-loop clients, instead of --rate; latencies then differ from what users see (coordinated omission)
     #[arg(long, value_name = "COUNT", value_parser = units::count, help_heading = "Load")]
     pub(super) closed: Option<u64>,
+    /// A rate that changes during --duration: ramp:1k..10k, steps:1k,2k,4k or spike:1k..4k:10s..20s
+    #[arg(long, value_name = "SHAPE", conflicts_with_all = ["rate", "closed", "ops"], help_heading = "Load")]
+    pub(super) traffic: Option<Shape>,
+    /// CSV file with rows of SECONDS,REQUESTS_PER_SECOND; it sets the duration, or is scaled to --duration
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["rate", "closed", "ops", "traffic"], help_heading = "Load")]
+    pub(super) rate_file: Option<PathBuf>,
     #[command(flatten)]
     pub(super) measured: MeasuredArgs,
+    #[command(flatten)]
+    pub(super) part: ShardArgs,
     #[command(flatten)]
     pub(super) watch: WatchArgs,
     /// Exit with code 8 if this SLO is missed, such as p99<10ms or errors<0.1%; repeatable
@@ -305,6 +362,16 @@ pub(super) struct CompareArgs {
     /// Output format
     #[arg(short, long, value_enum, ignore_case = true, value_name = "FORMAT", default_value_t = Format::Table)]
     pub(super) output: Format,
+}
+
+/// The options of `merge`.
+#[derive(Debug, Args)]
+pub(super) struct MergeArgs {
+    /// Directory of each shard, or its report.json
+    #[arg(value_name = "DIR", required = true)]
+    pub(super) reports: Vec<PathBuf>,
+    #[command(flatten)]
+    pub(super) output: OutputArgs,
 }
 
 /// The options of `hdr`.

@@ -18,11 +18,12 @@ use args::{Cli, Command};
 mod args;
 mod compare;
 mod hdr;
-mod outcome;
+mod merge;
 mod run;
 mod setup;
 mod show;
 mod sweep;
+mod target;
 
 /// Parses and runs a command line. The first argument is the program name.
 pub(crate) fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
@@ -63,6 +64,7 @@ fn execute(command: Command) -> Result<(), Error> {
             Command::Sweep(args) => sweep::sweep(*args).await,
             Command::Show(args) => show::show(&args),
             Command::Compare(args) => compare::compare(&args),
+            Command::Merge(args) => merge::merge(args),
             Command::Hdr(args) => hdr::hdr(&args),
             Command::Agent => serve_as_agent().await,
         }

@@ -5,22 +5,28 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_client::{Client, Level, ProfileFile, find_profile};
+use atoll_client::Level;
 
 use super::args::{
-    ChoiceArgs, ExtentArgs, MeasuredArgs, PaceArgs, TargetArgs, WatchArgs, WorkloadArgs,
+    ChoiceArgs, ExtentArgs, MeasuredArgs, PaceArgs, ShardArgs, TargetArgs, WatchArgs, WorkloadArgs,
 };
-use crate::agent::connect;
+use super::target;
 use crate::clock;
-use crate::controller::{NodeSource, check_nodes};
+use crate::controller::{Control, NodeSource, check_nodes};
+use crate::driver;
 use crate::error::Error;
-use crate::plan::{Answers, Extent, Kind, Pace, Plan, ShortRuns, Target, Workload, Writes};
+use crate::plan::{Check, Extent, Kind, Pace, Plan, RUN_EPOCH, Shard, ShortRuns, Workload, Writes};
+use crate::traffic::Traffic;
+use crate::workload::key_format::KeyFormat;
 use crate::workload::keys::Distribution;
 use crate::workload::levels::Levels;
 use crate::workload::mix::{Mix, Op, ycsb};
 
-/// 2020-01-01T00:00:00Z as Unix time. A run's number is its start time in seconds since then.
-const EPOCH_SECONDS: u64 = 1_577_836_800;
+/// The default of `--duration`.
+pub(super) const DURATION: Duration = Duration::from_secs(30);
+
+/// A later `--start-at` is probably in milliseconds, or has a wrong date.
+const START_AHEAD_MAX: Duration = Duration::from_hours(24);
 
 /// The placeholder datacenter name for `--no-cluster`.
 const NO_DC: &str = "nowhere";
@@ -36,6 +42,8 @@ pub(super) struct PlanOptions<'a> {
     pub(super) workload: &'a WorkloadArgs,
     pub(super) target: &'a TargetArgs,
     pub(super) choice: Choice,
+    pub(super) traffic: Option<Traffic>,
+    pub(super) part: ShardArgs,
 }
 
 impl<'a> PlanOptions<'a> {
@@ -54,6 +62,8 @@ impl<'a> PlanOptions<'a> {
             workload: &args.workload,
             target: &args.target,
             choice: Choice::new(&args.choice)?,
+            traffic: None,
+            part: ShardArgs::default(),
         })
     }
 }
@@ -62,14 +72,15 @@ impl<'a> PlanOptions<'a> {
 pub(super) struct Choice {
     mix: Mix,
     distribution: Distribution,
-    writes: Writes,
+    pub(super) writes: Writes,
+    batch: usize,
 }
 
 impl Choice {
     /// The workload of `load`: insert every key once.
     pub(super) fn load() -> Self {
         let (mix, distribution) = (Mix::only(Op::Insert), Distribution::Uniform);
-        Self { mix, distribution, writes: Writes::Informed }
+        Self { mix, distribution, writes: Writes::Informed, batch: 1 }
     }
 
     /// The workload that the options select.
@@ -85,86 +96,97 @@ impl Choice {
                 ));
             }
         };
-        Ok(Self { mix, distribution: args.dist.unwrap_or(law), writes: args.blind })
+        Ok(Self {
+            mix,
+            distribution: args.dist.unwrap_or(law),
+            writes: args.blind,
+            batch: args.batch.into(),
+        })
     }
 }
 
 /// The run length from `--ops` or `--duration`.
 fn extent(args: &ExtentArgs) -> Extent {
-    args.ops.map_or(Extent::Seconds(args.duration.as_secs_f64()), Extent::Ops)
+    args.ops.map_or(Extent::Seconds(args.duration.unwrap_or(DURATION).as_secs_f64()), Extent::Ops)
 }
 
-/// Builds the plan and, except with `--no-cluster`, connects a client for status queries.
-///
-/// Whatever can be checked without a cluster is checked first.
-pub(super) async fn prepare(
-    options: PlanOptions<'_>,
-) -> Result<(Arc<Plan>, Option<Client>), Error> {
-    let known = match options.target.answers {
-        Answers::Generator => None,
-        Answers::Cluster => {
-            let profile = find_profile(options.target.profile.as_deref())?;
-            let file = ProfileFile::load(&profile)?;
-            Some((profile, file))
-        }
-    };
-    let (profile, file) = known.unzip();
-    let dcs = &options.target.client_dc;
-    let first = dcs.first().cloned();
-    let level = file.as_ref().and_then(|file| file.level);
-    let mut plan = draft(&options, profile.unwrap_or_default(), level)?;
+/// Builds the plan, and connects for questions about the store. Whatever can be checked without the store is checked first.
+pub(super) async fn prepare(options: PlanOptions<'_>) -> Result<(Arc<Plan>, Control), Error> {
+    let mut plan = draft(&options)?;
     let mut problems = plan.check(options.short_runs);
-    for (place, dc) in dcs.iter().enumerate() {
-        if dcs.iter().take(place).any(|other| other == dc) {
-            problems.push(format!("--client-dc: `{dc}` is named twice"));
-        }
-    }
+    problems.extend(target::problems(&options, &plan.target));
+    problems.extend(plan.start_at.and_then(start_problem));
     if !problems.is_empty() {
         return Err(Error::Usage { problems });
     }
-    let control = match &file {
-        Some(file) => Some(connect(file, first.as_deref(), options.target.deadline).await?),
-        None => None,
-    };
+    let mut control = Control { client: None, driver: None };
+    if !plan.target.profile.as_os_str().is_empty() {
+        let dc = options.target.client_dc.first().map(String::as_str);
+        control.client = Some(driver::connect_client(&plan.target, dc).await?);
+    }
+    if !plan.target.endpoints.is_empty() {
+        target::allow_many_connections();
+        control.driver = Some(driver::connect(&plan, 0, 1).await?);
+    }
     if plan.target.dcs.is_empty() {
-        let dc =
-            control.as_ref().map_or_else(|| NO_DC.to_owned(), |client| client.dc().to_string());
+        let dc = control
+            .client
+            .as_ref()
+            .map_or_else(|| NO_DC.to_owned(), |client| client.dc().to_string());
         plan.target.dcs = vec![dc];
     }
     Ok((Arc::new(plan), control))
 }
 
-fn draft(options: &PlanOptions<'_>, profile: PathBuf, level: Option<Level>) -> Result<Plan, Error> {
-    let PlanOptions { workload, target, spread, choice, .. } = options;
-    let default = level.unwrap_or(Level::LocalQuorum);
-    let levels = Levels::new(&workload.levels, default).map_err(Error::usage)?;
-    let run = clock::wall().as_secs().saturating_sub(EPOCH_SECONDS);
-    Ok(Plan {
+fn start_problem(start: u64) -> Option<String> {
+    let now = clock::wall();
+    let is_valid =
+        Duration::from_secs(start).checked_sub(now).is_some_and(|left| left <= START_AHEAD_MAX);
+    let now = humantime::format_rfc3339_seconds(std::time::UNIX_EPOCH + now);
+    (!is_valid).then(|| {
+        format!("--start-at must be within the next 24 hours; this machine's clock shows {now}")
+    })
+}
+
+fn draft(options: &PlanOptions<'_>) -> Result<Plan, Error> {
+    let PlanOptions { workload, spread, choice, part, .. } = options;
+    let (target, level) = target::resolve(options)?;
+    let levels =
+        Levels::new(&workload.levels, level.unwrap_or(Level::LocalQuorum)).map_err(Error::usage)?;
+    let start = part.start_at.map_or_else(clock::wall, Duration::from_secs);
+    let mut plan = Plan {
         kind: options.kind,
         pace: options.pace,
         extent: options.extent,
         warmup_seconds: options.warmup.as_secs_f64(),
-        inflight_max: spread.max_inflight,
+        inflight_max: 0,
         processes: spread.processes,
         workload: Workload {
             mix: choice.mix.clone(),
             keys: workload.keys,
             distribution: choice.distribution,
             lengths: workload.value,
-            levels,
-            check: workload.validate,
+            levels: levels.for_mix(&choice.mix),
+            check: if workload.verify { Check::Values } else { workload.validate },
             writes: choice.writes,
+            key_format: KeyFormat::new(
+                &workload.key_prefix,
+                workload.key_size.map(|bytes| bytes as usize),
+            ),
+            ttl_millis: workload.ttl.map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)),
+            batch: choice.batch,
+            verify: workload.verify,
+            earlier_inserts: 0,
         },
-        target: Target {
-            profile: std::path::absolute(&profile).unwrap_or(profile),
-            keyspace: target.keyspace.clone(),
-            dcs: target.client_dc.clone(),
-            deadline_seconds: target.deadline.map(|deadline| deadline.as_secs_f64()),
-            answers: target.answers,
-        },
+        target,
         seed: workload.seed,
-        run: u32::try_from(run).unwrap_or(u32::MAX),
-    })
+        run: u32::try_from(start.saturating_sub(RUN_EPOCH).as_secs()).unwrap_or(u32::MAX),
+        traffic: options.traffic.clone(),
+        shard: part.shard,
+        start_at: part.start_at,
+    };
+    plan.limit_inflight(spread.max_inflight);
+    Ok(plan)
 }
 
 /// The local node processes whose CPU and memory usage is sampled during the run.
@@ -176,11 +198,12 @@ pub(super) fn nodes(args: &WatchArgs) -> Result<Vec<NodeSource>, Error> {
     Ok(sources)
 }
 
-/// The output directory: the given one, or `out/TIMESTAMP`.
-pub(super) fn folder(asked: Option<PathBuf>) -> PathBuf {
+/// The output directory: the given one, or `out/TIMESTAMP`. Shards start together, so theirs also have their numbers.
+pub(super) fn folder(asked: Option<PathBuf>, shard: Option<Shard>) -> PathBuf {
     asked.unwrap_or_else(|| {
         let now = std::time::UNIX_EPOCH + clock::wall();
         let text = humantime::format_rfc3339_seconds(now).to_string();
-        PathBuf::from("out").join(text.replace(':', ""))
+        let part = shard.map(|shard| format!("-shard-{}", shard.number)).unwrap_or_default();
+        PathBuf::from("out").join(text.replace(':', "") + &part)
     })
 }

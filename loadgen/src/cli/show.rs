@@ -7,13 +7,19 @@ use super::args::{Format, ShowArgs};
 use crate::console::{self, data, table};
 use crate::error::Error;
 use crate::measure::{Histo, Precedence, Tally};
-use crate::plan::{Pace, Plan};
+use crate::plan::Plan;
 use crate::report::{self, Report};
 use crate::units::{grouped, millis, percentage, share, size};
 
 /// Quantiles of every table, with their names.
 pub(super) const QUANTILES: [(&str, f64); 6] =
     [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("p99.9", 0.999), ("p99.99", 0.9999), ("max", 1.0)];
+
+/// Stands for a percentile that is a failed request.
+pub(super) const FAILED: &str = "failed";
+
+pub(super) const UNDERSTATED_PUTS: &str =
+    "the latency of puts excludes their context reads, so it is lower than this release measures";
 
 /// Prints a report.
 ///
@@ -31,7 +37,9 @@ pub(super) fn show(args: &ShowArgs) -> Result<(), Error> {
 pub(super) fn text(report: &Report) -> String {
     let mut lines = vec![headline(report)];
     lines.extend(report.verdict.invalid.iter().map(|reason| format!("INVALID: {reason}")));
+    lines.extend(report.verdict.missed.iter().map(|reason| format!("MISSED: {reason}")));
     lines.extend(report.verdict.warnings.iter().cloned());
+    lines.extend(report.understates_puts().then(|| format!("EARLIER RELEASE: {UNDERSTATED_PUTS}")));
     lines.push(String::new());
     lines.push(latencies(report));
     lines.push(String::new());
@@ -39,6 +47,12 @@ pub(super) fn text(report: &Report) -> String {
     lines.push(facts(report));
     lines.push(resource_usage(report));
     lines.extend(failures(report));
+    if let Some(read) = &report.verification {
+        let [keys, confirmed, wrong, inconclusive, unreadable] =
+            [read.keys, read.confirmed(), read.wrong, read.inconclusive, read.unreadable]
+                .map(grouped);
+        lines.push(format!("read back {keys} keys: confirmed {confirmed}  wrong {wrong}  inconclusive {inconclusive}  unreadable {unreadable}"));
+    }
     for event in &report.events {
         let code = event.exit_code.map_or("no exit code".to_owned(), |code| format!("exit {code}"));
         lines.push(format!("event at {:.1}s: {} ({code})", event.began, escape(&event.command)));
@@ -57,6 +71,8 @@ pub(super) fn summary(report: &Report) -> Value {
         "seconds": report.seconds,
         "valid": report.verdict.invalid.is_empty(),
         "invalid": report.verdict.invalid,
+        "missed": report.verdict.missed,
+        "verification": report.verification,
         "warnings": report.verdict.warnings,
         "throughput": report.throughput(),
         "arrivals": total.arrivals,
@@ -73,11 +89,14 @@ pub(super) fn summary(report: &Report) -> Value {
 }
 
 fn of_series(name: &str, tally: &Tally, report: &Report) -> Value {
+    let ranked = QUANTILES.map(|(name, quantile)| (name, report.total.ranked_ms(tally, quantile)));
     json!({
         "series": name,
         "ok": tally.latency.len(),
         "per_second": tally.latency.len() as f64 / report.seconds.max(1e-9),
         "errors": tally.errors,
+        "failures": tally.failures(),
+        "ranked_ms": Value::from_iter(ranked),
         "first_error": tally.first_error,
         "latency_ms": quantiles(&tally.latency),
         "service_ms": quantiles(&tally.service),
@@ -94,14 +113,11 @@ fn quantiles(histo: &Histo) -> Value {
 
 fn headline(report: &Report) -> String {
     let Plan { workload, warmup_seconds, target, processes, .. } = &report.plan;
-    let pace = match report.plan.pace {
-        Pace::Open { rate, spacing } => {
-            format!("rate {}/s open loop, {spacing}", grouped(crate::units::floor(rate)))
-        }
-        Pace::Closed { callers } => format!("CLOSED LOOP of {callers}"),
-    };
+    let pace = report.plan.describe_pace();
+    let direction = if target.endpoints.is_empty() { "from" } else { "to" };
+    let part = report.plan.shard.map(|shard| format!("  shard {shard}")).unwrap_or_default();
     format!(
-        "{}  {pace}  {:.1}s (+{warmup_seconds:.0}s warm-up)  {}  {} keys {}  {}  from {} in {processes} process(es)",
+        "{}  {pace}  {:.1}s (+{warmup_seconds:.0}s warm-up)  {}  {} keys {}  {}  {direction} {} in {processes} process(es){part}",
         report.began,
         report.seconds,
         workload.mix,
@@ -122,7 +138,9 @@ fn latencies(report: &Report) -> String {
         let rate = tally.latency.len() as f64 / report.seconds.max(1e-9);
         row.push(grouped(crate::units::floor(rate)));
         row.push(format!("{:.2}", share(tally.latency.len(), tally.total()) * 100.0));
-        row.extend(QUANTILES.iter().map(|(_, quantile)| millis(tally.latency.at(*quantile))));
+        row.extend(QUANTILES.map(|(_, quantile)| {
+            report.total.ranked(tally, quantile).map_or(FAILED.to_owned(), millis)
+        }));
         row
     };
     let rows: Vec<Vec<String>> = report.total.series.iter().map(row).collect();
@@ -236,5 +254,16 @@ fn failures(report: &Report) -> Vec<String> {
         (!kinds.is_empty())
             .then(|| format!("errors of {name}: {}; first: {first}", kinds.join(", ")))
     };
-    report.total.series.iter().filter_map(line).collect()
+    let sum = report.total.sum(None);
+    let [refused, timed_out, unknown] =
+        [sum.failures().refused, sum.failures().timed_out, sum.failures().unknown].map(grouped);
+    let times = sum
+        .failure_latency
+        .as_ref()
+        .map(|histo| format!("  after {}", errors(histo)))
+        .unwrap_or_default();
+    let total = (sum.failed() > 0).then(|| {
+        format!("refused {refused}  timed out {timed_out}  outcome unknown {unknown}{times}")
+    });
+    total.into_iter().chain(report.total.series.iter().filter_map(line)).collect()
 }

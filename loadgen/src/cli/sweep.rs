@@ -4,19 +4,19 @@
 
 use std::sync::Arc;
 
-use atoll_client::Client;
-
 use super::args::{Format, SweepArgs};
 use super::setup::{PlanOptions, folder, prepare};
+use super::show::FAILED;
 use crate::console::{data, print_message, table};
-use crate::controller::{RunInputs, run_plan};
+use crate::controller::{Control, RunInputs, run_plan};
 use crate::error::Error;
-use crate::interrupt;
+use crate::judge;
 use crate::plan::{Pace, Plan};
 use crate::report::{self, Report, SCHEMA, Sweep, SweepStep};
 use crate::search::{Judgement, decided, knee};
 use crate::slo::Objective;
 use crate::units::{grouped, percentage, share};
+use crate::workload::mix::Op;
 
 /// Finds the highest rate.
 ///
@@ -27,7 +27,7 @@ pub(super) async fn sweep(args: SweepArgs) -> Result<(), Error> {
     let spacing = args.measured.pace.arrivals;
     let pace = Pace::Open { rate: first as f64, spacing };
     let (plan, control) = prepare(PlanOptions::measured(&args.measured, pace)?).await?;
-    let folder = folder(args.output.out.clone());
+    let folder = folder(args.output.out.clone(), None);
     let mut sweep = Sweep {
         schema: SCHEMA.to_owned(),
         kind: "sweep".to_owned(),
@@ -40,41 +40,63 @@ pub(super) async fn sweep(args: SweepArgs) -> Result<(), Error> {
         steps: Vec::new(),
         knee: None,
     };
-    while let Some(rate) = args.rates.next(&judgements(&sweep.steps, args.retries), args.resolution)
+    report::make_folder(&folder)?;
+    let (mut plan, mut reasons) = ((*plan).clone(), Vec::new());
+    // Wrong data ends the sweep, because a repeated step would hide it.
+    while reasons.is_empty()
+        && let Some(rate) =
+            args.rates.next(&judgements(&sweep.steps, args.retries), args.resolution)
     {
-        let plan = Plan { pace: Pace::Open { rate: rate as f64, spacing }, ..(*plan).clone() };
-        let report = step(plan, control.clone(), rate).await?;
-        if interrupt::is_requested() {
-            return Err(Error::Interrupted);
-        }
+        plan.pace = Pace::Open { rate: rate as f64, spacing };
+        plan.limit_inflight(args.measured.pace.max_inflight);
+        let report = run_step(&plan, &control, &args.objectives, rate).await?;
         let name = format!("step-{:02}-{rate}", sweep.steps.len() + 1);
         report::write(&report, &folder.join(&name))?;
-        let step = judge(&report, rate, &args.objectives, name);
+        if report.interrupted {
+            return Err(Error::Interrupted);
+        }
+        let step = summarize(&report, rate, name);
         let met = if step.missed.is_empty() { "met".to_owned() } else { step.missed.join("; ") };
         print_message(&format!("{}/s: {met}", grouped(rate)));
         sweep.steps.push(step);
         sweep.knee = knee(&judgements(&sweep.steps, args.retries));
         report::write_sweep(&sweep, &folder)?;
+        reasons = judge::violations(&report);
+        // The next step must neither read the keys that this one has cached, nor insert its keys again.
+        plan.seed = plan.seed.wrapping_add(1);
+        let samples = report.intervals.iter().map(|interval| &interval.sample);
+        plan.workload.earlier_inserts +=
+            samples.map(|of| of.sum(Some(Op::Insert)).total() + of.dropped).sum::<u64>();
     }
-    match args.output.output {
-        Format::Table => data(&text(&sweep))?,
-        Format::Json => crate::console::json(&sweep)?,
-    }
+    let printed = match args.output.output {
+        Format::Table => data(&text(&sweep)),
+        Format::Json => crate::console::json(&sweep),
+    };
     print_message(&format!(
         "wrote {}: sweep.json sweep.html, and a folder for each step",
         folder.display()
     ));
-    match sweep.knee {
-        Some(_) => Ok(()),
-        None => Err(Error::Missed {
-            reasons: vec![format!("{}/s, the lowest rate, misses the objectives", grouped(first))],
-        }),
+    if sweep.knee.is_none() {
+        reasons.push(format!("{}/s, the lowest rate, misses the objectives", grouped(first)));
     }
+    if reasons.is_empty() { printed } else { Err(Error::Missed { reasons }) }
 }
 
-async fn step(plan: Plan, control: Option<Client>, rate: u64) -> Result<Report, Error> {
-    let (plan, title) = (Arc::new(plan), format!("{}/s", grouped(rate)));
-    run_plan(RunInputs { plan, control, events: Vec::new(), nodes: Vec::new(), title }).await
+async fn run_step(
+    plan: &Plan,
+    control: &Control,
+    objectives: &[Objective],
+    rate: u64,
+) -> Result<Report, Error> {
+    run_plan(RunInputs {
+        plan: Arc::new(plan.clone()),
+        control: control.clone(),
+        objectives: objectives.to_vec(),
+        events: Vec::new(),
+        nodes: Vec::new(),
+        title: format!("{}/s", grouped(rate)),
+    })
+    .await
 }
 
 fn judgements(steps: &[SweepStep], retries: u8) -> Vec<(u64, Judgement)> {
@@ -83,19 +105,19 @@ fn judgements(steps: &[SweepStep], retries: u8) -> Vec<(u64, Judgement)> {
     decided(&runs, retries)
 }
 
-/// Evaluates one step. An invalid run counts as a miss, because it does not show how the cluster handles that rate.
-fn judge(report: &Report, rate: u64, objectives: &[Objective], folder: String) -> SweepStep {
+/// An invalid run counts as a miss, because it does not show how the cluster handles that rate.
+fn summarize(report: &Report, rate: u64, folder: String) -> SweepStep {
     let total = &report.total;
-    let mut missed: Vec<String> = report.verdict.invalid.clone();
-    missed.extend(objectives.iter().filter_map(|objective| objective.missed(total)));
+    let missed = [&report.verdict.invalid[..], &report.verdict.missed].concat();
     let sum = total.sum(None);
-    let at = |quantile| sum.latency.at(quantile) as f64 / 1e6;
+    let quantiles = [0.5, 0.9, 0.99, 0.999, 1.0];
     SweepStep {
         rate,
         judgement: if missed.is_empty() { Judgement::Met } else { Judgement::Missed },
         missed,
         throughput: report.throughput(),
-        milliseconds: [at(0.5), at(0.9), at(0.99), at(0.999), at(1.0)],
+        milliseconds: quantiles.map(|quantile| sum.latency.at(quantile) as f64 / 1e6),
+        ranked_ms: quantiles.map(|quantile| total.ranked_ms(&sum, quantile)),
         errors: sum.failed(),
         late: share(total.late + total.dropped, total.arrivals),
         scheduling: total.scheduling.at(0.999) as f64 / 1e6,
@@ -108,7 +130,7 @@ fn text(sweep: &Sweep) -> String {
     steps.sort_by_key(|step| step.rate);
     let row = |step: &&SweepStep| {
         let mut row = vec![grouped(step.rate), grouped(crate::units::floor(step.throughput))];
-        row.extend(step.milliseconds.iter().map(|value| format!("{value:.3}")));
+        row.extend(step.ranked_ms.map(|ms| ms.map_or(FAILED.to_owned(), |ms| format!("{ms:.3}"))));
         row.push(grouped(step.errors));
         row.push(percentage(step.late));
         row.push(format!("{:.3}", step.scheduling));

@@ -1,22 +1,85 @@
-//! Reads the nodes' status before and after a run.
+//! Reads the nodes' status before and after a run, and counts them meanwhile.
 //!
 //! Only coordinators can count hedged reads, and their counters cover all clients. The report shows how much the counters grew
 //! during the run. A failed status query does not abort the run.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use atoll_client::{Client, NodeReport, NodeState, NodeStatus};
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
+use crate::clock;
+use crate::driver::{Driver, nodes_up};
+use crate::plan::Plan;
 use crate::report::{Cluster, LinkTime};
 
 /// The timeout of a status query.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Fetches the status of all nodes; `None` without a cluster or on failure.
-pub(super) async fn fetch_status(client: Option<&Client>) -> Option<Vec<NodeReport>> {
-    let client = client?;
-    tokio::time::timeout(STATUS_TIMEOUT, client.status()).await.ok()?.ok()
+/// The interval between two counts of the nodes, and its growth per node: every node answers each query.
+const COUNT_INTERVALS: (Duration, Duration) = (Duration::from_secs(2), Duration::from_millis(50));
+
+/// The connections for questions about the store.
+#[derive(Clone)]
+pub(crate) struct Control {
+    /// Present if there is a profile.
+    pub(crate) client: Option<Client>,
+    /// Present with `--target`.
+    pub(crate) driver: Option<Arc<dyn Driver>>,
+}
+
+/// The task that counts the nodes during a run.
+pub(super) struct Census {
+    over: CancellationToken,
+    task: JoinHandle<Vec<(f64, Option<usize>)>>,
+}
+
+impl Control {
+    /// Fetches the status of all nodes; `None` without a profile or on failure.
+    pub(super) async fn status(&self) -> Option<Vec<NodeReport>> {
+        timeout(STATUS_TIMEOUT, self.client.as_ref()?.status()).await.ok()?.ok()
+    }
+
+    /// Counts the nodes that are up, from the `start` of the warm-up. Of several shards, only the first does.
+    pub(super) fn count_nodes(&self, plan: &Plan, start: Instant, tasks: &TaskTracker) -> Census {
+        let (control, over, warmup) = (self.clone(), CancellationToken::new(), plan.warmup_seconds);
+        if plan.agent(0) > 0 {
+            over.cancel();
+        }
+        let token = over.clone();
+        let task = tasks.spawn(async move {
+            let (mut counts, mut at) = (Vec::new(), start);
+            while let Some(count) = token.run_until_cancelled(control.nodes_up_at(at)).await {
+                counts.push((at.duration_since(start).as_secs_f64() - warmup, count));
+                let (least, per_node) = COUNT_INTERVALS;
+                at = clock::now().max(at + least.max(per_node.mul_f64(count.unwrap_or(0) as f64)));
+            }
+            counts
+        });
+        Census { over, task }
+    }
+
+    async fn nodes_up_at(&self, at: Instant) -> Option<usize> {
+        tokio::time::sleep_until(at.into()).await;
+        match &self.client {
+            Some(client) => timeout(STATUS_TIMEOUT, nodes_up(client)).await.ok()?,
+            None => timeout(STATUS_TIMEOUT, self.driver.as_ref()?.nodes_up()).await.ok()?,
+        }
+    }
+}
+
+impl Census {
+    /// Returns the counts; none if the store has never given one.
+    pub(super) async fn stop(self) -> Vec<(f64, Option<usize>)> {
+        self.over.cancel();
+        let counts = self.task.await.ok();
+        counts.filter(|counts| counts.iter().any(|(_, count)| count.is_some())).unwrap_or_default()
+    }
 }
 
 /// Computes the counter differences between two status snapshots.

@@ -12,17 +12,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_client::Client;
 use tokio_util::task::TaskTracker;
 
 use crate::clock;
+use crate::console::print_message;
 use crate::error::Error;
 use crate::interrupt;
-use crate::measure::{Interval, Phase, Sample};
-use crate::plan::{Extent, Plan};
-use crate::report::{Event, Report, SCHEMA, Verdict};
+use crate::judge::judge;
+use crate::plan::Plan;
+use crate::report::Report;
+use crate::slo::Objective;
 use crate::system;
-use merge::Merge;
 use workers::{AgentEvent, Workers};
 
 mod cluster;
@@ -32,18 +32,23 @@ mod merge;
 mod nodes;
 mod progress;
 
+pub(crate) use cluster::Control;
 pub(crate) use events::ScheduledEvent;
+pub(crate) use merge::Merge;
 pub(crate) use nodes::{NodeSource, check as check_nodes};
 pub(crate) use workers::serve_as_agent;
 
 /// The delay between sending the start message and starting, so that all processes receive it in time.
 const START_DELAY: Duration = Duration::from_millis(200);
 
+/// How long before `--start-at` the processes connect.
+const CONNECT_AHEAD: Duration = Duration::from_secs(20);
+
 /// The inputs of a run.
 pub(crate) struct RunInputs {
     pub(crate) plan: Arc<Plan>,
-    /// The client for the status queries before and after the run; `None` without a cluster.
-    pub(crate) control: Option<Client>,
+    pub(crate) control: Control,
+    pub(crate) objectives: Vec<Objective>,
     pub(crate) events: Vec<ScheduledEvent>,
     pub(crate) nodes: Vec<NodeSource>,
     /// The prefix of the progress line.
@@ -55,15 +60,17 @@ pub(crate) struct RunInputs {
 /// # Errors
 /// [`Error::Client`] if a process cannot connect, [`Error::Agent`] if one fails later.
 pub(crate) async fn run_plan(inputs: RunInputs) -> Result<Report, Error> {
-    let RunInputs { plan, control, events, nodes, title } = inputs;
+    let RunInputs { plan, control, objectives, events, nodes, title } = inputs;
+    wait_to_connect(&plan).await?;
     let tasks = TaskTracker::new();
     let mut workers = Workers::start(&plan, &tasks).await?;
-    let before = cluster::fetch_status(control.as_ref()).await;
-    let start = clock::wall() + START_DELAY;
+    let before = control.status().await;
+    let start = start_time(&plan)?;
     let measured = start + Duration::from_secs_f64(plan.warmup_seconds);
     workers.begin(start).await?;
     let zero = clock::instant_of(measured);
     let watch = nodes::Watch::start(nodes, clock::instant_of(start), zero, &tasks);
+    let census = control.count_nodes(&plan, clock::instant_of(start), &tasks);
     let events = events::start(events, zero);
     let mut progress = progress::RunProgress::new(&plan, title);
     let mut merge = Merge::new(plan.processes);
@@ -88,54 +95,46 @@ pub(crate) async fn run_plan(inputs: RunInputs) -> Result<Report, Error> {
         }
     }
     progress.finish();
-    workers.end().await?;
+    let verification = workers.end().await?;
     let traces = watch.stop();
-    let events = events.finish().await;
-    let after = cluster::fetch_status(control.as_ref()).await;
+    let nodes_up = census.stop().await;
+    let events = events.finish(&plan.target.endpoints).await;
+    let cluster = cluster::compare(before, control.status().await);
     tasks.close();
     tasks.wait().await;
-    let cluster = cluster::compare(before, after);
-    let report = assemble(&plan, merge.finish(), measured, events);
-    Ok(Report { nodes: traces, cluster, ..report })
+    let report = Report::new((*plan).clone(), merge.finish(), measured, system::machine());
+    let interrupted = interrupt::is_requested();
+    let report = Report {
+        events,
+        nodes: traces,
+        cluster,
+        objectives,
+        interrupted,
+        verification,
+        nodes_up,
+        ..report
+    };
+    Ok(Report { verdict: judge(&report), ..report })
 }
 
-fn assemble(
-    plan: &Plan,
-    intervals: Vec<Interval>,
-    measured: Duration,
-    events: Vec<Event>,
-) -> Report {
-    let mut total = Sample::default();
-    let mut last = 0.0_f64;
-    for interval in intervals.iter().filter(|interval| interval.phase == Phase::Measured) {
-        total.add(&interval.sample);
-        last = last.max(interval.begin + interval.seconds);
+/// Waits until it is time to connect for `--start-at`. Connections that were opened earlier could be closed as idle.
+async fn wait_to_connect(plan: &Plan) -> Result<(), Error> {
+    let Some(start) = plan.start_at.map(Duration::from_secs) else { return Ok(()) };
+    let left = start.saturating_sub(clock::wall());
+    print_message(&format!("starting in {} s", left.as_secs()));
+    match tokio::time::timeout(left.saturating_sub(CONNECT_AHEAD), interrupt::asked()).await {
+        Ok(()) => Err(Error::NotStarted),
+        Err(_) => Ok(()),
     }
-    let seconds = match plan.extent {
-        Extent::Seconds(seconds) if !interrupt::is_requested() => seconds,
-        Extent::Seconds(_) | Extent::Ops(_) => last,
-    };
-    let mut verdict = Verdict::of(plan, &total);
-    if interrupt::is_requested() {
-        verdict
-            .warnings
-            .push(format!("INTERRUPTED after {seconds:.0} s: this is a part of the run"));
-    }
-    let began = humantime::format_rfc3339_millis(std::time::UNIX_EPOCH + measured).to_string();
-    Report {
-        schema: SCHEMA.to_owned(),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        commit: option_env!("ATOLL_COMMIT").map(str::to_owned),
-        began,
-        began_unix: measured.as_secs_f64(),
-        machine: system::machine(),
-        plan: plan.clone(),
-        seconds,
-        verdict,
-        total,
-        intervals,
-        events,
-        nodes: Vec::new(),
-        cluster: None,
+}
+
+/// When the warm-up begins, as Unix time.
+fn start_time(plan: &Plan) -> Result<Duration, Error> {
+    let earliest = clock::wall() + START_DELAY;
+    match plan.start_at.map(Duration::from_secs) {
+        Some(start) if start < earliest => Err(Error::usage(
+            "--start-at passed while the run was connecting; start all shards again with a later time",
+        )),
+        start => Ok(start.unwrap_or(earliest)),
     }
 }

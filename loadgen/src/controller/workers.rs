@@ -7,7 +7,7 @@
 //!   {"start": {"secs": …}}        ──stdin──▶    waits for the moment, runs
 //!                                 ◀──stdout──   {"interval": …}   every second
 //!   "stop"                        ──stdin──▶    sends no more requests, if the run is interrupted
-//!                                 ◀──stdout──   "done"            or {"failed": …} at any time
+//!                                 ◀──stdout──   {"done": …}       or {"failed": …} at any time
 //! ```
 //!
 //! Each line is one JSON document. A single-process run spawns no child, and follows the same steps over channels.
@@ -28,18 +28,21 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::task::TaskTracker;
 
 use crate::agent::Agent;
+use crate::endpoint::Login;
 use crate::error::{AgentFailure, Error};
 use crate::interrupt;
-use crate::measure::Interval;
+use crate::measure::{Interval, Verification};
 use crate::plan::Plan;
 
 /// Capacity of the message queue: four seconds of intervals from 64 processes.
 const MESSAGES_MAX: usize = 256;
 
 /// The first message to an agent: the plan and the agent's index.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct Order {
     plan: Plan,
+    /// Those of the plan's endpoints, which are serialized without them.
+    logins: Vec<Login>,
     number: u64,
 }
 
@@ -56,7 +59,7 @@ struct StartMessage {
 enum Line {
     Ready,
     Interval(Box<Interval>),
-    Done,
+    Done(Option<Verification>),
     Failed(AgentFailure),
 }
 
@@ -76,6 +79,7 @@ pub(super) struct Workers {
     children: Vec<Child>,
     /// The number of agents that have not finished.
     left: u64,
+    verifications: Vec<Verification>,
 }
 
 /// The control channel to an agent in this process or in a child.
@@ -88,8 +92,13 @@ impl Workers {
     /// Starts and connects all processes of `plan`.
     pub(super) async fn start(plan: &Arc<Plan>, tasks: &TaskTracker) -> Result<Self, Error> {
         let (sender, lines) = mpsc::channel(MESSAGES_MAX);
-        let mut workers =
-            Self { lines, starts: Vec::new(), children: Vec::new(), left: plan.processes };
+        let mut workers = Self {
+            lines,
+            starts: Vec::new(),
+            children: Vec::new(),
+            left: plan.processes,
+            verifications: Vec::new(),
+        };
         if plan.processes == 1 {
             let (start, starts) = oneshot::channel();
             // Connect before spawning the task, so that a failure is returned with the SDK's original error.
@@ -111,7 +120,7 @@ impl Workers {
                 Some((agent, Line::Failed(failure))) => {
                     return Err(Error::Agent { agent, failure });
                 }
-                Some((agent, Line::Interval(_) | Line::Done)) => {
+                Some((agent, Line::Interval(_) | Line::Done(_))) => {
                     return Err(Error::Agent { agent, failure: unexpected_exit() });
                 }
                 None => return Err(Error::Agent { agent: 0, failure: unexpected_exit() }),
@@ -148,7 +157,10 @@ impl Workers {
         while self.left > 0 {
             match self.lines.recv().await {
                 Some((_, Line::Interval(interval))) => return Some(AgentEvent::Interval(interval)),
-                Some((_, Line::Done)) => self.left -= 1,
+                Some((_, Line::Done(verification))) => {
+                    self.verifications.extend(verification);
+                    self.left -= 1;
+                }
                 Some((_, Line::Ready)) => {}
                 Some((agent, Line::Failed(failure))) => {
                     return Some(AgentEvent::Failed { agent, failure });
@@ -169,13 +181,13 @@ impl Workers {
         }
     }
 
-    /// Waits until all processes have ended.
-    pub(super) async fn end(mut self) -> Result<(), Error> {
+    /// Waits until all processes have ended, and returns the result of `--verify`.
+    pub(super) async fn end(mut self) -> Result<Option<Verification>, Error> {
         self.starts.clear();
         for mut child in self.children {
             child.wait().await.map_err(Error::io("wait for a process of the run"))?;
         }
-        Ok(())
+        Ok(self.verifications.into_iter().reduce(Verification::plus))
     }
 }
 
@@ -196,7 +208,7 @@ async fn run_in_process(
         }
     };
     let (ended, ()) = tokio::join!(agent.run(go.start, sink), forward);
-    let line = ended.map_or_else(|error| Line::Failed(error.to_failure()), |()| Line::Done);
+    let line = ended.map_or_else(|error| Line::Failed(error.to_failure()), Line::Done);
     // Ignore a failed send, which means that the run was aborted.
     let _ = sender.send((0, line)).await;
 }
@@ -211,7 +223,8 @@ async fn spawn(plan: &Plan, number: u64) -> Result<(Child, ChildStdin, ChildStdo
     let (Some(mut stdin), Some(stdout)) = (child.stdin.take(), child.stdout.take()) else {
         return Err(failed()(std::io::Error::other("it has no pipes")));
     };
-    let order = Order { plan: plan.clone(), number };
+    let logins = plan.target.endpoints.iter().map(|endpoint| endpoint.login.clone()).collect();
+    let order = Order { plan: plan.clone(), logins, number };
     send_to_agent(&mut stdin, &order).await.map_err(failed())?;
     Ok((child, stdin, stdout))
 }
@@ -231,7 +244,7 @@ async fn read(number: u64, stdout: ChildStdout, sender: mpsc::Sender<(u64, Line)
         let text = read.ok().flatten();
         let line = text.and_then(|text| serde_json::from_str(&text).ok());
         let line = line.unwrap_or_else(|| Line::Failed(unexpected_exit()));
-        let is_last = matches!(line, Line::Done | Line::Failed(_));
+        let is_last = matches!(line, Line::Done(_) | Line::Failed(_));
         if sender.send((number, line)).await.is_err() || is_last {
             return;
         }
@@ -249,16 +262,19 @@ fn unexpected_exit() -> AgentFailure {
 pub(crate) async fn serve_as_agent() -> Result<(), Error> {
     let ended = serve().await;
     let line = match &ended {
-        Ok(()) => Line::Done,
+        Ok(verification) => Line::Done(verification.clone()),
         Err(error) => Line::Failed(error.to_failure()),
     };
     send_to_controller(&line)?;
-    ended
+    ended.map(drop)
 }
 
-async fn serve() -> Result<(), Error> {
+async fn serve() -> Result<Option<Verification>, Error> {
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
-    let order: Order = read_message(&mut lines).await?;
+    let mut order: Order = read_message(&mut lines).await?;
+    for (endpoint, login) in order.plan.target.endpoints.iter_mut().zip(order.logins) {
+        endpoint.login = login;
+    }
     let agent = Agent::connect(Arc::new(order.plan), order.number).await?;
     send_to_controller(&Line::Ready)?;
     let go: StartMessage = read_message(&mut lines).await?;
@@ -271,7 +287,7 @@ async fn serve() -> Result<(), Error> {
     };
     let run = async {
         let (ended, forwarded) = tokio::join!(agent.run(go.start, sink), forward);
-        ended.and(forwarded)
+        forwarded.and(ended)
     };
     tokio::select! {
         biased;

@@ -2,6 +2,8 @@
 //!
 //! The sequence does not depend on replies, except that `latest` depends on which inserts have completed.
 
+use std::collections::BTreeSet;
+
 use atoll_client::Level;
 use atoll_prng::Prng;
 
@@ -25,7 +27,7 @@ mod purpose {
 }
 
 /// One generated request.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Request {
     pub(crate) op: Op,
     pub(crate) level: Level,
@@ -34,6 +36,8 @@ pub(crate) struct Request {
     /// The index of the request's statistics series.
     pub(crate) series: usize,
     pub(crate) key: u64,
+    /// For a batch, all its keys.
+    pub(crate) batch: Vec<u64>,
     /// For an insert, its index within this process.
     pub(crate) insertion: Option<u64>,
     /// The value size in bytes for a write, or the number of keys for a scan.
@@ -49,6 +53,9 @@ pub(crate) struct Draws {
     mix: Mix,
     levels: Levels,
     keys: Keys,
+    batch: usize,
+    /// Whether each key has one writing process, which then knows what the key must hold.
+    writes_own_keys: bool,
     values: Values,
     series: Vec<(Op, Level, u16)>,
     clients: u16,
@@ -61,7 +68,7 @@ pub(crate) struct Draws {
 impl Draws {
     /// Creates the generator for process `agent`.
     pub(crate) fn new(plan: &Plan, agent: u64) -> Self {
-        let place = (agent, plan.processes);
+        let place = (agent, plan.agents());
         let clients = u16::try_from(plan.target.dcs.len()).unwrap_or(u16::MAX);
         let dc = |name: &str| plan.target.dcs.iter().position(|dc| dc == name);
         let index = |name: &str| dc(name).and_then(|dc| u16::try_from(dc).ok()).unwrap_or(0);
@@ -70,9 +77,15 @@ impl Draws {
             kind: plan.kind,
             mix: plan.workload.mix.clone(),
             levels: plan.workload.levels.clone(),
-            keys: Keys::new(plan.workload.distribution, plan.workload.keys, place),
+            keys: Keys::new(plan.workload.distribution, plan.workload.keys, place)
+                .skipping(plan.workload.earlier_inserts),
+            batch: plan.workload.batch,
+            writes_own_keys: plan.workload.verify,
             values: values(plan, agent),
-            series: series.iter().map(|s| (s.op, s.level, index(&s.dc))).collect(),
+            series: series
+                .iter()
+                .map(|s| (s.op, s.level.unwrap_or(Level::LocalQuorum), index(&s.dc)))
+                .collect(),
             clients,
             place,
             drawn: 0,
@@ -98,16 +111,42 @@ impl Draws {
                 self.insertions += 1;
                 (self.keys.inserted(insertion), Some(insertion))
             }
-            (Kind::Run, _) => (self.keys.draw(ended, prng), None),
+            (Kind::Run, _) => (self.draw_key(op, ended), None),
         };
+        let batch = match op {
+            Op::Mget | Op::Mput => self.draw_batch(op, key, ended),
+            _ => Vec::new(),
+        };
+        let prng = &mut self.prng;
         let length = match op {
-            Op::Get | Op::Delete => 0,
+            Op::Get | Op::Mget | Op::Delete | Op::Add => 0,
             Op::Scan => u32::try_from(prng.between(1, SCAN_KEYS_MAX)).unwrap_or(1),
-            Op::Put | Op::Insert | Op::Update => self.values.length(prng),
+            Op::Put | Op::Mput | Op::Insert | Op::Update => self.values.length(prng),
         };
         self.drawn += 1;
         let salt = prng.bits();
-        Request { op, level, client, series, key, insertion, length, salt }
+        Request { op, level, client, series, key, batch, insertion, length, salt }
+    }
+
+    /// Draws distinct keys. One that is already in the batch is replaced by a uniformly drawn one.
+    fn draw_batch(&mut self, op: Op, first: u64, ended: u64) -> Vec<u64> {
+        let mut batch = BTreeSet::from([first]);
+        while batch.len() < self.batch {
+            if !batch.insert(self.draw_key(op, ended)) {
+                let key = self.keys.draw_uniformly(&mut self.prng);
+                batch.insert(self.assigned(op, key));
+            }
+        }
+        batch.into_iter().collect()
+    }
+
+    fn draw_key(&mut self, op: Op, ended: u64) -> u64 {
+        let key = self.keys.draw(ended, &mut self.prng);
+        self.assigned(op, key)
+    }
+
+    fn assigned(&self, op: Op, key: u64) -> u64 {
+        if self.writes_own_keys && op.is_write() { self.keys.own(key) } else { key }
     }
 }
 

@@ -25,7 +25,7 @@ fn series_fit_their_requests_and_clients_take_turns() {
     for number in 0..1_000u64 {
         let request = draws.next(0);
         let of = &series[request.series];
-        assert_eq!((of.op, of.level), (request.op, request.level));
+        assert_eq!((of.op, of.level), (request.op, Some(request.level)));
         assert_eq!(u64::from(request.client), number % 2);
         assert_eq!(of.dc, plan.target.dcs[usize::from(request.client)]);
         assert_eq!(request.length, if request.op == Op::Put { 100 } else { 0 });
@@ -45,4 +45,12 @@ fn the_processes_of_a_load_write_every_key_once() {
     }
     assert_eq!(keys.len(), 1_000);
     assert_eq!(keys.into_iter().collect::<BTreeSet<_>>(), (0..1_000).collect());
+}
+
+#[test]
+fn a_batch_has_distinct_keys_whatever_the_skew() {
+    let mut plan = plan();
+    (plan.workload.mix, plan.workload.keys, plan.workload.verify) = (Mix::only(Op::Mput), 20, true);
+    plan.workload.distribution = "zipf:10".parse().unwrap();
+    assert_eq!(Draws::new(&plan, 1).next(0).batch, Vec::from_iter((1..20).step_by(2)));
 }

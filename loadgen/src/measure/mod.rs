@@ -12,7 +12,9 @@
 mod histo;
 mod shards;
 mod tally;
+mod verification;
 
 pub(crate) use histo::Histo;
 pub(crate) use shards::{Done, Shards, Wait};
 pub(crate) use tally::{Facts, Interval, Phase, Precedence, Sample, Series, Tally, Usage};
+pub(crate) use verification::Verification;

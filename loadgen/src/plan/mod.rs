@@ -5,24 +5,38 @@
 //! - The processes of a run differ only in their index.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::arrivals::Spacing;
+use crate::endpoint::{Endpoint, Protocol, TlsFiles};
 use crate::measure::Series;
+use crate::traffic::Traffic;
+use crate::units;
+use crate::workload::key_format::KeyFormat;
 use crate::workload::keys::Distribution;
 use crate::workload::levels::Levels;
 use crate::workload::mix::{Mix, Op};
-use crate::workload::value::{HEADER_BYTES, Lengths};
+use crate::workload::value::Lengths;
+
+mod check;
+mod describe;
+mod shard;
+
+pub(crate) use shard::Shard;
 
 #[cfg(test)]
 pub(crate) mod tests;
 
-/// Minimum length of the measured phase in seconds: long enough to include page cache reclaim, a flush and a few gossip rounds.
-const SECONDS_MIN: f64 = 10.0;
+/// The request timeout if neither an option nor the profile sets one. Matches the SDK's default.
+const DEADLINE: Duration = Duration::from_secs(1);
 
-/// Maximum number of processes. Each has its own runtime, and no machine has spare cores for more.
-const PROCESSES_MAX: u64 = 64;
+/// The bounds of the default limit on requests in flight. The upper one takes a few GB.
+const INFLIGHT_DEFAULT: (u64, u64) = (1_000, 1_000_000);
+
+/// 2020-01-01T00:00:00Z as Unix time.
+pub(crate) const RUN_EPOCH: Duration = Duration::from_secs(1_577_836_800);
 
 /// The kind of run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,7 +54,7 @@ pub(crate) enum Kind {
 pub(crate) enum Pace {
     /// Open loop: requests follow a schedule, whether or not earlier ones have completed.
     Open {
-        /// Arrivals per second, of all processes together.
+        /// Arrivals per second, of all processes together. With changing traffic, their mean.
         rate: f64,
         /// The arrival process.
         spacing: Spacing,
@@ -99,7 +113,7 @@ pub(crate) enum Answers {
 /// Whether the minimum run length is enforced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ShortRuns {
-    /// The measured phase must last at least [`SECONDS_MIN`].
+    /// The measured phase must last at least 10 s.
     Refused,
     /// Any length is allowed (`--force`).
     Forced,
@@ -116,6 +130,19 @@ pub(crate) struct Workload {
     pub(crate) levels: Levels,
     pub(crate) check: Check,
     pub(crate) writes: Writes,
+    #[serde(default)]
+    pub(crate) key_format: KeyFormat,
+    /// The TTL of every write.
+    pub(crate) ttl_millis: Option<u64>,
+    /// The number of keys in an `mget` or `mput`.
+    #[serde(default)]
+    pub(crate) batch: usize,
+    /// Whether all writes are read back after the run.
+    #[serde(default)]
+    pub(crate) verify: bool,
+    /// An upper bound for the inserts of one process in the earlier steps of a sweep.
+    #[serde(default)]
+    pub(crate) earlier_inserts: u64,
 }
 
 /// The cluster and keyspace under test.
@@ -123,13 +150,21 @@ pub(crate) struct Workload {
 pub(crate) struct Target {
     pub(crate) profile: PathBuf,
     pub(crate) keyspace: String,
-    /// The datacenters that have a client in every process, by name.
+    /// The datacenters that have a client in every process, by name. With `endpoints`, their hosts and ports.
     pub(crate) dcs: Vec<String>,
     /// The request timeout in seconds. Defaults to the profile's.
     pub(crate) deadline_seconds: Option<f64>,
     /// The source of replies. Absent in reports from earlier versions, which always used a cluster.
     #[serde(default)]
     pub(crate) answers: Answers,
+    /// The servers that are driven instead of the profile's cluster.
+    #[serde(default)]
+    pub(crate) endpoints: Vec<Endpoint>,
+    /// The most connections of a process to each endpoint.
+    #[serde(default)]
+    pub(crate) connections: u64,
+    #[serde(default)]
+    pub(crate) tls: TlsFiles,
 }
 
 /// The whole configuration of a run.
@@ -141,6 +176,7 @@ pub(crate) struct Plan {
     pub(crate) warmup_seconds: f64,
     /// Maximum requests in flight across all processes. The same number may be queued.
     pub(crate) inflight_max: u64,
+    /// The number of processes on each machine.
     pub(crate) processes: u64,
     pub(crate) workload: Workload,
     pub(crate) target: Target,
@@ -148,54 +184,61 @@ pub(crate) struct Plan {
     pub(crate) seed: u64,
     /// The start time in seconds since 2020, which distinguishes this run's values from those of other runs.
     pub(crate) run: u32,
+    pub(crate) traffic: Option<Traffic>,
+    /// This machine's part of the run.
+    pub(crate) shard: Option<Shard>,
+    /// When the warm-up begins, in Unix seconds.
+    pub(crate) start_at: Option<u64>,
+}
+
+impl Workload {
+    pub(crate) fn ttl(&self) -> Option<Duration> {
+        self.ttl_millis.map(Duration::from_millis)
+    }
+
+    fn has_batches(&self) -> bool {
+        self.mix.has(Op::Mget) || self.mix.has(Op::Mput)
+    }
+}
+
+impl Target {
+    pub(crate) fn deadline(&self) -> Duration {
+        let given =
+            self.deadline_seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+        given.unwrap_or(DEADLINE)
+    }
+
+    /// `None` for Atoll's own protocol.
+    pub(crate) fn protocol(&self) -> Option<Protocol> {
+        self.endpoints.first().map(Endpoint::protocol)
+    }
+
+    pub(crate) fn has_levels(&self) -> bool {
+        self.protocol() != Some(Protocol::Redis)
+    }
 }
 
 impl Plan {
-    /// Returns all problems with the plan, each with a suggested fix.
-    pub(crate) fn check(&self, short_runs: ShortRuns) -> Vec<String> {
-        let mut problems = Vec::new();
-        let seconds = self.expected_seconds();
-        let is_short = seconds.is_some_and(|seconds| seconds < SECONDS_MIN);
-        if self.kind == Kind::Run && is_short && short_runs == ShortRuns::Refused {
-            problems.push(format!(
-                "the measured phase would take {:.1} s, and below {SECONDS_MIN} s percentiles are chance: measure longer, or add --force",
-                seconds.unwrap_or_default()
-            ));
-        }
-        if self.inflight_max < self.processes {
-            problems.push(format!(
-                "--max-inflight {} is less than one for each of {} processes: raise it",
-                self.inflight_max, self.processes
-            ));
-        }
-        if !(1..=PROCESSES_MAX).contains(&self.processes) {
-            problems.push(format!("--processes {}: from 1 to {PROCESSES_MAX}", self.processes));
-        }
-        if let Pace::Closed { callers } = self.pace
-            && callers < self.processes
-        {
-            problems.push(format!(
-                "--closed {callers} is less than one for each of {} processes: raise it",
-                self.processes
-            ));
-        }
-        let is_checked = self.workload.check == Check::Values;
-        if is_checked && (self.workload.lengths.least as usize) < HEADER_BYTES {
-            problems.push(format!(
-                "--validate needs values of {HEADER_BYTES} bytes and more, and --value {} has shorter ones",
-                self.workload.lengths
-            ));
-        }
-        if is_checked && self.target.answers == Answers::Generator {
-            problems.push(
-                "--no-cluster keeps no values that --validate could check: leave one out"
-                    .to_owned(),
-            );
-        }
-        if self.target.dcs.len() > usize::from(u16::MAX) {
-            problems.push("--client-dc: too many".to_owned());
-        }
-        problems
+    /// The number of processes on all machines.
+    pub(crate) fn agents(&self) -> u64 {
+        self.processes.saturating_mul(self.shard.map_or(1, |shard| shard.count))
+    }
+
+    /// The index of this machine's `process` among those of all machines.
+    pub(crate) fn agent(&self, process: u64) -> u64 {
+        self.shard.map_or(process, |shard| process * shard.count + shard.number - 1)
+    }
+
+    /// Sets the limit on requests in flight. By default, no stall of the store reaches it: a put and its context read can each
+    /// take the whole deadline.
+    pub(crate) fn limit_inflight(&mut self, given: Option<u64>) {
+        let peak = match self.pace {
+            Pace::Open { rate, .. } => self.traffic.as_ref().map_or(rate, Traffic::peak),
+            Pace::Closed { .. } => 0.0,
+        };
+        let stalled = units::floor(peak * self.target.deadline().as_secs_f64() * 2.0);
+        let (least, most) = INFLIGHT_DEFAULT;
+        self.inflight_max = given.unwrap_or(stalled.clamp(least, most).max(self.agents()));
     }
 
     /// The expected duration of the measured phase in seconds, if known.
@@ -211,13 +254,13 @@ impl Plan {
     pub(crate) fn ops_of(&self, agent: u64) -> Option<u64> {
         match self.extent {
             Extent::Seconds(_) => None,
-            Extent::Ops(ops) => Some(crate::workload::keys::share(ops, (agent, self.processes))),
+            Extent::Ops(ops) => Some(crate::workload::keys::share(ops, (agent, self.agents()))),
         }
     }
 
     /// The share of `total` that process `agent` has, at least one.
     pub(crate) fn share(&self, total: u64, agent: u64) -> u64 {
-        crate::workload::keys::share(total, (agent, self.processes)).max(1)
+        crate::workload::keys::share(total, (agent, self.agents())).max(1)
     }
 
     /// All combinations of operation, level and client datacenter in this run.
@@ -226,7 +269,11 @@ impl Plan {
         for op in Op::ALL.into_iter().filter(|op| self.workload.mix.has(*op)) {
             for level in self.workload.levels.of(op) {
                 for dc in &self.target.dcs {
-                    series.push(Series { op, level, dc: dc.clone() });
+                    series.push(Series {
+                        op,
+                        level: self.target.has_levels().then_some(level),
+                        dc: dc.clone(),
+                    });
                 }
             }
         }

@@ -23,6 +23,11 @@ pub(crate) fn plan() -> Plan {
             levels: Levels::new(&["get=ONE,QUORUM".parse().unwrap()], Level::LocalQuorum).unwrap(),
             check: Check::Values,
             writes: Writes::Informed,
+            key_format: Default::default(),
+            ttl_millis: None,
+            batch: 10,
+            verify: false,
+            earlier_inserts: 0,
         },
         target: Target {
             profile: "client.toml".into(),
@@ -30,9 +35,15 @@ pub(crate) fn plan() -> Plan {
             dcs: vec!["eu".to_owned(), "us".to_owned()],
             deadline_seconds: None,
             answers: Answers::Cluster,
+            endpoints: Vec::new(),
+            connections: 64,
+            tls: Default::default(),
         },
         seed: 1,
         run: 2,
+        traffic: None,
+        shard: None,
+        start_at: None,
     }
 }
 
@@ -83,4 +94,17 @@ fn requests_are_dealt_to_processes() {
     plan.extent = Extent::Ops(101);
     assert_eq!((plan.ops_of(0), plan.ops_of(1)), (Some(51), Some(50)));
     assert_eq!(plan.share(1, 1), 1);
+}
+
+#[test]
+fn the_default_room_outlasts_a_stall() {
+    let mut plan = plan();
+    plan.pace = Pace::Open { rate: 2_000.0, spacing: Spacing::Constant };
+    for (deadline, given, expected) in
+        [(None, None, 4_000), (Some(0.1), None, 1_000), (None, Some(7), 7)]
+    {
+        plan.target.deadline_seconds = deadline;
+        plan.limit_inflight(given);
+        assert_eq!(plan.inflight_max, expected);
+    }
 }

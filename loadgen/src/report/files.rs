@@ -19,8 +19,15 @@ pub(crate) fn write(report: &Report, folder: &Path) -> Result<Vec<String>, Error
     let mut files = vec![("report.json".to_owned(), to_json(report)?)];
     files.push(("report.html".to_owned(), page::render(report)?.into_bytes()));
     for op in report.total.ops() {
-        let log = hlog::render(report, op).map_err(Error::io("encode an interval log"))?;
-        files.push((format!("{}.hlog", op.name()), log));
+        let log =
+            |select| hlog::render(report, op, select).map_err(Error::io("encode an interval log"));
+        files.push((format!("{}.hlog", op.name()), log(|tally| Some(&tally.latency))?));
+        if report.total.sum(Some(op)).failure_latency.is_some() {
+            files.push((
+                format!("{}.failed.hlog", op.name()),
+                log(|tally| tally.failure_latency.as_ref())?,
+            ));
+        }
         let text = hgrm::render(&report.total.sum(Some(op)).latency);
         files.push((format!("{}.hgrm", op.name()), text.into_bytes()));
     }
@@ -62,7 +69,8 @@ fn parse<T: DeserializeOwned>(path: &Path, bytes: &[u8]) -> Result<T, Error> {
     serde_json::from_slice(bytes).map_err(|error| Error::file(path, format!("not JSON: {error}")))
 }
 
-fn make(folder: &Path) -> Result<(), Error> {
+/// Creates `folder`. A run does this first, so that it cannot end without a place for its report.
+pub(crate) fn make(folder: &Path) -> Result<(), Error> {
     fs::create_dir_all(folder).map_err(Error::io(format!("make {}", folder.display())))
 }
 

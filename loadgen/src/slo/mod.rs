@@ -4,11 +4,12 @@
 //! |---|---|---|
 //! | `pN` (such as `p99.9`), `max`, `mean` | duration | latency from the scheduled time; prefix `get.` etc. for one operation |
 //! | `scheduling.pN`, `scheduling.max` | duration | scheduling error: how late the generator started requests |
-//! | `errors` | percent | failures among completed requests; also accepts an operation prefix |
+//! | `errors` | percent | failures among the completed requests of each operation, or with a prefix of one |
 //! | `late` | percent | late or dropped requests among those scheduled |
 //! | `stale`, `corrupt`, `siblings` | count | replies of that kind |
 //!
 //! Invariants
+//! - A failed or dropped request counts as infinitely slow.
 //! - An objective for an operation that never ran counts as missed, because there is no evidence that it holds.
 
 use std::fmt;
@@ -54,33 +55,44 @@ enum Comparison {
 }
 
 impl Objective {
-    /// Whether this objective limits the error rate.
-    pub(crate) fn limits_errors(&self) -> bool {
-        self.metric == Metric::Errors
+    /// Whether this objective limits the error rate of `op`.
+    pub(crate) fn limits_errors(&self, op: Op) -> bool {
+        self.metric == Metric::Errors && self.op.is_none_or(|own| own == op)
     }
 
     /// Returns `None` if the measured phase meets the objective, or else a message with the observed value.
     pub(crate) fn missed(&self, total: &Sample) -> Option<String> {
-        let tally = total.sum(self.op);
+        let of_op = |op: Op| Some(format!("{} of {}", self.missed_by(total, Some(op))?, op.name()));
+        let mut ops =
+            total.ops().into_iter().filter(|op| self.op.is_none() && self.limits_errors(*op));
+        ops.find_map(of_op).or_else(|| self.missed_by(total, self.op))
+    }
+
+    fn missed_by(&self, total: &Sample, op: Option<Op>) -> Option<String> {
+        let tally = total.sum(op);
         if tally.total() == 0 {
             return Some(format!("{}: no such request was measured", self.text));
         }
+        let latency = |nanos: Option<u64>| match nanos {
+            Some(nanos) => (nanos as f64, format!("{} ms", units::millis(nanos))),
+            None if tally.failed() == 0 => {
+                (f64::INFINITY, format!("{} requests were dropped", total.dropped))
+            }
+            None => (
+                f64::INFINITY,
+                format!(
+                    "{} of {} requests failed, which counts as too slow",
+                    tally.failed(),
+                    tally.total()
+                ),
+            ),
+        };
         let (value, shown) = match self.metric {
-            Metric::Quantile(_) | Metric::Mean if tally.latency.is_empty() => {
-                return Some(format!("{}: no request succeeded", self.text));
-            }
-            Metric::Quantile(quantile) => {
-                let nanos = tally.latency.at(quantile);
-                (nanos as f64, format!("{} ms", units::millis(nanos)))
-            }
+            Metric::Quantile(quantile) => latency(total.ranked(&tally, quantile)),
             Metric::Mean => {
-                let nanos = tally.latency.mean();
-                (nanos, format!("{} ms", units::millis(units::floor(nanos))))
+                latency(total.ranked(&tally, 1.0).map(|_| units::floor(tally.latency.mean())))
             }
-            Metric::Scheduling(quantile) => {
-                let nanos = total.scheduling.at(quantile);
-                (nanos as f64, format!("{} ms", units::millis(nanos)))
-            }
+            Metric::Scheduling(quantile) => latency(Some(total.scheduling.at(quantile))),
             Metric::Errors => fraction(tally.failed(), tally.total()),
             Metric::Late => fraction(total.late + total.dropped, total.arrivals),
             Metric::Stale => counted(tally.facts.stale),

@@ -19,11 +19,14 @@ fn sample() -> Sample {
 #[test]
 fn objectives_are_met_or_missed() {
     for (text, met) in [
-        ("get.p50<51ms", true),
-        ("get.p50<50ms", false),
-        ("p99.99<1s", true),
+        ("get.p50<52ms", true),
+        ("get.p50<51ms", false),
+        ("p98<1s", true),
+        ("p99.99<1s", false),
+        ("mean<1s", false),
         ("max<400ms", false),
-        ("get.max < 101ms", true),
+        ("get.p98 < 101ms", true),
+        ("get.max < 101ms", false),
         ("put.errors<=0%", true),
         ("errors<1%", true),
         ("errors<0.5%", false),

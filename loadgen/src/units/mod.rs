@@ -63,6 +63,17 @@ pub(crate) fn positive_span(text: &str) -> Result<Duration, String> {
     parse_positive_span(text).map_err(|error| error.to_string())
 }
 
+/// Parses a time in UTC, or Unix seconds.
+pub(crate) fn moment(text: &str) -> Result<u64, String> {
+    let dated = || humantime::parse_rfc3339(text).ok()?.duration_since(std::time::UNIX_EPOCH).ok();
+    let seconds = text.parse().ok().or_else(|| Some(dated()?.as_secs()));
+    seconds.ok_or_else(|| {
+        format!(
+            "`{text}` is not a time; write one in UTC such as 2027-03-01T12:00:00Z, or Unix seconds"
+        )
+    })
+}
+
 /// A count with a space between groups of three digits.
 pub(crate) fn grouped(value: u64) -> String {
     let digits = value.to_string();

@@ -3,6 +3,7 @@
 //! `mix` chooses the operation, `keys` the key (with `zipf` and `scramble`), and `levels` the consistency level. `value`
 //! generates and validates values, and `staleness` detects stale reads.
 
+pub(crate) mod key_format;
 pub(crate) mod keys;
 pub(crate) mod levels;
 pub(crate) mod mix;

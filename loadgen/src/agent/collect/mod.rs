@@ -11,10 +11,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use atoll_client::Client;
 use tokio::sync::mpsc;
 
 use super::execute::Executor;
+use crate::driver::Counters;
 use crate::measure::{Interval, Phase, Sample, Usage};
 use crate::system;
 use crate::units::NANOS;
@@ -31,7 +31,6 @@ const REST_NS: u64 = 500_000_000;
 /// The state of the collector thread.
 pub(crate) struct Collector {
     pub(crate) executor: Arc<Executor>,
-    pub(crate) clients: Vec<Client>,
     pub(crate) sink: mpsc::Sender<Interval>,
     pub(crate) is_over: Arc<AtomicBool>,
 }
@@ -39,7 +38,7 @@ pub(crate) struct Collector {
 /// Cumulative counters at the end of the previous interval.
 struct PreviousTotals {
     end: u64,
-    retries: u64,
+    counters: Counters,
     usage: Usage,
     /// Measured-phase data that was drained with a warm-up interval, held over for the next interval.
     carried: Sample,
@@ -50,7 +49,7 @@ impl Collector {
     pub(crate) fn run(self) {
         let usage = system::usage(None).unwrap_or_default();
         let mut before =
-            PreviousTotals { end: 0, retries: self.retries(), usage, carried: Sample::default() };
+            PreviousTotals { end: 0, counters: self.counters(), usage, carried: Sample::default() };
         let mut index = 0;
         loop {
             let is_last = !self.wait((index + 1) * INTERVAL_NS);
@@ -94,8 +93,9 @@ impl Collector {
             false => (index + 1) * INTERVAL_NS,
             true => timeline.now().min(timeline.end().unwrap_or(u64::MAX)).max(before.end),
         };
-        let retries = self.retries();
-        measured.retries = retries - before.retries;
+        let counters = self.counters();
+        measured.retries = counters.retries - before.counters.retries;
+        measured.connection_waits = counters.connection_waits - before.counters.connection_waits;
         let usage = system::usage(None).unwrap_or(before.usage);
         let spent = Usage { cpu_seconds: usage.cpu_seconds - before.usage.cpu_seconds, ..usage };
         let span = (before.end, end);
@@ -103,7 +103,7 @@ impl Collector {
         if end <= timeline.warmup() && !is_last {
             before.carried = std::mem::take(&mut measured);
         }
-        (before.end, before.retries, before.usage) = (end, retries, usage);
+        (before.end, before.counters, before.usage) = (end, counters, usage);
         let parts = [(Phase::Warmup, warmup), (Phase::Measured, measured)];
         let of_phase = |(phase, sample): (Phase, Sample)| {
             let (begin, seconds) = part(phase, span, timeline.warmup());
@@ -124,8 +124,12 @@ impl Collector {
         parts.into_iter().filter_map(of_phase).collect()
     }
 
-    fn retries(&self) -> u64 {
-        self.clients.iter().map(|client| client.counters().retries).sum()
+    fn counters(&self) -> Counters {
+        let all = || self.executor.drivers.iter().map(|driver| driver.counters());
+        Counters {
+            retries: all().map(|of| of.retries).sum::<u64>() + self.executor.retries.count(),
+            connection_waits: all().map(|of| of.connection_waits).sum(),
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use super::args::{CompareArgs, Format};
+use super::show::UNDERSTATED_PUTS;
 use crate::console::{self, data, print_message, table};
 use crate::error::Error;
 use crate::report::{self, Report};
@@ -11,7 +12,7 @@ use crate::units::{grouped, millis, share};
 use crate::workload::mix::Op;
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 /// The metrics compared for each operation.
 const MEASURES: [(&str, Measure); 5] = [
@@ -73,6 +74,7 @@ pub(super) fn compare(args: &CompareArgs) -> Result<(), Error> {
         .map(|row| format!("{} {}: {:+.1}%", row.op, row.measure, row.difference.change * 100.0))
         .collect();
     worse.extend(more_failures(&before, &after));
+    worse.extend(crate::judge::violations(&after));
     if worse.is_empty() { Ok(()) } else { Err(Error::Missed { reasons: worse }) }
 }
 
@@ -146,21 +148,26 @@ fn more_failures(before: &Report, after: &Report) -> Vec<String> {
 
 /// Lists differences in settings or machine that may distort the comparison.
 fn differing(before: &Report, after: &Report) -> Vec<String> {
-    let mut notes = Vec::new();
-    let mut note = |what: &str, x: String, y: String| {
-        if x != y {
-            notes.push(format!("{what} differs: {x} before, {y} after"));
+    let (x, y) = (&before.machine, &after.machine);
+    let machines = [("machine", [&x.host, &y.host]), ("kernel", [&x.kernel, &y.kernel])];
+    let machines = machines
+        .into_iter()
+        .filter(|(_, [x, y])| x != y)
+        .map(|(name, both)| (name, both.map(String::clone)));
+    let differences = before.plan.differences(&after.plan).into_iter().chain(machines);
+    let mut notes = Vec::from_iter(
+        differences.map(|(name, [x, y])| format!("{name} differs: {x} before, {y} after")),
+    );
+    for (name, report) in [("first", before), ("second", after)] {
+        notes.extend(
+            report.understates_puts().then(|| format!("in the {name} run, {UNDERSTATED_PUTS}")),
+        );
+        if let failed @ 1.. = report.total.sum(None).failed() {
+            notes.push(format!(
+                "{} requests of the {name} run failed; these percentiles are those of the others",
+                grouped(failed)
+            ));
         }
-    };
-    let (x, y) = (&before.plan, &after.plan);
-    note("pace", format!("{:?}", x.pace), format!("{:?}", y.pace));
-    note("mix", x.workload.mix.to_string(), y.workload.mix.to_string());
-    note("keys", x.workload.keys.to_string(), y.workload.keys.to_string());
-    note("popularity", x.workload.distribution.to_string(), y.workload.distribution.to_string());
-    note("values", x.workload.lengths.to_string(), y.workload.lengths.to_string());
-    note("clients", x.target.dcs.join(","), y.target.dcs.join(","));
-    note("processes", x.processes.to_string(), y.processes.to_string());
-    note("machine", before.machine.host.clone(), after.machine.host.clone());
-    note("kernel", before.machine.kernel.clone(), after.machine.kernel.clone());
+    }
     notes
 }

@@ -2,11 +2,10 @@
 
 use super::{more_failures, rows};
 use crate::measure::{Interval, Phase, Sample, Tally, Usage};
-use crate::report::{Report, SCHEMA, Verdict};
+use crate::report::Report;
 
 /// Builds a 20-second report. Each second has 40 successful gets with latencies around `micros`, plus `failed` failures.
-fn report(micros: u64, failed: u64) -> Report {
-    let mut total = Sample::default();
+pub(in crate::cli) fn report(micros: u64, failed: u64) -> Report {
     let mut intervals = Vec::new();
     for index in 0..20u64 {
         let mut tally = Tally::default();
@@ -18,7 +17,6 @@ fn report(micros: u64, failed: u64) -> Report {
         }
         let sample =
             Sample { series: [("get/ONE/eu".to_owned(), tally)].into(), ..Sample::default() };
-        total.add(&sample);
         let (begin, usage) = (index as f64, Usage::default());
         intervals.push(Interval {
             index,
@@ -30,22 +28,7 @@ fn report(micros: u64, failed: u64) -> Report {
             pacer: None,
         });
     }
-    Report {
-        schema: SCHEMA.to_owned(),
-        version: String::new(),
-        commit: None,
-        began: String::new(),
-        began_unix: 0.0,
-        machine: crate::system::Machine::default(),
-        plan: crate::plan::tests::plan(),
-        seconds: 20.0,
-        verdict: Verdict { invalid: Vec::new(), warnings: Vec::new() },
-        total,
-        intervals,
-        events: Vec::new(),
-        nodes: Vec::new(),
-        cluster: None,
-    }
+    Report::new(crate::plan::tests::plan(), intervals, Default::default(), Default::default())
 }
 
 #[test]

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::clock;
+use crate::endpoint::Endpoint;
 use crate::report::Event;
 use crate::units;
 
@@ -60,13 +61,19 @@ pub(super) fn start(orders: Vec<ScheduledEvent>, zero: Instant) -> Events {
 }
 
 impl Events {
-    /// Waits for all events, and returns them sorted by scheduled time.
-    pub(super) async fn finish(self) -> Vec<Event> {
+    /// Waits for all events, and returns them sorted by scheduled time, without the passwords of `endpoints`.
+    pub(super) async fn finish(self, endpoints: &[Endpoint]) -> Vec<Event> {
         if tokio::time::timeout(GRACE, self.tasks.wait()).await.is_err() {
             self.give_up.cancel();
             self.tasks.wait().await;
         }
         let mut events = std::mem::take(&mut *self.done.lock());
+        for Event { command, output, .. } in &mut events {
+            for endpoint in endpoints {
+                (*command, *output) = (endpoint.redact(command), endpoint.redact(output));
+            }
+            output.truncate(output.floor_char_boundary(OUTPUT_BYTES_MAX));
+        }
         events.sort_by(|a, b| a.due.total_cmp(&b.due));
         events
     }
@@ -77,24 +84,25 @@ async fn execute(order: ScheduledEvent, zero: Instant, give_up: CancellationToke
         let ahead = at.saturating_duration_since(zero).as_secs_f64();
         ahead - zero.saturating_duration_since(at).as_secs_f64()
     };
-    tokio::time::sleep_until((zero + order.at).into()).await;
+    let is_due = give_up
+        .run_until_cancelled(tokio::time::sleep_until((zero + order.at).into()))
+        .await
+        .is_some();
     let began = since(clock::now());
     let mut command = Command::new("sh");
     command.arg("-c").arg(&order.command).stdin(Stdio::null()).kill_on_drop(true);
-    let ended = tokio::select! {
-        biased;
-        output = command.output() => Some(output),
-        () = give_up.cancelled() => None,
+    let ended = match is_due {
+        true => give_up.run_until_cancelled(command.output()).await,
+        false => Some(Err(std::io::Error::other("the run ended before it was due"))),
     };
     let (exit_code, output) = match ended {
         Some(Ok(output)) => {
             let mut text = String::from_utf8_lossy(&output.stdout).into_owned();
             text.push_str(&String::from_utf8_lossy(&output.stderr));
-            text.truncate(text.floor_char_boundary(OUTPUT_BYTES_MAX));
             (output.status.code(), text)
         }
         Some(Err(error)) => (None, format!("not started: {error}")),
-        None => (None, "still running when the run was over, and killed".to_owned()),
+        None => (None, Event::KILLED.to_owned()),
     };
     let (due, ended) = (order.at.as_secs_f64(), since(clock::now()));
     Event { command: order.command, due, began, ended, exit_code, output }

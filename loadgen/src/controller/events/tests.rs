@@ -18,7 +18,7 @@ fn texts_are_read() {
 async fn events_leave_their_exit_code_and_output() {
     let orders = ["0s:echo out; echo err >&2; exit 3", "1ms:true"];
     let orders = orders.iter().map(|text| text.parse().unwrap()).collect();
-    let events = start(orders, clock::now()).finish().await;
+    let events = start(orders, clock::now()).finish(&[]).await;
     let codes: Vec<_> = events.iter().map(|event| event.exit_code).collect();
     assert_eq!(codes, [Some(3), Some(0)]);
     assert_eq!(events[0].output, "out\nerr\n");

@@ -9,7 +9,7 @@ mod tests;
 
 /// The sum of each interval so far, with the number of processes that have reported it.
 #[derive(Debug)]
-pub(super) struct Merge {
+pub(crate) struct Merge {
     processes: u64,
     intervals: BTreeMap<(u64, Part), (Interval, u64)>,
 }
@@ -23,12 +23,12 @@ enum Part {
 
 impl Merge {
     /// Expects each interval from `processes` processes.
-    pub(super) fn new(processes: u64) -> Self {
+    pub(crate) fn new(processes: u64) -> Self {
         Self { processes, intervals: BTreeMap::new() }
     }
 
     /// Adds one process's interval. Returns the sum once all processes have contributed.
-    pub(super) fn add(&mut self, interval: Interval) -> Option<&Interval> {
+    pub(crate) fn add(&mut self, interval: Interval) -> Option<&Interval> {
         let part = match interval.phase {
             Phase::Warmup => Part::Warmup,
             Phase::Measured => Part::Measured,
@@ -50,7 +50,7 @@ impl Merge {
     }
 
     /// Returns all intervals in time order, including incomplete ones.
-    pub(super) fn finish(self) -> Vec<Interval> {
+    pub(crate) fn finish(self) -> Vec<Interval> {
         self.intervals.into_values().map(|(interval, _)| interval).collect()
     }
 }

@@ -112,6 +112,7 @@ impl Shards {
                     tally.service.record(done.service);
                 }
                 Some((kind, mut words)) => {
+                    tally.failure_latency.get_or_insert_default().record(done.latency);
                     *tally.errors.entry(kind).or_default() += 1;
                     words.truncate(words.floor_char_boundary(ERROR_BYTES_MAX));
                     tally.first_error.get_or_insert(words);

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::str::FromStr;
 
 use atoll_client::Level;
 use serde::{Deserialize, Serialize};
@@ -14,11 +13,11 @@ use crate::workload::mix::Op;
 mod tests;
 
 /// The key by which statistics are grouped: operation, level and client datacenter, written as `get/LOCAL_ONE/eu`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "String", into = "String")]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Series {
     pub(crate) op: Op,
-    pub(crate) level: Level,
+    /// `None` for a store without levels.
+    pub(crate) level: Option<Level>,
     pub(crate) dc: String,
 }
 
@@ -29,6 +28,9 @@ pub(crate) struct Tally {
     pub(crate) latency: Histo,
     /// Time from the actual start to the reply, for successful requests.
     pub(crate) service: Histo,
+    /// Time from the scheduled start to the failure.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) failure_latency: Option<Histo>,
     /// Failures by kind.
     pub(crate) errors: BTreeMap<String, u64>,
     /// The message of the first error.
@@ -36,6 +38,17 @@ pub(crate) struct Tally {
     /// The remaining counters.
     #[serde(flatten)]
     pub(crate) facts: Facts,
+}
+
+/// The failed requests, by what their sender knows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub(crate) struct Failures {
+    /// The store was unreachable or answered with an error, and nothing was written.
+    pub(crate) refused: u64,
+    /// The deadline passed, and nothing was written.
+    pub(crate) timed_out: u64,
+    /// A write may or may not have been applied.
+    pub(crate) unknown: u64,
 }
 
 /// Counters other than latencies and errors. Kept small, because every request carries a copy.
@@ -78,8 +91,11 @@ pub(crate) struct Sample {
     pub(crate) late: u64,
     /// Requests that never started, or were abandoned at the end of the run.
     pub(crate) dropped: u64,
-    /// Requests that the SDK sent again.
+    /// Requests that the SDK or a load sent again.
     pub(crate) retries: u64,
+    /// Requests that found all connections to their `--target` busy.
+    #[serde(default)]
+    pub(crate) connection_waits: u64,
 }
 
 /// A phase of a run.
@@ -140,6 +156,26 @@ impl Tally {
         self.errors.values().sum()
     }
 
+    pub(crate) fn failures(&self) -> Failures {
+        let mut failures = Failures::default();
+        for (kind, count) in &self.errors {
+            match kind.as_str() {
+                "Unknown" | "Conflict" | "Internal" => failures.unknown += count,
+                "Deadline" => failures.timed_out += count,
+                _ => failures.refused += count,
+            }
+        }
+        failures
+    }
+
+    /// The latency at `quantile` if failures and `dropped` requests rank as the slowest; `None` if it is one of them.
+    pub(crate) fn ranked(&self, quantile: f64, dropped: u64) -> Option<u64> {
+        // The factor undoes a rounding error: 0.999 * 1000 must be rank 999.
+        let rank = ((self.total() + dropped) as f64 * quantile * (1.0 - 1e-14)).ceil().max(1.0);
+        let successes = self.latency.len() as f64;
+        (rank <= successes).then(|| self.latency.at((rank - 0.5) / successes))
+    }
+
     /// Completed requests, including failures.
     pub(crate) fn total(&self) -> u64 {
         self.latency.len() + self.failed()
@@ -149,6 +185,9 @@ impl Tally {
     pub(crate) fn add(&mut self, other: &Self) {
         self.latency.add(&other.latency);
         self.service.add(&other.service);
+        if let Some(failed) = &other.failure_latency {
+            self.failure_latency.get_or_insert_default().add(failed);
+        }
         for (kind, count) in &other.errors {
             *self.errors.entry(kind.clone()).or_default() += count;
         }
@@ -186,6 +225,7 @@ impl Sample {
         self.late += other.late;
         self.dropped += other.dropped;
         self.retries += other.retries;
+        self.connection_waits += other.connection_waits;
     }
 
     /// Sums all series, or only those of `op` if given.
@@ -198,6 +238,17 @@ impl Sample {
             }
         }
         sum
+    }
+
+    /// The latency of `part` of this sample at `quantile`, as objectives judge it. It gets its share of the dropped requests.
+    pub(crate) fn ranked(&self, part: &Tally, quantile: f64) -> Option<u64> {
+        let ended: u64 = self.series.values().map(Tally::total).sum();
+        part.ranked(quantile, self.dropped.saturating_mul(part.total()).div_ceil(ended.max(1)))
+    }
+
+    /// [`ranked`](Self::ranked), in milliseconds.
+    pub(crate) fn ranked_ms(&self, part: &Tally, quantile: f64) -> Option<f64> {
+        self.ranked(part, quantile).map(|nanos| nanos as f64 / 1e6)
     }
 
     /// The operations that occur, in the order of reports.
@@ -221,33 +272,7 @@ impl Usage {
 
 impl fmt::Display for Series {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}/{}", self.op.name(), self.level, self.dc)
-    }
-}
-
-impl FromStr for Series {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let form = || format!("`{text}` is not operation/LEVEL/dc");
-        let mut parts = text.splitn(3, '/');
-        let mut next = || parts.next().ok_or_else(form);
-        let (op, level, dc) = (next()?, next()?, next()?);
-        let op = Op::ALL.into_iter().find(|known| known.name() == op).ok_or_else(form)?;
-        let level = level.parse().map_err(|_| form())?;
-        Ok(Self { op, level, dc: dc.to_owned() })
-    }
-}
-
-impl TryFrom<String> for Series {
-    type Error = String;
-    fn try_from(text: String) -> Result<Self, String> {
-        text.parse()
-    }
-}
-
-impl From<Series> for String {
-    fn from(series: Series) -> Self {
-        series.to_string()
+        let level = self.level.map_or("-".to_owned(), |level| level.to_string());
+        write!(f, "{}/{level}/{}", self.op.name(), self.dc)
     }
 }

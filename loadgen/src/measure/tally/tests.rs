@@ -44,11 +44,22 @@ fn samples_add_up() {
 }
 
 #[test]
-fn series_are_read_back() {
-    let series = Series { op: Op::Put, level: Level::LocalQuorumPlus(2), dc: "us".to_owned() };
-    assert_eq!(series.to_string(), "put/LOCAL_QUORUM+2/us");
-    assert_eq!(series.to_string().parse::<Series>().unwrap(), series);
-    for text in ["", "get", "get/ONE", "read/ONE/eu", "get/SOME/eu"] {
-        assert!(text.parse::<Series>().is_err(), "{text}");
-    }
+fn series_have_names() {
+    let series = |level| Series { op: Op::Put, level, dc: "us".to_owned() }.to_string();
+    assert_eq!(
+        [Some(Level::LocalQuorumPlus(2)), None].map(series),
+        ["put/LOCAL_QUORUM+2/us", "put/-/us"]
+    );
+}
+
+#[test]
+fn failures_rank_last_and_are_told_apart() {
+    let spans = Vec::from_iter((1..=993).map(|ms| ms * 1_000_000));
+    let tally = tally(&spans, &[("Overloaded", 4), ("Deadline", 2), ("Unknown", 1)]);
+    let at = |quantile, dropped| tally.ranked(quantile, dropped).map(|nanos| nanos / 1_000_000);
+    assert_eq!(
+        [at(0.5, 0), at(0.993, 0), at(0.994, 0), at(0.993, 1)],
+        [Some(500), Some(993), None, None]
+    );
+    assert_eq!(tally.failures(), super::Failures { refused: 4, timed_out: 2, unknown: 1 });
 }

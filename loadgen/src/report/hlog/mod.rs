@@ -12,7 +12,7 @@ use hdrhistogram::serialization::interval_log::{
 };
 
 use super::schema::Report;
-use crate::measure::Histo;
+use crate::measure::{Histo, Tally};
 use crate::workload::mix::Op;
 
 #[cfg(test)]
@@ -21,8 +21,12 @@ pub(super) mod tests;
 /// Nanoseconds per millisecond. The log shows each interval's maximum in milliseconds, in a purely informational column.
 const MAX_UNIT: f64 = 1e6;
 
-/// The log of all intervals of `op`.
-pub(super) fn render(report: &Report, op: Op) -> io::Result<Vec<u8>> {
+/// The log of all intervals of `op`, with the histogram that `select` chooses.
+pub(super) fn render(
+    report: &Report,
+    op: Op,
+    select: fn(&Tally) -> Option<&Histo>,
+) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let mut serializer = V2DeflateSerializer::new();
     let start = UNIX_EPOCH + Duration::from_secs_f64(report.began_unix.max(0.0));
@@ -36,11 +40,12 @@ pub(super) fn render(report: &Report, op: Op) -> io::Result<Vec<u8>> {
         let begin = Duration::from_secs_f64(interval.begin.max(0.0));
         let length = Duration::from_secs_f64(interval.seconds);
         for (series, tally) in &interval.sample.series {
-            if series.split('/').next() != Some(op.name()) || tally.latency.is_empty() {
+            let Some(histo) = select(tally) else { continue };
+            if series.split('/').next() != Some(op.name()) || histo.is_empty() {
                 continue;
             }
             let tag = series.replace('/', ".");
-            let written = log.write_histogram(tally.latency.inner(), begin, length, Tag::new(&tag));
+            let written = log.write_histogram(histo.inner(), begin, length, Tag::new(&tag));
             written.map_err(|error| match error {
                 IntervalLogWriterError::IoError(error) => error,
                 IntervalLogWriterError::SerializeError(error) => {

@@ -11,7 +11,8 @@ use serde_json::{Value, json};
 use super::schema::{Report, Sweep};
 use crate::error::Error;
 use crate::measure::{Histo, Interval, Tally};
-use crate::plan::Pace;
+use crate::plan::Plan;
+use crate::system::Machine;
 use crate::units;
 
 #[cfg(test)]
@@ -26,6 +27,9 @@ const ROWS_PER_DOUBLING: f64 = 4.0;
 
 /// Bottom of the heatmap, in nanoseconds: 50 µs.
 const BOTTOM_NS: f64 = 50_000.0;
+
+/// The columns of the latency table.
+const QUANTILES: [f64; 6] = [0.5, 0.9, 0.99, 0.999, 0.9999, 1.0];
 
 /// Nanoseconds in a millisecond.
 const MILLI: f64 = 1e6;
@@ -43,7 +47,9 @@ pub(super) fn render(report: &Report) -> Result<String, Error> {
     page(&json!({
         "kind": "run",
         "title": format!("loadgen {}", report.began),
-        "config": config(report),
+        "config": config_of_run(report),
+        "missed": report.verdict.missed,
+        "nodes_up": report.nodes_up,
         "invalid": report.verdict.invalid,
         "warnings": report.verdict.warnings,
         "table": table(report),
@@ -66,13 +72,7 @@ pub(super) fn render_sweep(sweep: &Sweep) -> Result<String, Error> {
         "objectives": sweep.objectives,
         "steps": sweep.steps,
         "knee": sweep.knee,
-        "config": [
-            ["operations", sweep.plan.workload.mix.to_string()],
-            ["keys", format!("{} {}", units::grouped(sweep.plan.workload.keys), sweep.plan.workload.distribution)],
-            ["values", sweep.plan.workload.lengths.to_string()],
-            ["clients", sweep.plan.target.dcs.join(", ")],
-            ["machine", format!("{} cores, {} {}", sweep.machine.cores, sweep.machine.system, sweep.machine.kernel)],
-        ],
+        "config": config(&sweep.plan, &sweep.machine).into_iter().filter(|(name, _)| *name != "pace").collect::<Vec<_>>(),
     }))
 }
 
@@ -88,40 +88,31 @@ fn page(data: &Value) -> Result<String, Error> {
         .replace("/*DATA*/", &text))
 }
 
-fn config(report: &Report) -> Value {
-    let plan = &report.plan;
-    let pace = match plan.pace {
-        Pace::Open { rate, spacing } => {
-            format!("{}/s, open loop, {spacing}", units::grouped(units::floor(rate)))
-        }
-        Pace::Closed { callers } => format!("CLOSED LOOP of {callers} callers"),
-    };
-    let machine = &report.machine;
-    json!([
-        ["load", pace],
-        [
-            "measured",
-            format!("{:.1} s after {:.1} s of warm-up", report.seconds, plan.warmup_seconds)
-        ],
-        ["operations", plan.workload.mix.to_string()],
-        ["keys", format!("{} {}", units::grouped(plan.workload.keys), plan.workload.distribution)],
-        ["values", plan.workload.lengths.to_string()],
-        ["clients", plan.target.dcs.join(", ")],
-        ["processes", plan.processes.to_string()],
-        ["in flight", format!("at most {}", units::grouped(plan.inflight_max))],
-        [
-            "machine",
-            format!(
-                "{} cores, {}, {} {}",
-                machine.cores, machine.processor, machine.system, machine.kernel
-            )
-        ],
-        ["version", format!("{} {}", report.version, report.commit.as_deref().unwrap_or(""))],
-    ])
+fn config(plan: &Plan, machine: &Machine) -> Vec<(&'static str, String)> {
+    let Machine { cores, processor, system, kernel, .. } = machine;
+    let settings = plan.settings().into_iter().filter_map(|(name, value)| Some((name, value?)));
+    settings
+        .chain([("machine", format!("{cores} cores, {processor}, {system} {kernel}"))])
+        .collect()
 }
 
-fn quantiles(histo: &Histo) -> Vec<f64> {
-    [0.5, 0.9, 0.99, 0.999, 0.9999, 1.0].iter().map(|q| histo.at(*q) as f64 / MILLI).collect()
+fn config_of_run(report: &Report) -> Vec<(&'static str, String)> {
+    let plan = &report.plan;
+    let mut config = config(plan, &report.machine);
+    config.extend([
+        (
+            "measured",
+            format!("{:.1} s after {:.1} s of warm-up", report.seconds, plan.warmup_seconds),
+        ),
+        ("in flight", format!("at most {}", units::grouped(plan.inflight_max))),
+        ("version", format!("{} {}", report.version, report.commit.as_deref().unwrap_or(""))),
+    ]);
+    config.extend((!report.shards.is_empty()).then(|| ("shards", report.shards.len().to_string())));
+    config
+}
+
+fn quantiles(histo: &Histo) -> [f64; 6] {
+    QUANTILES.map(|quantile| histo.at(quantile) as f64 / MILLI)
 }
 
 fn table(report: &Report) -> Vec<Value> {
@@ -129,7 +120,8 @@ fn table(report: &Report) -> Vec<Value> {
         let parts: Vec<&str> = name.splitn(3, '/').collect();
         json!({ "name": parts, "ok": tally.latency.len(), "failed": tally.failed(),
                 "rate": tally.latency.len() as f64 / report.seconds.max(1e-9),
-                "ms": quantiles(&tally.latency), "service": quantiles(&tally.service),
+                "ms": QUANTILES.map(|quantile| report.total.ranked_ms(tally, quantile)),
+                "failures": tally.failures(),
                 "errors": tally.errors, "first": tally.first_error })
     };
     report.total.series.iter().map(row).collect()
@@ -150,6 +142,12 @@ fn counts(report: &Report) -> Value {
     if let Some(cluster) = &report.cluster {
         counts.push(json!(["hedged reads", cluster.speculative]));
         counts.push(json!(["replicas repaired", cluster.repaired]));
+    }
+    if let Some(read) = &report.verification {
+        counts.push(json!([
+            "keys verified",
+            format!("{} of {}", units::grouped(read.confirmed()), units::grouped(read.keys))
+        ]));
     }
     Value::Array(counts)
 }
@@ -177,9 +175,12 @@ fn seconds(report: &Report) -> Vec<Value> {
     let second = |interval: &Interval| {
         let sum = interval.sample.sum(None);
         let span = interval.seconds.max(1e-3);
-        let at = |quantile| sum.latency.at(quantile) as f64 / MILLI;
+        let at =
+            |quantile| (!sum.latency.is_empty()).then(|| sum.latency.at(quantile) as f64 / MILLI);
+        let (failures, rate) = (sum.failures(), |count: u64| count as f64 / span);
         json!({ "t": interval.begin, "s": interval.seconds, "ok": sum.latency.len() as f64 / span,
-                "failed": sum.failed() as f64 / span,
+                "offered": rate(interval.sample.arrivals), "refused": rate(failures.refused),
+                "timed_out": rate(failures.timed_out), "unknown": rate(failures.unknown),
                 "late": (interval.sample.late + interval.sample.dropped) as f64 / span,
                 "p50": at(0.5), "p99": at(0.99), "p999": at(0.999), "max": at(1.0),
                 "cores": interval.usage.cpu_seconds / span, "memory": interval.usage.memory_bytes })

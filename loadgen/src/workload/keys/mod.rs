@@ -61,6 +61,8 @@ pub(crate) struct Keys {
     count: u64,
     agent: u64,
     agents: u64,
+    /// The inserts that each process may have made in earlier steps of a sweep.
+    skipped: u64,
     scramble: Scramble,
     zipf: Zipf,
 }
@@ -75,13 +77,21 @@ impl Keys {
             }
         };
         let zipf = Zipf::new(count, exponent);
-        Self { distribution, count, agent, agents, scramble: Scramble::new(count), zipf }
+        Self {
+            distribution,
+            count,
+            agent,
+            agents,
+            skipped: 0,
+            scramble: Scramble::new(count),
+            zipf,
+        }
     }
 
     /// Draws a key. `inserted` is the length of this process's contiguous prefix of completed inserts.
     pub(crate) fn draw(&self, inserted: u64, prng: &mut Prng) -> u64 {
         match self.distribution {
-            Distribution::Uniform => prng.below(self.count),
+            Distribution::Uniform => self.draw_uniformly(prng),
             Distribution::Zipf { .. } => self.scramble.apply(self.zipf.draw(prng) - 1),
             Distribution::Latest => {
                 let all = self.count + inserted;
@@ -102,29 +112,33 @@ impl Keys {
         }
     }
 
+    pub(crate) fn draw_uniformly(&self, prng: &mut Prng) -> u64 {
+        prng.below(self.count)
+    }
+
     /// The key of this process's insertion number `index`.
     pub(crate) fn inserted(&self, index: u64) -> u64 {
-        self.count + index * self.agents + self.agent
+        self.count + (self.skipped + index) * self.agents + self.agent
+    }
+
+    /// Begins the inserts after `skipped` earlier ones of each process.
+    pub(crate) fn skipping(self, skipped: u64) -> Self {
+        Self { skipped, ..self }
+    }
+
+    /// The key next to `key` that belongs to this process, if the keys are dealt round-robin.
+    pub(crate) fn own(&self, key: u64) -> u64 {
+        match key - key % self.agents + self.agent {
+            _ if key >= self.count => key,
+            own if own >= self.count => self.agent,
+            own => own,
+        }
     }
 }
 
 /// How many of `count` items process `agent` of `agents` gets when they are assigned round-robin.
 pub(crate) fn share(count: u64, (agent, agents): (u64, u64)) -> u64 {
     (count + agents - 1 - agent) / agents
-}
-
-/// Formats a key number as 16 bytes, the length of YCSB's shortest key.
-pub(crate) fn text(key: u64) -> String {
-    // Pad by hand, because `format!` pads one character at a time, which would take 2% of the CPU time of a get.
-    const ZERO: &str = "user000000000000";
-    let digits: String = key.to_string();
-    let (prefix, _) = ZERO.split_at(ZERO.len().saturating_sub(digits.len()).max("user".len()));
-    [prefix, &digits].concat()
-}
-
-/// Parses a key number: the inverse of [`text`].
-pub(crate) fn number(text: &[u8]) -> Option<u64> {
-    std::str::from_utf8(text.strip_prefix(b"user")?).ok()?.parse().ok()
 }
 
 impl FromStr for Distribution {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use atoll_prng::Prng;
 use proptest::prelude::{any, prop_assert, proptest};
 
-use super::{Distribution, Keys, share, text};
+use super::{Distribution, Keys, share};
 
 fn frequencies(distribution: Distribution, count: u64, draws: u32) -> Vec<f64> {
     let keys = Keys::new(distribution, count, (0, 1));
@@ -100,8 +100,13 @@ fn texts_are_read_back_and_mistakes_are_named() {
         let error = text.parse::<Distribution>().unwrap_err();
         assert!(error.contains("0.99"), "{text}: {error}");
     }
-    assert_eq!(text(42), "user000000000042");
-    for key in [0, 999_999_999_999, 1_000_000_000_000, u64::MAX] {
-        assert_eq!(text(key), format!("user{key:012}"));
+}
+
+#[test]
+fn no_two_processes_own_the_same_key() {
+    for agent in 0..3 {
+        let keys = Keys::new(Distribution::Uniform, 10, (agent, 3));
+        let own = BTreeSet::from_iter((0..10).map(|key| keys.own(key)));
+        assert_eq!(own, (agent..10).step_by(3).collect());
     }
 }

@@ -9,7 +9,7 @@ use atoll_client::Level;
 use atoll_prng::Prng;
 use serde::{Deserialize, Serialize};
 
-use super::mix::Op;
+use super::mix::{Mix, Op};
 
 #[cfg(test)]
 mod tests;
@@ -48,6 +48,24 @@ impl Levels {
         Ok(Self(levels))
     }
 
+    /// Omits the unused operations that earlier releases do not know, so that they can read the report.
+    pub(crate) fn for_mix(mut self, mix: &Mix) -> Self {
+        self.0.retain(|(op, _)| *op <= Op::Scan || mix.has(*op));
+        self
+    }
+
+    /// The levels of the operations in `mix`, in the syntax of `--level`.
+    pub(crate) fn describe(&self, mix: &Mix) -> String {
+        let of_op = |op: Op| match self.choices(op) {
+            [(level, _)] => format!("{}={level}", op.name()),
+            choices => {
+                let choices = choices.iter().map(|(level, weight)| format!("{level}:{weight}"));
+                format!("{}={}", op.name(), Vec::from_iter(choices).join(","))
+            }
+        };
+        Vec::from_iter(mix.ops().map(of_op)).join(" ")
+    }
+
     /// The levels of `op`.
     pub(crate) fn of(&self, op: Op) -> impl Iterator<Item = Level> {
         self.choices(op).iter().map(|(level, _)| *level)
@@ -81,15 +99,7 @@ impl FromStr for LevelOption {
     fn from_str(text: &str) -> Result<Self, String> {
         let (op, choices) = match text.split_once('=') {
             None => (None, text),
-            Some((name, choices)) => {
-                let known = Op::ALL.into_iter().find(|op| op.name() == name.trim());
-                let op = known.ok_or_else(|| {
-                    format!(
-                        "`{name}` is not an operation; use get, put, insert, update, delete or scan"
-                    )
-                })?;
-                (Some(op), choices)
-            }
+            Some((name, choices)) => (Some(Op::named(name.trim())?), choices),
         };
         let mut parsed: Vec<(Level, f64)> = Vec::new();
         for choice in choices.split(',') {

@@ -45,12 +45,38 @@ pub(crate) enum Op {
     Delete,
     /// Read up to 100 consecutive keys.
     Scan,
+    /// Add 1 to a counter.
+    Add,
+    /// Read a batch of keys.
+    Mget,
+    /// Overwrite a batch of keys.
+    Mput,
 }
 
 impl Op {
     /// All operations, in report order.
-    pub(crate) const ALL: [Self; 6] =
-        [Self::Get, Self::Put, Self::Insert, Self::Update, Self::Delete, Self::Scan];
+    pub(crate) const ALL: [Self; 9] = [
+        Self::Get,
+        Self::Put,
+        Self::Insert,
+        Self::Update,
+        Self::Delete,
+        Self::Scan,
+        Self::Add,
+        Self::Mget,
+        Self::Mput,
+    ];
+
+    /// The operation with this name.
+    pub(crate) fn named(name: &str) -> Result<Self, String> {
+        Self::ALL.into_iter().find(|op| op.name() == name).ok_or_else(|| {
+            format!("`{name}` is not an operation; use {}", Self::ALL.map(Self::name).join(", "))
+        })
+    }
+
+    pub(crate) fn is_write(self) -> bool {
+        !matches!(self, Self::Get | Self::Scan | Self::Mget)
+    }
 
     /// The name used in options and reports.
     pub(crate) fn name(self) -> &'static str {
@@ -61,6 +87,9 @@ impl Op {
             Self::Update => "update",
             Self::Delete => "delete",
             Self::Scan => "scan",
+            Self::Add => "add",
+            Self::Mget => "mget",
+            Self::Mput => "mput",
         }
     }
 }
@@ -125,11 +154,7 @@ impl FromStr for Mix {
             let form = || format!("`{part}` is not operation=weight, such as get=95");
             let (name, weight) = part.split_once('=').ok_or_else(form)?;
             let name = name.trim();
-            let op = Op::ALL.into_iter().find(|op| op.name() == name).ok_or_else(|| {
-                format!(
-                    "`{name}` is not an operation; use get, put, insert, update, delete and scan"
-                )
-            })?;
+            let op = Op::named(name)?;
             let weight: f64 = weight.trim().trim_end_matches('%').parse().map_err(|_| form())?;
             if !weight.is_finite() || weight < 0.0 {
                 return Err(form());

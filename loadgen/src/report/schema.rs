@@ -6,23 +6,21 @@
 //! Invariants
 //! - A reader refuses a schema that it does not know.
 
+use std::time::{Duration, UNIX_EPOCH};
+
 use serde::{Deserialize, Serialize};
 
-use crate::measure::{Interval, Phase, Sample};
-use crate::plan::{Answers, Kind, Pace, Plan};
+use crate::measure::{Interval, Phase, Sample, Verification};
+use crate::plan::Plan;
 use crate::search::{Judgement, Range};
 use crate::slo::Objective;
 use crate::system::Machine;
-use crate::units;
-
-#[cfg(test)]
-mod tests;
 
 /// The schema identifier that this version writes and accepts.
 pub(crate) const SCHEMA: &str = "atoll-loadgen/1";
 
-/// The maximum fraction of late or dropped requests. Above it the run is invalid, because it did not produce the requested load.
-const LATE_SHARE: f64 = 0.01;
+/// The revision of what latency means. Before 1, that of a put excluded the read of its context.
+pub(crate) const METHOD: u32 = 1;
 
 /// Everything about one run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -55,13 +53,32 @@ pub(crate) struct Report {
     pub(crate) nodes: Vec<NodeTrace>,
     /// The nodes' own statistics, if the status queries succeeded.
     pub(crate) cluster: Option<Cluster>,
+    /// See [`METHOD`].
+    #[serde(default)]
+    pub(crate) method: u32,
+    #[serde(default)]
+    pub(crate) objectives: Vec<Objective>,
+    /// Whether Ctrl-C has ended the run early.
+    #[serde(default)]
+    pub(crate) interrupted: bool,
+    /// The result of `--verify`.
+    pub(crate) verification: Option<Verification>,
+    /// Times, each with the number of nodes that were up; `None` if the query failed.
+    #[serde(default)]
+    pub(crate) nodes_up: Vec<(f64, Option<usize>)>,
+    /// In a merged report, the machine of each shard.
+    #[serde(default)]
+    pub(crate) shards: Vec<Machine>,
 }
 
-/// The validity of a run.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The judgement of a run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Verdict {
     /// The reasons why the run is invalid; empty if it is valid.
     pub(crate) invalid: Vec<String>,
+    /// The objectives and checks that the store has missed.
+    #[serde(default)]
+    pub(crate) missed: Vec<String>,
     /// Caveats for interpreting the results.
     pub(crate) warnings: Vec<String>,
 }
@@ -155,8 +172,10 @@ pub(crate) struct SweepStep {
     pub(crate) missed: Vec<String>,
     /// Requests per second that succeeded.
     pub(crate) throughput: f64,
-    /// p50, p90, p99, p99.9 and the maximum of all latencies, in milliseconds.
+    /// p50, p90, p99, p99.9 and the maximum of the successful requests, in milliseconds.
     pub(crate) milliseconds: [f64; 5],
+    /// The same of all requests; `None` where that is a failed one.
+    pub(crate) ranked_ms: [Option<f64>; 5],
     pub(crate) errors: u64,
     /// Share of arrivals that were late or dropped.
     pub(crate) late: f64,
@@ -166,56 +185,53 @@ pub(crate) struct SweepStep {
     pub(crate) folder: String,
 }
 
-impl Verdict {
-    /// Checks the totals of the measured phase for validity.
-    pub(crate) fn of(plan: &Plan, total: &Sample) -> Self {
-        let (mut invalid, mut warnings) = (Vec::new(), Vec::new());
-        let late = units::share(total.late + total.dropped, total.arrivals);
-        if late > LATE_SHARE && matches!(plan.pace, Pace::Open { .. }) {
-            invalid.push(format!(
-                "{} of the arrivals were late or dropped ({} late, {} dropped), and more than {} mean that the load was \
-                 not what was asked for: lower --rate, raise --max-inflight or --processes, or give the generator a \
-                 machine of its own",
-                units::percentage(late),
-                units::grouped(total.late),
-                units::grouped(total.dropped),
-                units::percentage(LATE_SHARE),
-            ));
-        }
-        let sum = total.sum(None);
-        if sum.latency.is_empty() {
-            let words = sum.first_error.as_deref().unwrap_or("no request was due");
-            invalid.push(format!("no request succeeded: {words}"));
-        }
-        if plan.target.answers == Answers::Generator {
-            warnings.push(
-                "NO CLUSTER: every request was answered here, at once; these are times of the generator alone"
-                    .to_owned(),
-            );
-        }
-        if matches!(plan.pace, Pace::Closed { .. }) {
-            warnings.push(
-                "CLOSED LOOP: latencies are service times; a client that waits sends nothing, so stalls are under-reported"
-                    .to_owned(),
-            );
-        }
-        if plan.kind == Kind::Load && sum.facts.siblings > 0 {
-            warnings.push(format!(
-                "{} keys were there already, and have siblings now: load into an empty keyspace",
-                units::grouped(sum.facts.siblings)
-            ));
-        }
-        if sum.facts.stale > 0 {
-            warnings.push(format!("{} STALE READS at levels that exclude them", sum.facts.stale));
-        }
-        if sum.facts.corrupt > 0 {
-            warnings.push(format!("{} CORRUPT VALUES: bytes that were not written for their key, or without --validate", sum.facts.corrupt));
-        }
-        Self { invalid, warnings }
-    }
+impl Event {
+    /// The output of a command that outlasted the run.
+    pub(crate) const KILLED: &str = "still running when the run was over, and killed";
 }
 
 impl Report {
+    /// The report of `intervals`, whose measured phase began at the Unix time `began`. It has no verdict yet.
+    pub(crate) fn new(
+        plan: Plan,
+        intervals: Vec<Interval>,
+        began: Duration,
+        machine: Machine,
+    ) -> Self {
+        let (mut total, mut seconds) = (Sample::default(), 0.0_f64);
+        for interval in intervals.iter().filter(|interval| interval.phase == Phase::Measured) {
+            total.add(&interval.sample);
+            seconds = seconds.max(interval.begin + interval.seconds);
+        }
+        Self {
+            schema: SCHEMA.to_owned(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            commit: option_env!("ATOLL_COMMIT").map(str::to_owned),
+            began: humantime::format_rfc3339_millis(UNIX_EPOCH + began).to_string(),
+            began_unix: began.as_secs_f64(),
+            machine,
+            plan,
+            seconds,
+            verdict: Verdict::default(),
+            total,
+            intervals,
+            events: Vec::new(),
+            nodes: Vec::new(),
+            cluster: None,
+            method: METHOD,
+            objectives: Vec::new(),
+            interrupted: false,
+            verification: None,
+            nodes_up: Vec::new(),
+            shards: Vec::new(),
+        }
+    }
+
+    /// Whether the latency of puts leaves out reads of their contexts, as earlier releases did.
+    pub(crate) fn understates_puts(&self) -> bool {
+        self.method < METHOD && self.total.sum(None).facts.context_reads > 0
+    }
+
     /// Successful requests per second in the measured phase.
     pub(crate) fn throughput(&self) -> f64 {
         self.total.sum(None).latency.len() as f64 / self.seconds.max(1e-9)

@@ -1,0 +1,136 @@
+//! `--verify`: reads back every key that this process has written, and compares it with the ledger.
+//!
+//! A key is first read at the level of its last write, which works while a node is down. A doubtful one is read again in several
+//! rounds, alternately at `ALL`, so that replication that is merely late does not count as a loss.
+
+mod ledger;
+
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use atoll_client::Level;
+use futures_util::{FutureExt, StreamExt, stream};
+
+use super::execute::Executor;
+use super::retry::Retries;
+use crate::interrupt;
+use crate::measure::Verification;
+use crate::workload::staleness::{At, overlap};
+pub(super) use ledger::{Attempt, Ledger, Outcome};
+use ledger::{Content, Expectation, Finding, Rules};
+
+/// The level of each round; `None` is that of the write.
+const ROUNDS: [Option<Level>; 6] =
+    [None, Some(Level::All), None, Some(Level::All), None, Some(Level::All)];
+
+/// The pause between two rounds.
+pub(super) const ROUND_PAUSE: Duration = Duration::from_secs(1);
+
+/// The number of reads in flight, as in a load.
+const READERS: usize = 64;
+
+impl Executor {
+    /// Call this after the last write has ended.
+    pub(super) async fn verify(&self, pause: Duration) -> Verification {
+        let rules = Rules {
+            writer: self.writer,
+            lifetime: self.lifetime,
+            levels_overlap: self.levels_overlap(),
+        };
+        let expected = std::mem::take(&mut *self.ledger.lock()).into_expectations();
+        let mut result = Verification { keys: expected.len() as u64, ..Verification::default() };
+        let (retries, mut doubtful) =
+            (&Retries::default(), Vec::from_iter(expected.iter().map(|of| (of, None))));
+        for level in ROUNDS {
+            let (mut reads, mut rest) =
+                (stream::FuturesUnordered::new(), std::mem::take(&mut doubtful).into_iter());
+            loop {
+                while reads.len() < READERS
+                    && let Some((expected, earlier)) = rest.next()
+                {
+                    reads.push(
+                        async move {
+                            (
+                                expected,
+                                earlier,
+                                self.read_back(expected, level, rules, retries).await,
+                            )
+                        }
+                        .boxed(),
+                    );
+                }
+                match reads.next().await {
+                    None => break,
+                    Some((_, _, Finding::Present)) => {}
+                    // Neither a failed read nor a later expiry disproves a loss.
+                    Some((expected, wrong @ Some(Finding::Wrong(_)), _)) => {
+                        doubtful.push((expected, wrong))
+                    }
+                    Some((_, _, Finding::Inconclusive)) => result.inconclusive += 1,
+                    Some((expected, _, finding)) => doubtful.push((expected, Some(finding))),
+                }
+            }
+            if doubtful.is_empty() || retries.has_given_up() || interrupt::is_requested() {
+                break;
+            }
+            tokio::time::sleep(pause).await;
+        }
+        for (expected, finding) in doubtful {
+            match finding {
+                Some(Finding::Wrong(problem)) => {
+                    result.note_wrong(format!("{} {problem}", self.name(expected)))
+                }
+                Some(Finding::Unreadable(cause)) => result.note_unreadable(cause),
+                _ => unreachable!("only these findings stay in doubt"),
+            }
+        }
+        result
+    }
+
+    async fn read_back(
+        &self,
+        expected: &Expectation,
+        level: Option<Level>,
+        rules: Rules,
+        retries: &Retries,
+    ) -> Finding {
+        if retries.has_given_up() || interrupt::is_requested() {
+            return Finding::Unreadable("the read-back has ended early".to_owned());
+        }
+        let (key, at @ (own_level, client)) = (self.name(expected), expected.write.at);
+        let found = match level {
+            Some(level) => self.driver(client).get(&key, level).await,
+            None => retries.run(|| self.driver(client).get(&key, own_level)).await,
+        };
+        let sees_write = match expected.content {
+            Content::Value { .. } => overlap(at, at),
+            Content::Sum(_) => rules.levels_overlap,
+        };
+        match found.map(|found| expected.judge(&found.values, rules, self.timeline.now())) {
+            Ok(Finding::Wrong(_)) if level.is_none() && !sees_write => {
+                Finding::Unreadable("it needs a read at ALL".to_owned())
+            }
+            Ok(finding) => finding,
+            Err(failure) => Finding::Unreadable(failure.message),
+        }
+    }
+
+    fn name(&self, expected: &Expectation) -> String {
+        match expected.content {
+            Content::Value { .. } => self.key(expected.write.key),
+            Content::Sum(_) => self.counter(expected.write.key),
+        }
+    }
+
+    fn levels_overlap(&self) -> bool {
+        let workload = &self.plan.workload;
+        let levels =
+            workload.mix.ops().filter(|op| op.is_write()).flat_map(|op| workload.levels.of(op));
+        let all: Vec<At> = levels
+            .flat_map(|level| (0..).take(self.drivers.len()).map(move |client| (level, client)))
+            .collect();
+        all.iter().all(|one| all.iter().all(|other| overlap(*one, *other)))
+    }
+}
