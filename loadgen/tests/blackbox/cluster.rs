@@ -50,12 +50,24 @@ impl Cluster {
         Self { _cluster: started.unwrap(), folder }
     }
 
-    /// Runs `atoll` with the cluster's profile, and asserts that it succeeds.
-    pub(crate) fn atoll(&self, arguments: &[&str]) {
+    /// Runs `atoll` with the cluster's profile, and asserts that it succeeds. Returns its output.
+    pub(crate) fn atoll(&self, arguments: &[&str]) -> String {
         let profile = self.folder.path().join("dev/client.toml");
-        let output =
-            Command::new(atoll()).args(arguments).env("ATOLL_PROFILE", profile).output().unwrap();
+        let output = Command::new(atoll())
+            .args(arguments)
+            .current_dir(self.folder.path())
+            .env("ATOLL_PROFILE", profile)
+            .output()
+            .unwrap();
         assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    /// A variable of `atoll dev env`.
+    pub(crate) fn variable(&self, name: &str) -> String {
+        let (exports, start) =
+            (self.atoll(&["dev", "env", "--dir", "dev"]), format!("export {name}="));
+        exports.lines().find_map(|line| line.strip_prefix(&start)).unwrap().to_owned()
     }
 
     /// Runs `loadgen` with the cluster's profile and a generous request timeout.

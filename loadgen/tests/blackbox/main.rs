@@ -10,6 +10,7 @@
 )]
 
 mod cluster;
+mod targets;
 mod usage;
 
 use serde_json::Value;

@@ -103,3 +103,43 @@ fn an_interrupted_run_keeps_its_report() {
         assert!(folder.path().join("cut/report.json").exists());
     }
 }
+
+#[test]
+fn a_released_report_opens_with_a_note_on_its_puts() {
+    let old = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/blackbox/report-d5bae545.json");
+    assert!(run(&["show", old]).expect(0).text().contains("excludes their context reads"));
+    let folder = tempfile::TempDir::new().unwrap();
+    let new = "run --no-cluster --mix put=1 --closed 1 --ops 9 --warmup 0s --level ALL --deadline 2s --keyspace carts --out new";
+    loadgen(folder.path(), &Vec::from_iter(new.split(' '))).expect(0);
+    let notes = loadgen(folder.path(), &["compare", old, "new"]).expect(0).stderr;
+    for note in
+        ["first run, the latency of puts", "level differs", "deadline differs", "keyspace differs"]
+    {
+        assert!(notes.contains(note) && !notes.contains("second run"), "{notes}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn shards_share_a_rate_file_and_merge() {
+    let folder = tempfile::TempDir::new().unwrap();
+    std::fs::write(folder.path().join("day.csv"), "time,rate\n0,0\n600,400\n1200,0\n2400,0\n")
+        .unwrap();
+    let run = |line: &str| loadgen(folder.path(), &Vec::from_iter(line.split(' ')));
+    // A shard that is not ready in time exits with code 2. Then both try again with more time.
+    let has_run = [2, 8, 60].into_iter().any(|lead| {
+        let start = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + lead;
+        let line = format!("run --no-cluster --mix get=1 --rate-file day.csv --duration 2s --warmup 0s --force --start-at {start}");
+        let shard = |number: u8| run(&format!("{line} --shard {number}/2 --out {number}")).code != Some(2);
+        std::thread::scope(|scope| {
+            let other = scope.spawn(|| shard(2));
+            shard(1) & other.join().unwrap()
+        })
+    });
+    assert!(has_run);
+    assert!(run("merge 2").expect(2).stderr.contains("shard 1/2 is missing"));
+    assert!(run("merge 1 2 --out 1").expect(2).stderr.contains("another --out"));
+    assert_eq!(run("show 1 -o json").json()["arrivals"], 100);
+    let whole = run("merge 1 2 -o json").json();
+    assert_eq!((ended(&whole), whole["seconds"].as_f64()), ((200, 0), Some(2.0)), "{whole}");
+}
