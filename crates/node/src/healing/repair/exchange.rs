@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
-use atoll_protocol::merkle::{Leaf, PlacementGroup, Tree, record_digest};
+use atoll_protocol::merkle::{Holding, Leaf, PlacementGroup, Tree, record_digest};
 use atoll_protocol::record::PIECE_BYTES_MAX;
 use atoll_protocol::token::Partition;
 use atoll_protocol::wan::{Class, Traffic};
@@ -180,6 +180,7 @@ impl Initiator {
             records.retain(|(key, _)| wanted.is_none_or(|wanted| is_within(wanted, key)));
             let sizes: Vec<(Bytes, usize)> =
                 records.iter().map(|(key, record)| (key.clone(), record.len())).collect();
+            repaired.received.note(&records);
             let joined = self.local.join_records(records).await?;
             self.finish_fetch(peer, sizes, joined, repaired).await?;
             if !more || keys.is_empty() {
@@ -194,7 +195,7 @@ impl Initiator {
     /// Compares `leaves` key by key and repairs what differs, both ways.
     async fn repair_leaves(
         &self,
-        (peer, MerkleTreeId { sets: group, partition }): (NodeIndex, MerkleTreeId),
+        (peer, tree): (NodeIndex, MerkleTreeId),
         leaves: Vec<Leaf>,
         intake: Intake,
         repaired: &mut Repaired,
@@ -202,18 +203,13 @@ impl Initiator {
         let mut after: Option<Bytes> = None;
         while !leaves.is_empty() {
             let step = self.step(peer);
-            let now = self.env.mono();
-            self.claims.claim(partition, (peer, Side::Initiator), now);
+            let (mut theirs, more_theirs) =
+                self.holdings_of((peer, tree), &leaves, after.clone()).await?;
             let (wanted, from) = (leaves.clone(), after.clone());
-            let request =
-                RepairRequest::Holdings { sets: group, partition, leaves: wanted, after: from };
-            let (reply, _) = self.ask(peer, request, Bytes::new()).await?;
-            let RepairReply::Holdings { holdings: mut theirs, more: more_theirs } = reply else {
-                return Err(unexpected());
-            };
-            let (wanted, from) = (leaves.clone(), after.clone());
-            let page =
-                self.local.holdings((group, partition), wanted, from, HOLDINGS_BYTES_MAX).await?;
+            let page = self
+                .local
+                .holdings((tree.sets, tree.partition), wanted, from, HOLDINGS_BYTES_MAX)
+                .await?;
             let (mut ours, more_ours) = page;
             after = cut((&mut ours, more_ours), (&mut theirs, more_theirs));
             let TransferPlan { fetch, send } = transfer(&ours, &theirs)?.limited_to(intake);
@@ -227,6 +223,21 @@ impl Initiator {
             self.rest_after(step).await;
         }
         Ok(())
+    }
+
+    /// Renews the claim, and returns a page of the peer's keys and digests in `leaves`, and whether more may follow.
+    pub(super) async fn holdings_of(
+        &self,
+        (peer, MerkleTreeId { sets, partition }): (NodeIndex, MerkleTreeId),
+        leaves: &[Leaf],
+        after: Option<Bytes>,
+    ) -> Result<(Vec<Holding>, bool), RepairError> {
+        self.claims.claim(partition, (peer, Side::Initiator), self.env.mono());
+        let request = RepairRequest::Holdings { sets, partition, leaves: leaves.to_vec(), after };
+        match self.ask(peer, request, Bytes::new()).await?.0 {
+            RepairReply::Holdings { holdings, more } => Ok((holdings, more)),
+            _ => Err(unexpected()),
+        }
     }
 
     /// Fetches the remaining pieces of oversized records, and adds the results to `repaired`.
@@ -272,7 +283,9 @@ impl Initiator {
                 if these.is_empty() {
                     return Err(unexpected());
                 }
-                let joined = self.local.join(these, &lengths, payload).await?;
+                let records = split(these, &lengths, payload).ok_or_else(malformed)?;
+                repaired.received.note(&records);
+                let joined = self.local.join_records(records).await?;
                 let sizes =
                     these.iter().cloned().zip(lengths.iter().map(|length| *length as usize));
                 let sizes: Vec<(Bytes, usize)> = sizes.collect();
@@ -338,6 +351,10 @@ impl Initiator {
         Ok(())
     }
 
+    pub(super) fn is_remote(&self, peer: NodeIndex) -> bool {
+        self.cluster.view().topology.node(peer).is_some_and(|of| of.dc != self.cluster.own_dc())
+    }
+
     pub(super) async fn ask(
         &self,
         peer: NodeIndex,
@@ -352,8 +369,7 @@ impl Initiator {
         self.note_answer(peer, &request, began);
         let answered = answered?;
         self.counters.add(Counter::RepairBytes, answered.wire_bytes as u64);
-        if self.cluster.view().topology.node(peer).is_some_and(|of| of.dc != self.cluster.own_dc())
-        {
+        if self.is_remote(peer) {
             self.counters.add(Counter::RepairBytesFar, answered.wire_bytes as u64);
         }
         match answered.reply {

@@ -3,7 +3,7 @@
 //! `healing/scrub` calls this before it salvages a damaged file.
 //!
 //! 1. Find the other replicas of the keys in every datacenter, and the leaves that each key range overlaps.
-//! 2. Fetch from each replica: single keys directly, ranges by leaf. The records are stored durably without a local read; the
+//! 2. Fetch from each replica: single keys directly, ranges by leaf (`refetch.rs`). The records are stored durably without a local read; the
 //!    engine merges them later.
 //!
 //! Invariants
@@ -13,7 +13,6 @@
 //! - Keys without another replica are discarded only if an operator has accepted their loss.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use atoll_protocol::directory::{CaughtUp, ServingState, Source};
 use atoll_protocol::ids::{DcIndex, KeyspaceId, NodeIndex};
@@ -28,18 +27,11 @@ use super::error::RepairError;
 use super::owned::MerkleTreeId;
 use super::purged::Repaired;
 use super::ranges::{partitions_of, tokens_of_keys};
+use super::refetch::Leaves;
 use super::state::Initiator;
 use crate::cluster::state::{Replicas, View};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::store::replica::StoredKey;
-
-/// The pause before busy partitions are tried again: about one round trip between regions.
-const BUSY_PAUSE: Duration = Duration::from_millis(100);
-
-/// How long busy partitions are retried without progress: twice the time after which an abandoned claim expires.
-const BUSY_MAX: Duration = Duration::from_secs(20);
-
-type Leaves = BTreeMap<(NodeIndex, MerkleTreeId), BTreeSet<Leaf>>;
 
 /// The outcome of recovering keys from other replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -166,37 +158,6 @@ impl Initiator {
         recovery.records = repaired.fetched;
         recovery.owners = plan.owners;
         Ok(())
-    }
-
-    /// Fetches the `wanted` records in the leaves that are `left`. Busy partitions are retried alone: under load, there may be no
-    /// moment at which all are free.
-    pub(super) async fn fetch_leaves(
-        &self,
-        mut left: Leaves,
-        wanted: &[KeyRange],
-        repaired: &mut Repaired,
-    ) -> Result<(), RepairError> {
-        let mut progressed = self.env.mono();
-        loop {
-            for ((peer, tree), leaves) in std::mem::take(&mut left) {
-                let asked = leaves.iter().copied().collect();
-                let fetching = self.fetch_everything((peer, tree), asked, Some(wanted), repaired);
-                match self.claimed(peer, tree.partition, fetching).await {
-                    Ok(()) => progressed = self.env.mono(),
-                    Err(RepairError::Busy)
-                        if self.env.mono().since(progressed) < BUSY_MAX
-                            && !seeded_bug(Mutant::BusyPeerRestartsSalvage) =>
-                    {
-                        left.insert((peer, tree), leaves);
-                    }
-                    Err(error) => return Err(error),
-                }
-            }
-            if left.is_empty() {
-                return Ok(());
-            }
-            self.env.sleep(BUSY_PAUSE).await;
-        }
     }
 
     /// Fetches the `keys` that `peer` can read. Returns the others, and the last error.

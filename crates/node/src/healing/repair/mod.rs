@@ -32,6 +32,7 @@ mod bulk;
 mod exchange;
 mod uncovered;
 mod gather;
+mod refetch;
 mod bisect;
 mod rounds;
 mod reconcile;

@@ -19,6 +19,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::error::RepairError;
+use super::refetch::Received;
 use super::scope::Scope;
 use super::state::{Initiator, LocalReplica};
 use crate::mutants::{Mutant, seeded_bug};
@@ -33,6 +34,7 @@ pub(super) struct Repaired {
     pub(super) ours: Vec<Purged>,
     /// Sent cells that the peer had already purged.
     pub(super) theirs: Vec<Purged>,
+    pub(super) received: Received,
 }
 
 impl Repaired {
