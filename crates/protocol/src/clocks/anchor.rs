@@ -166,6 +166,11 @@ impl ClockAnchor {
         Some(self.peer_clocks().min()?..=self.peer_clocks().max()?)
     }
 
+    /// Whether every known clock agrees with the estimated cluster time.
+    pub fn is_unanimous(&self) -> bool {
+        self.clocks().all(|clock| agree(clock, self.base))
+    }
+
     /// The peers' clocks that are known to within a second.
     pub fn precise_readings(&self) -> impl Iterator<Item = (NodeIndex, i64)> {
         let precise = self.readings.iter().filter(|(_, reading)| reading.is_precise());
@@ -231,8 +236,7 @@ impl ClockAnchor {
     ) -> Vec<NodeIndex> {
         // While the readings contradict the estimated cluster time, query all peers more often. Only fresh readings can change
         // the estimate, and the peers' clocks may be corrected minutes apart.
-        let is_contradicted = self.is_disputed()
-            || self.majority().is_some_and(|majority| !are_close(majority, self.base));
+        let is_contradicted = self.is_contradicted();
         let interval = if is_contradicted { RETRY_INTERVAL } else { period };
         let is_round = self.stepped_at > self.round_at
             || (is_contradicted && self.peer_stepped_at > self.round_at)
@@ -245,9 +249,12 @@ impl ClockAnchor {
         peers.filter(|peer| is_round || due.contains(peer)).collect()
     }
 
-    /// Forgets a node that has left the cluster.
+    /// Forgets a node that has left the cluster. If that changes the majority, the other peers are queried at once, so that all
+    /// nodes adopt the new time together.
     pub fn forget(&mut self, peer: NodeIndex) {
-        self.readings.remove(&peer);
+        if self.readings.remove(&peer).is_some() && self.is_contradicted() {
+            self.due.extend(self.readings.keys());
+        }
         self.boots.remove(&peer);
     }
 
@@ -284,6 +291,11 @@ impl ClockAnchor {
             self.stepped_at = now;
         }
         self.readings.retain(|_, reading| now.since(reading.asked) < COUNTED_FOR);
+    }
+
+    fn is_contradicted(&self) -> bool {
+        self.is_disputed()
+            || self.majority().is_some_and(|majority| !are_close(majority, self.base))
     }
 
     fn peer_clocks(&self) -> impl Iterator<Item = i64> {
@@ -499,6 +511,21 @@ mod tests {
         anchor.on_boot(NodeIndex(1), 8);
         round(anchor, 40, 0, &[600]);
         assert!(!is_behind(anchor, 1));
+    }
+
+    #[test]
+    fn a_removal_that_changes_the_majority_triggers_queries() {
+        let due = |anchor: &mut ClockAnchor| {
+            anchor.take_due([1, 2].map(NodeIndex).into_iter(), Duration::MAX, at(11)).len()
+        };
+        let anchor = &mut ClockAnchor::new(RIGHT);
+        round(anchor, 1, 0, &[0, 0, 0, 0]);
+        round(anchor, 10, 0, &[-600, -600, 0, 0]);
+        anchor.round_at = at(11);
+        anchor.forget(NodeIndex(4));
+        assert_eq!((due(anchor), anchor.is_unanimous()), (0, false));
+        anchor.forget(NodeIndex(3));
+        assert_eq!(due(anchor), 2);
     }
 
     #[test]

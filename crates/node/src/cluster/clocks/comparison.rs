@@ -46,6 +46,9 @@ impl ClockComparison {
         // Clock requests run concurrently, so that a silent peer does not delay the others. Each ends by its reply timeout.
         let mut questions = FuturesUnordered::new();
         loop {
+            // While the clocks differ, the removal of a node can change their majority.
+            let is_split = !self.clocks.anchor().is_unanimous();
+            let epoch = self.cluster.view().topology.epoch();
             let replies = async {
                 while questions.next().await.is_some() {}
                 std::future::pending::<()>().await;
@@ -53,6 +56,7 @@ impl ClockComparison {
             tokio::select! {
                 biased;
                 () = replies => {}
+                _ = self.cluster.later_epoch(epoch), if is_split => self.report(),
                 () = self.next_clock_check() => {}
             }
             self.note_returned_peers(&mut quiet);
