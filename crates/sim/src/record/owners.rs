@@ -116,9 +116,13 @@ impl State {
             before.iter().filter(|(node, _)| !is_in(&key.owners, *node)).copied().collect();
         let came = key.owners.iter().map(|(node, _)| *node).filter(|node| !is_in(&before, *node));
         let came: Vec<_> = came.collect();
-        // A returning owner gets no credit for the writes that it held before it left.
+        // A returning owner gets no credit for the writes that it held before it left. A loss that it had stays on record.
+        let losses = &self.history.forgettings;
+        let has_lost = |node, held| losses.iter().any(|loss| loss.node == node && loss.takes(held));
         let held = self.history.holders.iter_mut().filter(|((of, _), _)| *of == id);
-        held.for_each(|(_, nodes)| nodes.retain(|node, _| !came.contains(node)));
+        held.for_each(|(_, nodes)| {
+            nodes.retain(|node, held| !came.contains(node) || has_lost(*node, *held))
+        });
         let has_left = !gone.is_empty();
         let known = &mut key.earlier_owners;
         known.extend(gone.into_iter().filter(|node| !known.contains(node)).collect::<Vec<_>>());

@@ -192,6 +192,8 @@ impl Replacer {
             self.operator.note(format!("{moves} partitions in epoch {epoch}"));
             if control.is_over() {
                 self.change(self.unblocking(&topology)).await;
+                // Another voter may have lost its disk since the machines were declared lost.
+                self.operator.force_if_needed(&self.names()).await;
             }
         }
         self.operator.recorder.reach("lost machine replaced");

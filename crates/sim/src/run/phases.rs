@@ -39,7 +39,7 @@ use super::pubsub::{check_pubsub, settle_pubsub, start_pubsub};
 use super::quotas::Tenant;
 use super::rest::{
     check_belief, check_belief_stands, check_hints, check_repair, check_rest, check_written,
-    heal_without_reads, settle_audit,
+    heal_without_reads, settle_audit, settle_key_index,
 };
 use super::salvages::{check_salvages, damage_at_rest};
 use super::scaling::{begin_scaling, check_scaling};
@@ -334,6 +334,7 @@ fn liveness(
         return;
     }
     check_salvages(world);
+    let repaired = world.exec.now();
     check_scans(world, keys);
     resume_moves(world);
     check_altered(world, altered);
@@ -365,6 +366,7 @@ fn liveness(
     world.run_until(settled, |_| false);
     settle_pubsub(world, healed);
     settle_audit(world, healed);
+    settle_key_index(world, repaired);
     if !world.all_up() {
         world
             .recorder

@@ -105,6 +105,15 @@ pub(super) fn settle_audit(world: &mut World, healed: MonoTime) {
     world.run_until(healed.after(AUDIT_RETRY), |world| !world.tasks().iter().any(is_pending));
 }
 
+/// The key index reads a damaged partition again after 10 s. One more second covers the read.
+const INDEX_RETRY: Duration = Duration::from_secs(11);
+
+/// Waits for the key index to read the partitions that were repaired by `repaired`.
+pub(super) fn settle_key_index(world: &mut World, repaired: MonoTime) {
+    let is_pending = |tasks: &BTreeMap<&str, usize>| tasks.get("key-index") > Some(&0);
+    world.run_until(repaired.after(INDEX_RETRY), |world| !world.tasks().iter().any(is_pending));
+}
+
 /// Checks for leaked tasks, by comparison with the idle counts from before the first operation (I13).
 pub(super) fn check_rest(world: &World, resting: &[BTreeMap<&'static str, usize>]) {
     for (node, (before, now)) in resting.iter().zip(world.tasks()).enumerate() {

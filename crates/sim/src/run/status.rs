@@ -132,9 +132,13 @@ impl Operator {
     /// The report of `atoll status`, from a random one of the operator's nodes.
     pub(super) async fn status(&mut self) -> Option<Status> {
         let seat = self.seat();
-        let Reply::Cluster(mut view) = self.ask_at(seat, Request::Cluster).await?.0 else {
+        let (Reply::Cluster(mut view), owners) = self.ask_at(seat, Request::Cluster).await? else {
             return None;
         };
+        // As in the SDK: once data moves, only the payload tells who owns it.
+        if !owners.is_empty() {
+            view.topology = Topology::from_document(&owners).ok()?;
+        }
         let (_, document) = self.ask_at(seat, Request::EditTopologyWithScaling(Vec::new())).await?;
         let topology = Topology::from_document(&document).ok()?;
         if view.topology.epoch() < topology.epoch() {

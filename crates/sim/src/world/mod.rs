@@ -226,7 +226,9 @@ impl World {
         steps(self);
         self.note_salvages();
         let history = &mut self.recorder.state().history;
-        history.findings = std::mem::replace(history, before).findings;
+        let after = std::mem::replace(history, before);
+        // A purge is permanent, so the check of the next restart must know it.
+        (history.findings, history.purges) = (after.findings, after.purges);
     }
 
     /// Whether every node runs.

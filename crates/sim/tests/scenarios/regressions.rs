@@ -293,3 +293,45 @@ fn many_new_nodes_do_not_hide_an_isolation() {
 fn a_resumed_node_follows_the_topology() {
     Scenario::drawn(include_str!("fetch_over_dead_link.json")).run();
 }
+
+/// The repair of a table copied all its records from the other datacenter too, and the backlog never drained (I37).
+#[test]
+#[ignore = "slow"]
+fn a_table_is_repaired_over_a_slow_link() {
+    Scenario::drawn(include_str!("salvage_over_slow_link.json")).run();
+}
+
+/// A scale-in changed the majority of the clocks, and the nodes adopted the new time 500 ms apart (I51).
+#[test]
+#[ignore = "slow"]
+fn nodes_adopt_a_new_clock_majority_together() {
+    Scenario::drawn(include_str!("scale_in_changes_clock_majority.json")).run();
+}
+
+/// A second voter loses its disk while the partitions of a lost machine move (I18, I75).
+#[test]
+#[ignore = "slow"]
+fn a_replacement_survives_the_loss_of_a_second_voter() {
+    Scenario::drawn(include_str!("voter_lost_during_replacement.json")).run();
+}
+
+/// The only holder of a write loses its disk, stops owning the key, and owns it again (I1).
+#[test]
+#[ignore = "slow"]
+fn a_returning_owner_keeps_its_loss_on_record() {
+    Scenario::drawn(include_str!("sole_holder_returns.json")).run();
+}
+
+/// The key index reads a partition again after its damaged table is repaired (I13).
+#[test]
+#[ignore = "slow"]
+fn the_key_index_completes_after_a_repair() {
+    Scenario::drawn(include_str!("key_index_after_salvage.json")).run();
+}
+
+/// A key is purged while a table that was damaged at rest is repaired (I1).
+#[test]
+#[ignore = "slow"]
+fn a_purge_during_the_last_repair_is_no_loss() {
+    Scenario::drawn(include_str!("purge_during_damage_at_rest.json")).run();
+}
