@@ -251,7 +251,7 @@ pub fn replacement(
     context: &Context,
     now: WallTime,
 ) -> Result<(CellBody, Context), Failure> {
-    replacement_in(ClusterVersion::V5, record, body, expires_at, context, now)
+    replacement_in(ClusterVersion::V5, record, (body, expires_at), context, now)
 }
 
 /// Turns a native put or delete into a write that replaces all of `record`. Returns the body and the context to mint it with.
@@ -264,8 +264,7 @@ pub fn replacement(
 pub fn replacement_in(
     version: ClusterVersion,
     record: &Record,
-    body: &CellBody,
-    expires_at: Option<WallTime>,
+    (body, expires_at): (&CellBody, Option<WallTime>),
     context: &Context,
     now: WallTime,
 ) -> Result<(CellBody, Context), Failure> {

@@ -147,7 +147,7 @@ pub(super) fn mint_mergeable(
     let timestamp: Timestamp = timestamp(record, request, time)?;
     let expires_at: Option<WallTime> = request.expiry.map(|expiry| expiry.moment(time.now));
     let (body, context) =
-        replacement_in(version, record, &request.body, expires_at, &request.context, time.now)
+        replacement_in(version, record, (&request.body, expires_at), &request.context, time.now)
             .map_err(|failure| MintError::NotReplaced(Box::new(failure)))?;
     add_cell(record, &MintRequest { body, context, ..*request }, life, counter, timestamp, time.now)
 }
