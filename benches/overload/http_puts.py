@@ -1,4 +1,4 @@
-"""Sends puts over HTTP/1.1, which loadgen cannot, and prints a tally for each second.
+"""Sends puts over HTTP/1.1 and prints a tally for each second.
 
 Each request in flight has a connection of its own. Nothing is retried. It uses epoll directly,
 because asyncio is too slow to overload a cluster.
