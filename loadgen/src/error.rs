@@ -52,7 +52,7 @@ pub(crate) enum Error {
     /// The run was interrupted, and a partial report was written.
     #[error("the run was interrupted; its report has what was measured until then")]
     Interrupted,
-    /// Ctrl-C came before `--start-at`.
+    /// Ctrl-C came before the first request.
     #[error("the run was interrupted before it started")]
     NotStarted,
     /// An I/O operation failed.

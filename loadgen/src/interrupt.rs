@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Notify;
 
 use crate::console::print_message;
-use crate::error::INTERRUPTED;
+use crate::error::{Error, INTERRUPTED};
 
 static ASKED: AtomicBool = AtomicBool::new(false);
 static CHANGED: Notify = Notify::const_new();
@@ -27,6 +27,16 @@ pub(crate) fn ask() {
 pub(crate) async fn asked() {
     while !is_requested() {
         CHANGED.notified().await;
+    }
+}
+
+/// Runs a step that prepares a run, unless an interrupt comes first.
+pub(crate) async fn before_start<T>(
+    step: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Error> {
+    tokio::select! {
+        result = Box::pin(step) => result,
+        () = asked() => Err(Error::NotStarted),
     }
 }
 

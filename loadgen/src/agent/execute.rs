@@ -7,8 +7,10 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use atoll_client::{Level, Operation};
 use parking_lot::Mutex;
 
+use super::collect::Backlog;
 use super::insertions::Insertions;
 use super::memory::Memory;
 use super::retry::Retries;
@@ -21,6 +23,7 @@ use crate::measure::{Done, Facts, Precedence, Shards, Wait};
 use crate::plan::{Plan, Writes};
 use crate::units;
 use crate::workload::mix::Op;
+use crate::workload::staleness::At;
 use crate::workload::value::{Values, Writer};
 
 /// The start delay beyond which a request counts as late: a tenth of what a person notices, and ten times the delay of a busy
@@ -48,6 +51,7 @@ pub(crate) struct Executor {
     /// Used only with `--verify`.
     pub(super) ledger: Mutex<Ledger>,
     pub(super) retries: Retries,
+    pub(super) backlog: Mutex<Backlog>,
     pub(super) writer: Writer,
     /// Part of the names of counters. With `--verify`, it is new in each run, so that they begin at 0.
     pub(super) counter_tag: String,
@@ -88,6 +92,7 @@ impl Executor {
             order: Mutex::default(),
             ledger: Mutex::default(),
             retries: Retries::default(),
+            backlog: Mutex::default(),
             writer: Writer { run: plan.run, process: u16::try_from(agent).unwrap_or(u16::MAX) },
             counter_tag: if workload.verify {
                 format!("{:x}.{sequence:x}-", plan.run)
@@ -126,6 +131,9 @@ impl Executor {
             Op::Add => self.add(state).await,
         };
         let service = self.timeline.now().saturating_sub(begun);
+        if outcome.is_ok() && self.timeline.end().is_some_and(|end| begun + service > end) {
+            self.backlog.lock().note(begun + service);
+        }
         if let Some(insertion) = request.insertion {
             self.insertions.note_end(insertion);
         }
@@ -143,6 +151,11 @@ impl Executor {
 
     pub(super) fn driver(&self, client: u16) -> &dyn Driver {
         &**self.drivers.get(usize::from(client)).expect("each client of the plan has a driver")
+    }
+
+    /// The guarantee of a request at `level` through `client`.
+    pub(super) fn at(&self, operation: Operation, level: Level, client: u16) -> At {
+        (self.driver(client).level_in_effect(operation, level), client)
     }
 
     pub(super) fn key(&self, key: u64) -> String {

@@ -75,11 +75,13 @@ impl Agent {
         Ok(Self { number: plan.agent(process), plan, drivers, drain_timeout })
     }
 
-    /// Runs the plan, starting at the Unix time `start`. Returns the result of `--verify`.
+    /// Runs the plan, starting at the Unix time `start`. The read-back of `--verify` waits for `events_ended`, which is first
+    /// polled after the last request.
     pub(crate) async fn run(
         self,
         start: Duration,
         sink: mpsc::Sender<Interval>,
+        events_ended: impl Future<Output = ()>,
     ) -> Result<Option<Verification>, Error> {
         let timeline = Timeline::new(&self.plan, clock::instant_of(start));
         // The steps of a sweep, and runs that begin within a second, share a run number. A process writes less than once per
@@ -102,6 +104,9 @@ impl Agent {
         is_over.store(true, Ordering::Release);
         collector.thread().unpark();
         let collected = Handle::current().spawn_blocking(move || collector.join()).await;
+        if paced.is_ok() {
+            events_ended.await;
+        }
         let verification = match self.plan.workload.verify && !interrupt::is_requested() {
             true => Some(executor.verify(verify::ROUND_PAUSE).await),
             false => None,

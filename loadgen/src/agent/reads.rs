@@ -1,5 +1,6 @@
 //! Gets, batches of gets and scans, with the checks of `--validate`.
 
+use atoll_client::Operation;
 use bytes::Bytes;
 
 use super::execute::{Executor, RequestState};
@@ -16,6 +17,8 @@ struct PendingRead {
     writes: u64,
     /// The floors of the writes that the read must see, and of all acknowledged ones.
     floors: (Option<u64>, Option<u64>),
+    /// The floor and the start of the ledger's latest write.
+    latest: Option<(u64, u64)>,
 }
 
 impl Executor {
@@ -66,21 +69,35 @@ impl Executor {
         Ok(())
     }
 
-    /// Whether stale reads can be detected. That requires validated values, and that no key can rightly be missing.
+    /// Whether stale reads can be detected. That requires validated values, and the knowledge that a key cannot be missing.
     pub(super) fn detects_stale_reads(&self) -> bool {
-        self.plan.workload.check == Check::Values
-            && !self.plan.deletes()
-            && self.timeline.now() < self.lifetime
+        let workload = &self.plan.workload;
+        workload.verify || workload.check == Check::Values && self.keeps_all_keys()
+    }
+
+    fn keeps_all_keys(&self) -> bool {
+        !self.plan.deletes() && self.timeline.now() < self.lifetime
+    }
+
+    /// Whether the write with this `floor` can have neither expired nor been deleted. With `--verify`, this is known for each key.
+    fn must_exist(&self, read: &PendingRead, floor: u64) -> bool {
+        self.keeps_all_keys()
+            || read.latest.is_some_and(|(latest, begun)| {
+                latest == floor
+                    && self.timeline.now() < begun.saturating_add(self.lifetime)
+                    && !self.ledger.lock().may_be_deleted(read.key, floor)
+            })
     }
 
     fn begin_read(&self, state: &RequestState<'_>, key: u64) -> PendingRead {
-        let at = (state.request.level, state.request.client);
+        let at = self.at(Operation::Read, state.request.level, state.request.client);
         let floors =
             if self.detects_stale_reads() { self.memory.to_see(key, at) } else { (None, None) };
         PendingRead {
             key,
             writes: if self.caches_contexts { self.memory.writes(key) } else { 0 },
             floors,
+            latest: floors.1.and_then(|_| self.ledger.lock().latest(key)),
         }
     }
 
@@ -101,9 +118,10 @@ impl Executor {
             origin.writer == self.writer && self.order.lock().may_have_failed(origin.sequence)
         };
         let is_missed = |floor: Option<u64>| {
-            floor.is_some_and(|floor| judge(&origins, self.writer, floor) == Freshness::Stale)
-                && !origins.iter().any(may_have_failed)
-                && self.detects_stale_reads()
+            floor.is_some_and(|floor| {
+                judge(&origins, self.writer, floor) == Freshness::Stale
+                    && self.must_exist(read, floor)
+            }) && !origins.iter().any(may_have_failed)
         };
         let (bound, any) = read.floors;
         facts.stale += u64::from(is_missed(bound));

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use atoll_client::Operation;
 use bytes::Bytes;
 
 use super::execute::{Executor, RequestState};
@@ -91,6 +92,9 @@ impl Executor {
             _ => None,
         };
         let write = self.begin_write(request.key);
+        if self.plan.workload.verify {
+            self.ledger.lock().begin_delete(request.key, write.sequence);
+        }
         let deleted = state.driver.delete(&key, seen, request.level).await;
         match deleted {
             Ok(None) => state.facts.missing = 1,
@@ -109,7 +113,7 @@ impl Executor {
         state.facts.bytes_written = key.len() as u64;
         let added = state.driver.add(&key, state.request.level).await;
         if self.plan.workload.verify {
-            self.ledger.lock().note_addition(attempt(state, state.request.key, &added));
+            self.ledger.lock().note_addition(self.attempt(state, state.request.key, &added));
         }
         added
     }
@@ -162,7 +166,7 @@ impl Executor {
         (write, last): (PendingWrite, u64),
         result: Result<Stored, Failure>,
     ) -> Result<(), Failure> {
-        let attempt = attempt(state, key, &result);
+        let attempt = self.attempt(state, key, &result);
         if self.plan.workload.check == Check::Values {
             self.order.lock().end(
                 key,
@@ -176,7 +180,7 @@ impl Executor {
         }
         let Stored { context, has_siblings } = result?;
         state.facts.siblings |= u64::from(has_siblings);
-        if self.detects_stale_reads() {
+        if self.detects_stale_reads() && state.request.op != Op::Delete {
             self.memory.note_acknowledged(key, attempt.at, write.floor);
         }
         if let Some(context) = context.filter(|_| self.caches_contexts) {
@@ -187,13 +191,19 @@ impl Executor {
         }
         Ok(())
     }
-}
 
-fn attempt<T>(state: &RequestState<'_>, key: u64, result: &Result<T, Failure>) -> Attempt {
-    let outcome = match result {
-        Ok(_) => Outcome::Acknowledged,
-        Err(failure) if failure.may_have_applied => Outcome::Unknown,
-        Err(_) => Outcome::Refused,
-    };
-    Attempt { key, at: (state.request.level, state.request.client), begun: state.begun, outcome }
+    fn attempt<T>(
+        &self,
+        state: &RequestState<'_>,
+        key: u64,
+        result: &Result<T, Failure>,
+    ) -> Attempt {
+        let outcome = match result {
+            Ok(_) => Outcome::Acknowledged,
+            Err(failure) if failure.may_have_applied => Outcome::Unknown,
+            Err(_) => Outcome::Refused,
+        };
+        let at = self.at(Operation::Write, state.request.level, state.request.client);
+        Attempt { key, at, begun: state.begun, outcome }
+    }
 }

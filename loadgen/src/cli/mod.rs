@@ -27,9 +27,14 @@ mod target;
 
 /// Parses and runs a command line. The first argument is the program name.
 pub(crate) fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let cli = match Cli::try_parse_from(arguments) {
+    let arguments = Vec::from_iter(arguments);
+    let cli = match Cli::try_parse_from(&arguments) {
         Ok(cli) => cli,
         Err(error) => {
+            // The message quotes the wrong argument, which may be a URL with a password.
+            let error = Cli::try_parse_from(arguments.into_iter().map(without_login))
+                .err()
+                .unwrap_or(error);
             // Ignore a failure to print, such as a closed pipe.
             let _ = error.print();
             return match error.kind() {
@@ -46,6 +51,13 @@ pub(crate) fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
             ExitCode::from(error.code())
         }
     }
+}
+
+fn without_login(argument: OsString) -> OsString {
+    let parts = argument.to_str().and_then(|text| text.split_once("://"));
+    let hidden = parts
+        .and_then(|(scheme, rest)| Some(format!("{scheme}://***@{}", rest.rsplit_once('@')?.1)));
+    hidden.map_or(argument, OsString::from)
 }
 
 fn execute(command: Command) -> Result<(), Error> {

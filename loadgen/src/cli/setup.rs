@@ -15,6 +15,7 @@ use crate::clock;
 use crate::controller::{Control, NodeSource, check_nodes};
 use crate::driver;
 use crate::error::Error;
+use crate::interrupt::before_start;
 use crate::plan::{Check, Extent, Kind, Pace, Plan, RUN_EPOCH, Shard, ShortRuns, Workload, Writes};
 use crate::traffic::Traffic;
 use crate::workload::key_format::KeyFormat;
@@ -122,11 +123,11 @@ pub(super) async fn prepare(options: PlanOptions<'_>) -> Result<(Arc<Plan>, Cont
     let mut control = Control { client: None, driver: None };
     if !plan.target.profile.as_os_str().is_empty() {
         let dc = options.target.client_dc.first().map(String::as_str);
-        control.client = Some(driver::connect_client(&plan.target, dc).await?);
+        control.client = Some(before_start(driver::connect_client(&plan.target, dc)).await?);
     }
     if !plan.target.endpoints.is_empty() {
         target::allow_many_connections();
-        control.driver = Some(driver::connect(&plan, 0, 1).await?);
+        control.driver = Some(before_start(driver::connect(&plan, 0, 1)).await?);
     }
     if plan.target.dcs.is_empty() {
         let dc = control

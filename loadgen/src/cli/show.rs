@@ -180,8 +180,7 @@ fn errors(histo: &Histo) -> String {
 
 fn facts(report: &Report) -> String {
     let total = &report.total;
-    let sum = total.sum(None);
-    let facts = sum.facts;
+    let facts = report.facts();
     let late = format!(
         "arrivals {}  late {} ({})  dropped {}",
         grouped(total.arrivals),

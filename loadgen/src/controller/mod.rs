@@ -23,7 +23,7 @@ use crate::plan::Plan;
 use crate::report::Report;
 use crate::slo::Objective;
 use crate::system;
-use workers::{AgentEvent, Workers};
+use workers::Workers;
 
 mod cluster;
 mod workers;
@@ -63,7 +63,7 @@ pub(crate) async fn run_plan(inputs: RunInputs) -> Result<Report, Error> {
     let RunInputs { plan, control, objectives, events, nodes, title } = inputs;
     wait_to_connect(&plan).await?;
     let tasks = TaskTracker::new();
-    let mut workers = Workers::start(&plan, &tasks).await?;
+    let mut workers = interrupt::before_start(Workers::start(&plan, &tasks)).await?;
     let before = control.status().await;
     let start = start_time(&plan)?;
     let measured = start + Duration::from_secs_f64(plan.warmup_seconds);
@@ -74,32 +74,17 @@ pub(crate) async fn run_plan(inputs: RunInputs) -> Result<Report, Error> {
     let events = events::start(events, zero);
     let mut progress = progress::RunProgress::new(&plan, title);
     let mut merge = Merge::new(plan.processes);
-    let mut is_stopped = false;
-    loop {
-        let agent_event = tokio::select! {
-            agent_event = workers.next() => agent_event,
-            () = interrupt::asked(), if !is_stopped => {
-                is_stopped = true;
-                workers.stop().await;
-                continue;
-            }
-        };
-        let Some(agent_event) = agent_event else { break };
-        match agent_event {
-            AgentEvent::Interval(interval) => {
-                if let Some(whole) = merge.add(*interval) {
-                    progress.show(whole);
-                }
-            }
-            AgentEvent::Failed { agent, failure } => return Err(Error::Agent { agent, failure }),
+    while let Some(interval) = workers.next().await? {
+        if let Some(whole) = merge.add(interval) {
+            progress.show(whole);
         }
     }
     progress.finish();
-    let verification = workers.end().await?;
     let traces = watch.stop();
     let nodes_up = census.stop().await;
     let events = events.finish(&plan.target.endpoints).await;
     let cluster = cluster::compare(before, control.status().await);
+    let verification = workers.finish().await?;
     tasks.close();
     tasks.wait().await;
     let report = Report::new((*plan).clone(), merge.finish(), measured, system::machine());

@@ -7,6 +7,8 @@
 //!   {"start": {"secs": …}}        ──stdin──▶    waits for the moment, runs
 //!                                 ◀──stdout──   {"interval": …}   every second
 //!   "stop"                        ──stdin──▶    sends no more requests, if the run is interrupted
+//!                                 ◀──stdout──   "sent"            after the last interval
+//!   "finish"                      ──stdin──▶    reads the writes back, now that the events have ended
 //!                                 ◀──stdout──   {"done": …}       or {"failed": …} at any time
 //! ```
 //!
@@ -24,7 +26,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines, Stdin};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio_util::task::TaskTracker;
 
 use crate::agent::Agent;
@@ -53,23 +55,23 @@ struct StartMessage {
     start: Duration,
 }
 
+/// A message to a running agent.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Signal {
+    Stop,
+    Finish,
+}
+
 /// A message from an agent to the controller.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Line {
     Ready,
     Interval(Box<Interval>),
+    Sent,
     Done(Option<Verification>),
     Failed(AgentFailure),
-}
-
-/// An agent event that the controller must handle.
-#[derive(Debug)]
-pub(super) enum AgentEvent {
-    /// One agent's measurements for one second.
-    Interval(Box<Interval>),
-    /// An agent has failed.
-    Failed { agent: u64, failure: AgentFailure },
 }
 
 /// All processes of a run.
@@ -77,9 +79,12 @@ pub(super) struct Workers {
     lines: mpsc::Receiver<(u64, Line)>,
     starts: Vec<Start>,
     children: Vec<Child>,
-    /// The number of agents that have not finished.
-    left: u64,
-    verifications: Vec<Verification>,
+    count: u64,
+    /// The number of agents that still send requests.
+    sending: u64,
+    /// [`Signal::Finish`] for an agent in this process.
+    finish: Arc<Notify>,
+    is_stopped: bool,
 }
 
 /// The control channel to an agent in this process or in a child.
@@ -96,14 +101,16 @@ impl Workers {
             lines,
             starts: Vec::new(),
             children: Vec::new(),
-            left: plan.processes,
-            verifications: Vec::new(),
+            count: plan.processes,
+            sending: plan.processes,
+            finish: Arc::default(),
+            is_stopped: false,
         };
         if plan.processes == 1 {
             let (start, starts) = oneshot::channel();
             // Connect before spawning the task, so that a failure is returned with the SDK's original error.
             let agent = Agent::connect(Arc::clone(plan), 0).await?;
-            tasks.spawn(run_in_process(agent, starts, sender));
+            tasks.spawn(run_in_process(agent, starts, sender, workers.finish.clone()));
             workers.starts.push(Start::InProcess(start));
             return Ok(workers);
         }
@@ -120,7 +127,7 @@ impl Workers {
                 Some((agent, Line::Failed(failure))) => {
                     return Err(Error::Agent { agent, failure });
                 }
-                Some((agent, Line::Interval(_) | Line::Done(_))) => {
+                Some((agent, Line::Interval(_) | Line::Sent | Line::Done(_))) => {
                     return Err(Error::Agent { agent, failure: unexpected_exit() });
                 }
                 None => return Err(Error::Agent { agent: 0, failure: unexpected_exit() }),
@@ -152,42 +159,58 @@ impl Workers {
         Ok(())
     }
 
-    /// The next event from any agent; `None` once all have finished.
-    pub(super) async fn next(&mut self) -> Option<AgentEvent> {
-        while self.left > 0 {
-            match self.lines.recv().await {
-                Some((_, Line::Interval(interval))) => return Some(AgentEvent::Interval(interval)),
-                Some((_, Line::Done(verification))) => {
-                    self.verifications.extend(verification);
-                    self.left -= 1;
-                }
-                Some((_, Line::Ready)) => {}
-                Some((agent, Line::Failed(failure))) => {
-                    return Some(AgentEvent::Failed { agent, failure });
-                }
-                None => return Some(AgentEvent::Failed { agent: 0, failure: unexpected_exit() }),
+    /// The next second of any agent; `None` once all have sent their last request.
+    pub(super) async fn next(&mut self) -> Result<Option<Interval>, Error> {
+        while self.sending > 0 {
+            match self.receive().await? {
+                Line::Interval(interval) => return Ok(Some(*interval)),
+                line => self.sending -= u64::from(matches!(line, Line::Sent)),
             }
         }
-        None
+        Ok(None)
     }
 
-    /// Asks all child processes to end the run early.
-    pub(super) async fn stop(&mut self) {
-        for start in &mut self.starts {
-            if let Start::Subprocess(stdin) = start {
-                // Ignore a write error, which means that the process has already exited.
-                let _ = send_to_agent(stdin, &"stop").await;
+    /// Starts the read-back of `--verify`, and returns its result when all processes have ended.
+    pub(super) async fn finish(mut self) -> Result<Option<Verification>, Error> {
+        self.finish.notify_one();
+        self.signal(Signal::Finish).await;
+        let mut verifications = Vec::new();
+        for _ in 0..self.count {
+            if let Line::Done(verification) = self.receive().await? {
+                verifications.extend(verification);
             }
         }
-    }
-
-    /// Waits until all processes have ended, and returns the result of `--verify`.
-    pub(super) async fn end(mut self) -> Result<Option<Verification>, Error> {
         self.starts.clear();
         for mut child in self.children {
             child.wait().await.map_err(Error::io("wait for a process of the run"))?;
         }
-        Ok(self.verifications.into_iter().reduce(Verification::plus))
+        Ok(verifications.into_iter().reduce(Verification::plus))
+    }
+
+    /// Waits for a message, and passes an interrupt on meanwhile.
+    async fn receive(&mut self) -> Result<Line, Error> {
+        loop {
+            tokio::select! {
+                line = self.lines.recv() => return match line {
+                    Some((agent, Line::Failed(failure))) => Err(Error::Agent { agent, failure }),
+                    Some((_, line)) => Ok(line),
+                    None => Err(Error::Agent { agent: 0, failure: unexpected_exit() }),
+                },
+                () = interrupt::asked(), if !self.is_stopped => {
+                    self.is_stopped = true;
+                    self.signal(Signal::Stop).await;
+                }
+            }
+        }
+    }
+
+    async fn signal(&mut self, signal: Signal) {
+        for start in &mut self.starts {
+            if let Start::Subprocess(stdin) = start {
+                // Ignore a write error, which means that the process has already exited.
+                let _ = send_to_agent(stdin, &signal).await;
+            }
+        }
     }
 }
 
@@ -196,6 +219,7 @@ async fn run_in_process(
     agent: Agent,
     starts: oneshot::Receiver<StartMessage>,
     sender: mpsc::Sender<(u64, Line)>,
+    finish: Arc<Notify>,
 ) {
     let Ok(go) = starts.await else { return };
     let (sink, mut intervals) = mpsc::channel(MESSAGES_MAX);
@@ -206,8 +230,9 @@ async fn run_in_process(
                 return;
             }
         }
+        let _ = interval_sender.send((0, Line::Sent)).await;
     };
-    let (ended, ()) = tokio::join!(agent.run(go.start, sink), forward);
+    let (ended, ()) = tokio::join!(agent.run(go.start, sink, finish.notified()), forward);
     let line = ended.map_or_else(|error| Line::Failed(error.to_failure()), Line::Done);
     // Ignore a failed send, which means that the run was aborted.
     let _ = sender.send((0, line)).await;
@@ -283,23 +308,28 @@ async fn serve() -> Result<Option<Verification>, Error> {
         while let Some(interval) = intervals.recv().await {
             send_to_controller(&Line::Interval(Box::new(interval)))?;
         }
-        Ok::<(), Error>(())
+        send_to_controller(&Line::Sent)
     };
+    let finish = Notify::new();
     let run = async {
-        let (ended, forwarded) = tokio::join!(agent.run(go.start, sink), forward);
+        let (ended, forwarded) =
+            tokio::join!(agent.run(go.start, sink, finish.notified()), forward);
         forwarded.and(ended)
     };
     tokio::select! {
         biased;
         ended = run => ended,
-        () = listen_for_stop(&mut lines) => Err(Error::io("go on")(std::io::Error::other("the run was given up"))),
+        () = listen(&mut lines, &finish) => Err(Error::io("go on")(std::io::Error::other("the run was given up"))),
     }
 }
 
-/// Interrupts the run on any line from the controller. Returns when stdin closes.
-async fn listen_for_stop(lines: &mut Lines<BufReader<Stdin>>) {
-    while let Ok(Some(_)) = lines.next_line().await {
-        interrupt::ask();
+/// Follows the controller's signals. Returns when stdin closes.
+async fn listen(lines: &mut Lines<BufReader<Stdin>>, finish: &Notify) {
+    while let Ok(signal) = read_message(lines).await {
+        match signal {
+            Signal::Stop => interrupt::ask(),
+            Signal::Finish => finish.notify_one(),
+        }
     }
 }
 

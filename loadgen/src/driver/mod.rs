@@ -25,7 +25,7 @@ pub(crate) mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use atoll_client::{Context, Level};
+use atoll_client::{Context, Level, Operation};
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all, try_join_all};
 
@@ -91,6 +91,11 @@ pub(crate) trait Driver: Send + Sync {
         level: Level,
     ) -> Reply<'a, Vec<Result<Stored, Failure>>> {
         Box::pin(put_each(self, entries, level))
+    }
+
+    /// The level whose guarantee a request at `level` has in this store.
+    fn level_in_effect(&self, _operation: Operation, level: Level) -> Level {
+        level
     }
 
     /// Whether the caller should keep the contexts of replies for its writes.

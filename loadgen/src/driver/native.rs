@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use atoll_client::admin::Grouping;
 use atoll_client::{
-    Client, Context, Deleted, Keyspace, Level, NodeState, ProfileFile, Role, Value, Versions,
-    Written,
+    Client, Context, Deleted, Keyspace, Level, NodeState, Operation, ProfileFile, Role, Value,
+    Versions, Written,
 };
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -56,7 +56,13 @@ impl Native {
     pub(super) async fn new(client: Client, plan: &Plan) -> Result<Self, Error> {
         let (name, mut kind) = (&plan.target.keyspace, KeyspaceKind::Plain);
         // An unreachable cluster or a missing keyspace is ignored here, because the requests will report it.
-        let keyspaces = client.keyspaces().await.unwrap_or_default();
+        let keyspaces = match client.keyspaces().await {
+            // Without the default TTL, expired keys would count as lost.
+            Err(error) if plan.workload.verify => {
+                return Err(Error::Client { dc: client.dc().to_string(), error: Box::new(error) });
+            }
+            keyspaces => keyspaces.unwrap_or_default(),
+        };
         let keyspace = keyspaces.iter().find(|keyspace| keyspace.name.as_str() == name);
         if let Some(id) = keyspace.map(|keyspace| keyspace.id) {
             let settings = client.keyspace_settings().await.unwrap_or_default();
@@ -162,6 +168,10 @@ impl Driver for Native {
     /// A merged keyspace refuses a context once another client has written the key.
     fn uses_contexts(&self) -> bool {
         self.kind != KeyspaceKind::Merged
+    }
+
+    fn level_in_effect(&self, operation: Operation, level: Level) -> Level {
+        self.kind.level_in_effect(operation, level)
     }
 
     fn default_ttl(&self) -> Option<Duration> {

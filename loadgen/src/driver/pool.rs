@@ -1,4 +1,7 @@
 //! Limits the connections of a TCP driver. Each carries one request at a time, so there is no pipelining.
+//!
+//! The wait for a connection has a timeout of its own. Otherwise a full queue would leave each request too little time for its
+//! reply, and every timeout would cost a connection.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -25,12 +28,12 @@ impl Pool {
     }
 
     /// Waits until a connection is free. The wait is part of the request's latency.
-    pub(super) async fn turn(&self, deadline: Instant) -> Result<SemaphorePermit<'_>, Failure> {
+    pub(super) async fn turn(&self, timeout: Duration) -> Result<SemaphorePermit<'_>, Failure> {
         if let Ok(turn) = self.turns.try_acquire() {
             return Ok(turn);
         }
         self.waits.fetch_add(1, Ordering::Relaxed);
-        match timeout_at(deadline, self.turns.acquire()).await {
+        match timeout_at(after(timeout), self.turns.acquire()).await {
             Ok(Ok(turn)) => Ok(turn),
             _ => Err(Failure::new(
                 ErrorKind::Deadline,

@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
+use atoll_client::{Level, Operation};
+
 use super::Failure;
 use crate::endpoint::Endpoint;
 use crate::error::Error;
@@ -42,6 +44,18 @@ pub(super) enum KeyspaceKind {
     Plain,
     Merged,
     Serial,
+}
+
+impl KeyspaceKind {
+    /// A serial keyspace asks a majority for everything but a read of one replica.
+    pub(super) fn level_in_effect(self, operation: Operation, level: Level) -> Level {
+        match (self, operation, level) {
+            (Self::Serial, Operation::Write, _) => Level::Quorum,
+            (Self::Serial, _, Level::One | Level::LocalOne) => level,
+            (Self::Serial, ..) => Level::Quorum,
+            _ => level,
+        }
+    }
 }
 
 /// Reads a certificate or key, if its option is given.

@@ -190,3 +190,12 @@ async fn serve_http(stream: TcpStream, script: &'static Script) -> Option<()> {
         .await
         .ok()
 }
+
+#[test]
+fn a_redis_target_has_the_levels_of_its_database() {
+    use atoll_client::Level::{LocalOne, LocalQuorum, Quorum};
+    let info = "atoll_db0:kind=serial,read_level=QUORUM\r\natoll_db1:kind=available,read_level=LOCAL_ONE,pipelines=ordered\r\n";
+    let found =
+        [(info, 0), (info, 1), ("", 1)].map(|(info, number)| super::redis::levels_of(info, number));
+    assert_eq!(found, [(Quorum, Quorum), (LocalOne, LocalQuorum), (Quorum, Quorum)]);
+}

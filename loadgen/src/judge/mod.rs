@@ -40,7 +40,7 @@ pub(crate) fn outcome(report: &Report) -> Result<(), Error> {
 
 /// Wrong data, which no lower rate excuses.
 pub(crate) fn violations(report: &Report) -> Vec<String> {
-    let (facts, mut found) = (report.total.sum(None).facts, Vec::new());
+    let (facts, mut found) = (report.facts(), Vec::new());
     if facts.stale > 0 {
         found.push(format!("{} stale reads at levels that exclude them", facts.stale));
     }
@@ -78,6 +78,16 @@ fn invalid(report: &Report) -> Vec<String> {
             "no request succeeded: {}",
             sum.first_error.as_deref().unwrap_or("no request was due")
         ));
+    }
+    if report
+        .verification
+        .as_ref()
+        .is_some_and(|read| read.keys > 0 && read.inconclusive == read.keys)
+    {
+        invalid.push(
+            "--verify could not judge any key: use a longer TTL, and keys that no other run writes"
+                .to_owned(),
+        );
     }
     for event in report
         .events
@@ -127,18 +137,23 @@ fn failures(report: &Report) -> Vec<String> {
 
 fn warnings(report: &Report) -> Vec<String> {
     let Report { plan, total, .. } = report;
-    let (facts, existing) = (total.sum(None).facts, total.sum(Some(Op::Insert)).facts.siblings);
-    let gets = total.sum(Some(Op::Get));
+    let (facts, existing) = (report.facts(), total.sum(Some(Op::Insert)).facts.siblings);
+    let mostly_misses = |(op, keys): (Op, u64)| {
+        let reads = total.sum(Some(op));
+        2 * reads.facts.missing > reads.latency.len() * keys
+    };
+    let reads = [(Op::Get, 1), (Op::Scan, 1), (Op::Mget, plan.workload.batch as u64)];
     let candidates = [
         (plan.target.answers == Answers::Generator, "NO CLUSTER: every request was answered here, at once; these are times of the generator alone".to_owned()),
         (matches!(plan.pace, Pace::Closed { .. }), "CLOSED LOOP: latencies are service times; a client that waits sends nothing, so stalls are under-reported".to_owned()),
         (existing > 0, format!("{} keys were there already, and have siblings now: use an empty keyspace, or another --key-prefix", grouped(existing))),
-        (2 * gets.facts.missing > gets.latency.len(), "most gets found no value, which is faster than reading one: run `loadgen load` with the same keys first".to_owned()),
+        (reads.into_iter().any(mostly_misses), "most reads found no value, which is faster than reading one: run `loadgen load` with the same keys first".to_owned()),
         (share(total.connection_waits, total.arrivals) > LATE_SHARE, format!("{} requests waited for a connection, which counts as latency: unless the store stalled, raise --connections", grouped(total.connection_waits))),
         (facts.stale > 0, format!("{} STALE READS at levels that exclude them", facts.stale)),
         (facts.corrupt > 0, format!("{} CORRUPT VALUES: bytes that were not written for their key, or without --validate", facts.corrupt)),
         (report.verification.as_ref().is_some_and(|read| 2 * read.inconclusive > read.keys), "--verify could not judge most keys: use a longer TTL, and keys that no other run writes".to_owned()),
         (report.events.iter().any(|event| event.output == Event::KILLED), format!("an event was {}", Event::KILLED)),
+        (report.events.iter().any(|event| event.due >= report.seconds), "an event was due after the last request, so it has had no effect on the latencies".to_owned()),
         (report.interrupted, format!("INTERRUPTED after {:.0} s: this is a part of the run", report.seconds)),
     ];
     candidates.into_iter().filter_map(|(applies, text)| applies.then_some(text)).collect()

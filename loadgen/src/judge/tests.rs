@@ -1,7 +1,7 @@
 //! The conditions that invalidate a run, fail it or cause a warning.
 
 use super::{judge, outcome};
-use crate::measure::{Facts, Sample, Tally, Verification};
+use crate::measure::{Facts, Interval, Phase, Sample, Tally, Verification};
 use crate::plan::{Kind, Pace, Plan, tests::plan};
 use crate::report::{Event, Report, Verdict};
 
@@ -104,5 +104,34 @@ fn a_failed_event_or_read_back_gives_exit_code_8() {
             Report { events: vec![event], verification, ..report(&plan(), &sample(0, 0)) };
         report.verdict = judge(&report);
         assert_eq!(outcome(&report).map_err(|error| error.code()), expected);
+    }
+}
+
+#[test]
+fn a_stale_read_in_the_warm_up_fails_the_run() {
+    let mut report = report(&plan(), &sample(0, 0));
+    let mut sample = sample(0, 0);
+    sample.series.values_mut().for_each(|tally| tally.facts.stale = 3);
+    let (phase, usage) = (Phase::Warmup, Default::default());
+    report.intervals.push(Interval {
+        index: 0,
+        phase,
+        begin: -1.0,
+        seconds: 1.0,
+        sample,
+        usage,
+        pacer: None,
+    });
+    assert_eq!(judge(&report).missed, ["3 stale reads at levels that exclude them"]);
+}
+
+#[test]
+fn a_read_back_that_judges_no_key_is_invalid() {
+    for (inconclusive, reasons) in [(8, 0), (9, 1)] {
+        let verification = Some(Verification { keys: 9, inconclusive, ..Verification::default() });
+        assert_eq!(
+            judge(&Report { verification, ..report(&plan(), &sample(0, 0)) }).invalid.len(),
+            reasons
+        );
     }
 }

@@ -10,7 +10,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
-use crate::measure::{Interval, Phase, Sample, Verification};
+use crate::measure::{Facts, Interval, Phase, Sample, Verification};
 use crate::plan::Plan;
 use crate::search::{Judgement, Range};
 use crate::slo::Objective;
@@ -230,6 +230,16 @@ impl Report {
     /// Whether the latency of puts leaves out reads of their contexts, as earlier releases did.
     pub(crate) fn understates_puts(&self) -> bool {
         self.method < METHOD && self.total.sum(None).facts.context_reads > 0
+    }
+
+    /// The counters of the measured phase. Stale and corrupt reads also count during the warm-up.
+    pub(crate) fn facts(&self) -> Facts {
+        let mut facts = self.total.sum(None).facts;
+        for interval in self.intervals.iter().filter(|interval| interval.phase == Phase::Warmup) {
+            let Facts { stale, corrupt, .. } = interval.sample.sum(None).facts;
+            facts.add(Facts { stale, corrupt, ..Facts::default() });
+        }
+        facts
     }
 
     /// Successful requests per second in the measured phase.

@@ -50,6 +50,7 @@ fn every_operation_runs_through_the_sdk_and_the_gateways() {
         (format!("--mix put=1,scan=1 --target {available}"), 2, "cannot run `scan`"),
         (format!("--mix update=1 --target {available}"), 2, "cannot run `update`"),
         (format!("--mix put=1 --level ALL --target {available}"), 2, "no consistency levels"),
+        (format!("--mix put=1 {http}"), 2, "http://***@"),
         (format!("--mix put=1 --target {}", http.replace('@', "x@")), 7, "LOADGEN_PASSWORD"),
     ] {
         let refused = run(options).expect(code);
@@ -70,7 +71,7 @@ fn each_step_of_a_sweep_inserts_new_keys() {
 }
 
 /// Starts a Redis that requires TLS and a password. Returns its port too, or `None` if it is not installed.
-async fn start_redis(folder: &Path) -> Option<(Process, u16)> {
+async fn start_redis(folder: &Path, more: &str) -> Option<(Process, u16)> {
     if Command::new("redis-server").arg("--version").output().is_err() {
         let mut skip = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.ci/skip"));
         assert!(
@@ -85,9 +86,10 @@ async fn start_redis(folder: &Path) -> Option<(Process, u16)> {
     std::fs::write(folder.join("crt"), own.cert.pem()).unwrap();
     std::fs::write(folder.join("key"), own.signing_key.serialize_pem()).unwrap();
     let started = until("Redis has a free port", async || {
-        let port = free_address().port();
+        let (port, bus) = (free_address().port(), free_address().port());
         let options = format!(
-            "--bind 127.0.0.1 --port 0 --tls-port {port} --tls-cert-file crt --tls-key-file key --tls-auth-clients no --requirepass sesame"
+            "--bind 127.0.0.1 --port 0 --tls-port {port} --tls-cert-file crt --tls-key-file key --tls-auth-clients no --requirepass sesame \
+             --cluster-port {bus} {more}"
         );
         let mut command = Command::new("redis-server");
         let mut process = Process::spawn(
@@ -107,7 +109,7 @@ async fn start_redis(folder: &Path) -> Option<(Process, u16)> {
 #[ignore = "slow"]
 async fn redis_is_driven_over_tls_and_an_eviction_is_a_loss() {
     let folder = tempfile::TempDir::new().unwrap();
-    let Some((_redis, port)) = start_redis(folder.path()).await else { return };
+    let Some((_redis, port)) = start_redis(folder.path(), "").await else { return };
     let url = format!("rediss://default:sesame@127.0.0.1:{port}");
     let run = |line: &str, event: &str| {
         let (line, event) = (
@@ -125,10 +127,43 @@ async fn redis_is_driven_over_tls_and_an_eviction_is_a_loss() {
         let text = std::fs::read_to_string(folder.path().join(file)).unwrap();
         assert!(text.contains("default:***@") && !text.contains("sesame"), "{file}");
     }
+    // The read-back waits for this event, which waits for the last insert.
+    let redis = format!("redis-cli --cacert crt -u {url}");
+    let event = format!(
+        "ping; until [ $({redis} keys 'late*' | wc -l) = 120 ]; do :; done; {redis} flushall"
+    );
+    let flushed =
+        run(&format!("run {SHORT} --mix insert=1 --key-prefix late --tls-ca crt"), &event)
+            .expect(8);
+    assert!(flushed.stderr.contains("120 of 120 keys do not hold"), "{flushed:?}");
     let evicted =
         run("load --keys 100 --value fixed:64k --closed 1 --verify --tls-ca crt", "ping").expect(8);
     assert!(
         evicted.stderr.contains("of 100 keys do not hold what was acknowledged"),
         "{evicted:?}"
     );
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_broken_connection_to_a_redis_cluster_repeats_no_addition() {
+    let folder = tempfile::TempDir::new().unwrap();
+    let options = "--cluster-enabled yes --tls-cluster yes --tls-ca-cert-file crt";
+    let Some((_redis, port)) = start_redis(folder.path(), options).await else { return };
+    let url = format!("rediss://default:sesame@127.0.0.1:{port}");
+    let redis = format!("redis-cli --no-auth-warning --cacert crt -u {url}");
+    let form = format!("{redis} cluster addslotsrange 0 16383; {redis} cluster info");
+    until("the cluster serves", async || {
+        let output = Command::new("sh").args(["-c", &form]).current_dir(&folder).output().unwrap();
+        let info = String::from_utf8(output.stdout).unwrap();
+        if info.contains("cluster_state:ok") { Ok(()) } else { Err(info) }
+    })
+    .await;
+    let line = format!(
+        "run --mix add=8,mget=1,mput=1 --closed 16 --ops 5k --keys 20 --warmup 0s --force --verify --slo errors<=100% \
+         --deadline 30s --tls-ca crt --target {url} -o json --event"
+    );
+    let event = format!("0s:{redis} -r 10 -i 0.05 client kill type normal");
+    let summary = loadgen(folder.path(), &[&words(&line)[..], &[&event]].concat()).expect(0).json();
+    assert_eq!(summary["verification"]["wrong"], 0, "{summary}");
 }

@@ -4,7 +4,7 @@
 //!
 //! Invariants
 //! - Intervals are aligned to whole seconds since the warm-up began, so those of all processes can be summed. The last interval
-//!   includes all remaining replies, but its length covers only the time in which requests were scheduled.
+//!   includes all remaining replies, but its length covers only the time in which requests were scheduled, and any [`Backlog`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -35,21 +35,47 @@ pub(crate) struct Collector {
     pub(crate) is_over: Arc<AtomicBool>,
 }
 
+/// The requests that succeeded after the schedule had ended.
+#[derive(Default)]
+pub(super) struct Backlog {
+    count: u64,
+    last_reply: u64,
+}
+
 /// Cumulative counters at the end of the previous interval.
 struct PreviousTotals {
     end: u64,
+    successes: u64,
     counters: Counters,
     usage: Usage,
     /// Measured-phase data that was drained with a warm-up interval, held over for the next interval.
     carried: Sample,
 }
 
+impl Backlog {
+    pub(super) fn note(&mut self, now: u64) {
+        self.count += 1;
+        self.last_reply = self.last_reply.max(now);
+    }
+
+    /// When the backlog was drained, if it is more than 1% of all `successes`. The throughput would otherwise be the offered
+    /// rate, however far the store has fallen behind.
+    fn drained_at(&self, successes: u64) -> Option<u64> {
+        (self.count * 100 > successes).then_some(self.last_reply)
+    }
+}
+
 impl Collector {
     /// Blocks until the run is over and all intervals are sent, or the receiver is dropped.
     pub(crate) fn run(self) {
         let usage = system::usage(None).unwrap_or_default();
-        let mut before =
-            PreviousTotals { end: 0, counters: self.counters(), usage, carried: Sample::default() };
+        let mut before = PreviousTotals {
+            end: 0,
+            successes: 0,
+            counters: self.counters(),
+            usage,
+            carried: Sample::default(),
+        };
         let mut index = 0;
         loop {
             let is_last = !self.wait((index + 1) * INTERVAL_NS);
@@ -88,10 +114,12 @@ impl Collector {
     fn take(&self, (index, is_last): (u64, bool), before: &mut PreviousTotals) -> Vec<Interval> {
         let timeline = &self.executor.timeline;
         let (warmup, mut measured) = self.executor.shards.take();
+        before.successes += measured.series.values().map(|tally| tally.latency.len()).sum::<u64>();
+        let last = self.executor.backlog.lock().drained_at(before.successes).or(timeline.end());
         // This thread wakes a few microseconds late, so full intervals use their nominal end time.
         let end = match is_last {
             false => (index + 1) * INTERVAL_NS,
-            true => timeline.now().min(timeline.end().unwrap_or(u64::MAX)).max(before.end),
+            true => timeline.now().min(last.unwrap_or(u64::MAX)).max(before.end),
         };
         let counters = self.counters();
         measured.retries = counters.retries - before.counters.retries;

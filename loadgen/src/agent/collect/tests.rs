@@ -16,3 +16,10 @@ fn a_span_is_cut_at_the_warm_up() {
         assert_eq!(part(Phase::Measured, span, warmup), of_measured, "{span:?}");
     }
 }
+
+#[test]
+fn a_backlog_extends_the_run_but_a_few_slow_replies_do_not() {
+    let mut backlog = super::Backlog::default();
+    [12, 21, 15].into_iter().for_each(|now| backlog.note(now));
+    assert_eq!([299, 300].map(|successes| backlog.drained_at(successes)), [Some(21), None]);
+}

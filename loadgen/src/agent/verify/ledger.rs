@@ -50,6 +50,8 @@ pub(super) struct History {
     unknown: Vec<RangeInclusive<u64>>,
     /// The highest sequence number of a delete; the maximum if the outcome of one is unknown.
     deleted: Option<u64>,
+    /// The highest sequence number of a delete that has begun.
+    deleting: Option<u64>,
 }
 
 /// What a read of a key must find.
@@ -105,6 +107,23 @@ impl Ledger {
         if history.latest.is_none_or(|(_, latest)| latest.sequence < write.sequence) {
             history.latest = Some((attempt, write));
         }
+    }
+
+    pub(in crate::agent) fn begin_delete(&mut self, key: u64, sequence: u64) {
+        let history = self.values.entry(key).or_default();
+        history.deleting = history.deleting.max(Some(sequence));
+    }
+
+    /// Whether a delete can have removed the write with this `floor`.
+    pub(in crate::agent) fn may_be_deleted(&self, key: u64, floor: u64) -> bool {
+        self.values
+            .get(&key)
+            .is_some_and(|history| history.deleted.max(history.deleting) >= Some(floor))
+    }
+
+    /// The floor and the start of the acknowledged write that began last.
+    pub(in crate::agent) fn latest(&self, key: u64) -> Option<(u64, u64)> {
+        self.values.get(&key)?.latest.map(|(attempt, write)| (write.floor, attempt.begun))
     }
 
     pub(in crate::agent) fn note_addition(&mut self, attempt: Attempt) {

@@ -10,7 +10,7 @@ mod tests;
 
 use std::time::Duration;
 
-use atoll_client::Level;
+use atoll_client::{Level, Operation};
 use futures_util::{FutureExt, StreamExt, stream};
 
 use super::execute::Executor;
@@ -104,14 +104,15 @@ impl Executor {
             Some(level) => self.driver(client).get(&key, level).await,
             None => retries.run(|| self.driver(client).get(&key, own_level)).await,
         };
-        let sees_write = match expected.content {
-            Content::Value { .. } => overlap(at, at),
-            Content::Sum(_) => rules.levels_overlap,
+        let read = self.at(Operation::Read, level.unwrap_or(own_level), client);
+        let sees_writes = || match expected.content {
+            Content::Value { .. } => overlap(at, read),
+            Content::Sum(_) => self.write_levels().all(|write| overlap(write, read)),
         };
         match found.map(|found| expected.judge(&found.values, rules, self.timeline.now())) {
-            Ok(Finding::Wrong(_)) if level.is_none() && !sees_write => {
-                Finding::Unreadable("it needs a read at ALL".to_owned())
-            }
+            Ok(Finding::Wrong(problem)) if !sees_writes() => Finding::Unreadable(format!(
+                "{key} {problem}, but only a read at ALL would prove a loss"
+            )),
             Ok(finding) => finding,
             Err(failure) => Finding::Unreadable(failure.message),
         }
@@ -125,12 +126,17 @@ impl Executor {
     }
 
     fn levels_overlap(&self) -> bool {
+        self.write_levels().all(|one| self.write_levels().all(|other| overlap(one, other)))
+    }
+
+    fn write_levels(&self) -> impl Iterator<Item = At> {
         let workload = &self.plan.workload;
         let levels =
             workload.mix.ops().filter(|op| op.is_write()).flat_map(|op| workload.levels.of(op));
-        let all: Vec<At> = levels
-            .flat_map(|level| (0..).take(self.drivers.len()).map(move |client| (level, client)))
-            .collect();
-        all.iter().all(|one| all.iter().all(|other| overlap(*one, *other)))
+        levels.flat_map(move |level| {
+            (0..)
+                .take(self.drivers.len())
+                .map(move |client| self.at(Operation::Write, level, client))
+        })
     }
 }

@@ -16,6 +16,7 @@ use crate::draws::Draws;
 use crate::driver::{Driver, Failure, Found, KeyRange, NextValue, Replaces, Reply, Stored};
 use crate::measure::{Verification, Wait};
 use crate::plan::{Kind, Plan};
+use crate::workload::levels::Levels;
 
 /// What the store does with a write.
 #[derive(Clone, Copy)]
@@ -205,4 +206,20 @@ async fn only_a_load_repeats_refused_puts() {
         let (_, store) = run(Plan { kind, ..plan("insert=1", 20) }, (20, 8), fate).await;
         assert_eq!(store.data.lock().len(), expected);
     }
+}
+
+#[tokio::test]
+async fn gets_find_a_loss_that_later_writes_cover_also_beside_deletes() {
+    let stale = async |callers, fate| {
+        let mut plan = plan("get=10,put=5,delete=1", 5);
+        plan.workload.levels = Levels::new(&[], Level::Quorum).unwrap();
+        let (executor, _) = run(plan, (2_000, callers), fate).await;
+        executor.shards.take().1.sum(None).facts.stale
+    };
+    assert_eq!(stale(8, (|_| Fate::Apply) as fn(u64) -> Fate).await, 0);
+    assert!(
+        stale(1, |number| if (100..120).contains(&number) { Fate::Lose } else { Fate::Apply })
+            .await
+            > 0
+    );
 }

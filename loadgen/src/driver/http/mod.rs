@@ -14,9 +14,7 @@ use futures_util::future::{BoxFuture, join_all};
 use reqwest::header::{CONTENT_TYPE, ETAG, HeaderMap, IF_MATCH, IF_NONE_MATCH};
 use reqwest::{Method, RequestBuilder};
 use serde_json::{Value, json};
-use tokio::time::Instant;
 
-use super::pool::after;
 use super::support::{KeyspaceKind, SETUP_TIMEOUT, check_keyspace, unusable};
 use super::{
     Counters, Driver, Failure, Found, KeyRange, NextValue, Replaces, Reply, Stored,
@@ -26,7 +24,7 @@ use crate::endpoint::Endpoint;
 use crate::error::Error;
 use crate::plan::Plan;
 use documents::{Item, Keyspace, Page, Status, decode};
-use transport::{Response, Transport};
+use transport::{Lease, Response, Transport};
 
 const CONTEXT: &str = "atoll-context";
 
@@ -101,10 +99,10 @@ impl Http {
         &self,
         key: &str,
         level: Level,
-        deadline: Instant,
+        lease: &Lease<'_>,
     ) -> Result<(Vec<Bytes>, HeaderMap), Failure> {
         let request = self.request(Method::GET, &["keys", key], &[], level);
-        let Response { headers, body } = self.transport.send(request, Read, deadline).await?;
+        let Response { headers, body } = lease.send(request, Read).await?;
         match body {
             Ok(value) => Ok((vec![value], headers)),
             Err(problem) if ["key-not-found", "siblings"].contains(&problem.code.as_str()) => {
@@ -114,8 +112,8 @@ impl Http {
         }
     }
 
-    async fn write(&self, request: RequestBuilder, deadline: Instant) -> Result<Stored, Failure> {
-        let Response { headers, body } = self.transport.send(request, Write, deadline).await?;
+    async fn write(request: RequestBuilder, lease: &Lease<'_>) -> Result<Stored, Failure> {
+        let Response { headers, body } = lease.send(request, Write).await?;
         body?;
         let has_siblings = headers.get("atoll-siblings").is_some_and(|count| count != "1");
         Ok(Stored { context: None, has_siblings })
@@ -127,9 +125,9 @@ impl Http {
         next: NextValue,
         level: Level,
     ) -> Result<(Stored, u32), Failure> {
-        let deadline = after(self.timeout);
+        let lease = &self.transport.lease(self.timeout).await?;
         for round in 1..=UPDATE_ROUNDS_MAX {
-            let (values, headers) = self.read(key, level, deadline).await?;
+            let (values, headers) = self.read(key, level, lease).await?;
             let put = self.put_request(key, next(values.iter().map(Bytes::len).sum()), level);
             let put = match (self.kind, headers.get(ETAG), headers.get(CONTEXT)) {
                 (KeyspaceKind::Serial, Some(version), _) => put.header(IF_MATCH, version),
@@ -137,7 +135,7 @@ impl Http {
                 (_, _, Some(context)) => put.header(CONTEXT, context),
                 (_, _, None) => return Err(Failure::malformed("no context")),
             };
-            match self.write(put, deadline).await {
+            match Self::write(put, lease).await {
                 Ok(Stored { has_siblings: true, .. })
                 | Err(Failure { kind: ErrorKind::ConditionFailed, .. }) => {}
                 written => return Ok((written?, round)),
@@ -167,7 +165,8 @@ impl Http {
 impl Driver for Http {
     fn get<'a>(&'a self, key: &'a str, level: Level) -> Reply<'a, Found> {
         Box::pin(async move {
-            let (values, _) = self.read(key, level, after(self.timeout)).await?;
+            let (values, _) =
+                self.read(key, level, &self.transport.lease(self.timeout).await?).await?;
             Ok(Found { values, context: None })
         })
     }
@@ -183,7 +182,9 @@ impl Driver for Http {
         if matches!(replaces, Replaces::Nothing) && self.kind == KeyspaceKind::Plain {
             request = request.header(CONTEXT, "none");
         }
-        Box::pin(self.write(request, after(self.timeout)))
+        Box::pin(
+            async move { Self::write(request, &self.transport.lease(self.timeout).await?).await },
+        )
     }
 
     fn update<'a>(
@@ -202,12 +203,16 @@ impl Driver for Http {
         level: Level,
     ) -> Reply<'a, Option<Stored>> {
         let request = self.request(Method::DELETE, &["keys", key], &[], level);
-        Box::pin(async move { self.write(request, after(self.timeout)).await.map(Some) })
+        Box::pin(async move {
+            Self::write(request, &self.transport.lease(self.timeout).await?).await.map(Some)
+        })
     }
 
     fn add<'a>(&'a self, key: &'a str, level: Level) -> Reply<'a, ()> {
         let request = self.with_ttl(self.request(Method::POST, &["add", key], &[], level));
-        Box::pin(async move { self.write(request, after(self.timeout)).await.map(drop) })
+        Box::pin(async move {
+            Self::write(request, &self.transport.lease(self.timeout).await?).await.map(drop)
+        })
     }
 
     fn scan<'a>(
@@ -253,6 +258,10 @@ impl Driver for Http {
             Ok(Stored { context: None, has_siblings: item?.siblings > 1 })
         };
         Box::pin(async move { Ok(self.batch(puts, Write, level).await?.map(stored).collect()) })
+    }
+
+    fn level_in_effect(&self, operation: Operation, level: Level) -> Level {
+        self.kind.level_in_effect(operation, level)
     }
 
     fn default_ttl(&self) -> Option<Duration> {

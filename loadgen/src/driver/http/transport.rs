@@ -7,6 +7,7 @@ use bytes::Bytes;
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue};
 use reqwest::{Certificate, Client, Identity, Method, RequestBuilder};
 use serde::de::DeserializeOwned;
+use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, timeout_at};
 use url::Url;
 
@@ -21,6 +22,12 @@ pub(super) struct Transport {
     client: Client,
     base: Url,
     pub(super) pool: Pool,
+}
+
+/// The right to use one connection until a deadline.
+pub(super) struct Lease<'a> {
+    _turn: SemaphorePermit<'a>,
+    deadline: Instant,
 }
 
 /// A complete response.
@@ -84,13 +91,28 @@ impl Transport {
         self.client.request(method, url)
     }
 
+    pub(super) async fn lease(&self, timeout: Duration) -> Result<Lease<'_>, Failure> {
+        Ok(Lease { _turn: self.pool.turn(timeout).await?, deadline: after(timeout) })
+    }
+
+    /// Sends a request whose response is a JSON document.
+    pub(super) async fn fetch<T: DeserializeOwned>(
+        &self,
+        request: RequestBuilder,
+        operation: Operation,
+        timeout: Duration,
+    ) -> Result<T, Failure> {
+        let body = self.lease(timeout).await?.send(request, operation).await?.body?;
+        serde_json::from_slice(&body).map_err(Failure::malformed)
+    }
+}
+
+impl Lease<'_> {
     pub(super) async fn send(
         &self,
         request: RequestBuilder,
         operation: Operation,
-        deadline: Instant,
     ) -> Result<Response, Failure> {
-        let _turn = self.pool.turn(deadline).await?;
         let exchange = async {
             let mut response = request.send().await?;
             let (status, headers) = (response.status(), std::mem::take(response.headers_mut()));
@@ -101,22 +123,11 @@ impl Transport {
             Ok(Response { headers, body })
         };
         let response =
-            timeout_at(deadline, exchange).await.map_err(|_| Failure::timed_out(operation))?;
+            timeout_at(self.deadline, exchange).await.map_err(|_| Failure::timed_out(operation))?;
         response.map_err(|error: reqwest::Error| match error.is_connect() {
             true => Failure::new(ErrorKind::Unreachable, describe(error)),
             false => Failure::lost(operation, describe(error)),
         })
-    }
-
-    /// Sends a request whose response is a JSON document.
-    pub(super) async fn fetch<T: DeserializeOwned>(
-        &self,
-        request: RequestBuilder,
-        operation: Operation,
-        timeout: Duration,
-    ) -> Result<T, Failure> {
-        let body = self.send(request, operation, after(timeout)).await?.body?;
-        serde_json::from_slice(&body).map_err(Failure::malformed)
     }
 }
 

@@ -1,16 +1,14 @@
-//! The connections to a Redis server or cluster, and the meaning of its errors.
+//! The connections to a Redis server or cluster.
 //!
-//! A single server gets a pool. The client of a Redis Cluster routes by slot, and pipelines on one connection to each node.
+//! A single server gets a pool; for a Redis Cluster, see `cluster.rs`.
 
-use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_client::{ErrorKind, Operation};
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use redis::aio::ConnectionLike;
-use redis::cluster::ClusterClient;
-use redis::cluster_async::ClusterConnection;
 use redis::io::tcp::TcpSettings;
 use redis::{
     AsyncConnectionConfig, Client, ClientTlsConfig, Cmd, IntoConnectionInfo, Pipeline, RedisError,
@@ -20,23 +18,32 @@ use tokio::sync::SemaphorePermit;
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout_at};
 
+use super::cluster::Cluster;
+use super::errors::{checked, classify};
 use crate::driver::Failure;
 use crate::driver::pool::{IDLE_MAX, Pool, after};
 use crate::driver::support::{SETUP_TIMEOUT, read_pem, unusable};
-use crate::endpoint::{Endpoint, TlsFiles};
+use crate::endpoint::Endpoint;
 use crate::error::Error;
+use crate::plan::Plan;
 
 /// How many connections are opened at once before a run, so that they fit in the server's accept queue.
 const DIALS_MAX: usize = 16;
+
+/// The shortest idle time after which a server closes connections.
+const SERVER_IDLE_MIN: Duration = Duration::from_secs(1);
+
+/// The pause before a redirected command is sent again, in which the cluster's client updates its slots.
+const REDIRECT_PAUSE: Duration = Duration::from_millis(2);
 
 type Connection = Box<dyn ConnectionLike + Send>;
 
 pub(super) struct Connections {
     client: Client,
-    cluster: Option<ClusterConnection>,
+    cluster: Option<Arc<Cluster>>,
     pub(super) pool: Pool,
-    /// The free connections, each with the time at which it becomes too old. All are used in turn, which keeps them open.
-    idle: Mutex<VecDeque<(Connection, Instant)>>,
+    /// The free connections, each with the time of its last use. The newest is last.
+    idle: Mutex<Vec<(Connection, Instant)>>,
 }
 
 /// The exclusive use of a connection until a deadline.
@@ -52,9 +59,10 @@ pub(super) struct Lease<'a> {
 impl Connections {
     pub(super) async fn open(
         endpoint: &Endpoint,
-        tls: &TlsFiles,
+        plan: &Plan,
         count: usize,
     ) -> Result<Self, Error> {
+        let tls = &plan.target.tls;
         let identity = read_pem(tls.certificate.as_deref())?.zip(read_pem(tls.key.as_deref())?);
         let certificates = TlsCertificates {
             client_tls: identity
@@ -62,37 +70,44 @@ impl Connections {
             root_cert: read_pem(tls.ca.as_deref())?,
         };
         let certificates = endpoint.uses_tls().then_some(certificates);
-        let opened = Box::pin(Self::open_with(endpoint, certificates, count)).await;
+        let opened = Box::pin(Self::open_with(endpoint, plan, certificates, count)).await;
         opened.map_err(|failure| unusable(endpoint, &failure))
     }
 
     async fn open_with(
         endpoint: &Endpoint,
+        plan: &Plan,
         certificates: Option<TlsCertificates>,
         count: usize,
     ) -> Result<Self, Failure> {
         let failed = |error: RedisError| classify(&error, Operation::Read);
         let tcp = TcpSettings::default().set_nodelay(true);
         let info = endpoint.with_login().into_connection_info().map_err(failed)?;
-        let info = info.set_tcp_settings(tcp.clone());
-        let mut cluster = ClusterClient::builder([info.clone()]).tcp_settings(tcp);
-        let client = match certificates {
-            Some(certificates) => {
-                cluster = cluster.certs(certificates.clone());
-                Client::build_with_tls(info, certificates)
-            }
-            None => Client::open(info),
+        let info = info.set_tcp_settings(tcp);
+        let client = match certificates.clone() {
+            Some(certificates) => Client::build_with_tls(info.clone(), certificates),
+            None => Client::open(info.clone()),
         };
         let (client, pool) = (client.map_err(failed)?, Pool::new(count));
         let mut this = Self { client, cluster: None, pool, idle: Mutex::default() };
-        if this.is_node_of_cluster().await? {
-            let cluster = cluster.connection_timeout(SETUP_TIMEOUT).build().map_err(failed)?;
-            this.cluster = Some(cluster.get_async_connection().await.map_err(failed)?);
+        if this.info("cluster").await?.contains("cluster_enabled:1") {
+            let slots = this
+                .lease(SETUP_TIMEOUT)
+                .await?
+                .send(redis::cmd("CLUSTER").arg("SLOTS"), Operation::Read)
+                .await?;
+            this.cluster =
+                Some(Cluster::open(&info, &slots, certificates, plan).await.map_err(failed)?);
             return Ok(this);
         }
         let dials = stream::iter(1..count).map(|_| this.dial(after(SETUP_TIMEOUT)));
-        let more: Vec<Connection> = dials.buffer_unordered(DIALS_MAX).try_collect().await?;
-        this.idle.lock().extend(more.into_iter().map(|connection| (connection, after(IDLE_MAX))));
+        let more: Vec<Connection> = dials.buffer_unordered(DIALS_MAX).try_collect().await.map_err(|failure| {
+            let cause = failure.message;
+            Failure::new(ErrorKind::Invalid, format!("it accepts fewer than {count} connections ({cause}); lower --connections, or raise its maxclients"))
+        })?;
+        this.idle
+            .lock()
+            .extend(more.into_iter().map(|connection| (connection, after(Duration::ZERO))));
         Ok(this)
     }
 
@@ -102,35 +117,40 @@ impl Connections {
 
     /// Takes a connection for commands that must end within `timeout`.
     pub(super) async fn lease(&self, timeout: Duration) -> Result<Lease<'_>, Failure> {
+        let (turn, connection) = match &self.cluster {
+            Some(cluster) => (None, Some(Box::new(cluster.connection()) as Connection)),
+            None => (Some(self.pool.turn(timeout).await?), self.take_idle()),
+        };
+        let connection = match connection {
+            Some(connection) => connection,
+            None => Box::pin(self.dial(after(timeout))).await?,
+        };
         let began = after(Duration::ZERO);
-        let deadline = began + timeout;
-        let lease = |connection, turn| Lease {
+        Ok(Lease {
             owner: self,
             connection: Some(connection),
             began,
-            deadline,
+            deadline: began + timeout,
             turn,
-        };
-        if let Some(cluster) = &self.cluster {
-            return Ok(lease(Box::new(cluster.clone()) as Connection, None));
-        }
-        let turn = self.pool.turn(deadline).await?;
-        let idle =
-            std::iter::from_fn(|| self.idle.lock().pop_front()).find(|(_, until)| *until > began);
-        let connection = match idle {
-            Some((connection, _)) => connection,
-            None => Box::pin(self.dial(deadline)).await?,
-        };
-        Ok(lease(connection, Some(turn)))
+        })
     }
 
-    async fn is_node_of_cluster(&self) -> Result<bool, Failure> {
+    /// A section of `INFO`; empty for proxies and restricted users, which have none.
+    pub(super) async fn info(&self, section: &str) -> Result<String, Failure> {
         let mut lease = self.lease(SETUP_TIMEOUT).await?;
-        match lease.send(redis::cmd("INFO").arg("cluster"), Operation::Read).await {
-            Ok(info) => Ok(super::parse::<String>(info)?.contains("cluster_enabled:1")),
-            // Proxies and restricted users have no `INFO`.
-            Err(Failure { kind: ErrorKind::Invalid | ErrorKind::Denied, .. }) => Ok(false),
-            Err(failure) => Err(failure),
+        match lease.send(redis::cmd("INFO").arg(section), Operation::Read).await {
+            Err(Failure { kind: ErrorKind::Invalid | ErrorKind::Denied, .. }) => Ok(String::new()),
+            info => super::parse(info?),
+        }
+    }
+
+    fn take_idle(&self) -> Option<Connection> {
+        let now = after(Duration::ZERO);
+        loop {
+            let (mut connection, used) = self.idle.lock().pop()?;
+            if now < used + SERVER_IDLE_MIN || now < used + IDLE_MAX && is_open(&mut connection) {
+                return Some(connection);
+            }
         }
     }
 
@@ -153,7 +173,16 @@ impl Lease<'_> {
         operation: Operation,
     ) -> Result<Value, Failure> {
         let mut connection = self.connection.take().ok_or_else(|| Failure::timed_out(operation))?;
-        let reply = timeout_at(self.deadline, connection.req_packed_command(command)).await;
+        let reply = loop {
+            match timeout_at(self.deadline, connection.req_packed_command(command)).await {
+                Ok(Err(error))
+                    if error.redirect_node().is_some() && after(REDIRECT_PAUSE) < self.deadline =>
+                {
+                    tokio::time::sleep(REDIRECT_PAUSE).await;
+                }
+                reply => break reply,
+            }
+        };
         checked(self.keep(connection, reply, operation)?, operation)
     }
 
@@ -178,6 +207,9 @@ impl Lease<'_> {
         reply: Result<RedisResult<T>, Elapsed>,
         operation: Operation,
     ) -> Result<T, Failure> {
+        if let Some(cluster) = self.owner.cluster.as_ref().filter(|_| !matches!(reply, Ok(Ok(_)))) {
+            cluster.reconnect();
+        }
         let reply = reply.map_err(|_| Failure::timed_out(operation))?.map_err(|error| {
             // After a restart of the server, each of the other connections would fail one more request.
             self.owner.idle.lock().clear();
@@ -191,31 +223,14 @@ impl Lease<'_> {
 impl Drop for Lease<'_> {
     fn drop(&mut self) {
         if let Some(connection) = self.connection.take().filter(|_| self.turn.is_some()) {
-            self.owner.idle.lock().push_back((connection, self.began + IDLE_MAX));
+            self.owner.idle.lock().push((connection, self.began));
         }
     }
 }
 
-fn checked(reply: Value, operation: Operation) -> Result<Value, Failure> {
-    reply.extract_error().map_err(|error| classify(&error, operation))
-}
-
-fn classify(error: &RedisError, operation: Operation) -> Failure {
-    let kind = match (error.code(), error.kind()) {
-        (Some("NOAUTH" | "WRONGPASS"), _) | (_, redis::ErrorKind::AuthenticationFailed) => {
-            ErrorKind::Auth
-        }
-        (Some("NOPERM" | "READONLY"), _) => ErrorKind::Denied,
-        (Some("TRYAGAIN" | "BUSY"), _) => ErrorKind::Overloaded,
-        (Some("LOADING" | "CLUSTERDOWN" | "MASTERDOWN" | "NOREPLICAS"), _) => {
-            ErrorKind::Unavailable
-        }
-        (Some("MISCONF"), _) => ErrorKind::Storage,
-        // Redis refuses a command with this code, whereas Atoll's gateway may have dropped only its reply.
-        (Some("OOM"), _) if error.to_string().contains("maxmemory") => ErrorKind::Storage,
-        (None, redis::ErrorKind::InvalidClientConfig) => ErrorKind::Invalid,
-        (Some("UNKNOWN" | "OOM") | None, _) => return Failure::lost(operation, error),
-        (Some(_), _) => ErrorKind::Invalid,
-    };
-    Failure::new(kind, error)
+/// Queues a `PING` without waiting for its reply. That fails at once if the server has closed the connection.
+fn is_open(connection: &mut Connection) -> bool {
+    let queued =
+        connection.req_packed_command(redis::cmd("PING").set_no_response(true)).now_or_never();
+    !matches!(queued, Some(Err(_)))
 }

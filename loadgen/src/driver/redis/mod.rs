@@ -3,6 +3,8 @@
 //! Servers differ in their commands and permissions, so each operation of the plan is tried on a spare key before the run.
 
 mod connections;
+mod cluster;
+mod errors;
 
 use std::time::Duration;
 
@@ -11,7 +13,7 @@ use atoll_client::{Context, ErrorKind, Level};
 use bytes::Bytes;
 use redis::{Cmd, FromRedisValue, Value, cmd};
 
-use super::support::{SETUP_TIMEOUT, unusable};
+use super::support::unusable;
 use super::{
     Counters, Driver, Failure, Found, KeyRange, NextValue, Replaces, Reply, Stored,
     UPDATE_ROUNDS_MAX, put_each,
@@ -23,12 +25,17 @@ use crate::plan::Plan;
 use crate::workload::mix::Op;
 use connections::Connections;
 
-/// A client of one server or cluster. Redis has no consistency levels.
+/// The least timeout of a trial operation.
+const PROBE_TIMEOUT_MIN: Duration = Duration::from_secs(5);
+
+/// A client of one server or cluster.
 pub(super) struct Redis {
     connections: Connections,
     timeout: Duration,
     ttl_millis: Option<u64>,
     default_ttl: Option<Duration>,
+    /// The levels of reads and of writes, which a request cannot choose.
+    levels: (Level, Level),
 }
 
 impl Redis {
@@ -37,14 +44,22 @@ impl Redis {
         plan: &Plan,
         count: usize,
     ) -> Result<Self, Error> {
-        let connections = Connections::open(endpoint, &plan.target.tls, count).await?;
+        let connections = Connections::open(endpoint, plan, count).await?;
+        let info = match connections.is_cluster() {
+            true => String::new(),
+            false => {
+                connections.info("atoll").await.map_err(|failure| unusable(endpoint, &failure))?
+            }
+        };
+        let levels = levels_of(&info, endpoint.url().path().trim_matches('/').parse().unwrap_or(0));
+        let timeout = plan.target.deadline().max(PROBE_TIMEOUT_MIN);
         let ttl_millis = plan.workload.ttl_millis;
-        let mut this = Self { connections, timeout: SETUP_TIMEOUT, ttl_millis, default_ttl: None };
+        let mut this = Self { connections, timeout, ttl_millis, default_ttl: None, levels };
         let key = format!("{}probe-{}", plan.workload.key_format.prefix, clock::wall().as_nanos());
         for op in plan.workload.mix.ops() {
-            // A busy server is no reason to refuse the run.
+            // A busy server is no reason to refuse the run, unless `--verify` needs its default TTL.
             if let Err(mut failure) = this.try_out(op, &key).await
-                && !failure.is_retryable
+                && (!failure.is_retryable || plan.workload.verify)
             {
                 failure.message = format!("it cannot run `{}`: {}", op.name(), failure.message);
                 return Err(unusable(endpoint, &failure));
@@ -185,6 +200,10 @@ impl Driver for Redis {
         })
     }
 
+    fn level_in_effect(&self, operation: Operation, _: Level) -> Level {
+        if operation == Write { self.levels.1 } else { self.levels.0 }
+    }
+
     fn default_ttl(&self) -> Option<Duration> {
         self.default_ttl
     }
@@ -192,6 +211,18 @@ impl Driver for Redis {
     fn counters(&self) -> Counters {
         self.connections.pool.counters()
     }
+}
+
+/// The levels of reads and writes in a `database`, from `INFO atoll`. In Redis itself, each read sees all earlier writes.
+pub(super) fn levels_of(info: &str, database: u32) -> (Level, Level) {
+    let line = info.lines().find_map(|line| line.strip_prefix(&format!("atoll_db{database}:")));
+    let field = |name| line?.split(',').find_map(|field| field.strip_prefix(name));
+    let writes = if field("kind=").is_none_or(|kind| kind == "serial") {
+        Level::Quorum
+    } else {
+        Level::LocalQuorum
+    };
+    (field("read_level=").and_then(|level| level.parse().ok()).unwrap_or(writes), writes)
 }
 
 fn command(name: &str, key: &str) -> Cmd {

@@ -128,7 +128,7 @@ fn table(report: &Report) -> Vec<Value> {
 }
 
 fn counts(report: &Report) -> Value {
-    let (total, facts) = (&report.total, report.total.sum(None).facts);
+    let (total, facts) = (&report.total, report.facts());
     let mut counts = vec![
         json!(["arrivals", total.arrivals]),
         json!(["late", total.late]),

@@ -3,8 +3,8 @@
 //! Suppose that a put was acknowledged before a get began, and their quorums overlap. The get must return that value or one that
 //! superseded it. In an `lww` keyspace, that can be any put that was not yet acknowledged when this one began. The put's *floor* is
 //! the lowest sequence number that was then in flight for its key. A reply is stale if it has only values of earlier runs, or
-//! acknowledged values of the same process below the floor. A value from another process is inconclusive. With deletes nothing
-//! can be detected, because a deletion leaves no value to check.
+//! acknowledged values of the same process below the floor. A value from another process is inconclusive. So is a key that may
+//! have been deleted, because a deletion leaves no value to check.
 //!
 //! Invariants
 //! - There are no false positives, provided that earlier runs on the same keys have ended.
