@@ -327,10 +327,7 @@ fn liveness(
     if losses.is_pending() {
         return;
     }
-    let end = world.exec.now().after(PATIENCE);
-    if !world.run_until(end, World::is_connected) {
-        let missing = world.describe_down();
-        world.recorder.find("I13 liveness", format!("not every node came back: {missing}"));
+    if !await_connected(world) {
         return;
     }
     check_salvages(world);
@@ -382,6 +379,16 @@ fn liveness(
     check_keyspaces(world, ledger);
     check_serial(world, serial);
     check_pubsub(world);
+}
+
+/// Waits until all nodes are connected; reports a violation and returns false if time runs out.
+fn await_connected(world: &mut World) -> bool {
+    let is_connected = world.run_until(world.exec.now().after(PATIENCE), World::is_connected);
+    if !is_connected {
+        let missing = world.describe_down();
+        world.recorder.find("I13 liveness", format!("not every node came back: {missing}"));
+    }
+    is_connected
 }
 
 /// Reads every key at `ALL` until that succeeds; false if time runs out.
