@@ -335,3 +335,10 @@ fn the_key_index_completes_after_a_repair() {
 fn a_purge_during_the_last_repair_is_no_loss() {
     Scenario::drawn(include_str!("purge_during_damage_at_rest.json")).run();
 }
+
+/// The polls of purges and the copies of anti-entropy took the bandwidth that a backlog needed (I37).
+#[test]
+#[ignore = "slow"]
+fn a_backlog_drains_beside_purges_and_repairs() {
+    Scenario::drawn(include_str!("backlog_beside_purges.json")).run();
+}

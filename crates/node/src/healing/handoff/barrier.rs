@@ -13,15 +13,16 @@ use atoll_protocol::wire::{Feature, HintsWaiting};
 use serde::{Deserialize, Serialize};
 
 use super::Handoff;
+use super::deliver::OVERDUE;
 use crate::cluster::features::Party;
 use crate::cluster::net::PeerMethod;
 
 /// The pause between polls: about one round trip between regions.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The number of polls without progress after which the purge round gives up. Together they take longer than a put needs to store
-/// its hints and start their delivery.
-const IDLE_POLLS_MAX: u32 = 25;
+/// The sum of the pauses without progress after which the purge round gives up. It is longer than a put needs to store its hints
+/// and start their delivery.
+const IDLE_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct GetUndelivered {
@@ -59,14 +60,17 @@ impl Handoff {
             return self.waiting_at(holder, timeout).await;
         }
         let mut last = self.undelivered_at(holder, None, timeout).await?;
-        let mut idle_polls = 0;
-        while !last.oldest.is_empty() && idle_polls < IDLE_POLLS_MAX {
-            self.inner.env.sleep(POLL_INTERVAL).await;
+        let mut idle = Duration::ZERO;
+        while !last.oldest.is_empty() && idle < IDLE_MAX {
+            // The replies share the link with the backlog, so frequent polls by all nodes would slow it down.
+            let is_overdue = last.waiting.iter().any(|hints| hints.oldest >= OVERDUE.start);
+            let pause = if is_overdue { IDLE_MAX } else { POLL_INTERVAL };
+            self.inner.env.sleep(pause).await;
             let next = self.undelivered_at(holder, Some(last.until), timeout).await?;
             if next.process != last.process {
                 return Err("it was restarted meanwhile".to_owned());
             }
-            idle_polls = if next.oldest == last.oldest { idle_polls + 1 } else { 0 };
+            idle = if next.oldest == last.oldest { idle + pause } else { Duration::ZERO };
             last = next;
         }
         Ok(last.waiting)

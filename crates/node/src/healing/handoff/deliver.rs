@@ -2,8 +2,9 @@
 //!
 //! A pass reads the hints in pages. If the target is in another datacenter, several pages are in flight, and each also serves its
 //! neighbours (the key's other replicas there). Repair waits until the hints from an outage are delivered, because it would send
-//! the same records again. It does not wait for later hints.
+//! the same records again. It waits for later hints only while they are [`OVERDUE`] in another datacenter.
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -31,6 +32,10 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from
 
 /// How long each delivered page of hints postpones anti-entropy with the target.
 const REPAIR_WAITS: Duration = Duration::from_secs(5);
+
+/// The ages of the oldest hint at which repair leaves a congested link to the hints. The upper limit lets repair continue on a link
+/// that never drains.
+pub(super) const OVERDUE: Range<Duration> = Duration::from_secs(30)..Duration::from_mins(5);
 
 /// The delay before offering hints again while another node is delivering the same records.
 const COMING: Duration = Duration::from_millis(250);
@@ -160,14 +165,20 @@ impl Deliverer {
         }
     }
 
-    /// Announces whether hints from the target's outage remain, so that anti-entropy here and on other nodes can wait for them.
+    /// Announces whether hints from the target's outage or overdue ones remain, so that anti-entropy on all nodes can wait for them.
     fn announce(&self, state: OutageBacklog) {
         let inner = &self.handoff.inner;
         let oldest = self.handoff.waits_since(self.target);
         let remains =
             oldest.is_some_and(|oldest| self.connected_since.is_none_or(|since| oldest <= since));
         if self.handoff.is_remote(self.target) {
-            inner.peers.wan.announcements.set_backlog(self.target, remains.then_some(state));
+            let is_overdue =
+                oldest.is_some_and(|oldest| OVERDUE.contains(&self.handoff.age(oldest)));
+            inner
+                .peers
+                .wan
+                .announcements
+                .set_backlog(self.target, (remains || is_overdue).then_some(state));
         } else {
             let waits = remains && state == OutageBacklog::Delivering;
             inner.repair.defer(
