@@ -2,11 +2,6 @@
 //!
 //! Invariant: the decoder never panics, and refuses unknown tags, unsorted lists and padded numbers.
 
-#![expect(
-    clippy::inline_always,
-    reason = "each write decodes every field several times, and calls would dominate that"
-)]
-
 use bytes::{Buf, BufMut, Bytes};
 
 use super::account::{Progress, Tally, TallyName, Writer};
@@ -31,9 +26,6 @@ const MORE: u8 = 1 << DIGIT_BITS;
 
 /// The initial buffer capacity for the header and for each incremented field, which is enough for three writers.
 const TYPICAL_BYTES: usize = 128;
-
-/// The size of a field with a short name and one writer.
-const SMALL_ENTRY_BYTES: usize = 32;
 
 /// The amount of the number 1. Version 2 stores whole totals in this unit, which saves 8 bytes each.
 const WHOLE: i128 = 10_i128.pow(17);
@@ -69,7 +61,7 @@ impl Ledger {
     }
 
     pub(in crate::record) fn decode(encoded: &Bytes) -> Option<Self> {
-        let mut entries: Vec<AccountEntry> = Vec::with_capacity(encoded.len() / SMALL_ENTRY_BYTES);
+        let mut entries: Vec<AccountEntry> = Vec::new();
         let mut ledger: Self = Self::walk(encoded, |value_type, bytes, name, account| {
             let (bytes, summary) = (encoded.slice_ref(bytes), Summary::of(account));
             entries.push(AccountEntry { value_type, bytes, name, summary });
@@ -168,7 +160,6 @@ impl Account {
     }
 
     /// Decodes the start of `bytes`, a part of `encoded`, and reuses this account's memory for the result.
-    #[inline(always)]
     fn decode(&mut self, encoded: &Bytes, bytes: &mut &[u8]) -> Option<()> {
         self.range = take_tag(bytes, &RANGES)?;
         let [has_base, has_own, has_folded, has_expired] = take_flags(bytes)?;
@@ -206,21 +197,22 @@ impl Tally {
         expired.into_iter().for_each(|(_, at)| out.put_u64_le(at.as_micros()));
     }
 
-    #[inline(always)]
     fn decode(bytes: &mut &[u8]) -> Option<Self> {
-        let first = Timestamp(u64::from_le_bytes(take_array(bytes)?));
+        let [first] = take_words(bytes)?.map(Timestamp);
         let [is_request, has_source, is_own, is_whole, has_expired] = take_flags(bytes)?;
         let writer: Writer = if is_request {
-            Writer::Request(u128::from_le_bytes(take_array(bytes)?))
+            Writer::Request(bytes.try_get_u128_le().ok()?)
         } else {
-            Writer::Actor(Incarnation(u64::from_le_bytes(take_array(bytes)?)))
+            Writer::Actor(Incarnation(bytes.try_get_u64_le().ok()?))
         };
         let source: u64 = if has_source { u64::try_from(take_number(bytes)?).ok()? } else { 0 };
         let unit: i128 = if is_whole { WHOLE } else { 1 };
-        let added: Progress = take_progress(bytes, unit).filter(|added| added.count > 0)?;
-        let cancelled: Progress = take_progress(bytes, unit)?;
-        let expired =
-            if has_expired { Some((take_progress(bytes, unit)?, take_time(bytes)?)) } else { None };
+        let mut progress = || {
+            let count = u64::try_from(take_number(bytes)?).ok()?;
+            Some(Progress { count, total: take_amount(bytes)?.wrapping_mul(unit) })
+        };
+        let (added, cancelled) = (progress().filter(|added| added.count > 0)?, progress()?);
+        let expired = if has_expired { Some((progress()?, take_time(bytes)?)) } else { None };
         Some(Self { name: TallyName { first, writer }, added, cancelled, expired, source, is_own })
     }
 }
@@ -229,9 +221,8 @@ fn put_flags<const N: usize>(out: &mut Vec<u8>, flags: [bool; N]) {
     out.push(flags.into_iter().rev().fold(0, |byte, flag| byte << 1 | u8::from(flag)));
 }
 
-#[inline(always)]
 fn take_flags<const N: usize>(bytes: &mut &[u8]) -> Option<[bool; N]> {
-    let byte: u8 = bytes.split_off_first().copied().filter(|byte| byte >> N == 0)?;
+    let byte: u8 = bytes.try_get_u8().ok().filter(|byte| byte >> N == 0)?;
     Some(std::array::from_fn(|bit| byte >> bit & 1 == 1))
 }
 
@@ -240,9 +231,8 @@ fn put_tag<T: PartialEq>(out: &mut Vec<u8>, all: &[T], item: &T) {
     put_number(out, tag as u128);
 }
 
-#[inline(always)]
 fn take_tag<T: Copy>(bytes: &mut &[u8], all: &[T]) -> Option<T> {
-    all.get(usize::from(*bytes.split_off_first()?)).copied()
+    all.get(usize::from(bytes.try_get_u8().ok()?)).copied()
 }
 
 fn put_number(out: &mut Vec<u8>, mut number: u128) {
@@ -253,18 +243,12 @@ fn put_number(out: &mut Vec<u8>, mut number: u128) {
     out.push(number.to_le_bytes()[0]);
 }
 
-#[inline(always)]
+#[inline]
 fn take_number(bytes: &mut &[u8]) -> Option<u128> {
-    let (number, rest) = match *bytes {
-        [low @ ..MORE, rest @ ..] => (u16::from(*low), rest),
-        [low, high @ 1..MORE, rest @ ..] => {
-            (u16::from(low & !MORE) | u16::from(*high) << DIGIT_BITS, rest)
-        }
-        // A copy, so that the caller's position can stay in registers.
-        mut rest => return take_long_number(&mut rest).inspect(|_| *bytes = rest),
-    };
-    *bytes = rest;
-    Some(number.into())
+    if *bytes.first()? < MORE {
+        return Some(bytes.get_u8().into());
+    }
+    take_long_number(bytes)
 }
 
 fn take_long_number(bytes: &mut &[u8]) -> Option<u128> {
@@ -282,15 +266,8 @@ fn put_amount(out: &mut Vec<u8>, amount: i128) {
     put_number(out, (amount << 1 ^ amount >> (i128::BITS - 1)).cast_unsigned());
 }
 
-#[inline(always)]
 fn take_amount(bytes: &mut &[u8]) -> Option<i128> {
     take_number(bytes).map(|number| (number >> 1).cast_signed() ^ -(number & 1).cast_signed())
-}
-
-#[inline(always)]
-fn take_progress(bytes: &mut &[u8], unit: i128) -> Option<Progress> {
-    let count = u64::try_from(take_number(bytes)?).ok()?;
-    Some(Progress { count, total: take_amount(bytes)?.wrapping_mul(unit) })
 }
 
 fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
@@ -298,22 +275,15 @@ fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.put_slice(bytes);
 }
 
-#[inline(always)]
 fn take_bytes<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = usize::try_from(take_number(bytes)?).ok()?;
     bytes.split_off(..length)
-}
-
-#[inline(always)]
-fn take_array<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
-    bytes.split_off(..N)?.try_into().ok()
 }
 
 fn take_words<const N: usize>(bytes: &mut &[u8]) -> Option<[u64; N]> {
     (bytes.len() >= size_of::<[u64; N]>()).then(|| std::array::from_fn(|_| bytes.get_u64_le()))
 }
 
-#[inline(always)]
 fn take_time(bytes: &mut &[u8]) -> Option<WallTime> {
-    take_array(bytes).map(u64::from_le_bytes).map(WallTime::from_micros)
+    bytes.try_get_u64_le().ok().map(WallTime::from_micros)
 }
