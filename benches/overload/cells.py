@@ -12,12 +12,13 @@ class Cell:
 
     limit: str
     workload: str
-    callers: int
+    callers: int = 32
     value_bytes: int = 100
     cores: float = 0
     sync_ms: int = 0
     read_ms: int = 0
     link_kbit: int = 0
+    partitions: int = 64
     is_default: bool = True
 
     @property
@@ -43,3 +44,15 @@ CELLS = [
     Cell("link", "serial", callers=32, value_bytes=2048, link_kbit=1600),
     Cell("link", "http", callers=96, value_bytes=2048, link_kbit=1600),
 ]
+
+CLOSED_CELLS = [
+    *(cell for cell in CELLS if cell.limit != "cpu" and cell.workload != "http"),
+    Cell("disk", "batch", sync_ms=200),
+    Cell("disk", "pipeline", sync_ms=100),
+    # With larger values, release 40105c18 has errors too, which removes the target.
+    Cell("link", "batch", value_bytes=400, link_kbit=4000),
+    Cell("link", "pipeline", value_bytes=700, link_kbit=4000),
+]
+
+# Moving a partition takes several syncs, which `--haste` does not shorten.
+DAY_CELL = Cell("disk", "put", callers=800, value_bytes=50, sync_ms=250, partitions=16)

@@ -5,13 +5,11 @@ from collections.abc import Iterator
 
 from cells import LIMITS, WORKLOADS
 from outcomes import Outcome
+from svg import BLUE, DASHED, GREEN, GREY, GRID, INK, PURPLE, RED, document, line, text
 
 WIDTH, HEIGHT = 740, 290
 LEFT, TOP, BOTTOM, GAP = 58, 34, 210, 20
-INK, GRID, GREY = "#1f2937", "#dde2e9", "#8793a3"
-# Okabe and Ito's colours, which colour-blind readers can tell apart.
-COLOURS = {"get": "#0072b2", "put": "#d55e00", "serial": "#009e73", "http": "#cc79a7"}
-DASHED = ' stroke-dasharray="4 4"'
+COLOURS = {"get": BLUE, "put": RED, "serial": GREEN, "http": PURPLE}
 
 
 def draw(outcomes: list[Outcome]) -> str:
@@ -20,22 +18,18 @@ def draw(outcomes: list[Outcome]) -> str:
     x_max = max([2, *(max(step.load, step.offered) for step in steps)]) * 1.04
     y_max = max([1.15, *(step.successes for step in steps)]) * 1.04
     parts = [
-        f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{HEIGHT}"',
-        f' viewBox="0 0 {WIDTH} {HEIGHT}" font-family="sans-serif" font-size="13"',
-        f' text-anchor="middle" fill="{INK}">',
-        "<title>Successful requests by offered load, as multiples of the capacity</title>",
-        f'<rect width="{WIDTH}" height="{HEIGHT}" rx="8" fill="#fff"/>',
-        _text(-(TOP + BOTTOM) / 2, 20, "successes / capacity", ' transform="rotate(-90)"'),
-        _text((LEFT + WIDTH - GAP) / 2, BOTTOM + 38, "offered load / capacity"),
+        text(-(TOP + BOTTOM) / 2, 20, "successes / capacity", ' transform="rotate(-90)"'),
+        text((LEFT + WIDTH - GAP) / 2, BOTTOM + 38, "offered load / capacity"),
     ]
     for index, limit in enumerate(LIMITS):
         parts += _panel(index, limit, outcomes, x_max, y_max)
     legend = [(label, COLOURS[name], "") for name, label in WORKLOADS.items()]
     for index, (label, colour, style) in enumerate([*legend, ("ideal", GREY, DASHED)]):
         x, y = LEFT + 30 + 130 * index, HEIGHT - 18
-        parts.append(_line([(x, y), (x + 22, y)], colour, ' stroke-width="2"' + style))
-        parts.append(_text(x + 28, y + 4, label, ' text-anchor="start"'))
-    return "\n".join([*parts, "</svg>\n"])
+        parts.append(line([(x, y), (x + 22, y)], colour, ' stroke-width="2"' + style))
+        parts.append(text(x + 28, y + 4, label, ' text-anchor="start"'))
+    title = "Successful requests by offered load, as multiples of the capacity"
+    return document(WIDTH, HEIGHT, title, parts)
 
 
 def _panel(
@@ -47,27 +41,18 @@ def _panel(
     def at(load: float, successes: float) -> tuple[float, float]:
         return left + width * load / x_max, BOTTOM - (BOTTOM - TOP) * successes / y_max
 
-    yield _text(left + width / 2, TOP - 12, LIMITS[limit], ' font-weight="600"')
+    yield text(left + width / 2, TOP - 12, LIMITS[limit], ' font-weight="600"')
     for tick in (fifths / 5 for fifths in range(math.ceil(y_max * 5))):
-        yield _line([at(0, tick), at(x_max, tick)], GRID if tick else INK)
+        yield line([at(0, tick), at(x_max, tick)], GRID if tick else INK)
         if index == 0:
-            yield _text(left - 6, at(0, tick)[1] + 4, f"{tick:g}", ' text-anchor="end"')
+            yield text(left - 6, at(0, tick)[1] + 4, f"{tick:g}", ' text-anchor="end"')
     for load in range(0, math.ceil(x_max), math.ceil(x_max / 8)):
-        yield _text(at(load, 0)[0], BOTTOM + 17, str(load))
-    yield _line([at(0, 0), at(1, 1), at(x_max, 1)], GREY, DASHED)
+        yield text(at(load, 0)[0], BOTTOM + 17, str(load))
+    yield line([at(0, 0), at(1, 1), at(x_max, 1)], GREY, DASHED)
     for outcome in outcomes:
         if outcome.limit == limit:
             colour = COLOURS[outcome.workload]
             points = [at(step.offered, step.successes) for step in outcome.steps]
-            yield _line(points, colour, ' stroke-width="2"')
+            yield line(points, colour, ' stroke-width="2"')
             for x, y in points:
                 yield f'<circle cx="{x:.0f}" cy="{y:.0f}" r="3" fill="{colour}"/>'
-
-
-def _line(points: list[tuple[float, float]], colour: str, style: str = "") -> str:
-    text = " ".join(f"{x:.0f},{y:.0f}" for x, y in points)
-    return f'<polyline points="{text}" fill="none" stroke="{colour}"{style}/>'
-
-
-def _text(x: float, y: float, text: str, style: str = "") -> str:
-    return f'<text x="{x:.0f}" y="{y:.0f}"{style}>{text}</text>'

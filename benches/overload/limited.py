@@ -1,17 +1,22 @@
 """A cluster whose CPU, disks or link are limited as a cell describes."""
 
+import itertools
 import json
 import os
+import shutil
 import struct
 import subprocess
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
-from cells import CELLS, Cell
-from loopback import Cluster, Failure, Node
+from cells import Cell
+from loopback import Cluster, Failure, Node, note
 
 KEYSPACE = "bench"
 NODES_PER_DC = 3
-PARTITIONS = 64
+PORTS_PER_CLUSTER = 100
 ONE_WAY_DELAY = "40ms"
 # Short against the deadline, so that a throttled node is slow rather than stalled.
 CPU_PERIOD_MICROS = 20_000
@@ -23,14 +28,34 @@ UNCACHED = (
     '[storage]\ncache_bytes = 0\nmemtable_bytes_max = "1MiB"\nscrub_bytes_per_second_max = 0\n'
 )
 
+_cluster_numbers = itertools.count()
+
+
+@contextmanager
+def log_folder(name: str, *, keep: bool) -> Iterator[Path]:
+    """A temporary folder, which is also kept after a failure."""
+    folder = Path(tempfile.mkdtemp(prefix=f"atoll-overload.{name}."))
+    try:
+        yield folder
+        if not keep:
+            shutil.rmtree(folder)
+    finally:
+        if folder.exists():
+            note(f"{name}: the logs are in {folder}")
+
 
 class LimitedCluster(Cluster):
-    """Runs at full speed until `restrict`. Each cell has its own ports."""
+    """Runs at full speed until `restrict`. Each cluster has its own ports."""
 
     def __init__(self, build: Path, folder: Path, cell: Cell) -> None:
         super().__init__(build / "atoll", folder, STEP_SECONDS_MAX)
         self.cell = cell
-        self.first_port += 2 * NODES_PER_DC * [each.name for each in CELLS].index(cell.name)
+        self.first_port += PORTS_PER_CLUSTER * next(_cluster_numbers)
+        # An older baseline has neither this option nor the finalization of upgrades.
+        self.is_recent = b"--new-cluster" in subprocess.check_output(
+            [self.program, "node", "--help"]
+        )
+        self.founders: list[Node] = []
         self.cgroups: dict[Node, Path] = {}
         self.shim = folder / "slow_disk.so"
         self.disk_times = folder / "disk-times"
@@ -44,21 +69,34 @@ class LimitedCluster(Cluster):
         subprocess.run(["cc", "-shared", "-fPIC", "-pthread", "-o", self.shim, source], check=True)
         self.disk_times.write_bytes(struct.pack("qq", 0, 0))
         dcs = ["eu", "us"] if self.cell.link_kbit else ["eu"]
-        for node in self.found(dict.fromkeys(dcs, NODES_PER_DC), PARTITIONS):
-            with self.config(node).open("a") as config:
-                config.write(f'[gateway]\nhttp = "{node.address}"\n')
-                config.write(UNCACHED if self.cell.workload == "get" else "")
+        self.founders = self.found(dict.fromkeys(dcs, NODES_PER_DC), self.cell.partitions)
+        for node in self.founders:
+            self.configure(node)
         self.start(self.nodes)
         self.wait_healthy()
-        self.wait_finalized()
-        conflict = "serial" if self.cell.workload == "serial" else "siblings"
-        self.atoll("keyspace", "create", KEYSPACE, "--conflict", conflict)
-        self.env["BENCH_PASSWORD"] = self.report("password", "create", "bench")["password"]
+        if self.is_recent:
+            self.wait_finalized()
+        if self.cell.workload == "pipeline":
+            self.atoll("redis", "create", "0", KEYSPACE, "--pipelines", "concurrent")
+        else:
+            conflict = "serial" if self.cell.workload == "serial" else "siblings"
+            self.atoll("keyspace", "create", KEYSPACE, "--conflict", conflict)
+        self.env["LOADGEN_PASSWORD"] = self.report("password", "create", "bench")["password"]
+
+    def configure(self, node: Node) -> None:
+        """Adds the cell's settings to the configuration that `atoll init` wrote."""
+        with self.config(node).open("a") as config:
+            if self.cell.workload == "pipeline":
+                config.write(f'[gateway]\nredis = "{node.address}"\nredis_client = "bench"\n')
+            else:
+                config.write(f'[gateway]\nhttp = "{node.address}"\n')
+            config.write(UNCACHED if self.cell.workload == "get" else "")
 
     def node_command(self, node: Node) -> list[str | Path]:
         disk = ["env", f"LD_PRELOAD={self.shim}", f"SLOW_DISK={self.disk_times}"]
         disk += ["SLOW_DISK_READS=1"] if self.cell.read_ms else []
-        options = ["--new-cluster", "--workers", "1"]
+        options = ["--workers", "1"]
+        options += ["--new-cluster"] if self.is_recent and node in self.founders else []
         options += ["--allow-faults"] if self.cell.link_kbit else []
         return [*self.on_node_core, *disk, *super().node_command(node), *options]
 

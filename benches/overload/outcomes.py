@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
-from tally import REFUSED, Tally
+from tally import REFUSED, Tally, describe
 
 BASE_LOAD = 0.5
 # Successes over capacity, by limit and load.
@@ -120,7 +120,9 @@ def print_timelines(outcome: Outcome) -> None:
         print("second    sent  successes  p50 ms  p99 ms  errors")
         for index, second in enumerate(step.timeline):
             counts = f"{index:6}{second.sent:8}{second.successes:11}"
-            print(f"{counts}{_ms(second.p50_ms):>8}{_ms(second.p99_ms):>8}  {_errors(second)}")
+            print(
+                f"{counts}{_ms(second.p50_ms):>8}{_ms(second.p99_ms):>8}  {describe(second.errors)}"
+            )
         print("".join(f"status: {line}\n" for line in step.status_details))
 
 
@@ -140,13 +142,9 @@ def _missed_during(limit: str, step: Step) -> Iterator[str]:
 
 def _missed_after(recovered: Second, normal_ms: float) -> Iterator[str]:
     if recovered.errors:
-        yield f"errors 5 s later ({_errors(recovered)})"
+        yield f"errors 5 s later ({describe(recovered.errors)})"
     if recovered.p99_ms is None or recovered.p99_ms > NORMAL_FACTOR * normal_ms + NOISE_MS:
         yield f"p99 5 s later {_ms(recovered.p99_ms)} ms, normally {_ms(normal_ms)}"
-
-
-def _errors(second: Second) -> str:
-    return ", ".join(f"{kind} {count}" for kind, count in sorted(second.errors.items()))
 
 
 def _ms(value: float | None) -> str:

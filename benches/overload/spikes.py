@@ -38,16 +38,16 @@ def measure(cluster: LimitedCluster, loads: Iterable[float], outcome: Outcome) -
     if cluster.cell.workload == "get":
         fill(cluster)
     cluster.restrict()
-    outcome.capacity = _capacity(cluster)
+    outcome.capacity = find_capacity(cluster)
     for load in sorted({BASE_LOAD, *loads}):
-        _wait_for_backlog(cluster)
+        wait_for_backlog(cluster)
         offer = _spike if load > 1 else _steady
         step = offer(cluster, outcome.capacity, load)
         outcome.steps.append(step)
         note(f"{outcome.name}: offered {step.offered:.2f}, successes {step.successes:.2f}")
 
 
-def _capacity(cluster: LimitedCluster) -> float:
+def find_capacity(cluster: LimitedCluster) -> float:
     """Doubles the callers until the rate stops rising, or most requests exceed the deadline."""
     best, callers = 0.0, cluster.cell.callers
     while True:
@@ -63,7 +63,7 @@ def _capacity(cluster: LimitedCluster) -> float:
         best, callers = rate, callers * 2
 
 
-def _wait_for_backlog(cluster: LimitedCluster) -> None:
+def wait_for_backlog(cluster: LimitedCluster) -> None:
     """A backlog of the previous step would take capacity from the next."""
 
     def is_caught_up() -> bool:
@@ -104,7 +104,7 @@ def _spike(
         if slack == CONNECT_SECONDS_MAX:
             raise Failure(f"{reason}; use an idle machine, or fewer --jobs")
         note(f"{cluster.cell.name}: {reason}; repeating load {load:g}")
-        _wait_for_backlog(cluster)
+        wait_for_backlog(cluster)
         return _spike(cluster, capacity, load, CONNECT_SECONDS_MAX)
     seconds = base.seconds[lead:]
     for index, tally in enumerate(extra.seconds):

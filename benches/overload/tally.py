@@ -4,7 +4,7 @@ import base64
 import struct
 import zlib
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 # The SDK's error kinds.
@@ -48,6 +48,10 @@ def total(tallies: Iterable[Tally]) -> Tally:
         result.errors.update(tally.errors)
         result.latencies.update(tally.latencies)
     return result
+
+
+def describe(errors: Mapping[str, int]) -> str:
+    return ", ".join(f"{kind} {count}" for kind, count in sorted(errors.items()))
 
 
 def decode_histogram(text: str) -> Counter[float]:
