@@ -121,7 +121,6 @@ mod console;
 mod gateway;
 mod redis;
 mod languages;
-mod large_reads;
 mod manual;
 
 mod bulk;

@@ -62,8 +62,6 @@ mod session;
 mod versions;
 mod collection;
 mod context;
-#[doc(hidden)]
-pub mod window;
 mod error;
 mod runtime;
 

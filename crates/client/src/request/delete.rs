@@ -36,7 +36,7 @@ use crate::versions::{Deleted, Versions};
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Delete {
-    pub(super) target: Target,
+    target: Target,
     write: Write,
 }
 

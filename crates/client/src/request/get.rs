@@ -29,7 +29,7 @@ use crate::versions::Versions;
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Get {
-    pub(super) target: Target,
+    target: Target,
     has_types: bool,
 }
 

@@ -5,12 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use atoll_client::window::{Slot, Window};
 use atoll_node::request::coordinator::RedisScan;
 use atoll_node::request::service::OpenDatabase;
 use atoll_node::telemetry::audit::{self, Action, Outcome};
 use atoll_protocol::backoff::Backoff;
-use atoll_protocol::dispatch::Feedback;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::keyspace::ExpectedKeyspace;
 use atoll_protocol::limits::{KEY_BYTES_MAX, Limit};
@@ -21,7 +19,7 @@ use atoll_protocol::topology::{Pipelines, Right};
 use atoll_protocol::wire::{Failure, RedisRequest};
 use bytes::Bytes;
 
-use super::backend::{Backend, failure_reply, partly_applied};
+use super::backend::{Backend, failure_reply};
 use super::key_counts::KeyCount;
 use crate::login::Caller;
 use crate::memory::Share;
@@ -35,7 +33,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::MAX);
 /// A flush in the audit log.
 const FLUSH: &str = "database.flush";
 
-/// What happens to a request above its client's rate limit.
+/// What happens to a request above its client's rate limit, or beyond the retry budget.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum AtRateLimit {
     Fail,
@@ -176,15 +174,9 @@ impl Database {
     }
 
     /// One reply for each operation.
-    pub(super) async fn execute(
-        &self,
-        slot: Slot,
-        key: &Bytes,
-        operations: Vec<Operation>,
-    ) -> Vec<Reply> {
-        let size = |replies: &Vec<Reply>| replies.iter().map(Reply::size).sum();
+    pub(crate) async fn execute(&self, key: &Bytes, operations: Vec<Operation>) -> Vec<Reply> {
         let right = operations.iter().map(Operation::right).max().unwrap_or(Right::Read);
-        let result = self.send(slot, self.at_rate_limit, size, |deadline| {
+        let result = self.retry(self.at_rate_limit, |deadline| {
             let request = self.request(key, right);
             let expected = Some(ExpectedKeyspace::of(&self.open.keyspace));
             self.backend.service.execute_in(
@@ -202,14 +194,7 @@ impl Database {
 
     /// Runs one part of a command.
     pub(crate) async fn run(&self, key: &Bytes, operation: Operation) -> Result<Reply, Reply> {
-        let slot: Slot = Window::default().enter(0);
-        match self
-            .for_parts()
-            .execute(slot, key, vec![operation])
-            .await
-            .pop()
-            .unwrap_or(Reply::Null)
-        {
+        match self.for_parts().execute(key, vec![operation]).await.pop().unwrap_or(Reply::Null) {
             error @ Reply::Error(_) => Err(error),
             reply => Ok(reply),
         }
@@ -218,7 +203,7 @@ impl Database {
     /// Asks a replica of `from` to move its value to `to`. The reply is `OK`, or that of [`Step::Dump`] if nothing has changed.
     pub(crate) async fn rename(&self, from: &Bytes, to: &Bytes) -> Result<Reply, Reply> {
         let expected = Some(ExpectedKeyspace::of(&self.open.keyspace));
-        let replies = self.retry(|deadline| {
+        let replies = self.retry(AtRateLimit::Retry, |deadline| {
             let request = self.request(from, Right::Write);
             Box::pin(self.backend.service.rename(&self.identity, expected, request, to, deadline))
         });
@@ -238,7 +223,7 @@ impl Database {
         options: &ScanOptions,
         right: Right,
     ) -> Result<RedisScan, Reply> {
-        self.retry(|deadline| {
+        self.retry(AtRateLimit::Retry, |deadline| {
             Box::pin(self.backend.service.scan(
                 &self.identity,
                 &self.open,
@@ -252,7 +237,7 @@ impl Database {
 
     /// Returns the number of subscribers.
     pub(crate) async fn publish(&self, channel: &Bytes, payload: &Bytes) -> Result<u64, Reply> {
-        self.retry(|_| {
+        self.retry(AtRateLimit::Retry, |_| {
             ready(self.backend.service.publish(
                 &self.identity,
                 &self.open,
@@ -285,7 +270,9 @@ impl Database {
     /// Deletes every key that a scan finds, a page at a time.
     async fn delete_all(&self) -> Result<Reply, Reply> {
         let partly = |error| match error {
-            Reply::Error(cause) => partly_applied("some keys may have been deleted", &cause),
+            Reply::Error(cause) => {
+                Reply::Error(format!("UNKNOWN some keys may have been deleted: {cause}"))
+            }
             other => other,
         };
         let mut page = self.scan(&ScanOptions::default(), Right::Write).await?;
@@ -298,7 +285,7 @@ impl Database {
                     deadline,
                 ))
             };
-            self.retry(delete).await.map_err(partly)?;
+            self.retry(AtRateLimit::Retry, delete).await.map_err(partly)?;
             if page.cursor == 0 {
                 return Ok(Reply::OK);
             }
@@ -309,37 +296,31 @@ impl Database {
         }
     }
 
-    /// Sends a request that has no lane.
+    /// Repeats a request that had no effect and may soon succeed. Few client libraries would.
     async fn retry<T, F: Future<Output = Result<T, Failure>>>(
         &self,
-        request: impl Fn(MonoTime) -> F,
-    ) -> Result<T, Reply> {
-        self.send(Window::default().enter(0), AtRateLimit::Retry, |_| 0, request).await
-    }
-
-    /// Repeats a request that had no effect and may soon succeed. Few client libraries would. The window handles an overload.
-    async fn send<T, F: Future<Output = Result<T, Failure>>>(
-        &self,
-        mut slot: Slot,
         at_rate_limit: AtRateLimit,
-        size: fn(&T) -> usize,
         request: impl Fn(MonoTime) -> F,
     ) -> Result<T, Reply> {
         self.check_pipeline()?;
         let env = self.backend.host.env();
         let deadline = self.deadline();
-        let (mut left, mut pause) = (TIMEOUT, BACKOFF.first());
-        let feedback = |result: &Result<T, Failure>| {
-            result.as_ref().map_or_else(Feedback::of_failure, |value| Feedback::Served(size(value)))
-        };
+        let mut pause = BACKOFF.first();
+        self.backend.retries.earn();
         loop {
-            let failure = match slot.send(left, |_| request(deadline), feedback).await {
+            let failure = match request(deadline).await {
                 Ok(value) => return Ok(value),
                 Err(failure) => failure,
             };
             let may_succeed = match failure {
                 Failure::Overloaded { what: Limit::ClientRate, .. } => {
                     at_rate_limit == AtRateLimit::Retry
+                }
+                // A deep pipeline can fill a queue of a healthy node. The pause is then its flow control.
+                Failure::Overloaded { .. } => {
+                    at_rate_limit == AtRateLimit::Retry
+                        || !self.backend.service.is_shedding()
+                        || self.backend.retries.spend()
                 }
                 Failure::NotServing { .. } => true,
                 _ => false,
@@ -350,7 +331,7 @@ impl Database {
                 return Err(error);
             }
             env.sleep(env.jitter(pause)).await;
-            (left, pause) = (deadline.since(env.mono()), BACKOFF.after(pause));
+            pause = BACKOFF.after(pause);
         }
     }
 }

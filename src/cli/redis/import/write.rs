@@ -1,22 +1,23 @@
-//! Writes imported keys to Atoll, with retries.
+//! Writes imported keys to Atoll, with retries and a bound on the bytes in flight.
 
 use std::time::Duration;
 
-use atoll_client::window::{Slot, Window, feedback_of};
 use atoll_client::{Error as ClientError, ErrorCode, Invalid, Keyspace, Level, Put};
 use atoll_protocol::redis::Kind;
-use futures_util::StreamExt;
+use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::read::Entry;
 use super::totals::Totals;
 use crate::cli::retry;
+
+/// The values in flight: half of what a node accepts on one connection.
+const IN_FLIGHT_BYTES: usize = 8 << 20;
 
 pub(super) struct Writer {
     pub(super) keyspace: Keyspace,
     pub(super) kind: Kind,
     pub(super) timeout: Duration,
     pub(super) replaces: bool,
-    pub(super) window: Window,
 }
 
 impl Writer {
@@ -25,11 +26,18 @@ impl Writer {
         entries: Vec<Entry>,
         totals: &mut Totals,
     ) -> Result<(), ClientError> {
-        let sized = entries.iter().map(|entry| (entry.data.len(), entry)).collect();
-        let write = |slot, entry| async move { (entry, self.write(slot, entry).await) };
-        let mut writes = self.window.run_all(sized, write);
+        let mut waiting = entries.iter();
+        let mut writes = FuturesUnordered::new();
+        let mut bytes = 0;
         loop {
+            while bytes < IN_FLIGHT_BYTES
+                && let Some(entry) = waiting.next()
+            {
+                bytes += entry.data.len();
+                writes.push(async move { (entry, retry::run(|| self.attempt(entry)).await) });
+            }
             let Some((entry, result)) = writes.next().await else { return Ok(()) };
+            bytes -= entry.data.len();
             match result {
                 Ok(()) => totals.copied += 1,
                 Err(ClientError::ConditionFailed { .. }) => totals.kept += 1,
@@ -48,14 +56,6 @@ impl Writer {
                 Err(error) => return Err(error),
             }
         }
-    }
-
-    async fn write(&self, mut slot: Slot, entry: &Entry) -> Result<(), ClientError> {
-        let mut backoff = retry::Backoff::default();
-        while let Err(error) = slot.send(self.timeout, |_| self.attempt(entry), feedback_of).await {
-            tokio::time::sleep(backoff.pause(&error).ok_or(error)?).await;
-        }
-        Ok(())
     }
 
     fn put(&self, entry: &Entry) -> Put {

@@ -153,10 +153,6 @@ impl Transport for QuicTransport {
 }
 
 impl Link for QuicLink {
-    fn drops_payloads(&self) -> bool {
-        true
-    }
-
     fn identity(&self) -> &Identity {
         self.connection.identity()
     }

@@ -5,7 +5,6 @@ mod gates;
 mod hedges;
 mod retry;
 mod routing;
-mod window;
 
 use crate::ids::Name;
 
