@@ -71,6 +71,22 @@ groups:
         annotations:
           summary: '{{ $labels.node }} reports {{ $labels.code }}'
           runbook_url: docs/recover/alerts.md#atollnodedegraded
+      - alert: AtollScalingFails
+        expr: '(sum by (dc) (atoll_node_condition{code="scaling-fails"}) or vector(0)) > 0'
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.dc }} cannot start or terminate servers'
+          runbook_url: docs/recover/alerts.md#atollscalingfails
+      - alert: AtollScalingAtMaximum
+        expr: '(sum by (dc) (atoll_node_condition{code="scaling-at-maximum"}) or vector(0)) > 0'
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.dc }} needs more servers than its maximum'
+          runbook_url: docs/recover/alerts.md#atollscalingatmaximum
       - alert: AtollDataAtRisk
         expr: '(sum by (code) (atoll_node_condition{code=~"replicas-differ|data-lost|majority-lost"}) or vector(0)) > 0'
         for: 1m

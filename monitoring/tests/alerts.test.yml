@@ -89,6 +89,34 @@ tests:
               summary: eu-1 reports disk-full
               runbook_url: docs/recover/alerts.md#atollnodedegraded
       - { alertname: AtollNodeDegraded, eval_time: 80m }
+  - name: AtollScalingFails
+    interval: 1m
+    input_series:
+      - { series: 'atoll_node_condition{node="eu-1",dc="eu",code="scaling-fails"}', values: '_x30 1x29 _x30' }
+    alert_rule_test:
+      - { alertname: AtollScalingFails, eval_time: 29m }
+      - alertname: AtollScalingFails
+        eval_time: 55m
+        exp_alerts:
+          - exp_labels: { severity: warning, dc: eu }
+            exp_annotations:
+              summary: eu cannot start or terminate servers
+              runbook_url: docs/recover/alerts.md#atollscalingfails
+      - { alertname: AtollScalingFails, eval_time: 80m }
+  - name: AtollScalingAtMaximum
+    interval: 1m
+    input_series:
+      - { series: 'atoll_node_condition{node="eu-1",dc="eu",code="scaling-at-maximum"}', values: '_x30 1x29 _x30' }
+    alert_rule_test:
+      - { alertname: AtollScalingAtMaximum, eval_time: 29m }
+      - alertname: AtollScalingAtMaximum
+        eval_time: 55m
+        exp_alerts:
+          - exp_labels: { severity: warning, dc: eu }
+            exp_annotations:
+              summary: eu needs more servers than its maximum
+              runbook_url: docs/recover/alerts.md#atollscalingatmaximum
+      - { alertname: AtollScalingAtMaximum, eval_time: 80m }
   - name: AtollDataAtRisk
     interval: 1m
     input_series:

@@ -121,6 +121,7 @@ mod console;
 mod gateway;
 mod redis;
 mod languages;
+mod large_reads;
 mod manual;
 
 mod bulk;

@@ -3,7 +3,7 @@
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::harness::{Cli, DevCluster, Load, Seats, until};
+use crate::harness::{Cli, Cluster, DevCluster, Load, Seats, until};
 
 /// One rack, so that one server more is enough.
 const TOPOLOGY: &str = r#"
@@ -85,4 +85,31 @@ async fn servers_come_with_the_traffic_and_leave_after_it() {
     assert_eq!(left, Vec::<String>::new());
     assert_eq!(cli.ok(&["get", "k", "--level", "QUORUM", "-o", "raw"]).await.stdout, b"v");
     cluster.stop().await;
+}
+
+/// Waits until `atoll status --check` has this result, and names `code` or no problem of scaling.
+async fn reports(cli: &Cli, code: Option<&str>, exit_code: i32) {
+    until("status tells how autoscaling is", async || {
+        let status = cli.run(&["status", "--check", "-o", "json"]).await;
+        let is_named = status.text().contains(code.unwrap_or("scaling-"));
+        let is_right = is_named == code.is_some() && status.code == Some(exit_code);
+        is_right.then_some(()).ok_or_else(|| status.to_string())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn status_reports_that_servers_cannot_be_added() {
+    let cluster =
+        Cluster::start(Seats::one().await, &[("eu", 1)], &["--requests-max", REQUESTS_MAX]).await;
+    let cli = cluster.cli();
+    cli.ok(&["scale", "set", "eu", "--max", "1", "--haste", "100"]).await;
+    let _load = Load::start(&cluster.client().await);
+    reports(&cli, Some("scaling-at-maximum"), 0).await;
+    // The node has no scaling command.
+    cli.ok(&["scale", "set", "eu", "--max", "2", "--haste", "100"]).await;
+    reports(&cli, Some("scaling-fails"), 8).await;
+    cli.ok(&["scale", "pause"]).await;
+    reports(&cli, None, 0).await;
 }

@@ -11,10 +11,13 @@ use std::time::Duration;
 
 use atoll_protocol::change::{Reason, Rejection};
 use atoll_protocol::ids::Name;
+use atoll_protocol::limits::Limit;
 use atoll_protocol::serial::Version;
 use atoll_protocol::session::SessionFull;
 use atoll_protocol::wire::{ErrorCode, Failure, Invalid};
 use atoll_quic::{BindError, ConnectError, CredentialsError};
+
+const NOT_WRITTEN: &str = "; nothing was written";
 
 /// Whether a request is a read or a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,8 +116,8 @@ pub enum Error {
         /// Every node that was tried.
         tried: Vec<Tried>,
     },
-    /// A node returned an error.
-    #[error("{failure} (answered by {node}){}", unwritten(*operation, failure))]
+    /// A node returned an error, or the client refused to add to its queue for that node.
+    #[error("{}{}", attributed(node, failure), unwritten(*operation, failure))]
     Failed {
         /// The node that replied.
         node: Name,
@@ -137,7 +140,7 @@ pub enum Error {
     #[error(
         "no answer within {allowed:?} after {attempts} attempt(s){}{}",
         match outcome { Outcome::Unknown => "; the write may have been applied", Outcome::NotApplied => "" },
-        last.as_ref().map(|last| format!("; before that: {last}")).unwrap_or_default()
+        last.as_ref().map(|last| format!("; before that: {}", last.cause())).unwrap_or_default()
     )]
     Deadline {
         /// The total time allowed for the request.
@@ -162,7 +165,7 @@ pub enum Error {
     /// next read returns the siblings.
     #[error(
         "the update was written in {rounds} round(s), other writers overtook each, and siblings remain{}",
-        last.as_ref().map(|last| format!("; then: {last}")).unwrap_or_default()
+        last.as_ref().map(|last| format!("; then: {}", last.cause())).unwrap_or_default()
     )]
     Conflict {
         /// The number of read-modify-write rounds whose write succeeded.
@@ -340,6 +343,11 @@ impl Error {
         }
     }
 
+    /// The message without what it says about the outcome, which the enclosing error knows better.
+    fn cause(&self) -> String {
+        self.to_string().replace(NOT_WRITTEN, "")
+    }
+
     /// Whether a write was refused because its counter or collection changed after the read.
     pub(crate) fn is_stale_context(&self) -> bool {
         self.code() == Some(ErrorCode::StaleContext)
@@ -403,6 +411,16 @@ fn kind_of_invalid(invalid: &Invalid) -> ErrorKind {
     }
 }
 
+fn attributed(node: &Name, failure: &Failure) -> String {
+    match failure {
+        // Either end of a connection may enforce this limit.
+        Failure::Overloaded { what: Limit::ConnectionRequests, .. } => {
+            format!("{failure} (connection to {node})")
+        }
+        _ => format!("{failure} (answered by {node})"),
+    }
+}
+
 fn unknown(operation: Operation) -> &'static str {
     match operation {
         Operation::Read => "",
@@ -431,5 +449,5 @@ fn unwritten(operation: Operation, failure: &Failure) -> &'static str {
         failure,
         Unavailable { .. } | Overloaded { .. } | NotServing { .. } | SessionBehind { .. }
     );
-    if operation == Operation::Write && is_refused { "; nothing was written" } else { "" }
+    if operation == Operation::Write && is_refused { NOT_WRITTEN } else { "" }
 }

@@ -62,6 +62,8 @@ mod session;
 mod versions;
 mod collection;
 mod context;
+#[doc(hidden)]
+pub mod window;
 mod error;
 mod runtime;
 

@@ -831,4 +831,14 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: many replicas, with anti-entropy under load.
     BusyPeerRestartsSalvage = "busy-peer-restarts-salvage", "Atoll 2027-01", "P7", Tests("atoll_node", "a_recovery_retries_only"),
         "a damaged table is not repaired while the load lasts";
+
+    /// One connection may use the whole memory for reads (`runtime/read_memory`).
+    /// Circumstance: a client stops reading its replies.
+    ReaderTakesAllMemory = "reader-takes-all-memory", "Atoll 2027-01", "P9", Tests("atoll_node", "read_memory::"),
+        "the reads of other clients time out";
+
+    /// A bulk transfer is ingested although requests wait for a slow disk (`healing/repair/bulk`).
+    /// Circumstance: a node leaves a cluster with slow syncs.
+    SlowDiskIngests = "slow-disk-ingests", "Atoll 2027-01", "P9", Tests("atoll_node", "a_transfer_to_a_slow_disk"),
+        "puts time out at a light load";
 }

@@ -104,10 +104,10 @@ impl std::fmt::Display for Limit {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::OperationsInflight => "operations in flight on the coordinator",
-            Self::OutboxFrames => "frames waiting on a connection",
+            Self::OutboxFrames => "bytes waiting for a network link",
             Self::StripeQueue => "writes waiting for storage",
             Self::SealedMemtables => "memtables waiting to be flushed",
-            Self::ConnectionRequests => "requests under way on one connection",
+            Self::ConnectionRequests => "requests in flight on one connection",
             Self::ClientRate => "requests for this client's rate limit",
             Self::ClientShare => "requests in flight for this client's share of the node",
         })

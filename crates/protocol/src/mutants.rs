@@ -764,4 +764,19 @@ atoll_seeded_bug::mutants! {
     /// Circumstance: it is concurrent with a deletion.
     SketchReassigned = "sketch-reassigned", "Atoll 2027-01", "P6", Tests("atoll_protocol", "version_6::a_deletion_wins"),
         "deleted elements return";
+
+    /// A refusal does not shrink the window of a batch (`dispatch/window`).
+    /// Circumstance: a node accepts fewer requests than the window holds.
+    WindowNeverShrinks = "window-never-shrinks", "Atoll 2027-01", "P9", Tests("atoll_protocol", "dispatch::tests::window"),
+        "a batch keeps an overloaded node busy with refusals";
+
+    /// A link refuses requests although its queue does not grow (`wan/path/backlog`).
+    /// Circumstance: callers that wait for their replies use most of their timeout.
+    SteadyQueueRefused = "steady-queue-refused", "Atoll 2027-01", "P9", Tests("atoll_protocol", "path::backlog"),
+        "requests that would succeed are refused";
+
+    /// Three servers that never join pause autoscaling (`topology/scaling/steps`).
+    /// Circumstance: one order for three racks fails.
+    FailedOrderPauses = "failed-order-pauses", "Atoll 2027-01", "P9", Tests("atoll_protocol", "a_failed_order"),
+        "no server is ordered until an operator notices";
 }

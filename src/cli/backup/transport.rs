@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use atoll_backup::{Cluster, ErrorKind, SendError, Transport, VersionedReply};
+use atoll_client::window::{Window, feedback_of};
 use atoll_client::{Client, Level, Name, ProfileFile, find_profile};
+use atoll_protocol::dispatch;
 use atoll_protocol::feed::{FeedPage, ReadFeed};
 use atoll_protocol::units::{self, parse_size};
 use atoll_protocol::wire::{Reply, Request};
@@ -37,6 +39,25 @@ pub(super) struct ClusterArgs {
 struct Sdk {
     client: Client,
     timeout: Duration,
+    /// Limits the writes of a restore.
+    window: Window,
+}
+
+impl Sdk {
+    async fn request(
+        &self,
+        request: Request,
+        payload: Bytes,
+    ) -> Result<VersionedReply, atoll_client::Error> {
+        let keys: usize = match &request {
+            Request::Put(_) => 1,
+            Request::Puts(batch) => batch.items.len(),
+            _ => return self.client.send_raw_versioned(request, payload, self.timeout).await,
+        };
+        let bytes: usize = payload.len() + keys * dispatch::Window::KEY_BYTES;
+        let send = |left| self.client.send_raw_versioned(request.clone(), payload.clone(), left);
+        self.window.acquire(bytes).await.send(self.timeout, send, feedback_of).await
+    }
 }
 
 impl ClusterArgs {
@@ -56,6 +77,7 @@ impl ClusterArgs {
         let sdk = Sdk {
             client: client.clone(),
             timeout: self.connect.deadline.unwrap_or(REQUEST_TIMEOUT),
+            window: Window::default(),
         };
         let cluster = Cluster::new(Arc::new(sdk), terminal.clone(), self.level, retry_for)?;
         let result = terminal.show(work(&cluster)).await;
@@ -89,16 +111,14 @@ impl Transport for Sdk {
     ) -> BoxFuture<'_, Result<VersionedReply, SendError>> {
         // A backup can do without the calls that a node lacks.
         let is_required = !matches!(request, Request::Call(_));
-        Box::pin(self.client.send_raw_versioned(request, payload, self.timeout).map_err(
-            move |error| {
-                if is_required && error.is_not_understood() {
-                    // During a rolling upgrade, a retry may reach a newer node.
-                    let cause = "a node runs a release without backups; upgrade all nodes";
-                    return SendError::Transient(cause.to_owned());
-                }
-                classify(error)
-            },
-        ))
+        Box::pin(self.request(request, payload).map_err(move |error| {
+            if is_required && error.is_not_understood() {
+                // During a rolling upgrade, a retry may reach a newer node.
+                let cause = "a node runs a release without backups; upgrade all nodes";
+                return SendError::Transient(cause.to_owned());
+            }
+            classify(error)
+        }))
     }
 }
 

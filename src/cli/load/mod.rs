@@ -94,7 +94,7 @@ struct Resumed {
 pub(super) async fn load(args: LoadArgs, env: &Env, console: &mut Console) -> Result<(), Error> {
     let LoadArgs { file, reading, keyspace, ttl, level, concurrency, progress, connect: mut how } =
         args;
-    how.deadline.get_or_insert(DEADLINE_DEFAULT);
+    let timeout = *how.deadline.get_or_insert(DEADLINE_DEFAULT);
     let client = connect_for(&how, &keyspace.keyspace).await?;
     let (cluster, definition) = find_keyspace(&client, &keyspace.keyspace).await?;
     let target = find_target(&client, &definition).await?;
@@ -128,8 +128,8 @@ pub(super) async fn load(args: LoadArgs, env: &Env, console: &mut Console) -> Re
     let features = client.send_raw(Request::Features, Default::default(), DEADLINE_DEFAULT).await;
     let has_batches =
         matches!(features, Ok((Reply::Features(features), _)) if features.has(Feature::Bulk));
-    let loader =
-        Loader { has_batches, env, keyspace, ttl, level, concurrency: usize::from(concurrency) };
+    let (concurrency, window) = (usize::from(concurrency), Default::default());
+    let loader = Loader { has_batches, env, keyspace, ttl, level, concurrency, window, timeout };
     let batches = read_ahead(Arc::clone(&source), resumed.rows);
     let totals = loader.run(batches, resumed.rows, progress.as_ref(), &bar).await;
     bar.finish_and_clear();

@@ -15,10 +15,12 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use atoll_client::window::{Window, feedback_of};
 use atoll_client::{
     Context, Error as ClientError, ErrorCode, Keyspace, Level, Overwrite, Put, Written,
 };
 use atoll_node::runtime::env::Env;
+use atoll_protocol::dispatch::{self, Feedback};
 use atoll_rows::{ExpiringValue, Row, Source};
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -65,8 +67,11 @@ pub(super) struct Loader<'a> {
     pub(super) keyspace: Keyspace,
     /// The profile's, unless it is given.
     pub(super) level: Option<Level>,
-    /// Rows under way at once.
+    /// The most rows in flight. The window may allow fewer.
     pub(super) concurrency: usize,
+    pub(super) window: Window,
+    /// The timeout of one request.
+    pub(super) timeout: Duration,
     /// Whether nodes take many rows in one message.
     pub(super) has_batches: bool,
 }
@@ -110,6 +115,10 @@ enum Outcome {
 /// The time against which expiry is checked.
 pub(super) fn now(env: &Env) -> SystemTime {
     UNIX_EPOCH + Duration::from_micros(env.wall().as_micros())
+}
+
+fn window_bytes(row: &Row) -> usize {
+    row.size() + dispatch::Window::KEY_BYTES
 }
 
 /// Reads the rows from index `first` on, in a separate thread.
@@ -169,9 +178,9 @@ impl Loader<'_> {
                 && batch.len() > 0
                 && running.len() + group_rows <= self.concurrency
             {
-                let now = now(self.env);
+                let (now, count) = (now(self.env), self.fitting(batch.as_slice()).min(group_rows));
                 running.extend(self.write_group(
-                    batch.by_ref().take(group_rows).filter_map(|row| load.take(row, now)).collect(),
+                    batch.by_ref().take(count).filter_map(|row| load.take(row, now)).collect(),
                 ));
             }
             if running.is_empty() && (is_read || load.trouble.is_some()) {
@@ -203,13 +212,36 @@ impl Loader<'_> {
         })
     }
 
+    /// How many of `rows` fit in one group's part of the window; at least one.
+    fn fitting(&self, rows: &[Row]) -> usize {
+        let room: usize = self.window.limit() / GROUPS_IN_FLIGHT;
+        let fitting = rows
+            .iter()
+            .scan(room, |room, row| room.checked_sub(window_bytes(row)).map(|left| *room = left));
+        fitting.count().max(1)
+    }
+
+    /// The first attempt at a group of `bytes`. Rows that it does not write are retried one by one.
+    async fn overwrite_all(&self, puts: Vec<Put>, bytes: usize) -> Vec<Overwrite> {
+        if puts.is_empty() {
+            return Vec::new();
+        }
+        let feedback = |results: &Vec<Overwrite>| {
+            let is_written = results.iter().all(|result| matches!(result, Overwrite::Written(_)));
+            if is_written { Feedback::Served(0) } else { Feedback::Failed }
+        };
+        let send = |_| self.keyspace.overwrite_all(puts.clone());
+        self.window.acquire(bytes).await.send(self.timeout, send, feedback).await
+    }
+
     /// A future for each row.
     fn write_group(&self, group: Vec<Placed>) -> impl Iterator<Item = LocalBoxFuture<'_, Ended>> {
         let puts = group
             .iter()
             .filter(|_| self.has_batches)
             .map(|placed| self.put(&placed.row, placed.row.first()));
-        let results = self.keyspace.overwrite_all(puts.collect()).map(Arc::new).shared();
+        let bytes: usize = group.iter().map(|placed| window_bytes(&placed.row)).sum();
+        let results = self.overwrite_all(puts.collect(), bytes).map(Arc::new).shared();
         group.into_iter().enumerate().map(move |(index, placed)| {
             let results = results.clone();
             async move {
@@ -240,6 +272,7 @@ impl Loader<'_> {
         let key = &placed.row.key;
         let mut backoff = Backoff::default();
         let mut may_have_more = false;
+        let mut slot = self.window.acquire(placed.row.size()).await;
         let result = loop {
             let tried = match &context {
                 None => {
@@ -258,7 +291,10 @@ impl Loader<'_> {
                         None
                     })
                 }
-                Some(context) => self.replace(&placed.row, context).await.map(Some),
+                Some(context) => {
+                    let replace = |_| self.replace(&placed.row, context);
+                    slot.send(self.timeout, replace, feedback_of).await.map(Some)
+                }
             };
             match tried {
                 Ok(None) => {}

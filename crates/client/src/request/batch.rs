@@ -2,26 +2,27 @@
 //!
 //! Invariants
 //! - Each request is routed and retried independently.
-//! - At most [`UNDER_WAY_MAX`] requests are in flight.
+//! - A [`Window`] limits the requests in flight.
 
 use std::fmt;
 use std::pin::Pin;
 
+use atoll_protocol::dispatch::Feedback;
 use atoll_protocol::quorum::Level;
 use bytes::Bytes;
-use futures_util::stream::{self, StreamExt};
+use futures_util::StreamExt;
 
-use super::{Delete, Get, Keyspace, Put, Set, Touch};
+use super::{Delete, Get, Keyspace, Put, Set, Target, Touch};
 use crate::error::Error;
 use crate::versions::{Deleted, Versions, Written};
-
-/// Maximum requests in flight per batch.
-const UNDER_WAY_MAX: usize = 256;
+use crate::window::{Slot, Window, feedback_of_error};
 
 /// A group of concurrent requests, created by [`Keyspace::batch`]. Await it to get
 /// [`BatchResults`].
 ///
-/// Up to 256 requests are in flight at a time, each with its own deadline and retries.
+/// Up to 512 requests are in flight at a time, and fewer if the cluster is slow or overloaded. A
+/// request that an overloaded node refuses is sent again. Each request has its own deadline, which
+/// starts when it is first sent.
 ///
 /// ```no_run
 /// # async fn show(users: atoll_client::Keyspace) -> Result<(), atoll_client::BatchError> {
@@ -136,13 +137,62 @@ impl Batch {
     }
 
     async fn run(self) -> BatchResults {
-        let under_way = stream::iter(self.requests.clone()).map(BatchRequest::run);
-        let results = under_way.buffered(UNDER_WAY_MAX).collect().await;
+        let results = run_all(self.requests.clone()).await;
         BatchResults { results, batch: self }
     }
 }
 
+/// The results of `requests`, in their order.
+async fn run_all(requests: Vec<BatchRequest>) -> Vec<Result<BatchResult, Error>> {
+    // A single request has no others to hold back, so its retries would only add load.
+    let requests: Vec<BatchRequest> = match <[BatchRequest; 1]>::try_from(requests) {
+        Ok([single]) => return vec![single.run().await],
+        Err(requests) => requests,
+    };
+    let sized = requests.into_iter().enumerate().map(|item| (item.1.value_bytes(), item)).collect();
+    let run = |slot, (index, request): (usize, BatchRequest)| async move {
+        (index, request.run_in(slot).await)
+    };
+    let mut results: Vec<_> = Window::default().run_all(sized, run).collect().await;
+    results.sort_unstable_by_key(|(index, _)| *index);
+    results.into_iter().map(|(_, result)| result).collect()
+}
+
 impl BatchRequest {
+    fn value_bytes(&self) -> usize {
+        match self {
+            Self::Set(Set { write, .. }) | Self::Put(Put { write, .. }) => write.value.len(),
+            Self::Get(_) | Self::Delete(_) | Self::Touch(_) => 0,
+        }
+    }
+
+    fn target(&mut self) -> &mut Target {
+        match self {
+            Self::Get(Get { target, .. })
+            | Self::Set(Set { target, .. })
+            | Self::Put(Put { target, .. })
+            | Self::Delete(Delete { target, .. })
+            | Self::Touch(Touch { target, .. }) => target,
+        }
+    }
+
+    async fn run_in(mut self, mut slot: Slot) -> Result<BatchResult, Error> {
+        let timeout = self.target().deadline;
+        let attempt = |left| {
+            let mut request: Self = self.clone();
+            request.target().deadline = left;
+            request.run()
+        };
+        let feedback = |result: &Result<BatchResult, Error>| match result {
+            Ok(BatchResult::Found(found) | BatchResult::Touched(found)) => {
+                Feedback::Served(found.values().iter().map(|value| value.bytes().len()).sum())
+            }
+            Ok(_) => Feedback::Served(0),
+            Err(error) => feedback_of_error(error),
+        };
+        slot.send(timeout, attempt, feedback).await
+    }
+
     async fn run(self) -> Result<BatchResult, Error> {
         match self {
             Self::Get(get) => get.await.map(BatchResult::Found),
@@ -247,7 +297,7 @@ batched!(Get Set Put Delete Touch);
 /// A concurrent read of several keys, created by [`Keyspace::get_many`]. Await it to get one result
 /// per key, in input order.
 ///
-/// Up to 256 reads are in flight at a time. Each succeeds or fails independently.
+/// The reads run as in a [`Batch`]. Each succeeds or fails independently.
 ///
 /// ```no_run
 /// # async fn show(users: atoll_client::Keyspace) -> Result<(), atoll_client::Error> {
@@ -273,8 +323,12 @@ impl GetMany {
     }
 
     async fn run(self) -> Vec<Result<Versions, Error>> {
-        let gets = stream::iter(self.gets).map(IntoFuture::into_future);
-        gets.buffered(UNDER_WAY_MAX).collect().await
+        let results = run_all(self.gets.into_iter().map(BatchRequest::Get).collect()).await;
+        let found = |result| match result {
+            BatchResult::Found(found) => found,
+            _ => unreachable!("all requests are gets"),
+        };
+        results.into_iter().map(|result| result.map(found)).collect()
     }
 }
 

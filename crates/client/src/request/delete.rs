@@ -36,7 +36,7 @@ use crate::versions::{Deleted, Versions};
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Delete {
-    target: Target,
+    pub(super) target: Target,
     write: Write,
 }
 

@@ -29,7 +29,7 @@ use crate::versions::Versions;
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Get {
-    target: Target,
+    pub(super) target: Target,
     has_types: bool,
 }
 

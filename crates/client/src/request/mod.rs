@@ -131,6 +131,12 @@ impl Keyspace {
         Self { dispatcher, name: Name::new(name), profile, past: None }
     }
 
+    /// The deadline of requests that set none. Not a stable interface.
+    #[doc(hidden)]
+    pub fn default_deadline(&self) -> Duration {
+        self.profile.deadline
+    }
+
     /// Binds the handle to a session.
     pub(crate) fn within(self, past: Past) -> Self {
         Self { past: Some(past), ..self }

@@ -44,8 +44,8 @@ use crate::versions::{Versions, Written};
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Put {
-    target: Target,
-    write: Write,
+    pub(super) target: Target,
+    pub(super) write: Write,
     value_type: ValueType,
 }
 

@@ -45,8 +45,8 @@ use crate::versions::Written;
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Set {
-    target: Target,
-    write: Write,
+    pub(super) target: Target,
+    pub(super) write: Write,
 }
 
 impl Set {

@@ -32,7 +32,7 @@ use crate::versions::Versions;
 #[derive(Clone, Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Touch {
-    target: Target,
+    pub(super) target: Target,
     ttl: Duration,
     has_types: bool,
 }

@@ -345,3 +345,35 @@ async fn node_that_let_a_request_time_out_is_avoided_until_it_is_heard() {
     let (_, peer) = snapshot.peer_by_name(&silent).unwrap();
     assert!(matches!(peer.condition(crate::runtime::now()), Condition::Up { .. }));
 }
+
+#[tokio::test]
+async fn a_batch_repeats_refused_keys_but_not_rate_limited_or_unknown_ones() {
+    let cluster = FakeCluster::three();
+    let users = within(cluster.client()).await.keyspace("default");
+    let batch = |keys: u8| (0..keys).fold(users.batch(), |batch, key| batch.put([key], "v"));
+    // Far more refusals than the retry budget allows.
+    cluster.script((0..150).map(|_| overloaded()));
+    within(batch(100).into_future()).await.into_result().unwrap();
+    assert_eq!(cluster.data_requests().len(), 250);
+
+    let limited = Failure::Overloaded { what: Limit::ClientRate, retry_after: Duration::ZERO };
+    for (failure, is_repeatable) in
+        [(Failure::nothing_acked(Level::Quorum), false), (limited, true)]
+    {
+        cluster.script((0..if is_repeatable { 6 } else { 2 }).map(|_| Act::Fail(failure.clone())));
+        let failed = within(batch(2).into_future()).await.into_result().unwrap_err();
+        assert_eq!(failed.errors().len(), 2, "{failure}");
+    }
+}
+
+#[test]
+fn an_earlier_refusal_does_not_contradict_the_outcome() {
+    let failure = Failure::Overloaded { what: Limit::ConnectionRequests, retry_after: PATIENCE };
+    let refusal = Error::Failed { node: name("n1"), operation: crate::Operation::Write, failure };
+    assert!(refusal.to_string().ends_with("(connection to n1); nothing was written"), "{refusal}");
+    let (outcome, last) = (crate::Outcome::Unknown, Some(Box::new(refusal)));
+    let late = Error::Deadline { allowed: PATIENCE, attempts: 2, outcome, last: last.clone() };
+    for error in [late, Error::Conflict { rounds: 1, last }] {
+        assert!(error.to_string().ends_with("(connection to n1)"), "{error}");
+    }
+}

@@ -1,18 +1,20 @@
 //! Batches: many operations in one request, each with its own result.
 //!
-//! Operations on one key run in their order, and different keys run concurrently.
+//! Operations on one key run in their order, and different keys run concurrently, within a [`Window`].
 //!
 //! Invariant: once the first operation has started, the response is a 200 with the result of every write.
 
 use std::collections::BTreeMap;
 
+use atoll_client::window::{Slot, Window};
 use atoll_client::{Client, Keyspace, ValueType};
 use atoll_node::runtime::env::Env;
+use atoll_protocol::dispatch::Feedback;
 use atoll_protocol::time::MonoTime;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
+use futures_util::StreamExt;
 use parking_lot::Mutex;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
@@ -31,9 +33,6 @@ use crate::memory::Reservation;
 
 /// Operations in one batch: as many as the keys in a default page of a scan.
 const OPERATIONS_MAX: usize = 1_000;
-
-/// Keys in flight for one batch.
-const CONCURRENCY: usize = 128;
 
 /// JSON for the reads of one batch. Further reads fail individually.
 const READ_BYTES_MAX: usize = 16 << 20;
@@ -171,9 +170,10 @@ pub(super) async fn serve(
         }
     }
     let deadline = env.mono().after(TIMEOUT_MAX);
-    stream::iter(by_key.into_values())
-        .for_each_concurrent(CONCURRENCY, |steps| run(env, &keyspace, steps, deadline, &collected))
-        .await;
+    let largest = |steps: &[Step]| steps.iter().map(|step| step.value.len()).max().unwrap_or(0);
+    let keys: Vec<_> = by_key.into_values().map(|steps| (largest(&steps), steps)).collect();
+    let run = |slot, steps| run(env, &keyspace, slot, steps, deadline, &collected);
+    Window::default().run_all(keys, run).collect::<()>().await;
     let Collected { results, failed, .. } = collected.into_inner();
     let session = session.map(|session| tokens.encode(&session.token()));
     Ok(Reply::json(&BatchResults { failed, results: results.into_values().collect(), session }))
@@ -201,13 +201,20 @@ fn parse(body: &[u8], options: &mut Options) -> Result<Vec<BatchOperation>, Prob
 async fn run(
     env: &Env,
     keyspace: &Keyspace,
+    mut slot: Slot,
     steps: Vec<Step>,
     deadline: MonoTime,
     collected: &Mutex<Collected<'_>>,
 ) {
     for Step { index, operation, options, value } in steps {
+        let timeout = options.timeout.unwrap_or(keyspace.default_deadline());
+        let attempt = |left| {
+            let (mut options, value) = (options.clone(), value.clone());
+            options.timeout = Some(left);
+            async move { execute(keyspace, operation, &options, value).await }
+        };
         let outcome = match env.mono() < deadline {
-            true => execute(keyspace, operation, &options, value).await,
+            true => slot.send(timeout, attempt, feedback_of).await,
             false => Err(Problem::new(
                 Code::Timeout,
                 format!("not started: the batch has run for {} s", TIMEOUT_MAX.as_secs()),
@@ -220,6 +227,18 @@ async fn run(
         if let Err(problem) = added {
             collected.fail(index, problem);
         }
+    }
+}
+
+fn feedback_of(result: &Result<Outcome, Problem>) -> Feedback {
+    match result {
+        Ok(Outcome::Found(found)) => {
+            Feedback::Served(found.values().iter().map(|value| value.bytes().len()).sum())
+        }
+        Ok(_) => Feedback::Served(0),
+        // Only a refused touch may have had an effect, and it is safe to repeat.
+        Err(problem) if problem.code == Code::Overloaded.name() => Feedback::Refused,
+        Err(_) => Feedback::Failed,
     }
 }
 

@@ -8,7 +8,6 @@ use atoll_node::runtime::tasks::Tasks;
 use atoll_node::server::config::GatewayProtocol;
 use atoll_node::server::node::GatewayHost;
 use atoll_node::telemetry::protocols::GatewayMeter;
-use atoll_protocol::dispatch::RetryBudget;
 use atoll_protocol::ids::Name;
 use atoll_protocol::redis::Reply;
 use atoll_protocol::wire::Failure;
@@ -25,9 +24,6 @@ const BUFFER_BYTES: usize = 256 << 20;
 /// The memory of an operation in flight beside its arguments, including a short reply.
 pub(super) const OPERATION_BYTES: usize = 512;
 
-/// The retries per 100 commands during an overload, as in the SDK.
-const RETRY_PERCENT: u32 = 10;
-
 pub(crate) struct Backend {
     pub(crate) host: GatewayHost,
     pub(crate) service: RedisService,
@@ -38,7 +34,6 @@ pub(crate) struct Backend {
     pub(super) tls: Option<Arc<Tls>>,
     pub(super) tasks: Tasks,
     pub(crate) budget: Budget,
-    pub(super) retries: RetryBudget,
     pub(crate) traffic: Traffic,
     pub(super) key_counts: KeyCounts,
 }
@@ -87,7 +82,6 @@ impl Backend {
             tls,
             tasks,
             budget,
-            retries: RetryBudget::new(RETRY_PERCENT),
             traffic: Traffic::default(),
             key_counts: KeyCounts::default(),
         }
@@ -118,6 +112,12 @@ pub(crate) fn failure_reply(failure: &Failure) -> Reply {
         _ => "ERR",
     };
     Reply::Error(format!("{code} {failure}"))
+}
+
+/// The error for a command of which one part has failed with `cause`. It omits that part's advice to try again.
+pub(crate) fn partly_applied(effect: &str, cause: &str) -> Reply {
+    let cause: &str = cause.trim_start_matches("TRYAGAIN ").trim_start_matches("UNKNOWN ");
+    Reply::Error(format!("UNKNOWN {effect}; one part failed: {cause}"))
 }
 
 fn first_bytes(reply: &mut Reply) -> Option<&mut Bytes> {

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use atoll_client::window::{Slot, Window};
 use atoll_node::request::coordinator::RedisScan;
 use atoll_node::request::service::OpenDatabase;
 use atoll_node::telemetry::audit::{self, Action, Outcome};
 use atoll_protocol::backoff::Backoff;
+use atoll_protocol::dispatch::Feedback;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::keyspace::ExpectedKeyspace;
 use atoll_protocol::limits::{KEY_BYTES_MAX, Limit};
@@ -19,7 +21,7 @@ use atoll_protocol::topology::{Pipelines, Right};
 use atoll_protocol::wire::{Failure, RedisRequest};
 use bytes::Bytes;
 
-use super::backend::{Backend, failure_reply};
+use super::backend::{Backend, failure_reply, partly_applied};
 use super::key_counts::KeyCount;
 use crate::login::Caller;
 use crate::memory::Share;
@@ -33,7 +35,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::MAX);
 /// A flush in the audit log.
 const FLUSH: &str = "database.flush";
 
-/// What happens to a request above its client's rate limit, or beyond the retry budget.
+/// What happens to a request above its client's rate limit.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum AtRateLimit {
     Fail,
@@ -174,9 +176,15 @@ impl Database {
     }
 
     /// One reply for each operation.
-    pub(crate) async fn execute(&self, key: &Bytes, operations: Vec<Operation>) -> Vec<Reply> {
+    pub(super) async fn execute(
+        &self,
+        slot: Slot,
+        key: &Bytes,
+        operations: Vec<Operation>,
+    ) -> Vec<Reply> {
+        let size = |replies: &Vec<Reply>| replies.iter().map(Reply::size).sum();
         let right = operations.iter().map(Operation::right).max().unwrap_or(Right::Read);
-        let result = self.retry(self.at_rate_limit, |deadline| {
+        let result = self.send(slot, self.at_rate_limit, size, |deadline| {
             let request = self.request(key, right);
             let expected = Some(ExpectedKeyspace::of(&self.open.keyspace));
             self.backend.service.execute_in(
@@ -194,7 +202,14 @@ impl Database {
 
     /// Runs one part of a command.
     pub(crate) async fn run(&self, key: &Bytes, operation: Operation) -> Result<Reply, Reply> {
-        match self.for_parts().execute(key, vec![operation]).await.pop().unwrap_or(Reply::Null) {
+        let slot: Slot = Window::default().enter(0);
+        match self
+            .for_parts()
+            .execute(slot, key, vec![operation])
+            .await
+            .pop()
+            .unwrap_or(Reply::Null)
+        {
             error @ Reply::Error(_) => Err(error),
             reply => Ok(reply),
         }
@@ -203,7 +218,7 @@ impl Database {
     /// Asks a replica of `from` to move its value to `to`. The reply is `OK`, or that of [`Step::Dump`] if nothing has changed.
     pub(crate) async fn rename(&self, from: &Bytes, to: &Bytes) -> Result<Reply, Reply> {
         let expected = Some(ExpectedKeyspace::of(&self.open.keyspace));
-        let replies = self.retry(AtRateLimit::Retry, |deadline| {
+        let replies = self.retry(|deadline| {
             let request = self.request(from, Right::Write);
             Box::pin(self.backend.service.rename(&self.identity, expected, request, to, deadline))
         });
@@ -223,7 +238,7 @@ impl Database {
         options: &ScanOptions,
         right: Right,
     ) -> Result<RedisScan, Reply> {
-        self.retry(AtRateLimit::Retry, |deadline| {
+        self.retry(|deadline| {
             Box::pin(self.backend.service.scan(
                 &self.identity,
                 &self.open,
@@ -237,7 +252,7 @@ impl Database {
 
     /// Returns the number of subscribers.
     pub(crate) async fn publish(&self, channel: &Bytes, payload: &Bytes) -> Result<u64, Reply> {
-        self.retry(AtRateLimit::Retry, |_| {
+        self.retry(|_| {
             ready(self.backend.service.publish(
                 &self.identity,
                 &self.open,
@@ -270,9 +285,7 @@ impl Database {
     /// Deletes every key that a scan finds, a page at a time.
     async fn delete_all(&self) -> Result<Reply, Reply> {
         let partly = |error| match error {
-            Reply::Error(cause) => {
-                Reply::Error(format!("UNKNOWN some keys may have been deleted: {cause}"))
-            }
+            Reply::Error(cause) => partly_applied("some keys may have been deleted", &cause),
             other => other,
         };
         let mut page = self.scan(&ScanOptions::default(), Right::Write).await?;
@@ -285,7 +298,7 @@ impl Database {
                     deadline,
                 ))
             };
-            self.retry(AtRateLimit::Retry, delete).await.map_err(partly)?;
+            self.retry(delete).await.map_err(partly)?;
             if page.cursor == 0 {
                 return Ok(Reply::OK);
             }
@@ -296,31 +309,37 @@ impl Database {
         }
     }
 
-    /// Repeats a request that had no effect and may soon succeed. Few client libraries would.
+    /// Sends a request that has no lane.
     async fn retry<T, F: Future<Output = Result<T, Failure>>>(
         &self,
+        request: impl Fn(MonoTime) -> F,
+    ) -> Result<T, Reply> {
+        self.send(Window::default().enter(0), AtRateLimit::Retry, |_| 0, request).await
+    }
+
+    /// Repeats a request that had no effect and may soon succeed. Few client libraries would. The window handles an overload.
+    async fn send<T, F: Future<Output = Result<T, Failure>>>(
+        &self,
+        mut slot: Slot,
         at_rate_limit: AtRateLimit,
+        size: fn(&T) -> usize,
         request: impl Fn(MonoTime) -> F,
     ) -> Result<T, Reply> {
         self.check_pipeline()?;
         let env = self.backend.host.env();
         let deadline = self.deadline();
-        let mut pause = BACKOFF.first();
-        self.backend.retries.earn();
+        let (mut left, mut pause) = (TIMEOUT, BACKOFF.first());
+        let feedback = |result: &Result<T, Failure>| {
+            result.as_ref().map_or_else(Feedback::of_failure, |value| Feedback::Served(size(value)))
+        };
         loop {
-            let failure = match request(deadline).await {
+            let failure = match slot.send(left, |_| request(deadline), feedback).await {
                 Ok(value) => return Ok(value),
                 Err(failure) => failure,
             };
             let may_succeed = match failure {
                 Failure::Overloaded { what: Limit::ClientRate, .. } => {
                     at_rate_limit == AtRateLimit::Retry
-                }
-                // A deep pipeline can fill a queue of a healthy node. The pause is then its flow control.
-                Failure::Overloaded { .. } => {
-                    at_rate_limit == AtRateLimit::Retry
-                        || !self.backend.service.is_shedding()
-                        || self.backend.retries.spend()
                 }
                 Failure::NotServing { .. } => true,
                 _ => false,
@@ -331,7 +350,7 @@ impl Database {
                 return Err(error);
             }
             env.sleep(env.jitter(pause)).await;
-            pause = BACKOFF.after(pause);
+            (left, pause) = (deadline.since(env.mono()), BACKOFF.after(pause));
         }
     }
 }

@@ -14,6 +14,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use atoll_client::window::Window;
 use atoll_protocol::limits::PAYLOAD_BYTES_MAX;
 use atoll_protocol::redis::{Operation, Reply, Step};
 use atoll_protocol::topology::Right;
@@ -26,14 +27,9 @@ use tokio::sync::oneshot;
 use super::Database;
 use super::backend::OPERATION_BYTES;
 
-/// Requests in flight before the size of replies is known.
-const WINDOW_FIRST: usize = 64;
-
-/// The most requests in flight: across regions, some thousand a second.
-const WINDOW_MAX: usize = 512;
-
-/// The reply bytes in flight, estimated from the size of the last reply.
-const WINDOW_BYTES: usize = 16 << 20;
+/// What a read counts for in the window, beside the size of the last reply. It limits the first round trip to 64 reads, whose
+/// replies may be large.
+const READ_BYTES: usize = 1_536;
 
 /// The bytes that held reads take from memory at once. The next ones wait while the client does not read.
 const RELEASE_BYTES: usize = 64 << 10;
@@ -85,7 +81,7 @@ pub(crate) struct Lanes {
     /// The lanes without a request in flight.
     due: VecDeque<(Arc<Database>, LaneId)>,
     running: FuturesUnordered<BoxFuture<'static, Finished>>,
-    window: usize,
+    window: Window,
     /// The memory of the operations that were submitted since it was last taken.
     pub(super) submitted_bytes: usize,
 }
@@ -154,7 +150,7 @@ impl Lanes {
             lanes: BTreeMap::new(),
             due: VecDeque::new(),
             running: FuturesUnordered::new(),
-            window: WINDOW_FIRST,
+            window: Window::default(),
             submitted_bytes: 0,
         }
     }
@@ -200,11 +196,12 @@ impl Lanes {
     /// Sends the requests that the order and the window allow. Returns whether a held operation has advanced.
     pub(super) fn launch(&mut self) -> bool {
         let has_released = self.release();
-        while self.running.len() < self.window
+        while !self.due.is_empty()
+            && self.has_room()
             && let Some((database, id)) = self.due.pop_front()
         {
             let Some(lane) = self.lanes.get_mut(&id) else { continue };
-            self.running.push(request(database, id, lane.take_request()));
+            self.running.push(request(&self.window, database, id, lane.take_request()));
         }
         has_released
     }
@@ -215,8 +212,6 @@ impl Lanes {
         while !self.running.is_empty()
             && let Poll::Ready(Some((database, id, replies))) = self.running.poll_next_unpin(cx)
         {
-            self.window = (WINDOW_BYTES / replies.iter().map(Reply::size).sum::<usize>().max(1))
-                .clamp(1, WINDOW_MAX);
             let Entry::Occupied(mut entry) = self.lanes.entry(id) else { continue };
             let lane: &mut Lane = entry.get_mut();
             for (sender, reply) in
@@ -280,6 +275,10 @@ impl Lanes {
         self.held.len() < before
     }
 
+    fn has_room(&self) -> bool {
+        self.running.is_empty() || self.window.has_room()
+    }
+
     fn is_open(&self, gate: Gate, id: &LaneId) -> bool {
         match gate {
             Gate::Nothing => true,
@@ -295,9 +294,8 @@ impl Lanes {
         id: &LaneId,
         operation: &Operation,
     ) -> Option<Reply> {
-        let is_due = operation.right() == Right::Read
-            && self.running.len() < self.window
-            && !self.lanes.contains_key(id);
+        let is_due =
+            operation.right() == Right::Read && self.has_room() && !self.lanes.contains_key(id);
         is_due.then(|| database.read_from_memory(&id.1, operation))?
     }
 
@@ -313,11 +311,8 @@ impl Lanes {
         let lane: &mut Lane =
             vacant.insert(Lane { senders: [sender].into(), waiting: VecDeque::new() });
         // A first read leaves at once, unless other keys would have to wait for two requests instead of one.
-        if !database.is_ordered()
-            && operation.right() == Right::Read
-            && self.running.len() < self.window
-        {
-            self.running.push(request(database, id, vec![operation]));
+        if !database.is_ordered() && operation.right() == Right::Read && self.window.has_room() {
+            self.running.push(request(&self.window, database, id, vec![operation]));
         } else {
             lane.waiting = [operation].into();
             self.due.push_back((database, id));
@@ -326,12 +321,15 @@ impl Lanes {
 }
 
 fn request(
+    window: &Window,
     database: Arc<Database>,
     id: LaneId,
     operations: Vec<Operation>,
 ) -> BoxFuture<'static, Finished> {
+    let bytes = |of: &Operation| if of.right() == Right::Read { READ_BYTES } else { of.size() };
+    let slot = window.enter(operations.iter().map(bytes).sum());
     Box::pin(async move {
-        let replies = database.execute(&id.1, operations).await;
+        let replies = database.execute(slot, &id.1, operations).await;
         (database, id, replies)
     })
 }

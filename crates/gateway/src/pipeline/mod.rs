@@ -25,7 +25,7 @@ use atoll_node::request::service::Closed;
 use atoll_protocol::redis::Reply;
 use bytes::BytesMut;
 
-pub(crate) use backend::{Backend, failure_reply};
+pub(crate) use backend::{Backend, failure_reply, partly_applied};
 pub(crate) use connection::serve;
 pub(crate) use context::Context;
 pub(crate) use database::Database;

@@ -6,7 +6,7 @@ use atoll_protocol::redis::{Command, KeyPositions, Operation, Reply, Step};
 use atoll_protocol::topology::{AcrossKeys, Right};
 use bytes::Bytes;
 
-use crate::pipeline::{Context, Database, Pending, Then};
+use crate::pipeline::{Context, Database, Pending, Then, partly_applied};
 
 pub(super) enum Plan {
     Reply(Reply),
@@ -132,7 +132,7 @@ pub(super) fn check_parts(parts: &[Reply], right: Right) -> Result<(), Reply> {
         Some(Reply::Error(cause))
             if right > Right::Read && parts.len() > 1 && !parts.iter().all(is_unapplied) =>
         {
-            Err(Reply::Error(format!("UNKNOWN some of the keys may have been written: {cause}")))
+            Err(partly_applied("some of the keys may have been written", cause))
         }
         error => error.cloned().map_or(Ok(()), Err),
     }

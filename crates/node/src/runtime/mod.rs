@@ -1,6 +1,7 @@
 //! Time, tasks, disk and logging. The simulator replaces what `env` and `disk` are built on.
 
 pub mod workers;
+pub(crate) mod read_memory;
 pub mod throttle;
 pub mod pacer;
 pub mod per_node;

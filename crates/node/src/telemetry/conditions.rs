@@ -73,6 +73,10 @@ pub enum ConditionKind {
     RepairedWithoutQuorum,
     /// An operator declared a majority of the replicas of some keys lost.
     MajorityLost,
+    /// The scaling command fails, or the servers that it starts do not join.
+    ScalingFails,
+    /// Autoscaling needs more servers than its rules allow.
+    ScalingAtMaximum,
 }
 
 /// The conditions of one node. Cheap to clone.
@@ -112,6 +116,8 @@ impl ConditionKind {
             Self::DataMayBeLost => "data-may-be-lost",
             Self::DataLost => "data-lost",
             Self::MajorityLost => "majority-lost",
+            Self::ScalingFails => "scaling-fails",
+            Self::ScalingAtMaximum => "scaling-at-maximum",
             Self::ReplicasDiffer => "replicas-differ",
             Self::ClaimedTwice => "claimed-twice",
             Self::ClockWrong => "clock-wrong",
@@ -132,6 +138,7 @@ impl ConditionKind {
             | Self::AdminPortTaken
             | Self::RepairedWithoutQuorum
             | Self::QuotaNearlyFull
+            | Self::ScalingAtMaximum
             | Self::CertificateEnds
             | Self::CertificatesRefused => Severity::Notice,
             Self::DiskFull
@@ -149,6 +156,7 @@ impl ConditionKind {
             | Self::DataMayBeLost
             | Self::DataLost
             | Self::MajorityLost
+            | Self::ScalingFails
             | Self::ReplicasDiffer
             | Self::Removed
             | Self::KeyspaceIdShared

@@ -15,13 +15,11 @@ const BUCKETS: u16 = 4_096;
 pub(super) struct HotKeys {
     buckets: Vec<u32>,
     total: u32,
-    /// The last bucket that was seen to be hot.
-    hottest: u16,
 }
 
 impl HotKeys {
     pub(super) fn new() -> Self {
-        Self { buckets: vec![0; usize::from(BUCKETS)], total: 0, hottest: 0 }
+        Self { buckets: vec![0; usize::from(BUCKETS)], total: 0 }
     }
 
     /// The hash bucket of `key`; `None` if the key is empty.
@@ -34,17 +32,10 @@ impl HotKeys {
         count.is_some_and(|count| *count >= HOT_MIN.max(self.total / HOT_ONE_IN))
     }
 
-    pub(super) fn has_hot_key(&self) -> bool {
-        self.is_hot(self.hottest)
-    }
-
     pub(super) fn add(&mut self, bucket: u16) {
         if let Some(count) = self.buckets.get_mut(usize::from(bucket)) {
             *count += 1;
             self.total += 1;
-        }
-        if self.is_hot(bucket) {
-            self.hottest = bucket;
         }
     }
 

@@ -4,7 +4,7 @@
 //!
 //! 1. Each period of completions gives the time per unit of cost in flight (Little's law), and shows whether there is a standing
 //!    queue: most requests took longer than the base latency.
-//! 2. Shedding begins when there is a standing queue, and a new request is predicted to miss its deadline.
+//! 2. Shedding begins when that queue grows or makes requests fail, and a new request is predicted to miss its deadline.
 //! 3. While shedding, a request is admitted if it is predicted to use only part of its timeout. That part is smaller for a hot
 //!    key and larger for a light client, so the cause of the overload is refused first.
 //! 4. Shedding ends when nothing has been refused for a while.
@@ -19,6 +19,7 @@ mod shedding;
 mod rate;
 mod hot_keys;
 mod period;
+mod trend;
 #[cfg(test)]
 mod tests;
 
@@ -29,6 +30,7 @@ use crate::time::MonoTime;
 use period::{Period, Sample, Summary};
 use rate::PeakRate;
 use shedding::Shedding;
+pub(crate) use trend::Trend;
 
 /// The minimum total cost of the requests in flight (about one unit each) before load shedding can begin. If fewer requests are
 /// late, the cause is a fault and not a queue.
@@ -48,6 +50,9 @@ const STALL_TIME: Duration = Duration::from_secs(3);
 /// When latency rises, the estimate of the latency without a queue moves up by one part in this many of the difference per
 /// measurement period. That is a time constant of about six seconds.
 const BASE_RISE_PERIODS: u32 = 64;
+
+/// The requests in flight at one node vary by chance. Beyond this many standard deviations, its queue is growing.
+const DEVIATIONS: f64 = 2.5;
 
 /// The priority of a request during an overload. Earlier variants are refused first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,6 +104,7 @@ pub struct Gate {
     usual_timeout: Option<u64>,
     peak: PeakRate,
     period: Period,
+    trend: Trend,
     /// The latency without a queue; `None` until it is measured again after a time with no requests in flight.
     base: Option<Duration>,
     /// The lowest value of `base` since the gate was last idle. A slowly growing queue inflates `base`, so `base` is reset to
@@ -234,6 +240,7 @@ impl Gate {
             && self.in_flight >= QUEUE_MIN
             && let Some((queue, safe_rate)) = self.queue
             && self.in_flight as f64 > safe_rate * timeout.as_secs_f64()
+            && (queue.is_at_limit(timeout) || self.trend.is_growing(self.in_flight, DEVIATIONS))
             && queue.predicts_miss(self.in_flight, timeout)
             && !seeded_bug(Mutant::QueueingDelayIgnored)
         {
@@ -245,6 +252,7 @@ impl Gate {
 
     fn advance(&mut self, now: MonoTime) {
         if self.period.is_complete(now) {
+            self.trend.add(self.in_flight, now.since(self.period.began));
             let summary: Summary = self.period.end();
             self.end_period(now, summary);
         }

@@ -16,7 +16,7 @@ const LENGTH_MAX: Duration = Duration::from_millis(300);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Period {
-    began: MonoTime,
+    pub(super) began: MonoTime,
     samples: u32,
     delayed: u32,
     timed_out: u32,
@@ -63,7 +63,8 @@ pub(super) struct Summary {
     previous_mean: Duration,
     /// The fraction of the samples that timed out.
     pub(super) timed_out: f64,
-    pub(super) refused: u32,
+    /// The requests that a full queue refused, per sample.
+    refused: f64,
     /// The fraction of the served requests that were delayed; 1 if none was served.
     delayed: f64,
 }
@@ -112,7 +113,7 @@ impl Period {
             previous_mean: self.previous.mean,
             timed_out: f64::from(self.timed_out) / samples,
             ahead_max: self.ahead_max as f64,
-            refused: self.refused,
+            refused: f64::from(self.refused) / samples,
             delayed: match self.samples - self.timed_out {
                 0 => 1.0,
                 served => f64::from(self.delayed) / f64::from(served),
@@ -153,8 +154,14 @@ impl Summary {
         self.timed_out >= 0.01
     }
 
+    /// An occasional refusal does not count: its retry at another node usually succeeds.
     pub(super) fn is_failing(&self) -> bool {
-        self.has_timeouts() || self.refused > 0
+        self.has_timeouts() || self.refused > 0.25
+    }
+
+    /// Whether requests fail, or use nearly all of `timeout`.
+    pub(super) fn is_at_limit(&self, timeout: Duration) -> bool {
+        self.is_failing() || self.mean > timeout.mul_f64(0.9)
     }
 
     /// Whether a new request would miss its `timeout` behind requests with a total cost of `in_flight`. If requests are already

@@ -29,13 +29,11 @@ const LOW_THROUGHPUT: f64 = 0.6;
 /// fluctuates between the admission controllers that compete for a resource.
 const LOW_TIME: Duration = Duration::from_secs(1);
 
-/// The fraction of its spare time (roughly its timeout minus the latency without a queue) that each kind of request may spend in
-/// queues. Kinds with a smaller fraction are refused first.
-const HOT_KEY_SHARE: f64 = 0.45;
+/// The fraction of its spare time (its timeout minus the latency without a queue) that each kind of request may spend in queues.
+/// Kinds with a smaller fraction are refused first.
+const HOT_KEY_SHARE: f64 = 0.3;
 const NORMAL_SHARE: f64 = 0.6;
-const CONTINUATION_SHARE: f64 = 0.8;
-const BESIDE_HOT_KEY_SHARE: f64 = 0.9;
-const LIGHT_CLIENT_SHARE: f64 = 0.95;
+const PREFERRED_SHARE: f64 = 0.9;
 
 #[derive(Clone, Debug)]
 pub(super) struct Shedding {
@@ -91,24 +89,20 @@ impl Shedding {
         let (key, timeout) = (HotKeys::bucket(key), ticket.timeout());
         let shared: f64 = timeout.min(self.timeout_max.max(base * 2)).as_secs_f64();
         let base: f64 = base.as_secs_f64();
-        // Allow less queueing when the base latency is low. A short queue already saturates a fast resource, leaves more time for
-        // outliers, and triggers no hedged reads.
-        let slack: f64 = (shared - base).min(2.0 * base + 0.45 * shared);
-        let allowed: f64 = base
-            + match priority {
-                Priority::Exempt => return Some(ticket),
-                Priority::Light if !seeded_bug(Mutant::LightClientsShed) => {
-                    LIGHT_CLIENT_SHARE * (timeout.as_secs_f64() - base)
-                }
-                Priority::Continuation => CONTINUATION_SHARE * slack,
-                _ if key.is_some_and(|key| self.keys.is_hot(key)) => HOT_KEY_SHARE * slack,
-                _ if self.keys.has_hot_key() => BESIDE_HOT_KEY_SHARE * slack,
-                _ => NORMAL_SHARE * slack,
-            };
+        let (share, timeout_used): (f64, f64) = match priority {
+            Priority::Exempt => return Some(ticket),
+            Priority::Light if !seeded_bug(Mutant::LightClientsShed) => {
+                (PREFERRED_SHARE, timeout.as_secs_f64())
+            }
+            Priority::Continuation => (PREFERRED_SHARE, shared),
+            _ if key.is_some_and(|key| self.keys.is_hot(key)) => (HOT_KEY_SHARE, shared),
+            _ => (NORMAL_SHARE, shared),
+        };
+        let allowed: f64 = base + share * (timeout_used - base);
         let probes: f64 = if self.tail > allowed { 0.0 } else { PROBE_COST };
         let ahead: f64 = ticket.ahead as f64;
         // While a higher rate is on trial, requests above normal priority get 1.5 times the trial's limit.
-        let lead: f64 = if allowed > base + NORMAL_SHARE * slack { 1.5 } else { 1.0 };
+        let lead: f64 = if share > NORMAL_SHARE { 1.5 } else { 1.0 };
         let is_on_trial: bool = self.trial.is_some_and(|trial| ahead < trial.limit * lead);
         let predicted: f64 = (ahead - probes) * self.unit_time;
         // After the limit falls, the prediction is too high until the queue has shrunk. So also admit a client that sends little

@@ -139,6 +139,25 @@ fn slow_is_not_overloaded() {
 }
 
 #[test]
+fn callers_that_wait_and_meet_their_deadlines_are_not_refused() {
+    for (server, callers) in [(DISK, 380), (LINK, 200), (NARROW_LINK, 40), (CPU, 850)] {
+        let mut model = Model::default();
+        let mut idle = callers;
+        while model.now_ms < 20_000 {
+            for _ in 0..std::mem::take(&mut idle) {
+                let outcome = model.send(server, &flow(1.0));
+                assert_eq!(outcome, Some(Outcome::Served), "{server:?} at {} ms", model.now_ms);
+            }
+            model.now_ms += 1;
+            for (gate, ticket, outcome) in model.ends.remove(&model.now_ms).unwrap_or_default() {
+                model.gates[gate].finish(ticket, outcome, at(model.now_ms));
+                idle += 1;
+            }
+        }
+    }
+}
+
+#[test]
 fn late_hedges_are_no_overload() {
     let mut model = Model::default();
     model.run(Server { delay_ms: 100, ..CPU }, 1, [flow(0.5)]);

@@ -17,6 +17,7 @@ mod gates;
 mod node_health;
 mod retry;
 mod routing;
+mod window;
 
 #[cfg(test)]
 mod tests;
@@ -27,6 +28,7 @@ pub use gates::{LinkGates, Pass};
 pub use node_health::{NodeHealth, redial_backoff};
 pub use retry::{AttemptError, Silence, shows_old_view};
 pub use routing::{Condition, Nodes, Preference, Reach};
+pub use window::{Feedback, Window, WindowEntry};
 
 /// Whether a request can safely be executed twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -39,7 +39,7 @@ pub struct Overloads {
 }
 
 impl Overloads {
-    /// Corrects the `signals` of a datacenter in which `servers` nodes hold data. Returns whether its disks are saturated.
+    /// Corrects the `signals` of a datacenter in which `servers` nodes serve requests. Returns whether its disks are saturated.
     pub fn correct(
         &mut self,
         now: MonoTime,

@@ -180,6 +180,32 @@ const NODES: &[Figure] = &[
         }),
     },
     Figure {
+        title: "Failures of autoscaling",
+        query: r#"sum by (dc) (atoll_node_condition{code="scaling-fails"}) or vector(0)"#,
+        legend: "{{dc}}",
+        unit: Unit::Count,
+        alert: Some(Alert {
+            name: "AtollScalingFails",
+            limit: Above(0.0),
+            lasts: MINUTE.saturating_mul(5),
+            severity: Warning,
+            summary: "{{ $labels.dc }} cannot start or terminate servers",
+        }),
+    },
+    Figure {
+        title: "Demand above the maximum of autoscaling",
+        query: r#"sum by (dc) (atoll_node_condition{code="scaling-at-maximum"}) or vector(0)"#,
+        legend: "{{dc}}",
+        unit: Unit::Count,
+        alert: Some(Alert {
+            name: "AtollScalingAtMaximum",
+            limit: Above(0.0),
+            lasts: MINUTE.saturating_mul(5),
+            severity: Warning,
+            summary: "{{ $labels.dc }} needs more servers than its maximum",
+        }),
+    },
+    Figure {
         title: "Lost or diverged data",
         query: r#"sum by (code) (atoll_node_condition{code=~"replicas-differ|data-lost|majority-lost"}) or vector(0)"#,
         legend: "{{code}}",

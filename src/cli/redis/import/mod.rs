@@ -108,6 +108,7 @@ pub(super) async fn import(
         keyspace: client.keyspace(keyspace.name.as_str()),
         kind: Kind::of(keyspace),
         timeout,
+        window: Default::default(),
         replaces: args.replace,
     };
     let mut import = Import {

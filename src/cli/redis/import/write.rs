@@ -1,23 +1,22 @@
-//! Writes imported keys to Atoll, with retries and a bound on the bytes in flight.
+//! Writes imported keys to Atoll, with retries.
 
 use std::time::Duration;
 
+use atoll_client::window::{Slot, Window, feedback_of};
 use atoll_client::{Error as ClientError, ErrorCode, Invalid, Keyspace, Level, Put};
 use atoll_protocol::redis::Kind;
-use futures_util::stream::{FuturesUnordered, StreamExt};
+use futures_util::StreamExt;
 
 use super::read::Entry;
 use super::totals::Totals;
 use crate::cli::retry;
-
-/// The values in flight: half of what a node accepts on one connection.
-const IN_FLIGHT_BYTES: usize = 8 << 20;
 
 pub(super) struct Writer {
     pub(super) keyspace: Keyspace,
     pub(super) kind: Kind,
     pub(super) timeout: Duration,
     pub(super) replaces: bool,
+    pub(super) window: Window,
 }
 
 impl Writer {
@@ -26,18 +25,11 @@ impl Writer {
         entries: Vec<Entry>,
         totals: &mut Totals,
     ) -> Result<(), ClientError> {
-        let mut waiting = entries.iter();
-        let mut writes = FuturesUnordered::new();
-        let mut bytes = 0;
+        let sized = entries.iter().map(|entry| (entry.data.len(), entry)).collect();
+        let write = |slot, entry| async move { (entry, self.write(slot, entry).await) };
+        let mut writes = self.window.run_all(sized, write);
         loop {
-            while bytes < IN_FLIGHT_BYTES
-                && let Some(entry) = waiting.next()
-            {
-                bytes += entry.data.len();
-                writes.push(async move { (entry, retry::run(|| self.attempt(entry)).await) });
-            }
             let Some((entry, result)) = writes.next().await else { return Ok(()) };
-            bytes -= entry.data.len();
             match result {
                 Ok(()) => totals.copied += 1,
                 Err(ClientError::ConditionFailed { .. }) => totals.kept += 1,
@@ -56,6 +48,14 @@ impl Writer {
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    async fn write(&self, mut slot: Slot, entry: &Entry) -> Result<(), ClientError> {
+        let mut backoff = retry::Backoff::default();
+        while let Err(error) = slot.send(self.timeout, |_| self.attempt(entry), feedback_of).await {
+            tokio::time::sleep(backoff.pause(&error).ok_or(error)?).await;
+        }
+        Ok(())
     }
 
     fn put(&self, entry: &Entry) -> Put {

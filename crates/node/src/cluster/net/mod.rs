@@ -105,6 +105,10 @@ pub trait Link: Send + Sync + 'static {
     fn is_in_process(&self) -> bool {
         false
     }
+    /// Whether a payload is dropped once it is delivered. Otherwise the receiver gets the same buffer, and may keep it.
+    fn drops_payloads(&self) -> bool {
+        false
+    }
     /// Queues a frame. Frames may be delivered out of order.
     ///
     /// # Errors

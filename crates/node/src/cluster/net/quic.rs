@@ -153,6 +153,10 @@ impl Transport for QuicTransport {
 }
 
 impl Link for QuicLink {
+    fn drops_payloads(&self) -> bool {
+        true
+    }
+
     fn identity(&self) -> &Identity {
         self.connection.identity()
     }

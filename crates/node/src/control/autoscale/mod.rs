@@ -20,6 +20,7 @@ pub mod model;
 mod meter;
 mod cap;
 mod event_times;
+mod problems;
 mod provider;
 mod supply;
 mod watch;

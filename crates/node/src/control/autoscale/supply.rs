@@ -21,7 +21,10 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between provider calls while a server is starting or terminating, or after a failed call.
 const CALL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The interval in the steady state. These calls find orphaned servers that the topology no longer lists.
+/// The interval while autoscaled servers run. A reclaimed spot instance has two minutes to leave.
+const RUNNING_CALL_INTERVAL: Duration = Duration::from_secs(15);
+
+/// The interval without autoscaled servers. These calls find orphaned servers that the topology no longer lists.
 const IDLE_CALL_INTERVAL: Duration = Duration::from_mins(5);
 
 /// The timeout for asking a leaving node about its hints.
@@ -49,7 +52,11 @@ impl Supplier {
                 .all(|server| matches!(server.stage, Stage::Joined(_) | Stage::Leaving(_)))
         };
         let is_quiet = is_settled(agreed) && self.scaling.inner.trouble.lock().is_none();
-        let every = if is_quiet { IDLE_CALL_INTERVAL } else { CALL_INTERVAL };
+        let every = match is_quiet {
+            true if agreed.servers.is_empty() => IDLE_CALL_INTERVAL,
+            true => RUNNING_CALL_INTERVAL,
+            false => CALL_INTERVAL,
+        };
         let env = &self.scaling.inner.deps.env;
         let pause = agreed.rules.hastened(every).max(POLL_INTERVAL);
         if self.called.is_some_and(|called| env.mono().since(called) < pause) {
@@ -85,6 +92,7 @@ impl Worker for Supplier {
         let agreed = self.scaling.agreed(&topology);
         let (Some(dc), Some(agreed), Some(0)) = (dc, agreed, self.scaling.rank(&topology)) else {
             (self.called, self.reported) = (None, None);
+            *self.scaling.inner.trouble.lock() = None;
             return Next::Wait(POLL_INTERVAL);
         };
         report

@@ -14,6 +14,7 @@ use atoll_protocol::wire::{PeerReply, PeerRequest, ScaleReply, ScaleRequest, Sca
 use futures_util::future::join_all;
 
 use super::event_times::EventTimes;
+use super::problems::Problems;
 use super::{Scaling, WATCHERS};
 use crate::cluster::net::variant;
 use crate::cluster::state::View;
@@ -43,6 +44,7 @@ pub(super) struct Watcher {
     /// The times of past scale-outs and scale-ins.
     moments: EventTimes,
     overloads: Overloads,
+    problems: Problems,
 }
 
 impl Watcher {
@@ -52,6 +54,7 @@ impl Watcher {
             history: None,
             moments: EventTimes::default(),
             overloads: Overloads::default(),
+            problems: Problems::default(),
         }
     }
 
@@ -163,6 +166,40 @@ impl Watcher {
         decide(&agreed.rules, group, &moment)
     }
 
+    /// The number of nodes that answer and have their data.
+    async fn serving(
+        &self,
+        view: &View,
+        agreed: &DcScaling,
+        reported: &BTreeMap<NodeIndex, Signals>,
+    ) -> usize {
+        let group: Group = self.group(view, agreed, reported).await;
+        group.serving().filter(|server| server.told.is_some()).count()
+    }
+
+    /// Withdraws the status and conditions, because this node makes no decisions.
+    fn stand_by(&mut self) {
+        *self.scaling.inner.status.lock() = None;
+        self.problems.clear(&self.scaling);
+    }
+
+    /// The reason why `decision` must wait, if it orders servers after earlier ones have failed.
+    fn order_delay(
+        &self,
+        agreed: &DcScaling,
+        group: &Group,
+        decision: &Decision,
+    ) -> Option<String> {
+        let Decision::Out { .. } = decision else { return None };
+        if agreed.has_too_many_unwanted(group.racks.len()) {
+            return Some("earlier servers must be terminated first".to_owned());
+        }
+        let failed = self.moments.of(|change| change == ScaleChange::Failed).pop()?;
+        let now = self.scaling.inner.deps.env.mono().after(CLOCK_OFFSET);
+        let left: Duration = agreed.order_delay().checked_sub(now.since(failed))?;
+        Some(format!("an order has failed, so the next follows in {} s", left.as_secs() + 1))
+    }
+
     /// The reason why decisions cannot be executed now, if any.
     fn hold(&self, topology: &Topology, agreed: &DcScaling) -> Option<String> {
         if let Some(paused) = &agreed.paused {
@@ -185,7 +222,7 @@ impl Worker for Watcher {
         let rank = self.scaling.rank(topology).filter(|rank| *rank < WATCHERS);
         let (Some(_), Some(rank)) = (self.scaling.agreed(topology), rank) else {
             (self.history, self.moments) = (None, EventTimes::default());
-            *self.scaling.inner.status.lock() = None;
+            self.stand_by();
             return Next::Wait(RULES_POLL_INTERVAL);
         };
         let reported = self.ask(topology).await;
@@ -194,7 +231,11 @@ impl Worker for Watcher {
         let view = deps.cluster.view();
         let topology = &view.topology;
         let Some(agreed) = self.scaling.agreed(topology) else { return Next::Step };
-        let (now, servers) = (deps.env.mono(), topology.holders_in(deps.cluster.own_dc()).count());
+        let servers: usize = match bottlenecks.is_empty() {
+            true => topology.holders_in(deps.cluster.own_dc()).count(),
+            false => self.serving(&view, agreed, &reported).await,
+        };
+        let now = deps.env.mono();
         let mut signals = reported.clone();
         let is_saturated = self.overloads.correct(now, servers, &bottlenecks, &mut signals);
         let mut group = self.group(&view, agreed, &signals).await;
@@ -203,14 +244,16 @@ impl Worker for Watcher {
         let pause = Next::Wait(agreed.rules.hastened(POLL_INTERVAL).max(POLL_INTERVAL_MIN));
         let dc = topology.dc(deps.cluster.own_dc()).map(|dc| dc.name.clone());
         let (Some(dc), 0) = (dc, rank) else {
-            *self.scaling.inner.status.lock() = None;
+            self.stand_by();
             return pause;
         };
+        self.problems.update(&self.scaling, agreed, &group, &decision);
+        let delay = self.order_delay(agreed, &group, &decision);
         let (edits, mut decision) = plan((topology, &dc), (&group, decision), deps.env.wall());
         if is_saturated {
             decision += " (the disks are saturated)";
         }
-        match self.hold(topology, agreed) {
+        match self.hold(topology, agreed).or(delay) {
             Some(hold) if !edits.is_empty() => decision = format!("{decision}; but {hold}"),
             Some(hold) => decision = format!("{decision}; {hold}"),
             None => {

@@ -98,22 +98,24 @@ impl LocalReplica {
             let key = StoredKey::parse(key).ok_or_else(malformed)?;
             let partition = key.partition(self.replica.partitions());
             places.extend(StoredKey::keyspace_in(key.as_bytes()).map(|id| (id, partition)));
-            joins.push(self.join_one(key, record));
+            joins.push((key, record));
         }
-        let records = joins.len();
-        let joined = join_all(joins).await;
+        let outcomes = match self.replica.has_slow_syncs() {
+            true => self.replica.apply_together(&joins).await,
+            false => join_all(joins.iter().map(|(key, record)| self.join_one(key, record))).await,
+        };
         places.retain(|(keyspace, partition)| self.cluster.has_handed_over(*keyspace, *partition));
         self.received.lock().extend(places.into_iter().map(|(_, partition)| partition));
-        let purged = joined.into_iter().collect::<Result<Vec<_>, _>>()?;
-        Ok(Joined { records, purged: purged.into_iter().flatten().collect() })
+        let mut joined = Joined { records: joins.len(), purged: Vec::new() };
+        for ((key, _), outcome) in joins.iter().zip(outcomes) {
+            if let Applied::Stripped(dots) = outcome? {
+                joined.purged.push(Purged { key: key.bytes().clone(), dots });
+            }
+        }
+        Ok(joined)
     }
 
-    /// Joins one record, and returns any of its cells that this node had already purged.
-    async fn join_one(
-        &self,
-        key: StoredKey,
-        record: Bytes,
-    ) -> Result<Option<Purged>, ReplicaError> {
+    async fn join_one(&self, key: &StoredKey, record: &Bytes) -> Result<Applied, ReplicaError> {
         let mut attempts = 0;
         loop {
             match self.replica.apply(key.clone(), record.clone()).await {
@@ -121,12 +123,7 @@ impl LocalReplica {
                     attempts += 1;
                     self.env.sleep(self.env.jitter(QUEUE_PAUSE)).await;
                 }
-                result => {
-                    return Ok(match result? {
-                        Applied::Joined => None,
-                        Applied::Stripped(dots) => Some(Purged { key: key.bytes().clone(), dots }),
-                    });
-                }
+                result => return result,
             }
         }
     }

@@ -7,6 +7,7 @@ use super::*;
 use crate::cluster::net::fake_link::FakeLink;
 use crate::deps::tests::{first_of_three, foreign_write, with_peer};
 use crate::store::replica::{ReadSource, StoredKey};
+use crate::telemetry::counters::Counter;
 
 #[tokio::test]
 async fn a_comparison_across_a_regrouping_closes_no_gap() {
@@ -117,4 +118,38 @@ async fn a_recovery_retries_only_the_busy_partitions() {
     let fetching = Box::pin(repair.initiator.fetch_leaves(leaves.into(), &[], &mut repaired));
     assert!(with_peer(&deps.peers, &link, answer, fetching).await.is_ok());
     assert_eq!(asked, [0, 1, 2, 1]);
+}
+
+#[tokio::test]
+async fn a_transfer_to_a_slow_disk_does_not_pause_its_writes() {
+    for (is_slow, ingested) in [(false, 600), (true, 0)] {
+        let folders = [(); 2].map(|()| TempDir::new().unwrap());
+        let nodes = folders.each_ref().map(first_of_three);
+        let repairs =
+            nodes.each_ref().map(|deps| Repair::new(deps, RepairPacing { cycle: Duration::MAX }));
+        let (peer, link) = (NodeIndex(1), FakeLink::create());
+        let Deps { peers, replica, counters, .. } = &nodes[0];
+        peers.learn_features(peer, peers.adopt(peer, link.clone()), Features::OWN);
+        let records = Vec::from_iter((1..=600_u64).map(|number| {
+            let key = StoredKey::new(DEFAULT_KEYSPACE_ID, &number.to_be_bytes());
+            (key, foreign_write(number, CellBody::Value("v".into())))
+        }));
+        assert!(nodes[1].replica.apply_together(&records).await.iter().all(Result::is_ok));
+        let answer = async |request: PeerRequest, payload: Bytes| {
+            let PeerRequest::Tree(request) = request else { panic!("unexpected: {request:?}") };
+            let (reply, payload) = repairs[1].answer(peer, request, payload).await.unwrap();
+            (PeerReply::Tree(reply), payload)
+        };
+        if is_slow {
+            replica.note_slow_syncs();
+        }
+        let (initiator, all) = (&repairs[0].initiator, replica.partitions().iter().collect());
+        let sets = initiator.owned_trees()[0].tree.sets;
+        let copying = Box::pin(initiator.copy_in_bulk(Transfer::Packed, peer, sets, all));
+        assert!(with_peer(peers, &link, answer, copying).await.unwrap());
+        assert_eq!(counters.get(Counter::RecordsIngested), ingested);
+        for (key, record) in records {
+            assert_eq!(replica.read_encoded(&key, ReadSource::Disk).unwrap(), Some(record));
+        }
+    }
 }

@@ -77,6 +77,7 @@ use crate::healing::handoff::Handoff;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::request::delta::SentRecords;
 use crate::runtime::env::Env;
+use crate::runtime::read_memory::ReadMemory;
 use crate::runtime::sharded::Sharded;
 use crate::runtime::tasks::Tasks;
 use crate::store::replica::Replica;
@@ -127,6 +128,7 @@ struct Inner {
     counters: Counters,
     edit_queues: edits::EditQueues,
     scripts: Scripts,
+    read_memory: ReadMemory,
     waiting_gets: batch::WaitingGets,
     hedges: HedgeBudget,
     delta_backoff: DeltaBackoff,
@@ -160,6 +162,7 @@ impl Coordinator {
         let inner = Inner {
             lag: Arc::new(LagTracker::new(deps, handoff.clone(), operations.clone())),
             scripts: Scripts::new(env.clone()),
+            read_memory: ReadMemory::new(env.memory().limit),
             env,
             cluster,
             peers,
@@ -190,6 +193,10 @@ impl Coordinator {
     /// The Lua engine and the cached scripts.
     pub fn scripts(&self) -> &Scripts {
         &self.inner.scripts
+    }
+
+    pub(crate) fn read_memory(&self) -> &ReadMemory {
+        &self.inner.read_memory
     }
 
     /// The operations in flight.

@@ -36,6 +36,7 @@ use super::request::{Get, GetAnswer};
 use super::timeline::{CallKind, CallOutcome};
 use crate::cluster::features::Party;
 use crate::cluster::net::{CallError, ReadAnswer, ReadCall, SendFailure};
+use crate::runtime::read_memory::{RecordCharge, SMALL_BYTES};
 use crate::store::replica::{ReadSource, ReplicaError};
 use crate::telemetry::counters::Counter;
 
@@ -59,6 +60,8 @@ pub(super) struct GetState {
     pub(super) batch: Option<Box<FromBatch>>,
     /// Whether the local record was not in memory. Peers then compare digests before they read a value.
     is_cold: bool,
+    /// The memory of the first large record that it has read. The other replicas usually have the same.
+    memory: Option<RecordCharge>,
 }
 
 /// A read that was sent to a peer.
@@ -118,6 +121,7 @@ impl Operation for Get {
                     .map(|record| GetInput::Record { from: to, record })
                     .or_else(|| get.read_own());
                 run.state.is_cold |= input.is_none();
+                let input = input.map(|input| get.within_memory(&mut run.state, input));
                 run.push(input);
             }
             GetEffect::Read { to, known, reason } => {
@@ -161,7 +165,7 @@ impl Operation for Get {
 
     fn on_closed(get: &RunningGet, run: &mut Run<Self>) {
         run.state.reads.clear();
-        run.state.batch = None;
+        (run.state.batch, run.state.memory) = (None, None);
         get.hint_missed_extension(&run.machine);
     }
 }
@@ -322,7 +326,18 @@ impl RunningGet {
                 self.handle(run, GetInput::Replaced { from });
             }
         }
+        let input: GetInput = self.within_memory(&mut run.state, input);
         self.handle(run, input);
+    }
+
+    /// Drops the record in `input` if the gets in flight hold too much already. Its replica then counts as overloaded.
+    fn within_memory(&self, state: &mut GetState, input: GetInput) -> GetInput {
+        let GetInput::Record { from, record } = &input else { return input };
+        if state.memory.is_some() || record.encoded_len() <= SMALL_BYTES {
+            return input;
+        }
+        state.memory = self.coordinator.read_memory().hold_record(record.encoded_len());
+        if state.memory.is_some() { input } else { GetInput::Full { from: *from } }
     }
 
     /// Retries a lost read once if `peer` has a new link, as after a restart. Returns whether it was sent.

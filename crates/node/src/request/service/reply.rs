@@ -27,6 +27,7 @@ use crate::cluster::net::{ClientLink, Link, RequestPermit, SendFailure};
 use crate::request::accounts::Slot;
 use crate::request::coordinator::{GetAnswer, overloaded};
 use crate::request::reports::Reports;
+use crate::runtime::read_memory::{Reader, Reservation};
 use crate::store::replica::StoredKey;
 use crate::telemetry::audit::Entry;
 use crate::telemetry::request_latency::RequestKind;
@@ -58,6 +59,8 @@ pub(super) struct ReplyTo {
     pub(super) known_topology: Option<Box<KnownTopology>>,
     /// Counts an admitted data request as in flight for its client; `None` for other requests.
     pub(super) slot: Option<Slot>,
+    /// The memory of a read, which its reply keeps until it is delivered.
+    pub(super) memory: Option<Reservation>,
     /// When the result was known, if the clock was read for the latency metrics.
     finished: Option<MonoTime>,
     /// The request's audit log entry, whose outcome is recorded before the reply is sent.
@@ -75,6 +78,7 @@ impl ReplyTo {
             version_max: None,
             known_topology: None,
             slot: None,
+            memory: None,
             finished: None,
             audit: None,
         }
@@ -91,6 +95,10 @@ impl ReplyTo {
 
     pub(super) fn connection(&self) -> &ClientLink {
         self.permit.as_ref().expect("sending the answer consumes it").client()
+    }
+
+    pub(super) fn reader(&self) -> &Arc<Reader> {
+        self.connection().reader(self.context.parts.coordinator.read_memory())
     }
 
     pub(super) fn link(&self) -> &Arc<dyn Link> {
@@ -254,6 +262,10 @@ impl ReplyTo {
                 || self.finished.unwrap_or_else(|| parts.deps.env.mono()),
             );
         }
+        let payload: Bytes = match self.memory.take() {
+            Some(memory) if permit.link().drops_payloads() => memory.attach(payload),
+            _ => payload,
+        };
         let substitute = match reply {
             Reply::Failed(failure) => self
                 .context

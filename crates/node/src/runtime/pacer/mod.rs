@@ -94,6 +94,7 @@ struct State {
     latency: Latency,
     samples: u64,
     latency_sum: Duration,
+    last_sample: Option<MonoTime>,
     /// For each class of work, when it will have paused long enough to be within its share of the time.
     resumes_at: BTreeMap<WorkClass, MonoTime>,
 }
@@ -113,6 +114,7 @@ impl Pacer {
         if let Some(mut state) = self.state.try_lock() {
             state.latency.at(now).record(took);
             state.samples += 1;
+            state.last_sample = Some(now);
             state.latency_sum += took;
         }
     }
@@ -120,6 +122,11 @@ impl Pacer {
     /// Whether the node was busy in the last second, and most of its writes and disk reads waited in a queue.
     pub(crate) fn has_disk_queue(&self, now: MonoTime) -> bool {
         self.state.lock().latency.at(now).has_queue()
+    }
+
+    /// Whether any request has used the disk within `span`.
+    pub(crate) fn has_timed_within(&self, now: MonoTime, span: Duration) -> bool {
+        self.state.lock().last_sample.is_some_and(|at| now.since(at) < span)
     }
 
     /// The number and the sum of all recorded latencies.

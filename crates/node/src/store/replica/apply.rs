@@ -1,5 +1,6 @@
 //! Applies records from other nodes, for requests or for background work.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use atoll_protocol::time::WallTime;
@@ -9,6 +10,9 @@ use tokio::sync::oneshot;
 use super::answers::{Acknowledger, Callback, Then, Ticket};
 use super::stripe::{Admission, Job, Sender, VoteJob};
 use super::{Applied, Replica, ReplicaError, StoredKey, overloaded};
+
+/// The most records that are queued together. They take a few milliseconds of CPU time.
+const GROUP_RECORDS_MAX: usize = 2_048;
 
 impl Replica {
     /// Applies a peer's write, or votes on it if its key is serial. `to` gets the outcome, unless the node stops first. Background
@@ -39,6 +43,35 @@ impl Replica {
         then: impl FnOnce(Result<Applied, ReplicaError>) + Send + 'static,
     ) {
         self.submit((key, record), Admission::Frontier, self.timed(then));
+    }
+
+    /// [Applies](Replica::apply) `records` within the batches of requests, and returns their outcomes in order. A full queue
+    /// delays them, but does not refuse them.
+    pub(crate) async fn apply_together(
+        &self,
+        records: &[(StoredKey, Bytes)],
+    ) -> Vec<Result<Applied, ReplicaError>> {
+        let mut outcomes = Vec::with_capacity(records.len());
+        for some in records.chunks(GROUP_RECORDS_MAX) {
+            let (mut groups, mut answers) = (BTreeMap::<usize, Vec<Job>>::new(), Vec::new());
+            for (key, record) in some.iter().cloned() {
+                let stripe: usize = self.stripe_of(key.partition(self.inner.partitions));
+                let ((then, answer), admission) = (awaited(), Admission::Frontier);
+                let job = Job::Apply { key, record, admission, then: Then::Call(then) };
+                groups.entry(stripe).or_default().push(job);
+                answers.push(answer);
+            }
+            for (index, stripe) in self.stripes.iter().enumerate() {
+                if let Some(group) = groups.remove(&index) {
+                    // If the stripe has stopped, the dropped callbacks report that.
+                    drop(stripe.send(Job::Group(group)).await);
+                }
+            }
+            for answer in answers {
+                outcomes.push(answer.await);
+            }
+        }
+        outcomes
     }
 
     /// Wraps the callback of a request, so that its latency is reported to the pacer.

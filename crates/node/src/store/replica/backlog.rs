@@ -17,6 +17,9 @@ const DISK_READS_MAX: usize = 64;
 /// The maximum number of reads that wait for the disk, at about 1 KiB each.
 const WAITING_READS_MAX: usize = 8_192;
 
+/// From this time per write batch, a few additional syncs would hold requests for much of their timeout.
+const SLOW_ROUND: Duration = Duration::from_millis(50);
+
 /// Estimates how long one round of a queue (a disk read or a write batch) takes. The estimate is the shorter of the last two
 /// rounds, so that a single stall does not cause requests to be refused.
 #[derive(Default)]
@@ -41,6 +44,10 @@ impl RoundTime {
     pub(super) fn record(&self, took: Duration) {
         let nanos: u64 = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         self.nanos.store(self.last_nanos.swap(nanos, Relaxed).min(nanos), Relaxed);
+    }
+
+    pub(super) fn is_slow(&self) -> bool {
+        self.get() >= SLOW_ROUND
     }
 
     pub(super) fn get(&self) -> Duration {

@@ -9,7 +9,24 @@ use atoll_protocol::wire::Pace;
 use super::Replica;
 use crate::runtime::pacer::{Pacer, WorkClass};
 
+/// Further requests are expected for this long after the last one.
+const REQUESTS_EXPECTED: Duration = Duration::from_secs(30);
+
 impl Replica {
+    /// Whether requests wait for slow syncs. Background writes must then share those syncs, and add none.
+    pub(crate) fn has_slow_syncs(&self) -> bool {
+        self.inner.batch_times.iter().any(|time| time.is_slow())
+            && self.pacer().has_timed_within(self.inner.env.mono(), REQUESTS_EXPECTED)
+    }
+
+    #[cfg(test)]
+    pub(crate) fn note_slow_syncs(&self) {
+        for time in self.inner.batch_times.iter() {
+            (0..2).for_each(|_| time.record(Duration::from_secs(1)));
+        }
+        self.pacer().note_latency(self.inner.env.mono(), Duration::from_secs(1));
+    }
+
     /// The node's pacer.
     pub fn pacer(&self) -> &Arc<Pacer> {
         &self.inner.pacer

@@ -5,6 +5,7 @@ mod gates;
 mod hedges;
 mod retry;
 mod routing;
+mod window;
 
 use crate::ids::Name;
 

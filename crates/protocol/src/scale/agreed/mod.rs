@@ -15,10 +15,12 @@
 //! - A server becomes unwanted only when its node is not a cluster member.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::rules::{Peak, Rules};
+use crate::backoff::Backoff;
 use crate::ids::{Name, NodeIndex};
 use crate::mutants::{Mutant, seeded_bug};
 use crate::time::WallTime;
@@ -32,8 +34,16 @@ const PEAKS_MAX: usize = 32;
 /// Longest reason, in bytes.
 const REASON_BYTES_MAX: usize = 200;
 
-/// Autoscaling pauses after this many consecutive servers fail to join.
+/// Autoscaling pauses after this many consecutive servers fail to join. All releases must apply this rule alike, so a node avoids
+/// it by resuming with each failure (`topology/scaling/steps`).
 const FAILURES_MAX: u32 = 3;
+
+/// The reason of that pause.
+const PAUSED_BY_FAILURES: &str =
+    "3 servers in a row never joined. Look at the command that starts them, then resume";
+
+/// The delays of the next order after consecutive orders have failed.
+const ORDER_DELAYS: Backoff = Backoff::new(Duration::from_mins(1), Duration::from_mins(15));
 
 /// The autoscaling state of each datacenter that has autoscaling configured.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -152,7 +162,7 @@ pub enum ScaleEdit {
         /// The reason, recorded in the event history.
         why: String,
     },
-    /// Abandons a server that failed to join. Three consecutive failures pause autoscaling.
+    /// Abandons a server that failed to join. Three consecutive failures without a `Resume` pause autoscaling.
     GiveUp {
         /// The server's request number.
         request: u64,
@@ -212,6 +222,36 @@ impl DcScaling {
     /// Returns the server entry of `node`, if autoscaling added it.
     pub fn server_of(&self, node: NodeIndex) -> Option<&ElasticServer> {
         self.servers.iter().find(|server| server.stage.node() == Some(node))
+    }
+
+    /// Returns the number of consecutive orders in which a server failed to join, up to the latest one. That is skipped if none of
+    /// its servers has failed so far.
+    pub fn failed_orders(&self) -> u32 {
+        let orders = self.events.rsplit(|event| matches!(event.change, ScaleChange::Out(_)));
+        let mut failed = orders
+            .map(|after| after.iter().any(|event| event.change == ScaleChange::Failed))
+            .peekable();
+        failed.next_if_eq(&false);
+        failed.take_while(|has_failed| *has_failed).map(u32::from).sum()
+    }
+
+    /// Returns how long the next order waits after the last failure.
+    pub fn order_delay(&self) -> Duration {
+        let retries: Option<u32> = self.failed_orders().checked_sub(1);
+        self.rules.hastened(retries.map_or(Duration::ZERO, |retries| ORDER_DELAYS.delay(retries)))
+    }
+
+    /// Returns `true` if so many servers wait to be terminated that a datacenter with `racks` racks must order no more.
+    pub fn has_too_many_unwanted(&self, racks: usize) -> bool {
+        let is_unwanted =
+            |of: &&ElasticServer| matches!(of.stage, Stage::Leaving(_) | Stage::Unwanted);
+        self.servers.iter().filter(is_unwanted).count()
+            >= racks.max(1) * usize::from(self.rules.per_rack_max)
+    }
+
+    /// Whether an older release has paused autoscaling, and not an operator.
+    pub(crate) fn is_paused_by_failures(&self) -> bool {
+        self.paused.as_deref() == Some(PAUSED_BY_FAILURES)
     }
 
     /// Applies `edit`. `node_called` resolves the name of a cluster member to its index.
@@ -315,11 +355,8 @@ impl DcScaling {
     fn count_failure(&mut self, at: WallTime) {
         self.failures += 1;
         if self.failures >= FAILURES_MAX && self.paused.is_none() {
-            let why = format!(
-                "{FAILURES_MAX} servers in a row never joined. Look at the command that starts them, then resume"
-            );
-            self.note(at, ScaleChange::Paused, &why);
-            self.paused = Some(why);
+            self.note(at, ScaleChange::Paused, PAUSED_BY_FAILURES);
+            self.paused = Some(PAUSED_BY_FAILURES.to_owned());
         }
     }
 

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use crate::admission::Trend;
 use crate::mutants::{Mutant, seeded_bug};
 use crate::time::MonoTime;
 
@@ -26,11 +27,11 @@ const STALL_TIME: Duration = Duration::from_millis(600);
 
 /// The prediction is at most this multiple of the oldest request's wait. A link that was not full has a higher capacity than its
 /// delivery rate, so that rate alone would refuse harmless bursts.
-const GROWTH_MAX: u32 = 5;
+const GROWTH_MAX: u32 = 8;
 
 /// The fraction of a request's spare time (its remaining time minus the delivery time without a queue) that it may spend in the
 /// queue. The rest is for retransmissions and the replicas' disks.
-const SLACK_SHARE: f64 = 0.55;
+const SLACK_SHARE: f64 = 0.9;
 
 /// A standing queue of requests on a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +41,8 @@ pub struct RequestBacklog {
     pub base: Duration,
     /// The predicted additional wait of a new request.
     pub wait: Duration,
+    /// The wait by which a request is judged. Unless the queue grows, that is at most what its oldest request has waited.
+    judged: Duration,
 }
 
 /// Measures the delivery of requests. All sizes are before compression.
@@ -50,6 +53,8 @@ pub(super) struct DeliveryMeter {
     bytes: f64,
     seconds: f64,
     last_receipt: MonoTime,
+    /// Of the undelivered bytes, since there were last none.
+    trend: Trend,
     /// The shortest recent delivery time, and when it was measured.
     base: Option<(Duration, MonoTime)>,
 }
@@ -57,7 +62,7 @@ pub(super) struct DeliveryMeter {
 impl RequestBacklog {
     /// Whether a new request is expected to complete within `left`.
     pub fn fits(self, left: Duration) -> bool {
-        self.wait <= left.saturating_sub(self.base).mul_f64(SLACK_SHARE)
+        self.judged <= left.saturating_sub(self.base).mul_f64(SLACK_SHARE)
             || seeded_bug(Mutant::QueueingDelayIgnored)
     }
 }
@@ -67,8 +72,18 @@ impl DeliveryMeter {
         self.in_flight_bytes += bytes;
     }
 
-    /// Counts the receipt of `bytes` that were queued at `since`.
-    pub(super) fn on_receipt(&mut self, now: MonoTime, since: MonoTime, bytes: usize) {
+    /// Counts the receipt of `bytes` that were queued at `since`. Another `queued_bytes` have not been sent yet.
+    pub(super) fn on_receipt(
+        &mut self,
+        now: MonoTime,
+        since: MonoTime,
+        bytes: usize,
+        queued_bytes: usize,
+    ) {
+        if since > self.last_receipt {
+            self.trend = Trend::default();
+        }
+        self.trend.add((self.in_flight_bytes + queued_bytes) as u64, now.since(self.last_receipt));
         let busy: f64 = now.since(since.max(self.last_receipt)).as_secs_f64();
         let kept: f64 = RATE_SECONDS / (RATE_SECONDS + busy);
         self.bytes = self.bytes * kept + bytes as f64;
@@ -95,9 +110,12 @@ impl DeliveryMeter {
         }
         let drain: Duration =
             Duration::try_from_secs_f64(undelivered as f64 * self.seconds / self.bytes).ok()?;
-        let wait: Duration =
-            drain.saturating_sub(base).min(now.since(oldest).saturating_sub(base) * GROWTH_MAX);
-        (wait >= WAIT_MIN).then_some(RequestBacklog { base, wait })
+        let waited: Duration = now.since(oldest).saturating_sub(base);
+        let wait: Duration = drain.saturating_sub(base).min(waited * GROWTH_MAX);
+        let is_growing: bool = self.trend.is_growing(undelivered as u64, 0.0)
+            || seeded_bug(Mutant::SteadyQueueRefused);
+        let judged: Duration = if is_growing { wait } else { wait.min(waited) };
+        (wait >= WAIT_MIN).then_some(RequestBacklog { base, wait, judged })
     }
 }
 
@@ -115,7 +133,7 @@ mod tests {
         let (mut refused, mut admitted, mut longest, mut free_at) = (0, 0, 0, 0);
         for now in 0..6_000 {
             if let Some(&(sent, _)) = in_flight.front().filter(|(_, due)| *due == now) {
-                meter.on_receipt(at(now), at(sent), 2_000);
+                meter.on_receipt(at(now), at(sent), 2_000, 0);
                 in_flight.pop_front();
             }
             if now % if now < 2_000 { 20 } else { interval_ms } != 0 {
@@ -141,6 +159,20 @@ mod tests {
         for interval_ms in [5, 2] {
             let (refused, admitted, longest) = spike(interval_ms, 80);
             assert!(refused > 0 && admitted >= 500 && longest < 1_000, "{admitted}, {longest} ms");
+        }
+    }
+
+    #[test]
+    fn callers_that_wait_are_not_refused() {
+        let at = |ms: u64| MonoTime::from_nanos(ms * 1_000_000);
+        let (mut meter, mut sent) = (DeliveryMeter::default(), VecDeque::from([0; 80]));
+        meter.on_sent(80 * 2_000);
+        for now in (90..10_000).step_by(10) {
+            meter.on_receipt(at(now), at(sent.pop_front().unwrap()), 2_000, 0);
+            let backlog = meter.backlog(at(now), at(sent[0]), 0);
+            assert!(backlog.is_none_or(|of| of.fits(Duration::from_secs(1))), "{now}: {backlog:?}");
+            meter.on_sent(2_000);
+            sent.push_back(now);
         }
     }
 

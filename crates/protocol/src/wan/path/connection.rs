@@ -106,12 +106,17 @@ impl Connection {
     }
 
     pub(super) fn request_backlog(&self, now: MonoTime) -> Option<RequestBacklog> {
-        let queued = || self.flows.iter().filter(|(key, _)| key.queue == Queue::Request);
+        let queued = self.flows.iter().filter(|(key, _)| key.queue == Queue::Request);
         let sent: Option<&InFlight> =
             self.in_flight.get(&Channel::Request).and_then(|window| window.bundles.front());
         let oldest: MonoTime =
-            queued().filter_map(|(_, flow)| flow.since()).chain(sent.map(|of| of.since)).min()?;
-        self.requests.backlog(now, oldest, queued().map(|(_, flow)| flow.size().1).sum())
+            queued.filter_map(|(_, flow)| flow.since()).chain(sent.map(|of| of.since)).min()?;
+        self.requests.backlog(now, oldest, self.queued_request_bytes())
+    }
+
+    fn queued_request_bytes(&self) -> usize {
+        let queued = self.flows.iter().filter(|(key, _)| key.queue == Queue::Request);
+        queued.map(|(_, flow)| flow.size().1).sum()
     }
 
     /// Whether it has queued frames or a timer.
@@ -194,6 +199,7 @@ impl Connection {
     }
 
     fn on_receipt(&mut self, now: MonoTime, channel: Channel, sequence: u64) {
+        let queued: usize = self.queued_request_bytes();
         let Some(window) = self.in_flight.get_mut(&channel) else { return };
         let count = window.bundles.partition_point(|bundle| bundle.sequence <= sequence);
         let mut has_bulk = false;
@@ -201,7 +207,7 @@ impl Connection {
             window.bytes -= bundle.bytes;
             window.active = now;
             if channel == Channel::Request {
-                self.requests.on_receipt(now, bundle.since, bundle.plain_bytes);
+                self.requests.on_receipt(now, bundle.since, bundle.plain_bytes, queued);
             }
             has_bulk |= bundle.class == Class::Bulk;
         }

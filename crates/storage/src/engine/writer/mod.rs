@@ -178,6 +178,9 @@ impl Writer {
         if ranges.iter().all(|range| range.start >= range.end) {
             return Ok(());
         }
+        if !self.store.tree.load().active.is_empty() {
+            self.ensure_spare()?;
+        }
         let (sequence, plan) = {
             let mut open = self.log.lock();
             // Start a new memtable. A memtable merges operands in advance, and must not merge deleted ones with later ones.

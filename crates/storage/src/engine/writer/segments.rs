@@ -25,10 +25,15 @@ impl Writer {
         let options = &self.store.options;
         let is_near = self.store.tree.load().active.bytes() >= options.memtable_bytes_max / 2
             || self.log_bytes() >= options.wal_segment_bytes_max / 2;
+        if is_near { self.ensure_spare() } else { Ok(()) }
+    }
+
+    /// Prepares a segment, so that the next seal does not hold writes while it creates one.
+    pub(super) fn ensure_spare(&self) -> Result<(), Error> {
         let Some(mut spare) = self.spare.try_lock() else {
             return Ok(());
         };
-        if is_near && (spare.is_none() || seeded_bug(Mutant::SpareForgotten)) {
+        if spare.is_none() || seeded_bug(Mutant::SpareForgotten) {
             // Do without a spare if the disk is full or failing. The writer that needs the segment gets the error.
             match prepare_segment(&self.store) {
                 Ok(segment) => *spare = Some(segment),

@@ -20,8 +20,8 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use atoll_protocol::burst::BURST_REQUESTS_MAX;
 use atoll_protocol::frame::Frame;
@@ -32,6 +32,7 @@ use parking_lot::Mutex;
 
 use super::Link;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::runtime::read_memory::{ReadMemory, Reader};
 use long_polls::LongPolls;
 
 /// The maximum number of requests read at once. The client can then process one batch of replies while this node serves the next.
@@ -78,6 +79,7 @@ struct Holdings {
 /// A client connection and its resource usage.
 pub struct ClientLink {
     pub(crate) long_polls: LongPolls,
+    reader: OnceLock<Arc<Reader>>,
     link: Arc<dyn Link>,
     requests_max: usize,
     requests: AtomicUsize,
@@ -114,6 +116,7 @@ impl Clients {
         holdings.links.fetch_add(1, Ordering::Relaxed);
         Arc::new(ClientLink {
             long_polls: LongPolls::default(),
+            reader: OnceLock::new(),
             holdings,
             link,
             requests_max,
@@ -129,6 +132,11 @@ impl ClientLink {
     /// The connection.
     pub fn link(&self) -> &Arc<dyn Link> {
         &self.link
+    }
+
+    /// Its share of `memory`.
+    pub(crate) fn reader(&self, memory: &ReadMemory) -> &Arc<Reader> {
+        self.reader.get_or_init(|| memory.client(&self.link.identity().role).sibling())
     }
 
     /// Passes each frame to `serve` once its reply has an outbox slot. Returns when the connection closes.

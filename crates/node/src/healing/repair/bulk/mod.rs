@@ -3,6 +3,7 @@
 //! 1. Both sides count their keys in each Merkle leaf. A leaf is copied if the peer has at least twice as many.
 //! 2. The peer sends these ranges in checksummed pieces (`send.rs`). The next piece is fetched while the last one is written.
 //! 3. Pieces are ingested as finished files. After a restart the counts show what is left, so there is no other progress record.
+//! 4. An ingestion holds all writes for several syncs. If requests wait for a slow disk, pieces go through the log instead.
 //!
 //! Invariant: a copy is complete only after the comparison that follows. That also brings what a transfer has skipped or lost.
 
@@ -16,7 +17,7 @@ use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::merkle::{LEAVES, Leaf, PlacementGroup};
 use atoll_protocol::token::{Partition, Token};
 use atoll_protocol::wire::{Feature, RepairReply, RepairRequest, decode_piece};
-use atoll_storage::{Packer, Unpacker};
+use atoll_storage::{Packer, Unpacked, Unpacker};
 use bytes::Bytes;
 use futures_util::future::{OptionFuture, join};
 
@@ -26,6 +27,7 @@ use super::ranges::{runs_of, tokens_of};
 use super::state::{Initiator, LocalReplica};
 use crate::cluster::features::Party;
 use crate::cluster::net::Peers;
+use crate::mutants::{Mutant, seeded_bug};
 use crate::runtime::pacer::WorkClass;
 use crate::store::replica::{RecordIngest, StoredKey};
 use crate::telemetry::counters::Counter;
@@ -209,6 +211,8 @@ impl Initiator {
             start: start.clone(),
             bytes_max: source.piece_bytes,
         };
+        // Values for the log are decompressed all at once, and compressed ones could exceed the size of a piece many times.
+        source.unpacker.take_if(|_| self.local.replica.has_slow_syncs());
         let known = source.unpacker.as_mut().map(Unpacker::request).unwrap_or_default();
         let (RepairReply::Piece { next }, payload) = self.ask(source.peer, request, known).await?
         else {
@@ -251,27 +255,36 @@ impl Initiator {
         // Sync after each reply if either node is busy. Small replies indicate a busy peer, whose log may be on the same device.
         let is_busy =
             self.local.replica.pacer().is_busy(began) || piece.bytes < PIECE_BYTES_FIRST as usize;
+        let is_logged: bool =
+            self.local.replica.has_slow_syncs() && !seeded_bug(Mutant::SlowDiskIngests);
         let write = move || {
+            let mut logged: Vec<(Bytes, Bytes)> = Vec::new();
             for (key, record) in std::mem::take(&mut piece.records) {
                 let key =
                     StoredKey::parse(key).filter(|key| piece.covers(key)).ok_or_else(unexpected)?;
                 // Skip the records of erased keyspaces. The peer may not know of the erasure yet.
                 if !StoredKey::keyspace_in(key.as_bytes()).is_some_and(|id| topology.is_erased(id))
                 {
-                    match &piece.unpacker {
-                        Some(unpacker) => {
-                            ingest.add(&key, unpacker.unpack(&record).ok_or_else(damaged)?)?
-                        }
-                        None => ingest.add(&key, record)?,
+                    let record: Unpacked = match &piece.unpacker {
+                        Some(unpacker) => unpacker.unpack(&record).ok_or_else(damaged)?,
+                        None => record.into(),
+                    };
+                    match is_logged {
+                        true => logged.push((key.bytes().clone(), record.value().clone())),
+                        false => ingest.add(&key, record)?,
                     }
                 }
             }
             if is_busy {
                 ingest.write_back()?;
             }
-            Ok::<_, RepairError>(ingest)
+            Ok::<_, RepairError>((ingest, logged))
         };
-        let ingest = self.env.background(write).await?;
+        let (ingest, logged) = self.env.background(write).await?;
+        if is_logged {
+            let joined = self.local.join_records(logged).await?;
+            self.counters.add(Counter::RecordsFetched, joined.records as u64);
+        }
         self.local.replica.pace(WorkClass::Transfer, began).await;
         if !ingest.is_full() {
             return Ok(ingest);

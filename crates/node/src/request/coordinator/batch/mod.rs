@@ -26,6 +26,9 @@ use crate::store::replica::ReadSource;
 
 use running::Batch;
 
+/// A get of a larger local record runs alone, where its memory is counted. A batch would save it little.
+const OWN_RECORD_BYTES_MAX: usize = 64 << 10;
+
 /// The gets that have not been sent yet, by replica set. All gets in a group have the same consistency level.
 pub(super) struct WaitingGets(Sharded<BTreeMap<ReplicaSet, Vec<Group>>>);
 
@@ -119,6 +122,9 @@ impl Coordinator {
         let replica = &self.inner.replica;
         replica.check_standing(ReadSource::Memory).ok()?;
         let stored = replica.read_encoded(&target.stored, ReadSource::Memory).ok()?;
+        if stored.as_ref().is_some_and(|record| record.len() > OWN_RECORD_BYTES_MAX) {
+            return None;
+        }
         self.admits_own(target).then(|| stored.map_or(Held::Absent, Held::Record))
     }
 }

@@ -37,7 +37,6 @@ use atoll_protocol::time::MonoTime;
 use atoll_protocol::token::Token;
 use atoll_protocol::wire::{Failure, Feature, Pace, Told, Wanted};
 use bytes::Bytes;
-use futures_util::stream::{self, StreamExt};
 
 use super::{Coordinator, Target, quorum_spec};
 use crate::cluster::features::Party;
@@ -290,12 +289,10 @@ impl Coordinator {
     ) -> Result<Vec<Found>, Failure> {
         let _slot = self.enter()?;
         let target = self.target_at(scan, &[]);
-        let reads = stream::iter(keys).map(|stored| self.read_one(scan, &target, stored));
-        let mut reads = reads.buffered(resolve::READS_AT_ONCE);
+        let read = self.read_keys(scan, &target, &keys, resolve::READS_AT_ONCE).await;
         let mut filling =
             Filling::new(None, PageBudget { items: scan.items_max, bytes: BYTES_MAX });
-        while let Some(found) = reads.next().await {
-            let found = found.map_err(|failure| self.blame_stale_topology(failure))?;
+        for found in read.map_err(|failure| self.blame_stale_topology(failure))? {
             if !filling.add(ScanPage { items: Vec::from_iter(found), ..ScanPage::default() }, None)
             {
                 break;

@@ -11,12 +11,12 @@ use atoll_protocol::scan::{Listed, Listing, merge};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::wire::{Failure, Wanted};
 use bytes::Bytes;
-use futures_util::stream::{self, StreamExt};
+use futures_util::stream::{FuturesOrdered, StreamExt};
 
 use super::listers::ReplicaList;
 use super::listing::Lists;
 use super::window::Window;
-use super::{Filling, Found, Scan, ScanPage, place};
+use super::{BYTES_MAX, Filling, Found, Scan, ScanPage, place};
 use crate::request::coordinator::{Coordinator, Get, Target};
 use crate::store::replica::StoredKey;
 use crate::telemetry::Arrival;
@@ -29,6 +29,9 @@ const READS_MAX: usize = 256;
 
 /// `READS_AT_ONCE` and `READS_MAX` are multiplied by the number of partitions in a round, but at most by this factor.
 const READING_PARTITIONS_MAX: usize = 4;
+
+/// The bytes that the concurrent gets of one scan are expected to return.
+const READ_BYTES_MAX: usize = 3 << 20;
 
 impl Coordinator {
     /// Scans `window`. The page may end before it does.
@@ -45,23 +48,48 @@ impl Coordinator {
             combine(lists, window, scan, self.inner.env.wall()).ok_or_else(malformed)?;
         let width = window.numbers.len().min(READING_PARTITIONS_MAX);
         unread.sort_unstable();
-        let postponed = unread.get(width * READS_MAX).map(|key| key.as_bytes().to_vec());
-        if let Some(next) = page.next.take().into_iter().chain(postponed).min() {
+        let listed_until: Option<Vec<u8>> = page.next.take();
+        unread.retain(|key| listed_until.as_deref().is_none_or(|next| key.as_bytes() < next));
+        let some: &[StoredKey] = unread.get(..width * READS_MAX).unwrap_or(&unread);
+        let read = self.read_keys(scan, &target, some, width * READS_AT_ONCE).await?;
+        let postponed = unread.get(read.len()).map(|key| key.as_bytes().to_vec());
+        page.items.extend(read.into_iter().flatten());
+        if let Some(next) = postponed.or(listed_until) {
             page.items.retain(|found| found.stored.as_bytes() < next.as_slice());
-            unread.retain(|key| key.as_bytes() < next.as_slice());
             page.next = place::in_keyspace(next, scan.keyspace.id, &window.range.end);
-        }
-        let reads = stream::iter(unread).map(|stored| self.read_one(scan, &target, stored));
-        let mut reads = reads.buffer_unordered(width * READS_AT_ONCE);
-        while let Some(found) = reads.next().await {
-            page.items.extend(found?);
         }
         page.items.sort_by(|a, b| a.stored.as_bytes().cmp(b.stored.as_bytes()));
         Ok(page)
     }
 
+    /// Reads the first of `keys`, until their records fill a page. The larger they are, the fewer of `at_once` run concurrently.
+    pub(super) async fn read_keys(
+        &self,
+        scan: &Scan,
+        target: &Target,
+        keys: &[StoredKey],
+        at_once: usize,
+    ) -> Result<Vec<Option<Found>>, Failure> {
+        let (mut waiting, mut reads) = (keys.iter(), FuturesOrdered::new());
+        let (mut results, mut bytes, mut largest) = (Vec::new(), 0, None);
+        while bytes < BYTES_MAX {
+            let expected: u32 = largest.unwrap_or(scan.keyspace.record_bytes_max).max(1);
+            while reads.len() < (READ_BYTES_MAX / expected as usize).clamp(1, at_once)
+                && let Some(key) = waiting.next()
+            {
+                reads.push_back(self.read_one(scan, target, key.clone()));
+            }
+            let Some(found) = reads.next().await.transpose()? else { break };
+            largest = largest.max(Some(found.as_ref().map_or(0, |found| found.value_bytes)));
+            bytes +=
+                found.as_ref().and_then(|of| of.record.as_ref()).map_or(0, Record::encoded_len);
+            results.push(found);
+        }
+        Ok(results)
+    }
+
     /// Reads a key of which replicas have different records; `None` if the scan leaves it out.
-    pub(super) async fn read_one(
+    async fn read_one(
         &self,
         scan: &Scan,
         target: &Target,

@@ -7,7 +7,6 @@ use atoll_protocol::feed::peer::{KEYS_MAX, Selection};
 use atoll_protocol::feed::{
     CancelFeed, Cursor, FeedPage, FeedStart, FeedState, ReadFeed, Scope, WAIT_MAX,
 };
-use atoll_protocol::identity::Identity;
 use atoll_protocol::limits::{KEY_BYTES_MAX, META_BYTES_MAX, PAYLOAD_BYTES_MAX};
 use atoll_protocol::quorum::Level;
 use atoll_protocol::time::WallTime;
@@ -49,7 +48,7 @@ impl ClientService {
         let service = self.clone();
         let abandoned = reply_to.connection().long_polls.begin(reply_to.request);
         self.parts.deps.tasks.spawn("feed", async move {
-            let page = service.read_feed(&request, reply_to.client(), params, &abandoned).await;
+            let page = service.read_feed(&request, &mut reply_to, params, &abandoned).await;
             reply_to.connection().long_polls.end(reply_to.request);
             match page.and_then(|page| page.encode().map_err(internal)) {
                 Ok((json, states)) => reply_to.send(&Reply::Call(json), states),
@@ -61,7 +60,7 @@ impl ClientService {
     async fn read_feed(
         &self,
         request: &ReadFeed,
-        client: &Identity,
+        reply_to: &mut ReplyTo,
         params: RequestParams,
         abandoned: &CancellationToken,
     ) -> Result<FeedPage, Failure> {
@@ -90,8 +89,12 @@ impl ClientService {
                 }
                 () = feeds.wait(&feed, &mut cursor, until) => {}
             }
-            let page = Box::pin(feeds.page(&feed, &cursor)).await?;
-            check_grant(&deps.cluster.view(), client, &request.keyspace, Right::Read)?;
+            let read = || Box::pin(feeds.page(&feed, &cursor));
+            let size =
+                |page: &ChangePage| page.changed.iter().map(|of| of.record.encoded_len()).sum();
+            let page =
+                self.read_page(&request.keyspace, params.deadline, reply_to, read, size).await?;
+            check_grant(&deps.cluster.view(), reply_to.client(), &request.keyspace, Right::Read)?;
             // The client's stored cursor ages during the wait, so return a new one after an eighth of the retention period.
             let waited = deps.env.mono().since(params.arrival.at);
             let is_fresh = page.cursor.stamp().is_some_and(|stamp| waited < stamp.retention / 8);

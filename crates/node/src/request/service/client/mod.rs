@@ -1,4 +1,4 @@
-//! The entry for every client request: limits, authorization and draining, and then gets, puts and scans.
+//! The entry for every client request: limits, authorization and draining, and then puts.
 
 mod batch;
 mod channels;
@@ -8,6 +8,7 @@ mod redis;
 mod feed;
 mod records;
 mod scan;
+mod get;
 mod refusals;
 mod decode;
 mod admission;
@@ -16,15 +17,10 @@ mod removed;
 mod stopping;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use atoll_protocol::frame::Frame;
 use atoll_protocol::serial::Action;
-use atoll_protocol::time::WallTime;
-use atoll_protocol::version::Context;
-use atoll_protocol::wire::{
-    Failure, Feature, GetRequest, PutBody, PutRequest, Reply, SerialRequest,
-};
+use atoll_protocol::wire::{Failure, Feature, PutBody, PutRequest, Reply, SerialRequest};
 use bytes::Bytes;
 
 use super::ServiceParts;
@@ -32,10 +28,8 @@ use super::admin::AdminService;
 use super::params::RequestParams;
 use super::put::{Origin, PutRouter};
 use super::reply::{ReplyContext, ReplyTo};
-use super::values::ValueForm;
 use crate::cluster::net::ClientLink;
-use crate::request::check::{check_key, check_session};
-use crate::request::coordinator::{Get, Preparation, Target, overloaded};
+use crate::request::coordinator::{Preparation, overloaded};
 use crate::request::feed::QuorumChecks;
 use crate::request::pubsub::PubSub;
 use crate::telemetry::counters::Counter;
@@ -43,6 +37,7 @@ use crate::telemetry::request_latency::RequestKind;
 
 use admission::NotAdmitted;
 use decode::{ClientRequest, Operation, decode, level_of_change};
+use get::KeyRead;
 use load::KeyRequest;
 
 use stopping::Stopping;
@@ -142,7 +137,9 @@ impl ClientService {
         reply_to: ReplyTo,
     ) {
         match operation {
-            Operation::Get { get, form, touch } => self.get(get, touch, form, params, reply_to),
+            Operation::Get { get, form, touch } => {
+                self.get(KeyRead { get, touch, form, params }, reply_to)
+            }
             Operation::Put(put) => self.put_for(put, payload, params, reply_to),
             Operation::Contexts(batch) => self.contexts(batch, params, reply_to),
             Operation::Puts(batch) => self.put_batch(batch, payload, params, reply_to),
@@ -158,63 +155,6 @@ impl ClientService {
             }
             Operation::Admin(request) => self.admin.execute(*request, params.deadline, reply_to),
         }
-    }
-
-    /// Validates a get and passes it to the coordinator. With `ttl`, it extends the values found to at least that TTL.
-    fn get(
-        &self,
-        get: GetRequest,
-        ttl: Option<Duration>,
-        form: ValueForm,
-        params: RequestParams,
-        mut reply_to: ReplyTo,
-    ) {
-        if ttl.is_some()
-            && let Err(unsupported) = self.parts.features().require(Feature::Keyspaces, &[])
-        {
-            return reply_to.fail(unsupported.into());
-        }
-        let RequestParams { local, deadline, arrival, .. } = params;
-        self.parts.deps.replica.pacer().note_request(arrival.at);
-        let target = check_key(&get.key)
-            .and_then(|()| Target::locate(&self.parts.deps.cluster, &get.keyspace, get.key))
-            .and_then(|target| {
-                let at_least = check_session(&target, get.at_least.as_ref())?;
-                Ok((target, at_least))
-            });
-        let (target, at_least) = match target {
-            Ok(checked) => checked,
-            Err(invalid) => return reply_to.fail(invalid.into()),
-        };
-        let key = target.stored.clone();
-        let deadline = deadline.min(arrival.at.after(self.parts.purge.get_max()));
-        let get = Get { target, level: get.level, local, at_least, ttl, deadline, arrival };
-        let asked = RequestKind::Get(get.level);
-        let (is_serial, is_decided) = (get.target.keyspace.id.is_serial(), get.is_linearizable());
-        let has_data_types = get.target.has_data_types();
-        self.parts.coordinator.get(get, move |result| {
-            reply_to.record_latency(asked, arrival.at, result.as_ref().err());
-            match result {
-                Ok(found) if is_serial => {
-                    // If consensus has found the value to be live, check expiry at time zero, so that this node's clock cannot
-                    // hide it.
-                    let now = if is_decided { WallTime::default() } else { reply_to.wall() };
-                    reply_to.found_at(
-                        &found,
-                        &Context::serial(key.binding(), found.record.timestamp_max()),
-                        now,
-                        &key,
-                        form,
-                    );
-                }
-                Ok(found) if has_data_types && found.record.is_empty() => {
-                    let context = Context::new(key.binding()).into_read();
-                    reply_to.found_at(&found, &context, WallTime::default(), &key, form);
-                }
-                Ok(found) => reply_to.found(&found, &key, form),
-                Err(failure) => reply_to.fail(failure),
-            }
-        });
     }
 
     /// Begins a conditional write or an addition.

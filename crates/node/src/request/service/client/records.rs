@@ -31,7 +31,12 @@ impl ClientService {
     ) {
         let service = self.clone();
         self.parts.deps.tasks.spawn("scan", async move {
-            match service.read_records(request, form, params).await {
+            let read = || service.read_records(request.clone(), form, params);
+            let size = |(_, values, _): &(_, Bytes, _)| values.len();
+            match service
+                .read_page(&request.keyspace, params.deadline, &mut reply_to, read, size)
+                .await
+            {
                 Ok((reply, values, version_max)) => {
                     reply_to.version_max = version_max;
                     reply_to.send(&Reply::Records(reply), values);

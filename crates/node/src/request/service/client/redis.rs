@@ -31,6 +31,7 @@ use crate::request::coordinator::{
 use crate::request::grants::right_to;
 use crate::request::service::params::RequestParams;
 use crate::request::service::reply::ReplyTo;
+use crate::runtime::read_memory::ReadKind;
 use crate::telemetry::Arrival;
 use crate::telemetry::audit::AuditLog;
 use crate::telemetry::request_latency::RequestKind;
@@ -131,7 +132,20 @@ impl RedisService {
         operations: Vec<Operation>,
         deadline: MonoTime,
     ) -> Result<Vec<Reply>, Failure> {
-        let run = |request, operations, params| self.start(request, operations, params);
+        let parts = &self.0.parts;
+        let read = expected.filter(|_| request.right == Right::Read).map(|keyspace| {
+            (parts.coordinator.read_memory().client(&client.role), ReadKind::any_key(keyspace.id))
+        });
+        let run = |request, operations, params| async move {
+            let Some((reader, kind)) = read else {
+                return self.start(request, operations, params).await;
+            };
+            let mut memory = reader.reserve(&parts.deps.env, kind, deadline).await?;
+            let replies: Vec<Reply> = self.start(request, operations, params).await?;
+            // This only updates the estimate. From here on, the gateway's own budget applies.
+            memory.settle(replies.iter().map(Reply::size).sum());
+            Ok(replies)
+        };
         self.run_admitted(client, expected, request, operations, deadline, run).await
     }
 
@@ -272,6 +286,9 @@ impl RedisService {
         };
         let requirements = Requirements::data(&request.keyspace, Right::Read, None);
         let (params, _slot) = self.admit(client, &requirements, &[], deadline).await?;
+        let reader = self.0.parts.coordinator.read_memory().client(&client.role);
+        let kind = ReadKind::page(open.keyspace.id);
+        let _memory = reader.reserve(&self.0.parts.deps.env, kind, deadline).await?;
         let (scan, _) = self.0.begin_scan(request, params)?;
         ExpectedKeyspace::of(&open.keyspace).check(&scan.keyspace)?;
         self.0.parts.coordinator.redis_scan(scan, options).await

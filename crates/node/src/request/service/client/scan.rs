@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use atoll_protocol::ids::{KeyspaceId, Name};
 use atoll_protocol::record::{PIECE_BYTES_MAX, TAG_BYTES};
 use atoll_protocol::scan::Cursor;
-use atoll_protocol::time::WallTime;
+use atoll_protocol::time::{MonoTime, WallTime};
 use atoll_protocol::token::Token;
 use atoll_protocol::wire::{Failure, Feature, Invalid, Pace, Reply, ScanItem, ScanRequest};
 use bytes::{Bytes, BytesMut};
@@ -14,6 +15,7 @@ use crate::request::coordinator::{Found, Scan, ScanPage, ScanPurpose};
 use crate::request::service::params::RequestParams;
 use crate::request::service::reply::ReplyTo;
 use crate::request::service::values::{ValueForm, is_sent_in_pieces, visible_cells};
+use crate::runtime::read_memory::ReadKind;
 use crate::store::replica::StoredKey;
 
 /// The default number of items per page.
@@ -29,15 +31,38 @@ impl ClientService {
         request: ScanRequest,
         form: ValueForm,
         params: RequestParams,
-        reply_to: ReplyTo,
+        mut reply_to: ReplyTo,
     ) {
         let service = self.clone();
         self.parts.deps.tasks.spawn("scan", async move {
-            match service.page(request, form, params).await {
+            let read = || service.page(request.clone(), form, params);
+            let size = |(_, values): &(Reply, Bytes)| values.len();
+            match service
+                .read_page(&request.keyspace, params.deadline, &mut reply_to, read, size)
+                .await
+            {
                 Ok((reply, values)) => reply_to.send(&reply, values),
                 Err(failure) => reply_to.fail(failure),
             }
         });
+    }
+
+    /// Runs `read` once there is memory for a page of `keyspace`, and passes that memory on to the reply.
+    pub(super) async fn read_page<T, F: Future<Output = Result<T, Failure>>>(
+        &self,
+        keyspace: &Name,
+        deadline: MonoTime,
+        reply_to: &mut ReplyTo,
+        read: impl Fn() -> F,
+        size: fn(&T) -> usize,
+    ) -> Result<T, Failure> {
+        let deps = &self.parts.deps;
+        // `read` reports an unknown keyspace.
+        let id = deps.cluster.view().keyspace(keyspace).map_or(KeyspaceId(0), |found| found.id);
+        let (page, memory) =
+            reply_to.reader().read(&deps.env, ReadKind::page(id), deadline, read, size).await?;
+        reply_to.memory = Some(memory);
+        Ok(page)
     }
 
     async fn page(

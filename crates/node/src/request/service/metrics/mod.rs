@@ -42,9 +42,9 @@ use catalogue::{
     FILES_LIMIT, FILES_OPEN, FLUSHED_BYTES, GARBAGE_BYTES, GATEWAY_EXPIRY, HINTS_OLDEST,
     HINTS_USED, HINTS_WAITING, LAG, LEVEL_ZERO, LOG_LOST, MEMORY_LIMIT, MEMORY_RESIDENT, NODES,
     OPERATIONS, OVERLOADED, PARTITIONS, PATH_LOST, PATH_RECEIVED, PATH_SENT, PATH_SENT_PACKETS,
-    PURGE_BLOCKED, PURGE_WAITING, READY, REPAIR_AGE, REPAIR_CYCLE, REPAIR_PENDING, REQUESTS,
-    ROUND_TRIP, SCRUB_DAMAGED, SEALED, STALLS, SYNC_P99, UNSORTED_BYTES, UPTIME, WORKER_ERRORS,
-    WRITTEN_BYTES,
+    PURGE_BLOCKED, PURGE_WAITING, READ_MEMORY, READS_WAITING, READY, REPAIR_AGE, REPAIR_CYCLE,
+    REPAIR_PENDING, REQUESTS, ROUND_TRIP, SCRUB_DAMAGED, SEALED, STALLS, SYNC_P99, UNSORTED_BYTES,
+    UPTIME, WORKER_ERRORS, WRITTEN_BYTES,
 };
 
 /// Names and values of labels.
@@ -141,6 +141,8 @@ impl Service {
             }),
             LOG_LOST.is(logging::lost_lines() as f64),
             CLIENTS.is(f64::from(self.reports.clients())),
+            READ_MEMORY.is(self.parts.coordinator.read_memory().used() as f64),
+            READS_WAITING.is(self.parts.coordinator.read_memory().waiting() as f64),
             OPERATIONS.is(self.parts.coordinator.operations().running() as f64),
         ];
         if let Some(own) = &self.parts.certificates {

@@ -3,6 +3,7 @@
 mod introductions;
 mod gossip;
 mod gossip_order;
+mod memory;
 mod read;
 mod range;
 mod serial;
@@ -43,6 +44,7 @@ use crate::request::coordinator::{Preparation, ScriptId, answer_of, overloaded};
 use crate::request::delta::ReceivedRecords;
 use crate::request::pubsub::PubSub;
 use crate::request::reports::Reports;
+use crate::runtime::read_memory::ReadKind;
 use crate::store::replica::ReplicaError;
 
 use apply::Incoming;
@@ -135,7 +137,8 @@ impl PeerService {
         if extensions.is_asynchronous {
             to.traffic.class = Class::Replication;
         }
-        if let Some((reply, payload)) = self.answer_from_memory(&request, &extensions, &frame) {
+        if let Some((reply, payload)) = self.answer_from_memory(from, &request, &extensions, &frame)
+        {
             return to.tell(peers, (&reply).into(), payload);
         }
         let request = match request {
@@ -172,22 +175,20 @@ impl PeerService {
 
     fn answer_from_memory(
         &self,
+        from: &PeerLink,
         request: &PeerRequest,
         extensions: &Extensions,
         frame: &Frame,
     ) -> Option<(PeerReply, Bytes)> {
         match request {
             PeerRequest::Call(call) if call.method == batch::METHOD => {
-                Some(self.read_batch(frame.payload.clone(), frame.epoch))
+                Some(self.read_batch_now(from, frame.payload.clone(), frame.epoch))
             }
             // Skip this fast path if the peer asks to compare digests first: even trying to read the value starts a disk read.
             PeerRequest::Read { keyspace, key, known }
                 if extensions.trace.is_none() && extensions.stored_digest.is_none() =>
             {
-                match self.read_at_once(*keyspace, key, frame.epoch) {
-                    Err(ReplicaError::NotInMemory) => None,
-                    stored => Some(answer_read(stored, known.as_ref())),
-                }
+                self.read_now(from, *keyspace, key, known.as_ref(), frame.epoch)
             }
             _ => None,
         }
@@ -322,8 +323,10 @@ impl PeerService {
         let deadline = params.deadline;
         let reply = match request {
             PeerRequest::Read { keyspace, key, known } => {
-                let read = self.read(keyspace, &key, planned, params);
-                return answer_read(read.await, known.as_ref());
+                let read = || async {
+                    answer_read(self.read(keyspace, &key, planned, params).await, known.as_ref())
+                };
+                return self.read_in_turn(&asked, self.key_kind(keyspace), read).await;
             }
             PeerRequest::Repair { keyspace, key } => {
                 return repaired(self.apply(keyspace, &key, payload, planned).await);
@@ -334,7 +337,10 @@ impl PeerService {
             PeerRequest::Tree(tree) => return self.answer_on_trees(tree, asked).await,
             PeerRequest::Ballot(ballot) => PeerReply::Ballot(self.parts.epochs.vote(ballot).await),
             PeerRequest::Topology => return self.topology_since(None).await,
-            PeerRequest::Range(range) => return self.list(range, payload, deadline, planned).await,
+            PeerRequest::Range(range) => {
+                let list = || self.list(range.clone(), payload.clone(), deadline, planned);
+                return self.read_in_turn(&asked, ReadKind::page(range.keyspace), list).await;
+            }
             PeerRequest::FetchTopology => {
                 self.catch_up_with(from, planned, deadline).await;
                 PeerReply::Noted
@@ -371,14 +377,20 @@ impl PeerService {
             PeerRequest::Status => PeerReply::Status(self.reports.own_status()),
             PeerRequest::Summary => PeerReply::Summary(self.reports.own_summary()),
             PeerRequest::Storage => PeerReply::Storage(self.reports.own_storage().await),
-            PeerRequest::Call(call) => {
-                let (reports, pubsub, from) = (&*self.reports, &self.pubsub, from.peer);
-                let call = PeerCall { reports, pubsub, from, call, payload, planned, deadline };
-                return call.serve().await;
-            }
+            PeerRequest::Call(call) => return self.answer_call(call, asked).await,
             PeerRequest::Keyspaces(map) => return self.keyspaces.answer(map, &payload).await,
         };
         (reply, Bytes::new())
+    }
+
+    async fn answer_call(&self, call: wire::Call, asked: Asked<'_>) -> (PeerReply, Bytes) {
+        let Asked { from: link, payload, params: RequestParams { deadline, .. }, planned } = asked;
+        let (reports, pubsub, from) = (&*self.reports, &self.pubsub, link.peer);
+        // A feed call may be a long poll, so it reserves nothing while it runs.
+        let is_feed: bool = call.method == atoll_protocol::feed::peer::METHOD;
+        let call = PeerCall { reports, pubsub, from, call, payload, planned, deadline };
+        let (reply, payload) = call.serve().await;
+        (reply, if is_feed { self.count_unsent(link, payload) } else { payload })
     }
 
     fn cache_script(&self, id: Option<ScriptId>, source: &[u8]) -> PeerReply {

@@ -30,6 +30,8 @@ pub(in crate::store::replica) enum Job {
     },
     /// A record from another node.
     Apply { key: StoredKey, record: Bytes, admission: Admission, then: Then<Applied> },
+    /// Background jobs that take one place in the queue and in a batch, so that they displace no requests.
+    Group(Vec<Job>),
     /// A Paxos offer (prepare or accept) that this node makes for a serial key.
     Offer { key: StoredKey, job: OfferJob },
     /// A vote on a record of a serial key.
@@ -70,6 +72,11 @@ pub(in crate::store::replica) enum Forget {
 }
 
 impl Job {
+    /// The jobs of a group, or this one.
+    pub(super) fn members(self) -> Vec<Self> {
+        if let Self::Group(members) = self { members } else { vec![self] }
+    }
+
     /// The key whose record the job may need to read.
     pub(super) fn key(&self) -> Option<&StoredKey> {
         match self {
@@ -78,7 +85,7 @@ impl Job {
             | Self::Purge { key, .. }
             | Self::Offer { key, .. }
             | Self::Vote { key, .. } => Some(key),
-            Self::Cut { .. } | Self::Pause { .. } | Self::Retry { .. } => None,
+            Self::Cut { .. } | Self::Pause { .. } | Self::Retry { .. } | Self::Group(_) => None,
         }
     }
 
@@ -90,8 +97,8 @@ impl Job {
             | Self::Offer { key, .. }
             | Self::Vote { key, .. } => key.partition(partitions),
             Self::Cut { partition, .. } => *partition,
-            // These jobs are sent directly to every stripe, so the partition is only a placeholder.
-            Self::Pause { .. } | Self::Retry { .. } => Partition(0),
+            // These jobs are sent directly to their stripe, so the partition is only a placeholder.
+            Self::Pause { .. } | Self::Retry { .. } | Self::Group(_) => Partition(0),
         }
     }
 }

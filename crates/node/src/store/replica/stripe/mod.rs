@@ -113,7 +113,10 @@ pub(super) async fn run(worker: Worker, jobs: mpsc::Receiver<Job>, tasks: Tasks)
             batch.push(job);
         }
         let began = stripe.inner.env.mono();
-        stripe.work(&mut batch, &mut draft).await;
+        if batch.iter().any(|job| matches!(job, Job::Group(_))) {
+            batch = batch.into_iter().flat_map(Job::members).collect();
+        }
+        stripe.work(&mut batch, &mut draft, &batch_time).await;
         stripe.slow_down().await;
         batch_time.record(stripe.inner.env.mono().since(began));
     }
@@ -149,9 +152,9 @@ struct Stripe {
 impl Stripe {
     /// Runs all `jobs`: first those whose records are in memory, then the rest after a batched disk read. `draft` is empty
     /// before and after the call, and only lends its buffers.
-    async fn work(&mut self, jobs: &mut Vec<Job>, draft: &mut Draft) {
+    async fn work(&mut self, jobs: &mut Vec<Job>, draft: &mut Draft, batch_time: &RoundTime) {
+        std::mem::swap(draft, &mut self.next);
         loop {
-            std::mem::swap(draft, &mut self.next);
             let mut cold: Vec<Job> = Vec::new();
             for job in jobs.drain(..) {
                 if draft.bytes > BATCH_BYTES_MAX {
@@ -166,7 +169,10 @@ impl Stripe {
                 let overlap = Overlap::beside(draft);
                 return self.write(draft, overlap).await;
             }
-            self.write(draft, Overlap::Nothing).await;
+            // On a slow disk, a second sync would delay everything by more than the read does.
+            if !batch_time.is_slow() {
+                self.write(draft, Overlap::Nothing).await;
+            }
             let keys = cold.iter().filter_map(Job::key).cloned().collect();
             self.fetch(keys).await;
             *jobs = cold;
@@ -214,6 +220,7 @@ impl Stripe {
             Job::Vote { key, job } => return self.begin_vote(draft, key, job),
             Job::Cut { partition, cut } => self.cut(draft, partition, cut),
             Job::Pause { paused } => draft.waiters.push(Waiter::Pause(paused)),
+            Job::Group(_) => unreachable!("groups are opened before their batch begins"),
             Job::Retry { done } => self.write_again(draft, done),
             Job::Purge { key, frontier, what, purged } => {
                 match self.purge(draft, key.clone(), &frontier, &what) {

@@ -99,9 +99,19 @@ fn due_changes(
             Stage::Joined(_) | Stage::Leaving(_) | Stage::Unwanted => None,
         }
     });
-    let due: Vec<Vec<Edit>> = due.collect();
+    let mut due: Vec<Vec<Edit>> = due.collect();
     assert!(due.len() <= agreed.servers.len(), "a server takes one step at a time");
     assert!(due.iter().all(|change| !change.is_empty()), "a change changes something");
+    if agreed.is_paused_by_failures() {
+        due.push(vec![scale(dc, ScaleEdit::Resume)]);
+    } else if agreed.paused.is_none() && !seeded_bug(Mutant::FailedOrderPauses) {
+        // Resuming resets the count of failures before it pauses autoscaling. The next order is delayed instead.
+        for change in &mut due {
+            if matches!(change.last(), Some(Edit::Scale { edit: ScaleEdit::GiveUp { .. }, .. })) {
+                change.push(scale(dc, ScaleEdit::Resume));
+            }
+        }
+    }
     due
 }
 

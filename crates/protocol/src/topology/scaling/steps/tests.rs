@@ -159,6 +159,35 @@ fn a_server_that_leaves_loses_a_share_that_an_operator_gives_back() {
 }
 
 #[test]
+fn a_failed_order_delays_the_next_and_pauses_nothing() {
+    let agreed = |topology: &Topology| topology.scaling().of(&eu()).unwrap().clone();
+    let mut topology = with_orders(&["a", "b", "c"]);
+    assert_eq!(agreed(&topology).failed_orders(), 0);
+    for (failures, minutes) in (1..).zip([1, 2, 4, 8, 15, 15]) {
+        topology = advance(&topology, None, at(1_000));
+        let after = agreed(&topology);
+        assert_eq!((after.order_delay().as_secs() / 60, &after.paused), (minutes, &None));
+        assert_eq!(after.has_too_many_unwanted(1), failures * 3 >= 10);
+        let (racks, why) = (["a", "b", "c"].map(name).into(), String::new());
+        let order = ScaleEdit::Order { seen: after.ordered, racks, at: at(0), why };
+        topology = topology.after(&[scale(order)]).unwrap();
+        assert_eq!(agreed(&topology).failed_orders(), failures);
+    }
+}
+
+#[test]
+fn only_the_pause_of_an_operator_lasts() {
+    let give_up = |request| scale(ScaleEdit::GiveUp { request, at: at(1), why: String::new() });
+    let is_paused = |topology: &Topology| topology.scaling().of(&eu()).unwrap().paused.is_some();
+    let by_operator = vec![scale(ScaleEdit::Pause("maintenance".to_owned()))];
+    for (edits, lasts) in [(by_operator, true), ([1, 2, 3].map(give_up).into(), false)] {
+        let paused = with_orders(&["a", "b", "c"]).after(&edits).unwrap();
+        assert!(is_paused(&paused));
+        assert_eq!(is_paused(&advance(&paused, None, at(1_000))), lasts);
+    }
+}
+
+#[test]
 fn servers_that_do_not_run_in_time_are_given_up() {
     let ordered = with_orders(&["a", "b"]);
     let reported = [provided(2)];

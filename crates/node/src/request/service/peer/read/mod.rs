@@ -7,7 +7,7 @@ mod tests;
 
 use std::num::NonZeroU64;
 
-use atoll_protocol::get::batch::{self, Form, Held, RECORD_BYTES_MAX};
+use atoll_protocol::get::batch::{self, Form, Held};
 use atoll_protocol::ids::{Epoch, KeyspaceId};
 use atoll_protocol::record::{PIECE_BYTES_MAX, Record};
 use atoll_protocol::time::MonoTime;
@@ -24,14 +24,19 @@ use crate::telemetry::SpanKind;
 
 impl PeerService {
     /// Answers a batch from memory, so that a cold key does not delay the others.
-    pub(super) fn read_batch(&self, payload: Bytes, planned: Epoch) -> (PeerReply, Bytes) {
+    pub(super) fn read_batch(
+        &self,
+        payload: Bytes,
+        planned: Epoch,
+        bytes_max: usize,
+    ) -> (PeerReply, Bytes) {
         let Some((form, keys)) = batch::decode_request(payload) else {
             let invalid = Invalid::Message { detail: "malformed read batch".to_owned() };
             return (PeerReply::Failed(invalid.into()), Bytes::new());
         };
         let mut reply = Vec::with_capacity(keys.len() * (1 + size_of::<u64>()));
         for key in keys {
-            let room = RECORD_BYTES_MAX.saturating_sub(reply.len());
+            let room = bytes_max.saturating_sub(reply.len());
             self.held(key, form, planned, room).unwrap_or(Held::Unknown).encode(&mut reply);
         }
         (PeerReply::Noted, reply.into())

@@ -1,0 +1,75 @@
+use std::cell::Cell;
+use std::pin::pin;
+use std::time::Duration;
+
+use atoll_protocol::ids::KeyspaceId;
+use atoll_protocol::wire::Failure;
+use bytes::Bytes;
+use futures_util::FutureExt;
+
+use super::*;
+use crate::runtime::env::RealEnv;
+
+const MIB: usize = 1 << 20;
+
+fn large() -> ReadKind {
+    ReadKind::any_key(KeyspaceId(1))
+}
+
+fn connection(memory: &ReadMemory, name: &str) -> Arc<Reader> {
+    memory.client(&Role::Client { name: name.parse().unwrap() }).sibling()
+}
+
+/// Reserves all that `reader` can get.
+fn stall(reader: &Arc<Reader>) -> Vec<Reservation> {
+    std::iter::from_fn(|| reader.try_reserve(large())).collect()
+}
+
+#[test]
+fn stalled_readers_leave_room_for_other_connections_names_and_peers() {
+    let memory = ReadMemory::new(Some(512 << 20));
+    let stalled = Vec::from_iter((0..100).map(|_| stall(&connection(&memory, "stalled"))));
+    assert_eq!(Vec::from_iter(stalled.iter().take(8).map(Vec::len)), [7, 6, 4, 4, 1, 1, 1, 1]);
+    assert!(memory.used() < 32 * MIB);
+    let largest = connection(&memory, "other").try_reserve(large().at_least(16 * MIB));
+    assert!(largest.is_some() && connection(&memory, "third").try_reserve(large()).is_none());
+    assert_eq!(stall(&memory.peer(NodeIndex(1))).len(), 7);
+    drop((stalled, largest));
+    assert_eq!(memory.used(), 0);
+}
+
+#[test]
+fn a_reply_counts_until_its_last_part_is_gone() {
+    let memory = ReadMemory::new(None);
+    let reservation = connection(&memory, "a").try_reserve(large()).unwrap();
+    let tail = reservation.attach(Bytes::from(vec![0; 50_000])).slice(49_000..);
+    assert_eq!(memory.used(), 50_000);
+    drop(tail);
+    assert_eq!(memory.used(), 0);
+}
+
+#[tokio::test]
+async fn small_reads_never_wait_and_an_unexpected_large_one_is_repeated() {
+    let (memory, env) = (ReadMemory::new(None), RealEnv::create());
+    let (reader, small) = (connection(&memory, "a"), ReadKind::any_key(KeyspaceId(2)));
+    let (deadline, reads) = (env.mono().after(Duration::from_hours(1)), Cell::new(0));
+    let read = |bytes: usize| {
+        let reads = &reads;
+        let run = move || {
+            reads.set(reads.get() + 1);
+            std::future::ready(Ok(bytes))
+        };
+        reader.read(&env, small, deadline, run, |bytes| *bytes)
+    };
+    read(100).await.unwrap();
+    let stalled = stall(&reader);
+    assert!(read(100).now_or_never().is_some());
+    let (mut unexpected, mut next) = (pin!(read(MIB)), pin!(read(MIB)));
+    assert!((&mut unexpected).now_or_never().is_none() && (&mut next).now_or_never().is_none());
+    assert_eq!((reads.get(), memory.waiting(), memory.used()), (3, 2, stalled.len() * MIB));
+    let late = reader.reserve(&env, large(), env.mono()).await;
+    assert!(matches!(late, Err(Failure::Overloaded { .. })));
+    drop(stalled);
+    assert!(unexpected.await.is_ok() && next.await.is_ok());
+    assert_eq!((reads.get(), memory.waiting(), memory.used()), (5, 0, 0));
+}

@@ -1,0 +1,87 @@
+//! A window in front of one FIFO server.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use crate::dispatch::{Feedback, Window, WindowEntry};
+use crate::time::MonoTime;
+
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+fn at(ms: u64) -> MonoTime {
+    MonoTime::from_nanos(ms * 1_000_000)
+}
+
+#[derive(Debug, Default)]
+struct Totals {
+    elapsed_ms: u64,
+    latency_max_ms: u64,
+    refusals: usize,
+    failed: usize,
+}
+
+/// Sends 2,000 requests of `bytes`. Each occupies the server for `service_ms`, and it refuses those beyond `queue_max`.
+fn run(bytes: usize, service_ms: u64, delay_ms: u64, queue_max: usize) -> Totals {
+    let (mut window, mut totals) = (Window::default(), Totals::default());
+    let mut waiting = Vec::<(u64, WindowEntry)>::new();
+    let mut sent = VecDeque::<(u64, u64, WindowEntry)>::new();
+    let (mut left, mut free_at) = (2_000, 0);
+    while left + waiting.len() + sent.len() > 0 {
+        totals.elapsed_ms += 1;
+        let now = totals.elapsed_ms;
+        while let Some((_, began, mut entry)) = sent.pop_front_if(|(due, ..)| *due <= now) {
+            window.on_result(&mut entry, Feedback::Served(0), TIMEOUT, at(now));
+            window.leave(&mut entry);
+            totals.latency_max_ms = totals.latency_max_ms.max(now - began);
+        }
+        while left > 0 && window.has_room() {
+            left -= 1;
+            waiting.push((now, window.enter(bytes)));
+        }
+        for (began, mut entry) in std::mem::take(&mut waiting) {
+            if (now - began) % 20 != 0 || !window.try_send(&mut entry, at(now)) {
+                waiting.push((began, entry));
+            } else if sent.len() < queue_max {
+                free_at = now.max(free_at) + service_ms;
+                sent.push_back((free_at + delay_ms, began, entry));
+            } else if window.on_result(&mut entry, Feedback::Refused, TIMEOUT, at(now)) {
+                totals.refusals += 1;
+                waiting.push((began, entry));
+            } else {
+                totals.failed += 1;
+                window.leave(&mut entry);
+            }
+        }
+    }
+    totals
+}
+
+#[test]
+fn a_narrow_link_is_kept_full_without_timeouts() {
+    for (bytes, service_ms) in [(100, 2), (2_400, 5), (2_400, 12), (100_000, 200)] {
+        let totals = run(bytes, service_ms, 80, usize::MAX);
+        assert!(totals.latency_max_ms < 700, "{bytes}: {totals:?}");
+        assert!(totals.elapsed_ms < 2_100 * service_ms, "{bytes}: {totals:?}");
+    }
+}
+
+#[test]
+fn a_long_path_without_a_queue_gets_the_whole_window() {
+    for (delay_ms, round_trips) in [(80, 5), (600, 6)] {
+        let totals = run(100, 0, delay_ms, usize::MAX);
+        assert!(totals.elapsed_ms <= round_trips * delay_ms + 1, "{totals:?}");
+    }
+}
+
+#[test]
+fn refusals_shrink_it_and_fail_no_request() {
+    let totals = run(2_400, 2, 10, 20);
+    assert!(totals.failed == 0 && (1..100).contains(&totals.refusals), "{totals:?}");
+    assert!(totals.elapsed_ms < 4_400, "{totals:?}");
+}
+
+#[test]
+fn refusals_are_final_when_nothing_succeeds() {
+    let totals = run(100, 1, 1, 0);
+    assert!(totals.failed == 2_000 && totals.elapsed_ms < 3_100, "{totals:?}");
+}

@@ -1,0 +1,248 @@
+//! The adaptive window: how much a caller with many requests keeps in flight. Batches, pipelines and bulk commands all use it.
+//!
+//! 1. A request counts with its own bytes, those of the last reply, and a fixed overhead.
+//! 2. Each reply shows how many bytes the path serves within the target latency. The limit moves towards that.
+//! 3. A refusal halves the limit. Refused requests are sent again before any new one begins.
+//!
+//! Invariants
+//! - An empty window has room for any request.
+//! - Once nothing has succeeded for a whole timeout, refusals are final, so a batch does not wait a timeout for each key.
+
+use std::time::Duration;
+
+use crate::limits::{CONNECTION_REQUEST_BYTES_MAX, Limit};
+use crate::mutants::{Mutant, seeded_bug};
+use crate::time::MonoTime;
+use crate::wire::Failure;
+
+/// The initial limit: about 250 small requests, which a link of 2 Mbit/s carries in half a second.
+const BYTES_FIRST: usize = 128 << 10;
+
+/// Latency alone does not lower the limit below this, because it may come from a slow replica and not from a queue.
+const BYTES_FLOOR: usize = BYTES_FIRST / 4;
+
+/// The limit grows by at most this multiple of the bytes served, and so eightfold per round trip.
+const GROWTH: usize = 7;
+
+/// After a refusal, it grows by one part in this many per round trip.
+const CAUTIOUS_DIVISOR: usize = 8;
+
+/// How long it grows that slowly. Nodes stop shedding after 2 s without a refusal.
+const CAUTIOUS_TIME: Duration = Duration::from_secs(3);
+
+/// The part of its spare time that a request should spend in queues. It is below the part at which nodes refuse.
+const QUEUE_SHARE: f64 = 0.4;
+
+/// On a fast path, spare time beyond the default timeout is not used, because other clients wait in the same queues.
+const SPARE_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// The state of one window.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Window {
+    limit: usize,
+    /// The number and bytes of all entries.
+    entries: usize,
+    bytes: usize,
+    /// The bytes of the entries that wait for a reply.
+    sent_bytes: usize,
+    /// The number of entries that wait to be sent again.
+    refused: usize,
+    reply_bytes: usize,
+    /// The lowest latency since the window was last empty.
+    base: Option<Duration>,
+    halved_at: Option<MonoTime>,
+    /// The first refusal since the last success.
+    stalled_since: Option<MonoTime>,
+}
+
+/// A request in a window. It must be returned to [`Window::leave`].
+#[derive(Debug)]
+#[must_use]
+#[non_exhaustive]
+pub struct WindowEntry {
+    request_bytes: usize,
+    bytes: usize,
+    stage: Stage,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Stage {
+    Idle,
+    /// `ahead` is the bytes in flight at that time, including its own.
+    Sent {
+        at: MonoTime,
+        ahead: usize,
+    },
+    Refused,
+}
+
+/// What the result of a request tells its window.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Feedback {
+    /// It succeeded, with a reply of this many bytes.
+    Served(usize),
+    /// An overloaded node refused it, and nothing was written.
+    Refused,
+    /// It failed in another way, which includes a rate limit.
+    Failed,
+}
+
+impl Feedback {
+    /// The feedback of a request that ended with `failure`.
+    pub fn of_failure(failure: &Failure) -> Self {
+        match failure {
+            Failure::Overloaded { what, .. } if *what != Limit::ClientRate => Self::Refused,
+            _ => Self::Failed,
+        }
+    }
+}
+
+impl Default for Window {
+    fn default() -> Self {
+        Self {
+            limit: BYTES_FIRST,
+            entries: 0,
+            bytes: 0,
+            sent_bytes: 0,
+            refused: 0,
+            reply_bytes: 0,
+            base: None,
+            halved_at: None,
+            stalled_since: None,
+        }
+    }
+}
+
+impl Window {
+    /// The most requests in flight: across regions, several thousand a second.
+    pub const REQUESTS_MAX: usize = 512;
+
+    /// The bytes that each key counts for, in addition to its values.
+    pub const KEY_BYTES: usize = 512;
+
+    /// The bytes that may be in flight.
+    pub fn limit(&self) -> usize {
+        self.limit
+    }
+
+    /// Whether another request may begin.
+    pub fn has_room(&self) -> bool {
+        self.bytes < self.limit && self.entries < Self::REQUESTS_MAX && self.refused == 0
+    }
+
+    /// Adds a request with `bytes` of values.
+    pub fn enter(&mut self, bytes: usize) -> WindowEntry {
+        let request_bytes: usize = Self::KEY_BYTES + bytes;
+        let bytes: usize = request_bytes + self.reply_bytes;
+        self.entries += 1;
+        self.bytes += bytes;
+        WindowEntry { request_bytes, bytes, stage: Stage::Idle }
+    }
+
+    /// Notes that `entry` is sent now. Returns false if it was refused, and must wait for the requests in flight.
+    pub fn try_send(&mut self, entry: &mut WindowEntry, now: MonoTime) -> bool {
+        if matches!(entry.stage, Stage::Refused) && self.sent_bytes >= self.limit {
+            return false;
+        }
+        self.reset(entry);
+        self.sent_bytes += entry.bytes;
+        entry.stage = Stage::Sent { at: now, ahead: self.sent_bytes };
+        true
+    }
+
+    /// Adapts to the result of `entry`, whose whole timeout is `timeout`. Returns whether it should be sent again.
+    pub fn on_result(
+        &mut self,
+        entry: &mut WindowEntry,
+        feedback: Feedback,
+        timeout: Duration,
+        now: MonoTime,
+    ) -> bool {
+        let Stage::Sent { at, ahead } = self.reset(entry) else { return false };
+        let latency: Duration = now.since(at).max(Duration::from_micros(1));
+        match feedback {
+            Feedback::Served(reply_bytes) => {
+                (self.reply_bytes, self.stalled_since) = (reply_bytes, None);
+                let served: usize = entry.request_bytes + reply_bytes;
+                let target: Duration = self.target(latency, timeout);
+                // The requests ahead probably had replies of the same size.
+                let fitting: u128 = ahead as u128 * served as u128 * target.as_micros()
+                    / (entry.bytes as u128 * latency.as_micros());
+                let fitting: usize = usize::try_from(fitting).unwrap_or(usize::MAX);
+                match latency <= target || self.limit < BYTES_FLOOR {
+                    true => self.grow(fitting.max(BYTES_FLOOR), served, now),
+                    false => self.shrink(fitting, served),
+                }
+            }
+            Feedback::Failed if latency > timeout / 2 => self.shrink(ahead / 2, entry.bytes),
+            Feedback::Failed => {}
+            Feedback::Refused => {
+                self.halve(at, now);
+                if now.since(*self.stalled_since.get_or_insert(now)) < timeout {
+                    self.refused += 1;
+                    entry.stage = Stage::Refused;
+                }
+            }
+        }
+        matches!(entry.stage, Stage::Refused)
+    }
+
+    /// Notes that `entry` is not sent again.
+    pub fn give_up(&mut self, entry: &mut WindowEntry) {
+        self.reset(entry);
+    }
+
+    /// Removes `entry`, which must not be used afterwards.
+    pub fn leave(&mut self, entry: &mut WindowEntry) {
+        self.reset(entry);
+        self.entries -= 1;
+        self.bytes -= entry.bytes;
+        if self.entries == 0 {
+            self.base = None;
+        }
+    }
+
+    /// Makes `entry` idle, and returns its former stage.
+    fn reset(&mut self, entry: &mut WindowEntry) -> Stage {
+        match entry.stage {
+            Stage::Idle => {}
+            Stage::Sent { .. } => self.sent_bytes -= entry.bytes,
+            Stage::Refused => self.refused -= 1,
+        }
+        std::mem::replace(&mut entry.stage, Stage::Idle)
+    }
+
+    /// The latency to aim for, after a request has taken `latency`.
+    fn target(&mut self, latency: Duration, timeout: Duration) -> Duration {
+        let base: Duration = *self.base.insert(self.base.map_or(latency, |base| base.min(latency)));
+        // Group commit needs more than two batches in flight for its full rate.
+        base + timeout.saturating_sub(base).min(SPARE_TIME_MAX.max(base * 4)).mul_f64(QUEUE_SHARE)
+    }
+
+    fn grow(&mut self, fitting: usize, served: usize, now: MonoTime) {
+        let is_cautious: bool = self.halved_at.is_some_and(|at| now.since(at) < CAUTIOUS_TIME);
+        let step: usize = if is_cautious { served / CAUTIOUS_DIVISOR } else { served * GROWTH };
+        let grown: usize = (self.limit + step).min(fitting).min(CONNECTION_REQUEST_BYTES_MAX);
+        self.limit = self.limit.max(grown);
+    }
+
+    /// Lowers the limit towards `fitting`, by at most half per round trip.
+    fn shrink(&mut self, fitting: usize, served: usize) {
+        let lowest: usize = self.limit.min(self.bytes).saturating_sub(served / 2);
+        self.limit = self.limit.min(fitting.max(lowest).max(BYTES_FLOOR));
+    }
+
+    /// Halves the limit, unless the refused request was `sent` before the last time.
+    fn halve(&mut self, sent: MonoTime, now: MonoTime) {
+        // The queue needs a round trip to show the effect, although refusals arrive at once.
+        let pause: Duration = self.base.unwrap_or_default();
+        if self.halved_at.is_none_or(|at| sent > at.after(pause))
+            && !seeded_bug(Mutant::WindowNeverShrinks)
+        {
+            self.limit = (self.limit.min(self.bytes) / 2).max(1);
+            self.halved_at = Some(now);
+        }
+    }
+}
