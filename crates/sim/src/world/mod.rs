@@ -318,14 +318,14 @@ impl World {
     /// Creates a dialler for the client process `owner`.
     pub fn dialler(&self, owner: Owner, env: &Env) -> Option<Arc<dyn Dial>> {
         let identity = client_identity(&self.topology)?;
-        self.carrier.dialler((&self.net, &self.topology), (owner, env), identity)
+        self.carrier.dialler(&self.net, (owner, env), identity)
     }
 
     /// Like `dialler`, for a client called `name`. Nodes account for each client name separately.
     pub(crate) fn dialler_as(&self, name: &str, owner: Owner, env: &Env) -> Option<Arc<dyn Dial>> {
         let role = Role::Admin { name: Name::new(name).ok()? };
         let identity = Identity { cluster: self.topology.cluster().clone(), role };
-        self.carrier.dialler((&self.net, &self.topology), (owner, env), identity)
+        self.carrier.dialler(&self.net, (owner, env), identity)
     }
 
     /// Kills every process and drops its state.

@@ -3,6 +3,7 @@
 //! - Messages: [`Net`] carries frames.
 //! - Quic: [`Net`] decides about datagrams only; quinn and rustls do the rest.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +13,8 @@ use atoll_node::runtime::env::{BoxFuture, Env};
 use atoll_prng::Prng;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::topology::Topology;
+use parking_lot::Mutex;
 
-use super::shape;
 use crate::exec::{Owner, ProcessId};
 use crate::net::{Dial, Net};
 use crate::plan::Tier;
@@ -30,7 +31,11 @@ pub(super) struct Quic {
     udp: UdpNet,
     authority: Authority,
     seed: u64,
+    identities: Identities,
 }
+
+/// The identity with which each node's process listened last, including nodes that joined later.
+type Identities = Arc<Mutex<BTreeMap<ProcessId, Identity>>>;
 
 /// Adapts `Net` to the simulated UDP layer.
 struct NetWire {
@@ -47,7 +52,7 @@ struct MessageDial {
 /// Connects a client on the QUIC tier.
 struct QuicDial {
     transport: Arc<dyn Transport>,
-    topology: Arc<Topology>,
+    identities: Identities,
 }
 
 impl Carrier {
@@ -64,7 +69,7 @@ impl Carrier {
         let authority =
             Authority::new(seed, topology.cluster().clone()).map_err(|error| error.to_string())?;
         let udp = UdpNet::new(Arc::new(NetWire { net: net.clone() }), seed);
-        Ok(Self::Quic(Box::new(Quic { udp, authority, seed })))
+        Ok(Self::Quic(Box::new(Quic { udp, authority, seed, identities: Identities::default() })))
     }
 
     /// A node's access to the network.
@@ -79,7 +84,8 @@ impl Carrier {
     ) -> Arc<dyn Transport> {
         match self {
             Self::Messages => Arc::new(net.listen(owner, identity)),
-            Self::Quic(_) => {
+            Self::Quic(quic) => {
+                quic.identities.lock().insert(owner.process, identity.clone());
                 let deps =
                     self.deps((owner, env), &identity).expect("the second tier has endpoints");
                 node_transport(&deps).expect("the address of a dead process is free")
@@ -90,15 +96,15 @@ impl Carrier {
     /// Creates a client's dialler.
     pub(super) fn dialler(
         &self,
-        (net, topology): (&Net, &Arc<Topology>),
+        net: &Net,
         (owner, env): (Owner, &Env),
         identity: Identity,
     ) -> Option<Arc<dyn Dial>> {
         match self {
             Self::Messages => Some(Arc::new(MessageDial { net: net.clone(), owner, identity })),
-            Self::Quic(_) => {
+            Self::Quic(quic) => {
                 let transport = client_transport(&self.deps((owner, env), &identity)?).ok()?;
-                Some(Arc::new(QuicDial { transport, topology: topology.clone() }))
+                Some(Arc::new(QuicDial { transport, identities: quic.identities.clone() }))
             }
         }
     }
@@ -157,11 +163,10 @@ impl Dial for MessageDial {
 
 impl Dial for QuicDial {
     fn dial(&self, to: ProcessId) -> BoxFuture<'static, Option<Arc<dyn Link>>> {
-        let node = u16::try_from(to.0).map(atoll_protocol::ids::NodeIndex).ok();
-        let identity = node.and_then(|node| shape::identity_of(&self.topology, node));
+        let identity = self.identities.lock().get(&to).cloned();
         let transport = self.transport.clone();
         Box::pin(async move {
-            let (identity, _) = identity?;
+            let identity = identity?;
             transport.connect(PeerAddress { address: Net::address(to), identity }).await.ok()
         })
     }
