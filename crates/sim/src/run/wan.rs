@@ -94,13 +94,13 @@ pub(super) fn check_drains(world: &mut World, load: &Load) {
         if world.plan().workload.lost_machines > 0 { World::all_up } else { World::is_connected };
     // Skip the check if any node started with an older release, because those have no flow control.
     while world.plan().knobs.all_run_at_least(Release::Sixth)
-        && !(is_back(world) && world.hinted() == 0 && world.reported_lag() < DRAINED_LAG)
+        && !(is_back(world) && world.hinted_by_members() == 0 && world.reported_lag() < DRAINED_LAG)
     {
         if world.exec.now() >= end {
             let detail = format!(
                 "after {limit:?}, the lag is {:?} and {} hints wait",
                 world.reported_lag(),
-                world.hinted()
+                world.hinted_by_members()
             );
             world.recorder.find("I37/P7 a load below the capacity drains", detail);
             break;

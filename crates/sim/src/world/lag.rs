@@ -4,22 +4,32 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use atoll_node::server::node::Node;
+
 use super::World;
 use crate::history::{Affected, Outage};
 
 const INVARIANT: &str = "I38 the reported lag is never too low";
 
 impl World {
-    /// The greatest lag that a running member reports.
-    pub(crate) fn reported_lag(&self) -> Duration {
-        // A removed machine that still runs is refused by all nodes, so its lag grows forever.
+    /// The running members. A removed machine that still runs is refused by all nodes, so its hints and its lag stay forever.
+    fn running_members(&self) -> impl Iterator<Item = &Node> {
         let newest = self.newest_topology();
-        let members = Vec::from_iter(newest.iter().flat_map(|topology| topology.node_indices()));
         self.nodes
             .iter()
-            .filter(|member| members.contains(&member.own.0))
-            .filter_map(|member| member.life.as_ref())
-            .flat_map(|(_, node)| node.coordinator().replication_lag())
+            .filter(move |member| newest.as_ref().is_some_and(|of| of.has(member.own.0)))
+            .filter_map(|member| Some(&member.life.as_ref()?.1))
+    }
+
+    /// The number of pending hints on the running members.
+    pub(crate) fn hinted_by_members(&self) -> u64 {
+        self.running_members().map(|node| node.handoff().waiting()).sum()
+    }
+
+    /// The greatest lag that a running member reports.
+    pub(crate) fn reported_lag(&self) -> Duration {
+        self.running_members()
+            .flat_map(|node| node.coordinator().replication_lag())
             .map(|(_, lag)| lag)
             .max()
             .unwrap_or_default()
