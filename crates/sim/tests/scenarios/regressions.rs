@@ -342,3 +342,11 @@ fn a_purge_during_the_last_repair_is_no_loss() {
 fn a_backlog_drains_beside_purges_and_repairs() {
     Scenario::drawn(include_str!("backlog_beside_purges.json")).run();
 }
+
+/// The repair of a table fetched all newer records in its range from another datacenter, and waited for a placement group that no
+/// longer existed (I37).
+#[test]
+#[ignore = "slow"]
+fn a_table_is_repaired_over_a_busy_link() {
+    Scenario::drawn(include_str!("salvage_over_a_busy_link.json")).run();
+}

@@ -1,13 +1,15 @@
 //! Fetches locally unreadable leaves from all other replicas, for `gather.rs`.
 //!
-//! The nearest replica sends all its records. The others list their digests, and send only the records that differ, so a repair
-//! moves little data between datacenters.
+//! A replica in this datacenter sends all its records. The others list their digests, and send only the records that this node has
+//! neither received nor stored outside the damage, so a repair moves little data between datacenters.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::merkle::{Holding, Leaf, record_digest};
+use atoll_protocol::record::PIECE_BYTES_MAX;
+use atoll_protocol::wire::{RECORDS_BYTES_MAX, RECORDS_MAX};
 use atoll_storage::KeyRange;
 use bytes::Bytes;
 
@@ -17,6 +19,7 @@ use super::purged::Repaired;
 use super::ranges::is_within;
 use super::state::Initiator;
 use crate::mutants::{Mutant, seeded_bug};
+use crate::store::replica::Replica;
 
 /// The pause before busy partitions are tried again: about one round trip between regions.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
@@ -88,6 +91,7 @@ impl Initiator {
                     match self.claimed(*peer, tree.partition, fetching).await {
                         Err(RepairError::Busy)
                             if self.env.mono().since(progressed) < BUSY_MAX
+                                && self.has_group_of(tree)
                                 && !seeded_bug(Mutant::BusyPeerRestartsSalvage) =>
                         {
                             break;
@@ -110,6 +114,30 @@ impl Initiator {
         }
     }
 
+    /// Whether the placement group of `tree` still exists. After a change of factors, peers call it busy forever.
+    fn has_group_of(&self, tree: MerkleTreeId) -> bool {
+        !self.cluster.view().keyspaces_of(tree.sets).is_empty()
+    }
+
+    /// Joins the `holdings` that have an exact local copy outside the damage, as if the peer had sent them. That makes them durable
+    /// above the damage. Returns the keys of the others.
+    async fn join_intact(
+        &self,
+        holdings: Vec<Holding>,
+        repaired: &mut Repaired,
+    ) -> Result<Vec<Bytes>, RepairError> {
+        let (mut left, mut missing) = (holdings.into_iter(), Vec::new());
+        while !left.as_slice().is_empty() {
+            let replica = self.local.replica.clone();
+            let read = move || (intact_copies(&replica, &mut left, &mut missing), left, missing);
+            let intact;
+            (intact, left, missing) = self.env.background(read).await;
+            repaired.received.note(&intact);
+            self.local.join_records(intact).await?;
+        }
+        Ok(missing)
+    }
+
     fn by_tree(&self, leaves: Leaves) -> BTreeMap<MerkleTreeId, Remaining> {
         let mut leaves = Vec::from_iter(leaves);
         leaves.sort_by_key(|((peer, _), _)| self.is_remote(*peer));
@@ -128,7 +156,7 @@ impl Initiator {
         wanted: &[KeyRange],
         repaired: &mut Repaired,
     ) -> Result<(), RepairError> {
-        if repaired.received.records.is_empty() {
+        if repaired.received.records.is_empty() && !self.is_remote(peer) {
             return self
                 .fetch_everything((peer, tree), leaves.to_vec(), Some(wanted), repaired)
                 .await;
@@ -139,11 +167,34 @@ impl Initiator {
             let (mut holdings, more) = self.holdings_of((peer, tree), leaves, after).await?;
             after = holdings.last().filter(|_| more).map(|last| last.key.clone());
             holdings.retain(|of| is_within(wanted, &of.key) && !repaired.received.has(of));
-            self.fetch(peer, holdings.into_iter().map(|of| of.key).collect(), repaired).await?;
+            let missing: Vec<Bytes> = self.join_intact(holdings, repaired).await?;
+            self.fetch(peer, missing, repaired).await?;
             if after.is_none() {
                 return Ok(());
             }
             self.rest_after(step).await;
         }
     }
+}
+
+/// Takes `holdings` until their exact local copies would fill a message. Adds the keys without such a copy to `missing`.
+fn intact_copies(
+    replica: &Replica,
+    holdings: &mut impl Iterator<Item = Holding>,
+    missing: &mut Vec<Bytes>,
+) -> Vec<(Bytes, Bytes)> {
+    let (mut intact, mut bytes) = (Vec::new(), 0);
+    for Holding { key, digest } in holdings.take(RECORDS_MAX) {
+        match replica.readable_remains(&key) {
+            Some(record) if record.len() <= PIECE_BYTES_MAX && record_digest(&record) == digest => {
+                bytes += record.len();
+                intact.push((key, record));
+            }
+            _ => missing.push(key),
+        }
+        if bytes >= RECORDS_BYTES_MAX {
+            break;
+        }
+    }
+    intact
 }

@@ -60,6 +60,11 @@ impl Replica {
         Ok((keys, next))
     }
 
+    /// The record of the stored key `key` without its unreadable entries, if anything can be read. Blocks on disk.
+    pub(crate) fn readable_remains(&self, key: &[u8]) -> Option<Bytes> {
+        self.inner.engine.remains(key).ok()?.value
+    }
+
     /// Whether `key` has a value behind damage that was purged according to `frontier` and `held`. Blocks on disk.
     pub(crate) fn has_purged_remains(&self, state: &PeerRecord) -> Result<bool, ReplicaError> {
         let unchecked = PeerRecord { key: state.key.clone(), frontier: None, held: None };
