@@ -17,6 +17,9 @@ const SLOT: Duration = Duration::from_mins(1);
 /// How long peaks are kept: a day, plus a margin.
 const KEPT: Duration = Duration::from_hours(26);
 
+/// The highest speed-up of the windows over individual samples. Samples are at least a second apart, and one must not decide.
+const SAMPLE_HASTE_MAX: u32 = 15;
+
 /// A datacenter's demand over time, in thousandths of a server.
 #[derive(Clone, Debug)]
 pub struct History {
@@ -45,7 +48,7 @@ impl History {
             }
             _ => self.slots.push_back((now, demand)),
         }
-        let (recent, kept) = (RECENT / self.haste, KEPT / self.haste);
+        let (recent, kept) = (self.sampled(RECENT), KEPT / self.haste);
         while self.recent.front().is_some_and(|(at, _)| now.since(*at) > recent) {
             self.recent.pop_front();
         }
@@ -56,8 +59,13 @@ impl History {
         assert!(self.slots.back().is_some_and(|(_, most)| *most >= demand), "a slot has its most");
     }
 
+    /// The real length of a window over individual samples.
+    fn sampled(&self, span: Duration) -> Duration {
+        span / self.haste.min(SAMPLE_HASTE_MAX)
+    }
+
     fn within(&self, now: MonoTime, span: Duration) -> impl Iterator<Item = u64> {
-        let span = span / self.haste;
+        let span = self.sampled(span);
         let recent = self.recent.iter().filter(move |(at, _)| now.since(*at) <= span);
         recent.map(|(_, demand)| *demand)
     }
@@ -80,7 +88,7 @@ impl History {
     /// Extrapolates the last five minutes of demand by `ahead`. Never less than the mean of the last minute.
     pub fn trend(&self, now: MonoTime, ahead: Duration) -> u64 {
         let present = self.mean(now, SLOT);
-        let half = RECENT / self.haste / 2;
+        let half = self.sampled(RECENT) / 2;
         let (mut earlier, mut later) = ((0, 0), (0, 0));
         for (at, demand) in &self.recent {
             let (sum, count) = if now.since(*at) > half { &mut earlier } else { &mut later };
@@ -166,6 +174,18 @@ mod tests {
         assert!(history.covers(now, Duration::from_hours(24)));
         assert!(!history.covers(now, Duration::from_hours(30)), "no more is kept");
         assert_eq!(history.most(now, Duration::from_hours(2)), 100);
+    }
+
+    #[test]
+    fn one_sample_does_not_decide_under_haste() {
+        let rules = Rules { haste: 200, ..Rules::default() };
+        let (mut history, mut now) = (History::new(&rules), MonoTime::ZERO);
+        for demand in [100; 60].into_iter().chain([1_000]) {
+            now = now.after(Duration::from_secs(1));
+            history.note(now, demand);
+        }
+        assert_eq!(history.least(now, Duration::from_secs(30)), 100);
+        assert!(history.trend(now, rules.hastened(rules.lead) * 2) < 400);
     }
 
     #[test]

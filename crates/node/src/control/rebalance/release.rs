@@ -208,7 +208,9 @@ impl Moves {
         for partition in &partitions {
             replica.marks().mark_all(*partition);
         }
-        tracing::info!(partitions = partitions.len(), "dropped data that other nodes own now");
+        if !partitions.is_empty() {
+            tracing::info!(partitions = partitions.len(), "dropped data that other nodes own now");
+        }
         Ok(())
     }
 }

@@ -237,7 +237,7 @@ pub fn decide(rules: &Rules, group: &Group, moment: &Moment<'_>) -> Decision {
     let share = needed * 1_000 / capacity.max(1);
     let is_small = group.racks.values().any(|of| of.len() < usize::from(rules.per_rack_min));
     let fewest = if is_small { group.racks.len() * usize::from(rules.per_rack_min) } else { 0 };
-    let mean = demand * 1_000 / capacity.max(1);
+    let mean = demand * 1_000 / (group.serving().count() as u64 * SERVER).max(1);
     let is_hot = |server: &&Server| server.told.is_some_and(|(load, _)| load >= HOT_KEY_LOAD);
     let hot = group.serving().find(is_hot).filter(|_| mean <= SCALE_OUT_LOAD);
     let with_spare =

@@ -239,6 +239,16 @@ fn limits_hold_and_a_hot_key_is_named() {
     assert_eq!(calm.decide(&hot), Decision::Stay(Why::Hot(name("eu-c-0"))));
 }
 
+#[test]
+fn busy_servers_beside_starting_ones_have_no_hot_key() {
+    let mut growing = group(2, 1_000);
+    for server in growing.racks.values_mut().flatten().filter(|of| of.kind == Kind::Elastic) {
+        (server.kind, server.told) = (Kind::Coming, None);
+    }
+    let decision = Scene::steady(Duration::from_mins(10), 3_000).decide(&growing);
+    assert!(!matches!(decision, Decision::Stay(Why::Hot(_))), "{decision:?}");
+}
+
 proptest! {
     /// For any input, no rack grows beyond its limit, no datacenter has fewer servers than replicas, racks stay equal in size,
     /// and no server is removed while another fails to report its load.
