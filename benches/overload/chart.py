@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from cells import LIMITS, WORKLOADS
 from outcomes import Outcome
-from svg import BLUE, DASHED, GREEN, GREY, GRID, INK, PURPLE, RED, document, line, text
+from svg import BLUE, DASHED, GREEN, GREY, GRID, INK, PURPLE, RED, document, legend, line, text
 
 WIDTH, HEIGHT = 740, 290
 LEFT, TOP, BOTTOM, GAP = 58, 34, 210, 20
@@ -23,11 +23,9 @@ def draw(outcomes: list[Outcome]) -> str:
     ]
     for index, limit in enumerate(LIMITS):
         parts += _panel(index, limit, outcomes, x_max, y_max)
-    legend = [(label, COLOURS[name], "") for name, label in WORKLOADS.items()]
-    for index, (label, colour, style) in enumerate([*legend, ("ideal", GREY, DASHED)]):
-        x, y = LEFT + 30 + 130 * index, HEIGHT - 18
-        parts.append(line([(x, y), (x + 22, y)], colour, ' stroke-width="2"' + style))
-        parts.append(text(x + 28, y + 4, label, ' text-anchor="start"'))
+    wide = ' stroke-width="2"'
+    entries = [(label, COLOURS[name], wide) for name, label in WORKLOADS.items()]
+    parts += legend(LEFT + 30, HEIGHT - 18, [*entries, ("ideal", GREY, wide + DASHED)])
     title = "Successful requests by offered load, as multiples of the capacity"
     return document(WIDTH, HEIGHT, title, parts)
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from batches import send_batch, send_pipeline
 from limited import LimitedCluster
 from loopback import Failure, note
-from senders import fill, send
+from senders import send, set_up
 from spikes import CLOSED_DEADLINE_SECONDS, wait_for_backlog
 from tally import describe, total
 
@@ -96,10 +96,7 @@ def print_table(comparisons: list[Comparison]) -> None:
 
 def _prepare(cluster: LimitedCluster) -> None:
     """The warm-up lets the nodes acquire leases, and measure the limited disk or link."""
-    cluster.launch()
-    if cluster.cell.workload == "get":
-        fill(cluster)
-    cluster.restrict()
+    set_up(cluster)
     send(cluster, f"--closed {WARMUP_CALLERS}", WARMUP_SECONDS, CLOSED_DEADLINE_SECONDS)
 
 

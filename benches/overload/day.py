@@ -13,7 +13,7 @@ from day_record import SPIKE_LOAD, Census, Day, Mark, Plan, Traffic
 from limited import KEYSPACE
 from loopback import Failure, note
 from provider import ElasticCluster, Provider
-from senders import DEADLINE_SECONDS, IN_FLIGHT_MAX, loadgen, tally_of
+from senders import DEADLINE_SECONDS, IN_FLIGHT_MAX, loadgen, set_up, tally_of
 from spikes import find_capacity
 
 # The two hours before a scale-in take 36 s.
@@ -30,8 +30,7 @@ def play(build: Path, folder: Path, plan: Plan) -> Day:
         try:
             provider = Provider(cluster, is_reliable=plan.has_reliable_provider)
             serving = pool.submit(provider.serve, stopped)
-            cluster.launch()
-            cluster.restrict()
+            set_up(cluster)
             capacity = find_capacity(cluster)
             cluster.wait_healthy()
             cluster.atoll("scale", "set", "eu", f"--max={plan.per_rack_max}", f"--haste={HASTE}")

@@ -7,7 +7,7 @@ from statistics import mean
 
 from day_record import Day
 from limited import NODES_PER_DC
-from svg import BLUE, DASHED, GREEN, GREY, GRID, INK, PURPLE, RED, document, line, text
+from svg import BLUE, DASHED, GREEN, GREY, GRID, INK, PURPLE, RED, document, legend, line, text
 
 WIDTH, HEIGHT = 740, 430
 LEFT, RIGHT = 72, 716
@@ -72,11 +72,9 @@ def _requests(day: Day) -> Iterator[str]:
     most = max(value for *_, points in series for _, value in points) * 1.04
     panel = Panel(REQUESTS_TOP, REQUESTS_BOTTOM, day.plan.seconds, most)
     yield from panel.axis("requests per second", _tick_step(most))
-    for index, (label, colour, style, points) in enumerate(series):
+    for _, colour, style, points in series:
         yield line([panel.at(*point) for point in points], colour, style)
-        x, y = LEFT + 70 + 130 * index, HEIGHT - 20
-        yield line([(x, y), (x + 22, y)], colour, style)
-        yield text(x + 28, y + 4, label, START)
+    yield from legend(LEFT + 70, HEIGHT - 20, [each[:3] for each in series])
 
 
 def _nodes(day: Day, panel: Panel) -> Iterator[str]:

@@ -33,7 +33,15 @@ class Run:
     duration: float
 
 
-def fill(cluster: LimitedCluster) -> None:
+def set_up(cluster: LimitedCluster) -> None:
+    """Starts the cluster, and applies its limit once it has its data."""
+    cluster.launch()
+    if cluster.cell.workload == "get":
+        _fill(cluster)
+    cluster.restrict()
+
+
+def _fill(cluster: LimitedCluster) -> None:
     """Writes the keys that gets read."""
     options = f"load --keyspace {KEYSPACE} --level ALL --closed 256 --deadline 30s"
     if tally_of(loadgen(cluster, options)["total"]).successes != KEYS_READ:

@@ -11,7 +11,7 @@ from pathlib import Path
 from limited import LimitedCluster
 from loopback import Failure, note
 from outcomes import BASE_LOAD, Outcome, Second, Step
-from senders import DEADLINE_SECONDS, fill, send
+from senders import DEADLINE_SECONDS, send, set_up
 from tally import REFUSED, UNKNOWN, Tally, total
 
 # Rates omit the last half second of a run, which includes all later replies.
@@ -34,10 +34,7 @@ CLOSED_GAIN_MIN = 1.05
 
 def measure(cluster: LimitedCluster, loads: Iterable[float], outcome: Outcome) -> None:
     """Fills `outcome`, which keeps the completed steps after a failure."""
-    cluster.launch()
-    if cluster.cell.workload == "get":
-        fill(cluster)
-    cluster.restrict()
+    set_up(cluster)
     outcome.capacity = find_capacity(cluster)
     for load in sorted({BASE_LOAD, *loads}):
         wait_for_backlog(cluster)

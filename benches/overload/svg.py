@@ -1,6 +1,6 @@
 """The colours and SVG elements of the charts."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 INK, GRID, GREY = "#1f2937", "#dde2e9", "#8793a3"
 # Okabe and Ito's colours, which colour-blind readers can tell apart.
@@ -26,3 +26,11 @@ def line(points: Iterable[tuple[float, float]], colour: str, style: str = "") ->
 
 def text(x: float, y: float, label: str, style: str = "") -> str:
     return f'<text x="{x:.0f}" y="{y:.0f}"{style}>{label}</text>'
+
+
+def legend(left: float, y: float, entries: Iterable[tuple[str, str, str]]) -> Iterator[str]:
+    """One row of entries, each with its label, colour and line style."""
+    for index, (label, colour, style) in enumerate(entries):
+        x = left + 130 * index
+        yield line([(x, y), (x + 22, y)], colour, style)
+        yield text(x + 28, y + 4, label, ' text-anchor="start"')
