@@ -16,7 +16,9 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use atoll_protocol::admission;
-use atoll_protocol::dispatch::{Access, AttemptError, Dispatch, NodeHealth, Reach, shows_old_view};
+use atoll_protocol::dispatch::{
+    Access, AttemptError, Dispatch, Feedback, NodeHealth, Reach, shows_old_view,
+};
 use atoll_protocol::frame::Frame;
 use atoll_protocol::ids::NodeIndex;
 use atoll_protocol::wire::{ClusterMismatch, Request};
@@ -31,10 +33,14 @@ use crate::cluster::Snapshot;
 use crate::error::{Error, Operation, Outcome};
 use crate::link::{Admitted, Link, Peer, RequestSlot};
 use crate::runtime;
+use crate::window::feedback_of_error;
 use hedge::Overdue;
 
 /// The longest wait for a move to a rebuilt cluster, which takes the refresher's pause and five round trips of up to 300 ms.
 const MOVE_WAIT: Duration = Duration::from_secs(2);
+
+/// The longest delay of a refusal: what overloaded nodes usually ask for.
+const REFUSAL_PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// The state of a running job.
 struct Run<'a> {
@@ -62,8 +68,23 @@ type Attempted = Result<Answer, Box<Unanswered>>;
 impl Dispatcher {
     /// Runs `job` to its answer.
     pub(crate) async fn run(&self, job: &Job) -> Result<Answer, Error> {
-        Run::new(self, job).attempts().await
+        let error: Error = match Run::new(self, job).attempts().await {
+            Ok(answer) => return Ok(answer),
+            Err(error) => error,
+        };
+        if let Some(pause) = refusal_pause(&error, job.limits.left()) {
+            Box::pin(tokio::time::sleep(pause)).await;
+        }
+        Err(error)
     }
+}
+
+/// How long a refusal by an overloaded node is withheld from the caller. Callers in a loop would otherwise send their next request
+/// at once, and refusals would take the CPU time of the admitted requests.
+fn refusal_pause(error: &Error, left: Duration) -> Option<Duration> {
+    let wanted: Duration =
+        error.retry_after().filter(|_| feedback_of_error(error) == Feedback::Refused)?;
+    Some(wanted.min(REFUSAL_PAUSE_MAX).min(left / 4))
 }
 
 impl Attempt<'_> {
@@ -390,4 +411,25 @@ impl<'a> Run<'a> {
 fn dispatch_of(job: &Job) -> Dispatch {
     let Limits { allowed, attempt_timeout, attempts_max, .. } = job.limits;
     Dispatch::new(job.access(), allowed, attempt_timeout, attempts_max)
+}
+
+#[cfg(test)]
+mod tests {
+    use atoll_protocol::limits::Limit;
+    use atoll_protocol::wire::Failure;
+
+    use super::*;
+
+    #[test]
+    fn only_an_overload_slows_the_caller_and_never_beyond_its_deadline() {
+        let pause = |what, left_ms| {
+            let failure = Failure::Overloaded { what, retry_after: Duration::from_secs(1) };
+            let error =
+                Error::Failed { node: "n1".parse().unwrap(), operation: Operation::Write, failure };
+            refusal_pause(&error, Duration::from_millis(left_ms)).map(|pause| pause.as_millis())
+        };
+        assert_eq!(pause(Limit::OperationsInflight, 1_000), Some(100));
+        assert_eq!(pause(Limit::OperationsInflight, 40), Some(10));
+        assert_eq!(pause(Limit::ClientRate, 1_000), None);
+    }
 }
