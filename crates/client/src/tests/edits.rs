@@ -24,9 +24,10 @@ fn refuse(code: ErrorCode) -> Act {
     Act::Fail(Failure::coded(code, "scripted"))
 }
 
-/// Whether the last request was a put whose context names the key and covers nothing.
+/// Whether the context of the last put names the key and covers nothing.
 fn last_put_covers_nothing(cluster: &FakeCluster) -> bool {
-    let Some((_, Request::Put(put))) = cluster.data_requests().pop() else { panic!("not a put") };
+    let last = cluster.data_requests().into_iter().rfind(|(_, of)| matches!(of, Request::Put(_)));
+    let Some((_, Request::Put(put))) = last else { panic!("no put") };
     let context = version::Context::decode_any(&put.context.unwrap()).unwrap();
     context.entries().next().is_none()
 }

@@ -200,7 +200,7 @@ fn servers_that_do_not_run_in_time_are_given_up() {
     assert!(!silent.holds_data(index), "nothing was copied yet");
     let given_up = advance(&silent, Some(&reported), at(21));
     assert!(!given_up.has(index) && stages(&given_up) == [Stage::Unwanted]);
-    assert_eq!(given_up.scaling().of(&eu()).unwrap().failures, 1, "it was in the cluster");
+    assert_eq!(given_up.scaling().of(&eu()).unwrap().failed_orders(), 1);
     let id = DirectoryId(7);
     let directory = DirectoryVersion { id, generation: 0 };
     let started = late.after(&[Edit::Directories(vec![(index, directory)])]).unwrap();
