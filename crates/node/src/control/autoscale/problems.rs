@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use atoll_protocol::scale::{DcScaling, Decision, Group, Kind, Server, Why};
+use atoll_protocol::scale::{DcScaling, Decision, Group, Kind, ScaleChange, Server, Why};
 use atoll_protocol::time::MonoTime;
 
 use super::Scaling;
@@ -76,7 +76,16 @@ impl Problems {
         } else if lacks_servers && agreed.has_too_many_unwanted(group.racks.len()) {
             Some("the scaling command does not terminate servers")
         } else {
-            (lacks_servers && agreed.failed_orders() > 0).then_some("ordered servers did not join")
+            // Earlier failures are over once the latest order has joined.
+            let mut latest = agreed
+                .events
+                .iter()
+                .rev()
+                .take_while(|of| !matches!(of.change, ScaleChange::Out(_)));
+            let is_open: bool = group.servers().any(is_awaited)
+                || latest.any(|of| of.change == ScaleChange::Failed);
+            (lacks_servers && is_open && agreed.failed_orders() > 0)
+                .then_some("ordered servers did not join")
         }
     }
 }
