@@ -36,6 +36,9 @@ const NEIGHBOURS_MAX: usize = 16;
 /// How long they are used before they are chosen again.
 const NEIGHBOURS_LIFETIME: Duration = Duration::from_secs(1);
 
+/// The longest round trip within a datacenter, including some queueing.
+const NEARBY_RTT_MAX: Duration = Duration::from_millis(10);
+
 /// The cluster at one moment.
 #[derive(Debug)]
 pub(crate) struct Snapshot {
@@ -176,6 +179,12 @@ impl Snapshot {
         let mut known = self.neighbours.lock();
         known.take_if(|(nodes, until)| nodes.is_empty() || now >= *until);
         known.get_or_insert_with(sample).0.clone()
+    }
+
+    /// Whether this client runs in its datacenter, judged by the round trip to a connected node.
+    pub(crate) fn is_nearby(&self, now: Instant) -> bool {
+        let mut peers = self.neighbours(now).into_iter().filter_map(|node| self.peer(node));
+        peers.any(|peer| matches!(peer.condition(now), Condition::Up { rtt, .. } if rtt <= NEARBY_RTT_MAX))
     }
 
     /// All nodes that hold data.

@@ -149,7 +149,8 @@ async fn run_all(requests: Vec<BatchRequest>) -> Vec<Result<BatchResult, Error>>
         Ok([single]) => return vec![single.run().await],
         Err(requests) => requests,
     };
-    let sized = requests.into_iter().enumerate().map(|item| (item.1.value_bytes(), item)).collect();
+    let sized =
+        requests.into_iter().enumerate().map(|item| (item.1.window_bytes(), item)).collect();
     let run = |slot, (index, request): (usize, BatchRequest)| async move {
         (index, request.run_in(slot).await)
     };
@@ -159,9 +160,11 @@ async fn run_all(requests: Vec<BatchRequest>) -> Vec<Result<BatchResult, Error>>
 }
 
 impl BatchRequest {
-    fn value_bytes(&self) -> usize {
+    fn window_bytes(&self) -> usize {
         match self {
-            Self::Set(Set { write, .. }) | Self::Put(Put { write, .. }) => write.value.len(),
+            Self::Set(Set { target, write, .. }) | Self::Put(Put { target, write, .. }) => {
+                target.keyspace.window_bytes(write.value.len(), Some(target.level))
+            }
             Self::Get(_) | Self::Delete(_) | Self::Touch(_) => 0,
         }
     }

@@ -14,6 +14,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use atoll_protocol::dispatch::Window;
 use atoll_protocol::ids::{Name, NameError};
 use atoll_protocol::keyspace::{Conflict, ExpectedKeyspace};
 use atoll_protocol::limits::KEY_BYTES_MAX;
@@ -135,6 +136,18 @@ impl Keyspace {
     #[doc(hidden)]
     pub fn default_deadline(&self) -> Duration {
         self.profile.deadline
+    }
+
+    /// What `bytes` of values count for in a window, if they are written at `level` or the default
+    /// one. Not a stable interface.
+    #[doc(hidden)]
+    pub fn window_bytes(&self, bytes: usize, level: Option<Level>) -> usize {
+        let (snapshot, level) =
+            (self.dispatcher.snapshot(), level.unwrap_or(self.profile.write_level));
+        match bytes > 0 && snapshot.is_nearby(crate::runtime::now()) {
+            true => Window::weigh(bytes, level, snapshot.topology().dcs().len()),
+            false => bytes,
+        }
     }
 
     /// Binds the handle to a session.

@@ -170,7 +170,8 @@ pub(super) async fn serve(
         }
     }
     let deadline = env.mono().after(TIMEOUT_MAX);
-    let largest = |steps: &[Step]| steps.iter().map(|step| step.value.len()).max().unwrap_or(0);
+    let bytes = |step: &Step| keyspace.window_bytes(step.value.len(), step.options.level);
+    let largest = |steps: &[Step]| steps.iter().map(bytes).max().unwrap_or(0);
     let keys: Vec<_> = by_key.into_values().map(|steps| (largest(&steps), steps)).collect();
     let run = |slot, steps| run(env, &keyspace, slot, steps, deadline, &collected);
     Window::default().run_all(keys, run).collect::<()>().await;

@@ -175,6 +175,11 @@ impl Database {
         Some(reply)
     }
 
+    /// What a write of `bytes` counts for in a window.
+    pub(super) fn window_bytes(&self, bytes: usize) -> usize {
+        self.backend.service.window_bytes(&self.open, self.level, bytes)
+    }
+
     /// One reply for each operation.
     pub(super) async fn execute(
         &self,

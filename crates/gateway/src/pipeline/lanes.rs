@@ -326,7 +326,9 @@ fn request(
     id: LaneId,
     operations: Vec<Operation>,
 ) -> BoxFuture<'static, Finished> {
-    let bytes = |of: &Operation| if of.right() == Right::Read { READ_BYTES } else { of.size() };
+    let bytes = |of: &Operation| {
+        if of.right() == Right::Read { READ_BYTES } else { database.window_bytes(of.size()) }
+    };
     let slot = window.enter(operations.iter().map(bytes).sum());
     Box::pin(async move {
         let replies = database.execute(slot, &id.1, operations).await;

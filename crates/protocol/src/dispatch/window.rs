@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use crate::limits::{CONNECTION_REQUEST_BYTES_MAX, Limit};
 use crate::mutants::{Mutant, seeded_bug};
+use crate::quorum::Level;
 use crate::time::MonoTime;
 use crate::wire::Failure;
 
@@ -20,6 +21,12 @@ const BYTES_FIRST: usize = 128 << 10;
 
 /// Latency alone does not lower the limit below this, because it may come from a slow replica and not from a queue.
 const BYTES_FLOOR: usize = BYTES_FIRST / 4;
+
+/// Values that stay in one datacenter count with one part in this many, so the first round trip carries 4 MiB of them.
+const LOCAL_DIVISOR: usize = 32;
+
+/// The part of the timeout up to which a latency is taken as normal for the path.
+const UNQUEUED_SHARE_MAX: f64 = 0.6;
 
 /// The limit grows by at most this multiple of the bytes served, and so eightfold per round trip.
 const GROWTH: usize = 7;
@@ -51,6 +58,8 @@ pub struct Window {
     reply_bytes: usize,
     /// The lowest latency since the window was last empty.
     base: Option<Duration>,
+    /// The highest latency above the target that a request had without a queue, as a write has beside fast reads.
+    unqueued: Duration,
     halved_at: Option<MonoTime>,
     /// The first refusal since the last success.
     stalled_since: Option<MonoTime>,
@@ -109,6 +118,7 @@ impl Default for Window {
             refused: 0,
             reply_bytes: 0,
             base: None,
+            unqueued: Duration::ZERO,
             halved_at: None,
             stalled_since: None,
         }
@@ -121,6 +131,12 @@ impl Window {
 
     /// The bytes that each key counts for, in addition to its values.
     pub const KEY_BYTES: usize = 512;
+
+    /// What `bytes` of values count for, if they are written at `level` from within one of `dcs` datacenters.
+    pub fn weigh(bytes: usize, level: Level, dcs: usize) -> usize {
+        let is_local: bool = dcs == 1 || level.is_local() || level == Level::One;
+        if is_local { bytes / LOCAL_DIVISOR } else { bytes }
+    }
 
     /// The bytes that may be in flight.
     pub fn limit(&self) -> usize {
@@ -166,6 +182,9 @@ impl Window {
             Feedback::Served(reply_bytes) => {
                 (self.reply_bytes, self.stalled_since) = (reply_bytes, None);
                 let served: usize = entry.request_bytes + reply_bytes;
+                if ahead - entry.bytes < BYTES_FLOOR && latency > self.target(latency, timeout) {
+                    self.unqueued = latency.min(timeout.mul_f64(UNQUEUED_SHARE_MAX));
+                }
                 let target: Duration = self.target(latency, timeout);
                 // The requests ahead probably had replies of the same size.
                 let fitting: u128 = ahead as u128 * served as u128 * target.as_micros()
@@ -200,7 +219,7 @@ impl Window {
         self.entries -= 1;
         self.bytes -= entry.bytes;
         if self.entries == 0 {
-            self.base = None;
+            (self.base, self.unqueued) = (None, Duration::ZERO);
         }
     }
 
@@ -217,6 +236,7 @@ impl Window {
     /// The latency to aim for, after a request has taken `latency`.
     fn target(&mut self, latency: Duration, timeout: Duration) -> Duration {
         let base: Duration = *self.base.insert(self.base.map_or(latency, |base| base.min(latency)));
+        let base: Duration = base.max(self.unqueued);
         // Group commit needs more than two batches in flight for its full rate.
         base + timeout.saturating_sub(base).min(SPARE_TIME_MAX.max(base * 4)).mul_f64(QUEUE_SHARE)
     }

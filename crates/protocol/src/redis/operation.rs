@@ -123,6 +123,18 @@ impl Operation {
         }
     }
 
+    /// Whether a short request may be answered with the whole value.
+    pub fn may_return_value(&self) -> bool {
+        self.steps().iter().any(|step| match step {
+            Step::Cache(cache) => cache.action == CacheAction::Get,
+            Step::Script(_) | Step::Dump => true,
+            _ => step.command().is_some_and(|command| {
+                command.right == Right::Read
+                    || matches!(command.name, "getex" | "getdel" | "getset")
+            }),
+        })
+    }
+
     /// Whether it runs a script.
     pub fn has_script(&self) -> bool {
         self.steps().iter().any(|step| matches!(step, Step::Script(_)))

@@ -9,7 +9,7 @@
 //! - Shares are multiples of what remains free, so readers that stall leave memory for the others.
 //! - A reader with room may reserve any size, so the largest record always fits.
 //! - Peers have their own pool, and their reads wait for no other node. Coordinators therefore cannot block each other.
-//! - Small reads reserve nothing, and never wait. The limits on requests bound them.
+//! - Small reads reserve nothing and never wait, unless their keyspace allows records that are large for this node's memory.
 
 mod pool;
 mod reader;
@@ -55,10 +55,11 @@ impl ReadMemory {
         let bytes: u64 = memory.map_or(POOL_BYTES, |memory| {
             (memory / 16).clamp(POOL_BYTES_MIN, POOL_BYTES).max(memory / 512)
         });
-        let pool = |bytes| Arc::new(Pool::new(usize::try_from(bytes).unwrap_or(usize::MAX)));
+        let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
+        let pool = |bytes| Arc::new(Pool::new(size(bytes)));
         let (by_name, by_peer) = Default::default();
         Self {
-            clients: pool(bytes),
+            clients: Arc::new(Pool::new(size(bytes)).within(memory.map_or(0, size))),
             peers: pool(bytes),
             records: pool(2 * bytes),
             by_name,

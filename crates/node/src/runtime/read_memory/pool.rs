@@ -11,6 +11,8 @@ const WAITING_MAX: usize = 16_384;
 #[derive(Default)]
 pub(super) struct Pool {
     limit: usize,
+    /// How many such pools the node's memory would hold; 0 if reads have no minimum.
+    per_memory: usize,
     used: AtomicUsize,
     waiting: AtomicUsize,
     refusals: AtomicUsize,
@@ -26,6 +28,16 @@ pub(super) struct Waiting<'a>(&'a Pool);
 impl Pool {
     pub(super) fn new(limit: usize) -> Self {
         Self { limit, ..Self::default() }
+    }
+
+    /// Makes reads reserve so much that they fit in `memory` even if all results have the largest size.
+    pub(super) fn within(self, memory: usize) -> Self {
+        Self { per_memory: memory / self.limit, ..self }
+    }
+
+    /// The smallest reservation for a result of up to `bytes_max`.
+    pub(super) fn reservation_min(&self, bytes_max: usize) -> usize {
+        bytes_max.checked_div(self.per_memory).unwrap_or(0)
     }
 
     pub(super) fn used(&self) -> usize {

@@ -185,7 +185,7 @@ impl Reader {
         match self.estimate(kind).load(Relaxed) {
             _ if kind.known_bytes > 0 => kind.known_bytes,
             0 => kind.first_bytes,
-            average => average as usize,
+            average => (average as usize).max(self.pool.reservation_min(kind.first_bytes)),
         }
     }
 

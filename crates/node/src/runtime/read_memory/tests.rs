@@ -73,3 +73,14 @@ async fn small_reads_never_wait_and_an_unexpected_large_one_is_repeated() {
     assert!(unexpected.await.is_ok() && next.await.is_ok());
     assert_eq!((reads.get(), memory.waiting(), memory.used()), (5, 0, 0));
 }
+
+#[test]
+fn small_replies_admit_no_more_reads_than_the_memory_holds_if_all_are_large() {
+    for (mebibytes, reads) in [(512, 103), (2_048, 410), (16_384, 5_000)] {
+        let reader = connection(&ReadMemory::new(Some(mebibytes << 20)), "a");
+        assert!(reader.try_reserve(large()).unwrap().settle(10));
+        let admitted =
+            Vec::from_iter(std::iter::from_fn(|| reader.try_reserve(large())).take(5_000));
+        assert_eq!(admitted.len(), reads);
+    }
+}

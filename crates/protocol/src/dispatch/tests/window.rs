@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::dispatch::{Feedback, Window, WindowEntry};
+use crate::quorum::Level;
 use crate::time::MonoTime;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -84,4 +85,41 @@ fn refusals_shrink_it_and_fail_no_request() {
 fn refusals_are_final_when_nothing_succeeds() {
     let totals = run(100, 1, 1, 0);
     assert!(totals.failed == 2_000 && totals.elapsed_ms < 3_100, "{totals:?}");
+}
+
+/// The round trips that `count` writes of `bytes` need behind one fast read, if each takes 500 ms.
+fn round_trips_after_a_read(mut count: usize, bytes: usize) -> u64 {
+    let mut window = Window::default();
+    let mut read = window.enter(0);
+    window.try_send(&mut read, at(0));
+    window.on_result(&mut read, Feedback::Served(0), TIMEOUT, at(1));
+    let mut rounds = 0;
+    while count > 0 {
+        let mut sent = Vec::new();
+        while count > 0 && window.has_room() {
+            let mut entry = window.enter(bytes);
+            window.try_send(&mut entry, at(rounds * 500));
+            sent.push(entry);
+            count -= 1;
+        }
+        rounds += 1;
+        for mut entry in sent {
+            window.on_result(&mut entry, Feedback::Served(0), TIMEOUT, at(rounds * 500));
+            window.leave(&mut entry);
+        }
+    }
+    rounds
+}
+
+#[test]
+fn a_fast_read_does_not_hold_back_slow_writes() {
+    assert!(round_trips_after_a_read(300, 8_000) <= 7);
+}
+
+#[test]
+fn only_values_for_other_datacenters_start_slowly() {
+    let round_trips =
+        |level, dcs| round_trips_after_a_read(16, Window::weigh(128 << 10, level, dcs));
+    assert_eq!([round_trips(Level::LocalQuorum, 3), round_trips(Level::All, 1)], [1, 1]);
+    assert!(round_trips(Level::Quorum, 3) > 1);
 }

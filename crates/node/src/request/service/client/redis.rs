@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use atoll_protocol::admission::Priority;
 use atoll_protocol::codec;
+use atoll_protocol::dispatch::Window;
 use atoll_protocol::identity::Identity;
 use atoll_protocol::keyspace::{ExpectedKeyspace, Keyspace};
 use atoll_protocol::quorum::Level;
@@ -106,6 +107,13 @@ impl RedisService {
         self.0.parts.deps.cluster.view().topology.has_data_types(keyspace.id)
     }
 
+    /// What a write of `bytes` counts for in a [`Window`], at `level` or the database's default.
+    pub fn window_bytes(&self, open: &OpenDatabase, level: Option<Level>, bytes: usize) -> usize {
+        let view = self.0.parts.deps.cluster.view();
+        let default = || self.0.default_level(&view, &open.keyspace, open.database, Right::Write);
+        Window::weigh(bytes, level.unwrap_or_else(default), view.topology.dcs().len())
+    }
+
     /// Runs `operations`, and returns a reply for each.
     ///
     /// # Errors
@@ -133,8 +141,11 @@ impl RedisService {
         deadline: MonoTime,
     ) -> Result<Vec<Reply>, Failure> {
         let parts = &self.0.parts;
-        let read = expected.filter(|_| request.right == Right::Read).map(|keyspace| {
-            (parts.coordinator.read_memory().client(&client.role), ReadKind::any_key(keyspace.id))
+        let is_read: bool =
+            request.right == Right::Read || operations.iter().any(Operation::may_return_value);
+        let read = expected.filter(|_| is_read).and_then(|keyspace| {
+            let kind = ReadKind::key(parts.deps.cluster.view().in_use.by_id(keyspace.id)?);
+            Some((parts.coordinator.read_memory().client(&client.role), kind))
         });
         let run = |request, operations, params| async move {
             let Some((reader, kind)) = read else {
