@@ -2,6 +2,8 @@
 //!
 //! The successor of a lost owner asks all remaining owners to seal the partition, including those in other datacenters.
 
+use std::time::Duration;
+
 use atoll_protocol::directory::ServingState;
 use atoll_protocol::ids::Epoch;
 use atoll_protocol::token::Partition;
@@ -15,9 +17,23 @@ use crate::mutants::{Mutant, seeded_bug};
 /// writes share.
 const AT_ONCE: usize = 256;
 
+/// The syncs until the requests of the previous epoch have ended: two to store the topology, and three for a put.
+const DRAIN_SYNCS: u32 = 5;
+
+/// The longest wait for those syncs, well below the timeout of the call.
+const DRAIN_MAX: Duration = Duration::from_secs(2);
+
+/// How much longer a seal waits on a slow disk. A put that it refused would have no time left for a second attempt.
+pub(super) fn drain_time(deps: &Deps) -> Option<Duration> {
+    deps.replica.slow_batch_time().map(|time| (time * DRAIN_SYNCS).min(DRAIN_MAX))
+}
+
 /// Starts rejecting requests planned before these partitions became joint. Returns the partitions whose previously accepted
 /// writes are all durable. A node that may be missing records returns none.
 pub(super) async fn seal(deps: &Deps, partitions: Vec<(Partition, Epoch)>) -> Vec<Partition> {
+    if let Some(time) = drain_time(deps) {
+        deps.env.sleep(time).await;
+    }
     let mut sealed = Vec::new();
     for batch in partitions.chunks(AT_ONCE) {
         sealed.extend(seal_batch(deps, batch.to_vec()).await);

@@ -219,6 +219,21 @@ async fn only_an_owner_that_has_everything_seals() {
     assert_eq!(seal(&deps, asked).await, [partition]);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_disk_lets_the_puts_in_flight_end_before_it_seals() {
+    let folder = tempfile::tempdir().unwrap();
+    let deps = first_of_three(&folder);
+    let (copying, joint, (_, partition)) = joining();
+    let mut sealing = std::pin::pin!(seal(&deps, vec![(partition, joint.epoch())]));
+    deps.cluster.change_topology(joint).unwrap();
+    deps.replica.set_standing(ServingState::Serving);
+    deps.replica.note_slow_syncs();
+    let is_admitted = || deps.cluster.admits(DEFAULT_KEYSPACE_ID, partition, copying.epoch());
+    assert!(futures_util::FutureExt::now_or_never(&mut sealing).is_none() && is_admitted());
+    assert_eq!(sealing.await, [partition]);
+    assert!(!is_admitted());
+}
+
 /// Lowers the replication factor of the default keyspace from three to one.
 fn keep_one_replica(deps: &Deps) {
     let keyspace = DEFAULT_KEYSPACE_ID;

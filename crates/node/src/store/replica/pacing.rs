@@ -19,6 +19,11 @@ impl Replica {
             && self.pacer().has_timed_within(self.inner.env.mono(), REQUESTS_EXPECTED)
     }
 
+    /// The time of a write batch if [syncs are slow](Self::has_slow_syncs).
+    pub(crate) fn slow_batch_time(&self) -> Option<Duration> {
+        self.inner.batch_times.iter().map(|time| time.get()).max().filter(|_| self.has_slow_syncs())
+    }
+
     #[cfg(test)]
     pub(crate) fn note_slow_syncs(&self) {
         for time in self.inner.batch_times.iter() {

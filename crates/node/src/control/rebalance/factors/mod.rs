@@ -34,6 +34,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 use super::Moves;
+use super::seal::drain_time;
 use super::step_size::StepSize;
 use super::take_over::{POLL_INTERVAL, SPREAD};
 use super::transfers::Transfers;
@@ -131,7 +132,8 @@ impl Worker for KeyspaceCopier {
                 Some(since) => {
                     let (heard, _) = *self.heard.entry((keyspace, since)).or_insert((now, None));
                     let is_complete = self.moves.inner.keyspace_copies.is_complete(keyspace, since);
-                    if !is_complete && now.since(heard) >= SPREAD {
+                    let delay = SPREAD + drain_time(&self.moves.inner.deps).unwrap_or_default();
+                    if !is_complete && now.since(heard) >= delay {
                         due.insert((keyspace, since));
                     }
                     next_look = Next::Wait(POLL_INTERVAL / 4);
