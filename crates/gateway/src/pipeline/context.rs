@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use atoll_client::admin::{Password, PasswordHash};
-use atoll_node::request::service::OpenDatabase;
+use atoll_node::request::service::{OpenDatabase, ReadQueue};
 use atoll_node::telemetry::audit::Action;
 use atoll_protocol::identity::{Identity, Role};
 use atoll_protocol::quorum::Level;
@@ -23,6 +23,7 @@ pub(crate) struct Context {
     /// The connection's buffers, in the share of its client.
     pub(crate) memory: Reservation,
     pub(super) halt: Arc<Halt>,
+    reads: Arc<ReadQueue>,
     caller: Arc<Caller>,
     password: Option<PasswordHash>,
     identity: Option<Arc<Identity>>,
@@ -46,6 +47,7 @@ impl Context {
             lanes: Lanes::new(),
             slot,
             halt: Arc::default(),
+            reads: Arc::default(),
             caller: Arc::new(caller),
             password: None,
             identity: None,
@@ -166,6 +168,7 @@ impl Context {
             has_data_types: self.backend.service.has_data_types(&open.keyspace),
             at_rate_limit: AtRateLimit::Fail,
             halt: self.halt.clone(),
+            reads: self.reads.clone(),
             open,
             level: self.level,
         }

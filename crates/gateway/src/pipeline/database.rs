@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use atoll_client::window::{Slot, Window};
 use atoll_node::request::coordinator::RedisScan;
-use atoll_node::request::service::OpenDatabase;
+use atoll_node::request::service::{OpenDatabase, ReadQueue};
 use atoll_node::telemetry::audit::{self, Action, Outcome};
 use atoll_protocol::backoff::Backoff;
 use atoll_protocol::dispatch::Feedback;
@@ -57,6 +57,7 @@ pub(crate) struct Database {
     pub(crate) has_data_types: bool,
     pub(super) at_rate_limit: AtRateLimit,
     pub(super) halt: Arc<Halt>,
+    pub(super) reads: Arc<ReadQueue>,
 }
 
 /// Stops the rest of an ordered pipeline after `UNKNOWN` or `TRYAGAIN`.
@@ -189,16 +190,25 @@ impl Database {
     ) -> Vec<Reply> {
         let size = |replies: &Vec<Reply>| replies.iter().map(Reply::size).sum();
         let right = operations.iter().map(Operation::right).max().unwrap_or(Right::Read);
-        let result = self.send(slot, self.at_rate_limit, size, |deadline| {
-            let request = self.request(key, right);
+        let is_read: bool = operations.iter().any(Operation::may_return_value);
+        let (service, client, sent) = (&self.backend.service, &self.identity, &operations);
+        let result = self.send(slot, self.at_rate_limit, size, |deadline| async move {
             let expected = Some(ExpectedKeyspace::of(&self.open.keyspace));
-            self.backend.service.execute_in(
-                &self.identity,
-                expected,
-                request,
-                operations.clone(),
-                deadline,
-            )
+            let run = || {
+                service.execute_in(
+                    client,
+                    expected,
+                    self.request(key, right),
+                    sent.clone(),
+                    deadline,
+                )
+            };
+            match is_read {
+                true => {
+                    service.within_read_memory(client, &self.open, &self.reads, deadline, run).await
+                }
+                false => run().await,
+            }
         });
         let mut replies = result.await.unwrap_or_else(|error| vec![error; operations.len()]);
         replies.iter_mut().for_each(|reply| self.share.charge(reply));

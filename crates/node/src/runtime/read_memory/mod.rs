@@ -25,6 +25,7 @@ use parking_lot::RwLock;
 
 use pool::Pool;
 pub(crate) use pool::RecordCharge;
+pub use reader::ReadQueue;
 pub(crate) use reader::{ReadKind, Reader, Reservation};
 
 /// The largest reply that is not counted.

@@ -46,6 +46,11 @@ pub(crate) struct Reader {
     queue: tokio::sync::Mutex<()>,
 }
 
+/// The reads of one gateway connection that wait for memory.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct ReadQueue(tokio::sync::Mutex<()>);
+
 /// Reads whose replies probably have similar sizes.
 #[derive(Clone, Copy)]
 pub(crate) struct ReadKind {
@@ -126,11 +131,23 @@ impl Reader {
         kind: ReadKind,
         deadline: MonoTime,
     ) -> Result<Reservation, Failure> {
+        self.reserve_in(&ReadQueue::default(), env, kind, deadline).await
+    }
+
+    /// The same for one of several connections that share this reader. They take turns.
+    pub(crate) async fn reserve_in(
+        self: &Arc<Self>,
+        connection: &ReadQueue,
+        env: &Env,
+        kind: ReadKind,
+        deadline: MonoTime,
+    ) -> Result<Reservation, Failure> {
         if let Some(reservation) = self.try_reserve(kind) {
             return Ok(reservation);
         }
         let _waiting = self.pool.begin_wait().ok_or(NO_ROOM)?;
         let in_turn = async {
+            let _turn = connection.0.lock().await;
             let _first = self.queue.lock().await;
             loop {
                 let (freed, bytes) = (self.pool.freed.notified(), self.expected(kind));

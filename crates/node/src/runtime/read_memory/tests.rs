@@ -84,3 +84,16 @@ fn small_replies_admit_no_more_reads_than_the_memory_holds_if_all_are_large() {
         assert_eq!(admitted.len(), reads);
     }
 }
+
+#[tokio::test]
+async fn connections_of_one_reader_take_turns() {
+    let (memory, env) = (ReadMemory::new(None), RealEnv::create());
+    let (reader, [busy, light]) = (connection(&memory, "a"), <[ReadQueue; 2]>::default());
+    let (deadline, mut stalled) = (env.mono().after(Duration::from_hours(1)), stall(&reader));
+    let mut reads = [&busy, &busy, &light]
+        .map(|queue| Box::pin(reader.reserve_in(queue, &env, large(), deadline)));
+    assert!(reads.iter_mut().all(|read| read.now_or_never().is_none()));
+    stalled.drain(..2);
+    let reserved = reads.each_mut().map(FutureExt::now_or_never);
+    assert!(matches!(reserved, [Some(Ok(_)), None, Some(Ok(_))]));
+}

@@ -32,7 +32,7 @@ use crate::request::coordinator::{
 use crate::request::grants::right_to;
 use crate::request::service::params::RequestParams;
 use crate::request::service::reply::ReplyTo;
-use crate::runtime::read_memory::ReadKind;
+use crate::runtime::read_memory::{ReadKind, ReadQueue};
 use crate::telemetry::Arrival;
 use crate::telemetry::audit::AuditLog;
 use crate::telemetry::request_latency::RequestKind;
@@ -140,24 +140,29 @@ impl RedisService {
         operations: Vec<Operation>,
         deadline: MonoTime,
     ) -> Result<Vec<Reply>, Failure> {
-        let parts = &self.0.parts;
-        let is_read: bool =
-            request.right == Right::Read || operations.iter().any(Operation::may_return_value);
-        let read = expected.filter(|_| is_read).and_then(|keyspace| {
-            let kind = ReadKind::key(parts.deps.cluster.view().in_use.by_id(keyspace.id)?);
-            Some((parts.coordinator.read_memory().client(&client.role), kind))
-        });
-        let run = |request, operations, params| async move {
-            let Some((reader, kind)) = read else {
-                return self.start(request, operations, params).await;
-            };
-            let mut memory = reader.reserve(&parts.deps.env, kind, deadline).await?;
-            let replies: Vec<Reply> = self.start(request, operations, params).await?;
-            // This only updates the estimate. From here on, the gateway's own budget applies.
-            memory.settle(replies.iter().map(Reply::size).sum());
-            Ok(replies)
-        };
+        let run = |request, operations, params| self.start(request, operations, params);
         self.run_admitted(client, expected, request, operations, deadline, run).await
+    }
+
+    /// Runs `read` once there is memory for its replies.
+    ///
+    /// # Errors
+    /// Those of `read`, and [`Failure::Overloaded`] if there is no room in time.
+    pub async fn within_read_memory<F: Future<Output = Result<Vec<Reply>, Failure>>>(
+        &self,
+        client: &Identity,
+        open: &OpenDatabase,
+        connection: &ReadQueue,
+        deadline: MonoTime,
+        read: impl FnOnce() -> F,
+    ) -> Result<Vec<Reply>, Failure> {
+        let (parts, kind) = (&self.0.parts, ReadKind::key(&open.keyspace));
+        let reader = parts.coordinator.read_memory().client(&client.role);
+        let mut memory = reader.reserve_in(connection, &parts.deps.env, kind, deadline).await?;
+        let replies: Vec<Reply> = read().await?;
+        // This only updates the estimate. From here on, the gateway's own budget applies.
+        memory.settle(replies.iter().map(Reply::size).sum());
+        Ok(replies)
     }
 
     /// Moves the value of a key to the key `to`, and replies `OK`. Concurrent writes stay under the old key. Nothing changes if
