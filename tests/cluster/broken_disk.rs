@@ -7,6 +7,9 @@ use crate::harness::{Cluster, Strace, admin_port, http};
 /// Calls that write to files and their names.
 const WRITES: [&str; 2] = ["pwrite64", "ftruncate"];
 
+/// The start of the reason for the stop. The writer or the maintenance thread may notice the failure first.
+const STOPPED: &str = "stopping at once reason=\"storage";
+
 /// A node with three acknowledged values, one of them larger than what tables keep.
 async fn node_with_values() -> Cluster {
     let cluster = Cluster::single().await;
@@ -49,21 +52,20 @@ async fn stops_at_once_and_keeps_what_it_acknowledged(calls: &[&str], error: &st
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_node_whose_fsync_failed_stops() {
-    let (syncs, words) = (["fdatasync", "fsync"], ["storage failed", "sync", "os error 5"]);
+    let (syncs, words) = (["fdatasync", "fsync"], [STOPPED, "sync", "os error 5"]);
     stops_at_once_and_keeps_what_it_acknowledged(&syncs, "EIO", &words).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_node_whose_log_cannot_be_written_stops() {
-    stops_at_once_and_keeps_what_it_acknowledged(&WRITES, "EIO", &["storage failed", "os error 5"])
-        .await;
+    stops_at_once_and_keeps_what_it_acknowledged(&WRITES, "EIO", &[STOPPED, "os error 5"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_node_whose_disk_became_read_only_stops() {
-    let words = ["storage failed", "Read-only file system"];
+    let words = [STOPPED, "Read-only file system"];
     stops_at_once_and_keeps_what_it_acknowledged(&WRITES, "EROFS", &words).await;
 }
 
