@@ -350,3 +350,10 @@ fn a_backlog_drains_beside_purges_and_repairs() {
 fn a_table_is_repaired_over_a_busy_link() {
     Scenario::drawn(include_str!("salvage_over_a_busy_link.json")).run();
 }
+
+/// A Redis write that was minted after its deadline stayed on one replica (I3).
+#[test]
+#[ignore = "slow"]
+fn hints_heal_the_writes_of_an_overload() {
+    Scenario::drawn(include_str!("overload_with_hints_alone.json")).run();
+}

@@ -68,7 +68,7 @@ pub(super) const EXCLUSIONS: &[(Names, &[Names], Reason)] = &[
         Conflict("purged and live keys must share partitions")),
     (&[OVERLOAD], &[&[MANY_CORES]],
         Conflict("the load is calibrated for the capacity of one stripe")),
-    (&[HINTS_ALONE], &[&[OVERLOAD]], OpenBug("overloaded-write-leaves-no-hint")),
+    (&[HINTS_ALONE], &[&[OVERLOAD]], OpenBug("lag-stays-without-repair")),
 ];
 
 /// The excluded pairs among the features that `has` selects.
