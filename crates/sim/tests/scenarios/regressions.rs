@@ -135,7 +135,10 @@ fn a_write_that_failed_with_a_compaction_is_tried_again() {
 #[test]
 #[ignore = "slow"]
 fn the_hints_of_a_drained_node_delay_a_purge() {
-    Scenario::drawn(include_str!("drained_node.json"))
+    let plan = include_str!("drained_node.json");
+    Scenario::drawn(plan).run().all_had(&["owners agree on a purge frontier"]);
+    // The plan's own seed moves no key.
+    Scenario::drawn(&plan.replace("2739", "2740"))
         .run()
         .all_had(&["key moved to other owners", "owners agree on a purge frontier"]);
 }
