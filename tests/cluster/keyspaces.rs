@@ -20,7 +20,9 @@ async fn a_keyspace_is_created_once_and_known_everywhere() {
     again.expect_words(&["orders", "nothing was changed"]);
 
     for index in 0..3 {
-        let shown = at(index).ok(&["keyspace", "show", "orders", "-o", "json"]).await.json();
+        let mut shown = at(index).ok(&["keyspace", "show", "orders", "-o", "json"]).await.json();
+        // Only `show` reports the size.
+        shown.as_object_mut().unwrap().remove("size");
         assert_eq!(shown, created.json(), "at node {index}");
         assert_eq!(shown["ttl_seconds"], 30 * 24 * 60 * 60);
         assert_eq!(shown["conflict"], "siblings");

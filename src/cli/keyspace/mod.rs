@@ -12,7 +12,7 @@ use atoll_client::{
 use atoll_protocol::ids::Name;
 use atoll_protocol::token::{GROUP_BYTES_MAX, Grouping};
 use atoll_protocol::types::Kind;
-use atoll_protocol::wire::methods::ClientPolicy;
+use atoll_protocol::wire::methods::{ClientPolicy, KeyspaceSize};
 use clap::{Args, Subcommand};
 
 use super::common::{ConnectArgs, ReportArg};
@@ -35,7 +35,7 @@ pub(super) use access::access_note;
 use change::{AlterArgs, GrantArgs, OpenArgs, RevokeArgs};
 use drop::{DropArgs, EraseArgs, RestoreArgs};
 pub(super) use output::print;
-use output::{list, print_report, report_json};
+use output::{SizesById, list, print_report, report_json};
 use settings::SettingsArgs;
 use usage::UsageArgs;
 
@@ -175,10 +175,7 @@ pub(super) async fn keyspace(args: KeyspaceArgs, console: &mut Console) -> Resul
                 Err(_) => Vec::new(),
             };
             let settings = client.keyspace_settings().await.map_err(Error::read)?;
-            let sizes = client.keyspace_sizes().await.unwrap_or_else(|error| {
-                console.talk(format!("the sizes are missing below: {error}"));
-                Default::default()
-            });
+            let sizes = fetch_sizes(&client, console).await;
             client.close().await;
             list(
                 &reports,
@@ -250,13 +247,32 @@ async fn show(
 ) -> Result<(), Error> {
     let client = connect_as_admin_if_possible(connection).await?;
     let keyspace = find(&client, name).await?;
-    close_and_print(client, &keyspace, output.output, console).await
+    let size = fetch_sizes(&client, console).await.remove(&keyspace.definition.id);
+    close_and_print_with_size(client, &keyspace, size, output.output, console).await
+}
+
+/// The sizes of keyspaces. A failure is only a warning, because the rest of the report is still useful.
+async fn fetch_sizes(client: &Client, console: &mut Console) -> SizesById {
+    client.keyspace_sizes().await.unwrap_or_else(|error| {
+        console.talk(format!("the sizes are missing below: {error}"));
+        SizesById::new()
+    })
 }
 
 /// Prints a keyspace with all its settings.
 async fn close_and_print(
     client: Client,
     report: &KeyspaceReport,
+    format: ReportFormat,
+    console: &mut Console,
+) -> Result<(), Error> {
+    close_and_print_with_size(client, report, None, format, console).await
+}
+
+async fn close_and_print_with_size(
+    client: Client,
+    report: &KeyspaceReport,
+    size: Option<KeyspaceSize>,
     format: ReportFormat,
     console: &mut Console,
 ) -> Result<(), Error> {
@@ -267,7 +283,7 @@ async fn close_and_print(
     });
     let policy: Option<ClientPolicy> = access::policy(&client).await;
     client.close().await;
-    print_report(report, policy.as_ref(), &settings, format, console)
+    print_report(report, size, policy.as_ref(), &settings, format, console)
 }
 
 /// The keyspace `name`, which is in use.

@@ -18,7 +18,7 @@ use crate::cli::exit::Error;
 use crate::cli::output::{Align, Columns, Console, NOTHING, ReportFormat, size, wall_moment};
 
 type SettingsById = BTreeMap<KeyspaceId, KeyspaceSettings>;
-type SizesById = BTreeMap<KeyspaceId, KeyspaceSize>;
+pub(super) type SizesById = BTreeMap<KeyspaceId, KeyspaceSize>;
 
 /// A definition as JSON.
 #[derive(Serialize)]
@@ -62,6 +62,9 @@ pub(super) struct ReportJson<'a> {
     /// How long it can be restored.
     #[serde(skip_serializing_if = "Option::is_none")]
     dropped_until: Option<String>,
+    /// Only in `keyspace show`, once it has been measured.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    size: Option<KeyspaceSize>,
 }
 
 /// A row of the list as JSON.
@@ -146,6 +149,7 @@ pub(super) fn other_definition_of<'a>(
 /// Prints a keyspace and who may use it.
 pub(super) fn print_report(
     report: &KeyspaceReport,
+    measured: Option<KeyspaceSize>,
     policy: Option<&ClientPolicy>,
     settings: &SettingsById,
     format: ReportFormat,
@@ -156,6 +160,7 @@ pub(super) fn print_report(
         let mut document = report_json(report);
         document.keyspace.extended = extended;
         document.access = Access::of(report, policy);
+        document.size = measured;
         return console.json(&document);
     }
     console
@@ -169,6 +174,9 @@ pub(super) fn print_report(
     for (name, value) in extended.others.members() {
         console.data(format!("{name}: {value}"))?;
     }
+    if let Some(measured) = measured {
+        console.data(describe_size(measured))?;
+    }
     let Some(grants) = report.grants.as_ref().filter(|grants| !grants.is_empty()) else {
         return Ok(());
     };
@@ -180,12 +188,21 @@ pub(super) fn print_report(
     console.data(clients.render(0))
 }
 
+/// One line for the live data, and one for the dead records.
+pub(super) fn describe_size(measured: KeyspaceSize) -> String {
+    let KeyspaceSize { keys, dead_keys, .. } = measured;
+    let (live, dead) = (size(measured.bytes), size(measured.dead_bytes));
+    let state: &str = if measured.is_full { " (full)" } else { "" };
+    format!("live keys: {keys}, {live}{state}\ndead keys: {dead_keys}, {dead}")
+}
+
 pub(super) fn report_json(report: &KeyspaceReport) -> ReportJson<'_> {
     let until = report.dropped_until.map(wall_moment);
     ReportJson {
         keyspace: json(&report.definition),
         access: Access::of(report, None),
         dropped_until: until,
+        size: None,
     }
 }
 
@@ -224,16 +241,20 @@ fn table_with_sizes(
         ("KEYS", Align::Right),
         ("SIZE", Align::Right),
         ("QUOTA", Align::Right),
+        ("DEAD KEYS", Align::Right),
+        ("DEAD SIZE", Align::Right),
     ]);
     for (line, keyspace) in lines.zip(keyspaces) {
         let measured: Option<&KeyspaceSize> = sizes.get(&keyspace.id);
         let quota: Option<u64> = settings.get(&keyspace.id).and_then(|of| of.quota_bytes);
         let state: &str = if measured.is_some_and(|of| of.is_full) { " (full)" } else { "" };
-        let cells: [Option<String>; 4] = [
+        let cells: [Option<String>; 6] = [
             Some(line),
             measured.map(|of| of.keys.to_string()),
             measured.map(|of| size(of.bytes)),
             quota.map(|quota| format!("{}{state}", size(quota))),
+            measured.map(|of| of.dead_keys.to_string()),
+            measured.map(|of| size(of.dead_bytes)),
         ];
         wider.row(cells.map(|cell| cell.unwrap_or_else(|| NOTHING.to_owned())));
     }

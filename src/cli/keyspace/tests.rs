@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use super::output::{is_second_name, json, other_definition_of, table};
+use super::output::{describe_size, is_second_name, json, other_definition_of, table};
 use super::*;
 
 #[test]
@@ -50,4 +50,13 @@ fn the_other_definition_of_a_name_is_listed_once_and_explained() {
     assert_eq!(all.map(|keyspace| is_second_name(keyspace, &all)), [false, false, true]);
     assert_eq!(other_definition_of(&own, &all), Some(&stands.name));
     assert_eq!(other_definition_of(&stands, &all), None);
+}
+
+#[test]
+fn dead_records_are_shown_apart_and_default_to_zero() {
+    let released = r#"{"bytes":900,"keys":2,"is_full":true}"#;
+    let mut size: KeyspaceSize = serde_json::from_str(released).unwrap();
+    assert_eq!((size.dead_keys, size.dead_bytes), (0, 0));
+    (size.dead_keys, size.dead_bytes) = (7, 300);
+    assert_eq!(describe_size(size), "live keys: 2, 900 B (full)\ndead keys: 7, 300 B");
 }

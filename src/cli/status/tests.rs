@@ -130,6 +130,33 @@ fn what_a_node_says_is_wrong_is_a_problem_unless_it_is_a_notice() {
 }
 
 #[test]
+fn a_full_keyspace_is_in_the_verdict_but_does_not_degrade_the_cluster() {
+    use atoll_client::{Condition, Severity};
+    let with_notice = |code: &str, base: Status| {
+        let notice = Condition {
+            code: code.to_owned(),
+            severity: Severity::Notice,
+            detail: "raise the quota".to_owned(),
+            since: Duration::from_secs(5),
+        };
+        evaluate(Answers { conditions: [(name("eu-2"), vec![notice])].into(), ..base.answers })
+    };
+    for (code, verdict) in
+        [("quota-full", "OK (a full keyspace refuses writes)"), ("dead-records-exceed-quota", "OK")]
+    {
+        let shown = with_notice(code, status(&[]));
+        assert_eq!(shown.verdict(), verdict);
+        assert!(shown.degraded().is_empty());
+        assert!(nodes::lines(&shown).iter().any(|(_, line)| line.contains(code)));
+        assert_eq!(serde_json::to_value(shown.document()).unwrap()["health"], "ok");
+    }
+    assert_eq!(
+        with_notice("quota-full", status(&["us-2"])).verdict(),
+        "DEGRADED (1 node down, quorum intact everywhere, a full keyspace refuses writes)"
+    );
+}
+
+#[test]
 fn a_whole_cluster_is_ok() {
     let status = status(&[]);
     assert_eq!(status.verdict(), "OK");

@@ -45,8 +45,10 @@ impl Status {
 
     /// The health in one line.
     pub fn verdict(&self) -> String {
+        let is_full = self.problems.iter().any(ClusterProblem::is_quota_full);
+        let full = is_full.then_some("a full keyspace refuses writes");
         if !self.problems.iter().any(ClusterProblem::is_degraded) {
-            return "OK".to_owned();
+            return full.map_or_else(|| "OK".to_owned(), |full| format!("OK ({full})"));
         }
         let report = &self.report;
         let late = report.nodes.iter().filter(|node| node.liveness == Liveness::Silent).count();
@@ -61,6 +63,7 @@ impl Status {
         if self.problems.iter().any(ClusterProblem::stops_administration) {
             parts.push("no majority of voters".to_owned());
         }
+        parts.extend(full.map(str::to_owned));
         format!("DEGRADED ({})", parts.join(", "))
     }
 

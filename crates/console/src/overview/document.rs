@@ -33,6 +33,8 @@ pub(super) struct Overview {
     interval_ms: u64,
     /// `ok`, `degraded`, or `unavailable` if ONE, LOCAL_QUORUM or a serial keyspace fails somewhere.
     health: &'static str,
+    /// `full` while the storage quota of some keyspace refuses writes, otherwise `ok`. It does not affect `health`.
+    quotas: &'static str,
     summary: String,
     problems: Vec<ClusterProblem>,
     problems_omitted: usize,
@@ -114,6 +116,10 @@ pub(super) fn of(sample: &Sample, report: &ClusterReport) -> Overview {
     if problems.iter().any(ClusterProblem::stops_administration) {
         summary.push_str(" Administration is unavailable.");
     }
+    let is_full = problems.iter().any(ClusterProblem::is_quota_full);
+    if is_full {
+        summary.push_str(" A keyspace is full and refuses writes that add data.");
+    }
     let links = dcs.iter().flat_map(|from| {
         dcs.iter().filter(|to| to.name != from.name).map(|to| Link::between(sample, from, to))
     });
@@ -124,6 +130,7 @@ pub(super) fn of(sample: &Sample, report: &ClusterReport) -> Overview {
         sampled_at_ms: sample.at.as_micros() / 1_000,
         interval_ms: millis(sample.interval()),
         health,
+        quotas: if is_full { "full" } else { "ok" },
         summary,
         problem_groups: is_large(report.nodes.len()).then(|| report.group_problems(&problems)),
         problems_omitted: problems.len().saturating_sub(PROBLEMS_MAX),
@@ -189,6 +196,7 @@ fn verdict(
         return ("degraded", format!("{nodes}: {own} cannot reach {others}, but other nodes can."));
     }
     match problems.iter().filter(|problem| problem.is_degraded()).count() {
+        0 if problems.iter().any(ClusterProblem::is_quota_full) => ("ok", format!("{nodes}.")),
         0 => ("ok", format!("{nodes}, and every key can be read and written.")),
         _ if dcs.iter().any(|dc| dc.up < dc.nodes.len()) => {
             ("degraded", format!("{nodes}, but LOCAL_QUORUM works everywhere."))

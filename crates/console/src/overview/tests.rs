@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use atoll_admin::report::{ClusterReport, NodeHealth};
-use atoll_client::{Level, Name, Topology};
+use atoll_client::{Condition, Level, Name, Severity, Topology};
 use atoll_node::request::service::{Availability, SummaryAnswer};
 use atoll_protocol::time::WallTime;
 use atoll_protocol::topology::{Addresses, TopologyFile};
@@ -84,6 +84,40 @@ fn a_large_cluster_is_summed_up_by_datacenter() {
     assert_eq!(all["requests"]["writes"]["p50_us"], Value::Null);
     assert_eq!(all["links"].as_array().unwrap().len(), 6);
     assert_eq!(all["links"][0]["bytes_per_second"], 700.0);
+}
+
+/// The overview while each node reports one notice. `code` maps the node's index to it.
+fn overview_with_notices(code: impl Fn(usize) -> &'static str) -> Value {
+    overview(|index, answer| {
+        if let SummaryAnswer::Summary(summary) = answer {
+            summary.conditions.push(Condition {
+                code: code(index).to_owned(),
+                severity: Severity::Notice,
+                detail: String::new(),
+                since: Duration::ZERO,
+            });
+        }
+    })
+}
+
+#[test]
+fn a_full_keyspace_is_in_the_summary_even_among_many_problems() {
+    let all =
+        overview_with_notices(|index| if index == 199 { "quota-full" } else { "certificate-ends" });
+    assert_eq!((&all["health"], &all["quotas"]), (&json!("ok"), &json!("full")));
+    assert_eq!(
+        all["summary"],
+        "All 300 nodes in 3 datacenters are up. A keyspace is full and refuses writes that add data."
+    );
+}
+
+#[test]
+fn other_quota_notices_do_not_change_the_summary() {
+    for code in ["quota-nearly-full", "dead-records-exceed-quota"] {
+        let all = overview_with_notices(|_| code);
+        assert_eq!(all["quotas"], "ok");
+        assert!(all["summary"].as_str().unwrap().ends_with("every key can be read and written."));
+    }
 }
 
 #[test]

@@ -120,6 +120,8 @@ export interface Overview {
   interval_ms: number;
   /** `unavailable`: LOCAL_QUORUM fails for some keys in some datacenter. */
   health: "ok" | "degraded" | "unavailable";
+  /** `full`: the storage quota of some keyspace refuses writes. It does not affect `health`. */
+  quotas: "ok" | "full";
   /** One sentence. */
   summary: string;
   /** The worst first, and at most 50. */
@@ -344,7 +346,7 @@ export interface Keyspace {
   grouping: string | null;
   writable: boolean;
   quota_bytes: number | null;
-  size: { bytes: number; keys: number; is_full: boolean } | null;
+  size: { bytes: number; keys: number; dead_bytes: number; dead_keys: number; is_full: boolean } | null;
 }
 
 export interface Ring {

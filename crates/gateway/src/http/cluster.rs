@@ -46,12 +46,17 @@ pub(super) struct Keyspace {
     size: Option<KeyspaceSize>,
 }
 
-/// The estimated size of one copy, including deletions and expired values that await purging.
+/// The estimated size of one copy. Only live data counts toward the quota.
 #[derive(Serialize, JsonSchema)]
 struct KeyspaceSize {
-    /// Keys, values and version metadata, before compression.
+    /// Live keys with their values and version metadata, before compression.
     bytes: u64,
+    /// The number of live keys.
     keys: u64,
+    /// The bytes of deleted or expired records that are not purged yet.
+    dead_bytes: u64,
+    /// The number of deleted or expired keys that are not purged yet.
+    dead_keys: u64,
     /// Whether the quota refuses writes that add data.
     is_full: bool,
 }
@@ -189,6 +194,8 @@ async fn visible_keyspaces(
         size: sizes.get(&of.id).map(|size| KeyspaceSize {
             bytes: size.bytes,
             keys: size.keys,
+            dead_bytes: size.dead_bytes,
+            dead_keys: size.dead_keys,
             is_full: size.is_full,
         }),
     };

@@ -77,6 +77,10 @@ pub enum ConditionKind {
     ScalingFails,
     /// Autoscaling needs more servers than its rules allow.
     ScalingAtMaximum,
+    /// Some keyspace is at its storage quota, and refuses writes that add data.
+    QuotaFull,
+    /// The deleted and expired records of some keyspace take more space than its storage quota.
+    DeadRecordsExceedQuota,
 }
 
 /// The conditions of one node. Cheap to clone.
@@ -109,6 +113,8 @@ impl ConditionKind {
             Self::OverloadedLink => "overloaded-link",
             Self::OverloadedReplicas => "overloaded-replicas",
             Self::QuotaNearlyFull => "quota-nearly-full",
+            Self::QuotaFull => "quota-full",
+            Self::DeadRecordsExceedQuota => "dead-records-exceed-quota",
             Self::FilesDamaged => "files-damaged",
             Self::CannotVote => "cannot-vote",
             Self::RepairedWithoutQuorum => "repaired-without-quorum",
@@ -138,6 +144,8 @@ impl ConditionKind {
             | Self::AdminPortTaken
             | Self::RepairedWithoutQuorum
             | Self::QuotaNearlyFull
+            | Self::QuotaFull
+            | Self::DeadRecordsExceedQuota
             | Self::ScalingAtMaximum
             | Self::CertificateEnds
             | Self::CertificatesRefused => Severity::Notice,
@@ -230,6 +238,17 @@ impl Conditions {
 mod tests {
     use super::*;
     use crate::runtime::env::RealEnv;
+
+    #[test]
+    fn quota_conditions_are_notices() {
+        for (kind, code) in [
+            (ConditionKind::QuotaNearlyFull, "quota-nearly-full"),
+            (ConditionKind::QuotaFull, "quota-full"),
+            (ConditionKind::DeadRecordsExceedQuota, "dead-records-exceed-quota"),
+        ] {
+            assert_eq!((kind.code(), kind.severity()), (code, Severity::Notice));
+        }
+    }
 
     #[tokio::test]
     async fn a_condition_stands_from_the_first_word_to_the_last() {

@@ -250,6 +250,11 @@ impl ClusterProblem {
         matches!(self.cause, Cause::NoReplica)
     }
 
+    /// Whether it says that a keyspace is at its storage quota. That is only a notice, although writes fail.
+    pub fn is_quota_full(&self) -> bool {
+        self.code == ConditionKind::QuotaFull.code()
+    }
+
     /// Whether it says that no majority of the voters can vote.
     pub fn stops_administration(&self) -> bool {
         matches!(self.cause, Cause::NoVoterMajority)

@@ -16,7 +16,7 @@ import { OverviewPage } from "../pages/overview/OverviewPage";
 import { TopologyPage } from "../pages/topology/TopologyPage";
 import { Button } from "../ui/controls";
 import { Loading } from "../ui/feedback";
-import { Badge, HEALTH } from "../ui/status";
+import { Badge, HEALTH, healthOf } from "../ui/status";
 import { Brand } from "./Brand";
 import { switchTheme } from "./theme";
 
@@ -40,7 +40,7 @@ export function Console({ session, onLogOut }: { session: Session; onLogOut: () 
   const { data, error } = useCluster();
   const pages = session.admin ? [...PAGES, ...ADMIN_PAGES] : PAGES;
   const current = pages.find(({ id }) => id === page) ?? PAGES[0];
-  const health = HEALTH[data && !error ? data.overview.health : "unknown"];
+  const health = HEALTH[data && !error ? healthOf(data.overview) : "unknown"];
 
   useEffect(() => {
     document.title = `${current.title} · ${session.cluster} · Atoll`;

@@ -11,10 +11,16 @@ export const TONES = { up: "good", silent: "warn", partial: "warn", down: "bad",
 
 export const HEALTH = {
   ok: { tone: "good", label: "Healthy" },
+  full: { tone: "warn", label: "Keyspace full" },
   degraded: { tone: "warn", label: "Degraded" },
   unavailable: { tone: "bad", label: "Outage" },
   unknown: { tone: "neutral", label: "Unknown" },
 } as const;
+
+/** The state to display. A full keyspace refuses writes even if the cluster is healthy. */
+export function healthOf({ health, quotas }: Overview): keyof typeof HEALTH {
+  return health === "ok" && quotas === "full" ? "full" : health;
+}
 
 export function toneOfShare(share: number): Tone {
   if (share >= 1) return "good";
@@ -25,11 +31,12 @@ export function Badge({ tone, children }: { tone: Tone; children: ComponentChild
   return <span class={`badge ${tone}`}>{children}</span>;
 }
 
-export function Health({ overview: { health, summary, node, problems, dcs } }: { overview: Overview }) {
+export function Health({ overview }: { overview: Overview }) {
+  const { summary, node, problems, dcs } = overview;
   const cutOff = problems.filter(({ code }) => code === "dc-cut-off");
   return (
     <>
-      <p class={`health ${HEALTH[health].tone}`} role="status">
+      <p class={`health ${HEALTH[healthOf(overview)].tone}`} role="status">
         <Prose text={markDatacenters(summary, dcs)} />
       </p>
       {cutOff.map(({ subject }) => (

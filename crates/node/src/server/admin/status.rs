@@ -40,7 +40,8 @@ pub(super) fn page(overview: &Overview) -> String {
 {serves}
 <h2>What clients can do</h2>
 <p>The share of partitions that can be read and written now, by the level of the request and the datacenter of the client, in the
-keyspace that is worst off. Serial keyspaces need at least QUORUM, except for reads at ONE and LOCAL_ONE.</p>
+keyspace that is worst off. Serial keyspaces need at least QUORUM, except for reads at ONE and LOCAL_ONE. Storage quotas are not
+considered.</p>
 {}<h2>Nodes</h2>
 {}<h2>Problems</h2>
 {problems}<p>This is what {title} sees. <code>atoll status</code> asks all nodes. <a href=/metrics>Metrics</a></p>

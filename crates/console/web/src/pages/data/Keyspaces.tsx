@@ -43,8 +43,9 @@ export function Keyspaces({ all, chosen, admin }: { all: Keyspace[]; chosen: str
             ),
           },
           { title: "Access", cell: describeAccess },
-          { title: "Stored", cell: describeSize },
+          { title: "Live data", cell: describeSize },
           { title: "Quota", cell: describeQuota },
+          { title: "Dead records", cell: describeDead },
           {
             title: "Replicas",
             cell: (row) =>
@@ -63,6 +64,11 @@ export function Keyspaces({ all, chosen, admin }: { all: Keyspace[]; chosen: str
 
 function describeSize({ size }: Keyspace) {
   return size ? `${plural(size.keys, "key")}, ${bytes(size.bytes)}` : "–";
+}
+
+function describeDead({ size }: Keyspace) {
+  if (!size) return "–";
+  return size.dead_bytes > 0 ? `${plural(size.dead_keys, "key")}, ${bytes(size.dead_bytes)}` : "none";
 }
 
 function describeQuota({ quota_bytes, size }: Keyspace) {

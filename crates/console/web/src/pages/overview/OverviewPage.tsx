@@ -1,5 +1,5 @@
 import type { PageProps } from "../../hooks/useCluster";
-import { Health } from "../../ui/status";
+import { Health, healthOf } from "../../ui/status";
 import { Answers } from "./Answers";
 import { Levels } from "./Levels";
 import { Problems } from "./Problems";
@@ -7,7 +7,7 @@ import { Traffic } from "./Traffic";
 
 export function OverviewPage(props: PageProps) {
   const { overview } = props;
-  const healthy = overview.health === "ok";
+  const healthy = healthOf(overview) === "ok";
   // The charts come first, unless something is wrong.
   const details = (
     <>

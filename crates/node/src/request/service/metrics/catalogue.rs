@@ -58,8 +58,10 @@ metrics! {
     CLIENT_ERRORS = counter "atoll.client.errors" "{request}", "Refused and failed requests by client name and reason: `denied`, `rate_limit`, `share` or `failed`.";
     CLIENT_IN_FLIGHT = gauge "atoll.client.in_flight" "{request}", "Reads and writes in flight by client name.";
     KEYSPACE_REQUESTS = counter "atoll.keyspace.requests" "{request}", "Admitted reads and writes by keyspace. Names after the first 100 are summed as `_other`.";
-    KEYSPACE_SIZE = gauge "atoll.keyspace.size" "By", "Estimated size of one copy of a keyspace in the whole cluster, before compression.";
-    KEYSPACE_KEYS = gauge "atoll.keyspace.keys" "{key}", "Estimated keys of a keyspace in the whole cluster, including those that await purging.";
+    KEYSPACE_SIZE = gauge "atoll.keyspace.size" "By", "Estimated live data in one copy of a keyspace in the whole cluster, before compression.";
+    KEYSPACE_KEYS = gauge "atoll.keyspace.keys" "{key}", "Estimated live keys of a keyspace in the whole cluster.";
+    KEYSPACE_DEAD = gauge "atoll.keyspace.dead" "By", "Estimated deleted and expired records that await purging in one copy of a keyspace, before compression.";
+    KEYSPACE_FULL = gauge "atoll.keyspace.full" "{keyspace}", "1 while the storage quota of a keyspace refuses writes; otherwise 0. Absent without a quota.";
     KEYSPACE_QUOTA = gauge "atoll.keyspace.quota" "By", "Storage quota of a keyspace; absent without one.";
     AUDIT_UNWRITTEN = gauge "atoll.audit.unwritten" "{record}", "Audit records that wait in memory after a disk error.";
     AUDIT_LOST = counter "atoll.audit.lost" "{record}", "Audit records that were dropped because too many were waiting for the disk.";
