@@ -213,3 +213,21 @@ groups:
         annotations:
           summary: '{{ $value }} file(s) of {{ $labels.node }} are damaged and not repaired'
           runbook_url: docs/recover/alerts.md#atollfilesdamaged
+  - name: 'Atoll: Storage quotas'
+    rules:
+      - alert: AtollQuotaNearlyFull
+        expr: '(max by (keyspace) (atoll_keyspace_size_bytes / atoll_keyspace_quota_bytes)) > 0.8'
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'keyspace {{ $labels.keyspace }} uses {{ $value | humanizePercentage }} of its quota'
+          runbook_url: docs/recover/alerts.md#atollquotanearlyfull
+      - alert: AtollQuotaFull
+        expr: '(max by (keyspace) (atoll_keyspace_full)) > 0'
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'keyspace {{ $labels.keyspace }} is full and refuses writes that add data'
+          runbook_url: docs/recover/alerts.md#atollquotafull

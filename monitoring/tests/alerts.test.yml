@@ -362,3 +362,35 @@ tests:
               summary: 1 file(s) of eu-1 are damaged and not repaired
               runbook_url: docs/recover/alerts.md#atollfilesdamaged
       - { alertname: AtollFilesDamaged, eval_time: 80m }
+  - name: AtollQuotaNearlyFull
+    interval: 1m
+    input_series:
+      - { series: 'atoll_keyspace_size_bytes{node="eu-1",keyspace="carts"}', values: '790x29 900x29 100x29' }
+      - { series: 'atoll_keyspace_quota_bytes{node="eu-1",keyspace="carts"}', values: '1000x89' }
+      - { series: 'atoll_keyspace_size_bytes{node="eu-1",keyspace="unlimited"}', values: '5000x89' }
+    alert_rule_test:
+      - { alertname: AtollQuotaNearlyFull, eval_time: 29m }
+      - alertname: AtollQuotaNearlyFull
+        eval_time: 55m
+        exp_alerts:
+          - exp_labels: { severity: warning, keyspace: carts }
+            exp_annotations:
+              summary: keyspace carts uses 90% of its quota
+              runbook_url: docs/recover/alerts.md#atollquotanearlyfull
+      - { alertname: AtollQuotaNearlyFull, eval_time: 80m }
+  - name: AtollQuotaFull
+    interval: 1m
+    input_series:
+      - { series: 'atoll_keyspace_full{node="eu-1",keyspace="carts"}', values: '0x29 1x29 0x29' }
+      - { series: 'atoll_keyspace_full{node="eu-2",keyspace="carts"}', values: '0x29 1x29 0x29' }
+      - { series: 'atoll_keyspace_full{node="eu-1",keyspace="users"}', values: '0x89' }
+    alert_rule_test:
+      - { alertname: AtollQuotaFull, eval_time: 29m }
+      - alertname: AtollQuotaFull
+        eval_time: 55m
+        exp_alerts:
+          - exp_labels: { severity: critical, keyspace: carts }
+            exp_annotations:
+              summary: keyspace carts is full and refuses writes that add data
+              runbook_url: docs/recover/alerts.md#atollquotafull
+      - { alertname: AtollQuotaFull, eval_time: 80m }

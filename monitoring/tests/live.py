@@ -218,6 +218,10 @@ def watch(cluster, prometheus, disk):
     cluster.connect()
     see("certificates of five days", "AtollCertificateExpires", "AtollGatewayCertificateExpires", "AtollClientCertificateExpires",
         "AtollCaExpires", repair=renew)
+    cluster.atoll("keyspace", "create", "carts", "--quota", "4KiB", check=True)
+    cluster.atoll("set", "large", "x" * 5_000, "-k", "carts", check=True)
+    see("a full keyspace", "AtollQuotaNearlyFull", "AtollQuotaFull",
+        repair=lambda: cluster.atoll("delete", "large", "-k", "carts", check=True))
     traffic()
     check_dashboard(prometheus)
     cluster.stop("client", how=signal.SIGKILL)

@@ -24,6 +24,7 @@ pub(super) const ALL: &[Section] = &[
     Section { title: "Datacenters", figures: DATACENTERS },
     Section { title: "Hints, repair and purging", figures: HEALING },
     Section { title: "Storage", figures: STORAGE },
+    Section { title: "Storage quotas", figures: QUOTAS },
 ];
 
 const REQUESTS: &[Figure] = &[
@@ -491,6 +492,43 @@ const STORAGE: &[Figure] = &[
         query: "sum by (node) (rate(atoll_storage_flushed_bytes_total[WINDOW]) + rate(atoll_storage_compacted_bytes_total[WINDOW]))",
         legend: "{{node}}",
         unit: Unit::BytesPerSecond,
+        alert: None,
+    },
+];
+
+const QUOTAS: &[Figure] = &[
+    Figure {
+        title: "Quota used by live data",
+        query: "max by (keyspace) (atoll_keyspace_size_bytes / atoll_keyspace_quota_bytes)",
+        legend: "{{keyspace}}",
+        unit: Unit::Share,
+        alert: Some(Alert {
+            name: "AtollQuotaNearlyFull",
+            limit: Above(0.8),
+            lasts: MINUTE.saturating_mul(5),
+            severity: Warning,
+            summary: "keyspace {{ $labels.keyspace }} uses {{ $value | humanizePercentage }} of its quota",
+        }),
+    },
+    Figure {
+        title: "Full keyspaces",
+        query: "max by (keyspace) (atoll_keyspace_full)",
+        legend: "{{keyspace}}",
+        unit: Unit::Count,
+        alert: Some(Alert {
+            name: "AtollQuotaFull",
+            limit: Above(0.0),
+            lasts: MINUTE,
+            severity: Critical,
+            summary: "keyspace {{ $labels.keyspace }} is full and refuses writes that add data",
+        }),
+    },
+    // No alert: dead records refuse no writes, and AtollPurgeBlocked and AtollDiskFilling cover their cause and effect.
+    Figure {
+        title: "Dead records awaiting purge",
+        query: "topk(10, max by (keyspace) (atoll_keyspace_dead_bytes))",
+        legend: "{{keyspace}}",
+        unit: Unit::Bytes,
         alert: None,
     },
 ];
